@@ -9,12 +9,14 @@
 //! | [`address`], [`members`] | addresses as people write them; the list of a cluster's members |
 //! | [`shards`] | the list of shards, and which of them owns which slots |
 //! | [`limits`] | every limit, with its reason |
+//! | [`deadlines`] | when a request that waits for a majority fails |
 //! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
 //!
 //! This crate knows nothing of commands, tables, files or nodes, and does no I/O.
 
 pub mod address;
 pub mod buffer;
+pub mod deadlines;
 pub mod limits;
 pub mod members;
 pub mod probe;

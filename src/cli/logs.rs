@@ -38,11 +38,12 @@ const LEVELS: [(&str, &str); 8] = [
     ("warning", "warn"),
 ];
 /// The crates that log. In a filter, `quorate` matches all whose name begins with it.
-const LOG_TARGETS: [&str; 9] = [
+const LOG_TARGETS: [&str; 10] = [
     "mio",
     "quorate",
     "quorate_cluster",
     "quorate_data",
+    "quorate_leaderless",
     "quorate_log",
     "quorate_node",
     "quorate_os",
@@ -232,7 +233,9 @@ fn translate_filter(spec: &str) -> Result<String, String> {
 fn with_crates_of_node(directive: String) -> String {
     match directive.strip_prefix("quorate_node") {
         Some(level) if level.is_empty() || level.starts_with('=') => {
-            format!("{directive},quorate_cluster{level},quorate_strong{level}")
+            format!(
+                "{directive},quorate_cluster{level},quorate_leaderless{level},quorate_strong{level}"
+            )
         }
         Some(_) | None => directive,
     }
@@ -274,7 +277,7 @@ mod tests {
             ("quorate=Notice, warn,", "quorate=info,warn"),
             (
                 "quorate::node=trace",
-                "quorate_node=trace,quorate_cluster=trace,quorate_strong=trace",
+                "quorate_node=trace,quorate_cluster=trace,quorate_leaderless=trace,quorate_strong=trace",
             ),
             ("quorate::tls::own=off,quorate_os=info", "quorate_os::tls::own=off,quorate_os=info"),
             ("quorate", "quorate"),

@@ -28,6 +28,7 @@ use net::{
     Side,
     wire::{self, Frame, Hello, PROTOCOL_OLDEST, Welcome},
 };
+use std::collections::BTreeMap;
 
 /// One node's view of its cluster. A parameter called `batch` is the batch of the log that the outputs of the call go
 /// into.
@@ -674,6 +675,12 @@ impl Cluster {
     #[must_use]
     pub fn has_known_loss(&self, member: NodeId, incarnation: u64) -> bool {
         self.recovery.has_known_loss(member, incarnation)
+    }
+
+    /// Returns, for each member that has lost data, the incarnation before which its acknowledgements don't count.
+    #[must_use]
+    pub const fn known_losses(&self) -> &BTreeMap<NodeId, u64> {
+        self.recovery.known_losses()
     }
 
     /// Returns the batch that must be durable before this node reports its log position to peers, or `None` while they

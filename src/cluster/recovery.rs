@@ -149,4 +149,8 @@ impl Recovery {
     pub(crate) fn has_known_loss(&self, member: NodeId, incarnation: u64) -> bool {
         self.known_losses.get(&member).is_some_and(|known| incarnation < *known)
     }
+
+    pub(crate) const fn known_losses(&self) -> &BTreeMap<NodeId, u64> {
+        &self.known_losses
+    }
 }

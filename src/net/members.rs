@@ -115,6 +115,14 @@ impl Links {
         }
     }
 
+    /// Lets `write` append encoded frames to the output of a link, if that is open.
+    #[inline]
+    pub fn write<T>(&mut self, id: LinkId, write: impl FnOnce(&mut Vec<u8>) -> T) -> Option<T> {
+        let result = write(self.table.get_mut(id)?.link.queue());
+        self.table.mark_dirty(id);
+        Some(result)
+    }
+
     /// Sends a frame, and closes the link once it is written.
     pub fn send_last(&mut self, id: LinkId, frame: &Frame<'_>) {
         self.send(id, frame);

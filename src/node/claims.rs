@@ -1,14 +1,9 @@
 //! The state that simulations and their invariant checks read from a node between turns.
 
-use crate::{
-    LinkId,
-    capacity::Capacity,
-    membership::Membership,
-    peers::Peers,
-    replica::{Replica, removal::Removal},
-};
+use crate::{LinkId, capacity::Capacity, membership::Membership, peers::Peers};
 use base::record::{Db, NodeId};
 use cluster::Cluster;
+use leaderless::{GarbageCollector, Replica};
 use strong::Engine;
 
 /// A read-only view of the components of a node that the checks inspect.
@@ -16,7 +11,7 @@ use strong::Engine;
 pub struct Claims<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) peers: &'a Peers,
-    pub(crate) removal: &'a Removal,
+    pub(crate) gc: &'a GarbageCollector,
     pub(crate) membership: &'a Membership,
     pub(crate) cluster: &'a Cluster,
     pub(crate) strong: &'a Engine,
@@ -27,7 +22,7 @@ impl Claims<'_> {
     /// Returns a description of an inconsistency within this node, if there is one.
     #[must_use]
     pub fn audit(&self) -> Option<&'static str> {
-        let watermarks = &self.replica.watermarks;
+        let watermarks = &self.replica.watermarks();
         if watermarks.known_absent() > watermarks.known().hlc {
             return Some("it uses a GC watermark that it does not tell others");
         }
@@ -58,17 +53,17 @@ impl Claims<'_> {
     /// progress. Only meaningful at startup: later, a sweep may be due but not started yet.
     #[must_use]
     pub fn begins_with_leftovers(&self) -> bool {
-        let (watermarks, store) = (&self.replica.watermarks, &self.replica.store);
+        let (watermarks, store) = (&self.replica.watermarks(), &self.replica.store);
         let mut dead =
             [Db::QUORUM, Db::EVENTUAL, Db::USERS].into_iter().map(|db| store.oldest_dead(db));
         let known = dead.any(|oldest| oldest <= watermarks.watermark().hlc);
-        known && watermarks.is_sound() && !self.removal.is_under_way()
+        known && watermarks.is_sound() && !self.gc.sweeper.is_under_way()
     }
 
     /// Returns the highest horizon that this node knows of, and whether the node still has to catch up with it.
     #[must_use]
     pub fn horizon(&self) -> (u64, bool) {
-        (self.replica.horizon.known(), self.replica.horizon.is_behind())
+        (self.replica.horizon().known(), self.replica.horizon().is_behind())
     }
 
     /// Whether this node has pending work for a membership change.
@@ -93,7 +88,7 @@ impl Claims<'_> {
     /// and the position.
     #[must_use]
     pub fn applied(&self, peer: NodeId) -> Option<(u64, u64, u64)> {
-        let cursor = self.peers.iter().find(|other| other.id == peer)?.stream.cursor;
+        let cursor = self.replica.stream(peer)?.cursor();
         Some((cursor.incarnation, cursor.generation, cursor.pos))
     }
 

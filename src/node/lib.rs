@@ -28,24 +28,25 @@
 //! [`backup`] merges the data of a cluster's nodes into a backup.
 
 pub use crate::{
-    admin::{
-        expiry::{CertificateEnds, expiry_warning},
-        histogram::Histogram,
-        load::Measured,
-    },
     busy::Busy,
     capacity::disk::{Fullness, Space},
+    checkpoint::ImagePart,
     claims::Claims,
-    client::state::Connected,
     commands::Loading,
+    connections::state::Connected,
     driver::{
         Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, NodeConfig, Origin,
         Proof, SentinelOptions,
     },
+    monitoring::{
+        expiry::{CertificateEnds, expiry_warning},
+        histogram::Histogram,
+        load::Measured,
+    },
     node::Node,
     numbering::StrongDatabases,
-    replica::{checkpoint::ImagePart, hlc_ms},
 };
+pub use leaderless::hlc_ms;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;
@@ -53,24 +54,29 @@ pub mod conn;
 pub mod turn;
 pub mod wire;
 
+mod accounts;
 mod admin;
 mod busy;
 mod capacity;
+mod checkpoint;
 mod claims;
 mod client;
 mod commands;
-mod ctx;
+mod connections;
 mod driver;
 mod failover;
 mod handlers;
 mod membership;
+mod monitoring;
 mod node;
 mod numbering;
 mod peers;
 mod ports;
-mod quorum;
+mod pubsub;
+mod tracking;
+
 mod refusal;
-mod replica;
+
 mod reply_to;
 mod setup;
 mod shards;

@@ -4,20 +4,17 @@ use std::collections::VecDeque;
 
 use crate::{
     Action, LinkId, NodeConfig, Origin,
-    admin::{Admin, observer::Observer, stats::Stats},
     capacity::Capacity,
+    checkpoint::Checkpoint,
     client::{Clients, Input},
-    ctx::{Ctx, Exchange, exchange},
     driver::target_of,
     failover::Failover,
     membership::Membership,
+    monitoring::{Monitoring, observer::Observer, stats::Stats},
     numbering::Numbering,
-    peers::Peers,
+    peers::{Peers, links::refill},
     ports::{cluster::ClusterPort, directory::Directory, sentinel::Sentinel},
-    quorum::Quorum,
-    replica::{
-        Replica, catch_up::HorizonParts, checkpoint::Checkpoint, removal::Removal, rounds::Rounds,
-    },
+    reply_to::ReplyTo,
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
 };
@@ -29,6 +26,7 @@ use base::{
 };
 use cluster::Cluster;
 use data::store::Store;
+use leaderless::{GarbageCollector, Quorum, Replica};
 use net::{Links, Side, Target};
 use raft::Raft;
 use strong::Engine;
@@ -43,20 +41,21 @@ pub struct Node {
     pub(crate) peers: Peers,
     pub(crate) replica: Replica,
     pub(crate) strong: Engine,
-    pub(crate) quorum: Quorum,
+    pub(crate) quorum: Quorum<ReplyTo>,
     pub(crate) cluster: Cluster,
     pub(crate) membership: Membership,
     pub(crate) failover: Failover,
     pub(crate) numbering: Numbering,
-    pub(crate) removal: Removal,
-    pub(crate) rounds: Rounds,
+    pub(crate) gc: GarbageCollector,
+    /// The format that the driver was last asked to save for the data directory.
+    pub(crate) format: Option<log::Format>,
     pub(crate) checkpoint: Checkpoint,
     /// The buffer that holds the most recent part of a checkpoint.
     pub(crate) slice: Vec<u8>,
     /// Whether the disk had room for a part of a checkpoint when it was last asked.
     pub(crate) image_room: bool,
     pub(crate) capacity: Capacity,
-    pub(crate) admin: Admin,
+    pub(crate) monitoring: Monitoring,
     pub(crate) directory: Directory,
     pub(crate) cluster_port: Option<Box<ClusterPort>>,
     pub(crate) sentinel: Option<Box<Sentinel>>,
@@ -77,14 +76,8 @@ impl Node {
         let mut rng = Rng::new(seed);
         let store = Store::new(slots, members.cluster_id(), rng.bits());
         Self {
-            replica: Replica::new(
-                store,
-                (members.me(), members.len()),
-                incarnation,
-                timing.skew_max,
-                limits.batch_keys_bits,
-            ),
-            peers: Peers::new(&members, &limits, &timing, now),
+            replica: Replica::new(store, &members, incarnation, limits, timing, now),
+            peers: Peers::new(&members, now),
             strong: Engine::new(&members, limits, timing),
             quorum: Quorum::new(&members, limits, timing),
             cluster: Cluster::new(&members, incarnation, timing.silence),
@@ -92,15 +85,15 @@ impl Node {
             failover: Failover::default(),
             numbering: Numbering::default(),
             clients: Clients::new(&members, &limits, &timing, access),
-            admin: Admin {
+            monitoring: Monitoring {
                 observer: Observer::new(&limits, synced),
                 stats: Stats::new(now, slots),
             },
             capacity: Capacity::default(),
             links: Links::default(),
             checkpoint: Checkpoint::new(now),
-            removal: Removal::default(),
-            rounds: Rounds::default(),
+            gc: GarbageCollector::default(),
+            format: None,
             slice: Vec::new(),
             image_room: true,
             actions: VecDeque::new(),
@@ -118,7 +111,7 @@ impl Node {
 
     /// Reports that a link has opened.
     pub fn handle_open(&mut self, now: Now, link: LinkId, origin: Origin) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         match origin {
             Origin::Accepted(addresses) => self.open_client(now, link, addresses),
             Origin::Dialed(route) => match (target_of(route), &mut self.shards) {
@@ -138,9 +131,9 @@ impl Node {
 
     /// Reports that a dial that the node requested has failed.
     pub fn handle_dial_failed(&mut self, now: Now, route: NodeId) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         match (target_of(route), &mut self.shards) {
-            (Target::Member(peer), _) => exchange!(self, now).on_dial_failed(peer),
+            (Target::Member(peer), _) => self.on_dial_failed(now, peer),
             (Target::Shard(shard), Some(shards)) => shards.on_dial_failed(now.mono, shard),
             (Target::Shard(_), None) => {}
         }
@@ -148,7 +141,7 @@ impl Node {
 
     /// Handles bytes received on a link, from a client or a peer.
     pub fn handle_bytes(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         if self.links.peer(link).is_some() {
             self.read_frames(now, link, bytes)
         } else if self.sentinel_at(link).is_some() {
@@ -162,7 +155,7 @@ impl Node {
 
     /// Reports that the other side of a link sends no more bytes. It may still read.
     pub fn handle_eof(&mut self, now: Now, link: LinkId) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         if self.links.peer(link).is_some() {
             self.close(now, link)
         } else if let Some(sentinel) = self.sentinel_at(link) {
@@ -176,7 +169,7 @@ impl Node {
 
     /// Reports that a link is closed in both directions.
     pub fn handle_close(&mut self, now: Now, link: LinkId) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         self.forget(now, link);
         self.forget_client(link);
         if let Some((shards, parts)) = self.shards_at(link) {
@@ -195,14 +188,14 @@ impl Node {
 
     /// Runs timers and deferred work. Call this when `poll_timeout` is due; it is harmless at other times.
     pub fn handle_timeout(&mut self, now: Now) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         self.links.handle_timeout();
         self.clients.table.write_slices();
         self.resume_clients(now);
         self.run_timers(now);
-        self.removal.look_for_expired(&mut exchange!(self, now), &self.cluster);
+        self.gc.sweeper.look_for_expired(now, &mut self.replica);
         if self.can_sweep() {
-            self.removal.sweep(&mut exchange!(self, now));
+            self.gc.sweeper.sweep(now, &mut self.replica);
         }
         self.replica.store.free_garbage();
         self.run_background(now);
@@ -213,7 +206,7 @@ impl Node {
     /// Starts a graceful shutdown: the node accepts no new requests, answers the pending ones, and sends connected
     /// peers what they lack. The driver exits once `is_drained` returns true.
     pub fn handle_shutdown(&mut self, now: Now) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         self.stopping.stops = false;
         self.peers.logs.note(now, &mut self.replica.group_commit, true);
         self.stopping.draining = Some(now.mono + self.setup.timing.drain);
@@ -253,11 +246,12 @@ impl Node {
             return [&[]; 3];
         }
         if self.replica.group_commit.holds_peers() {
-            let (now, heartbeat) = (self.admin.observer.turn_at(), self.setup.timing.heartbeat);
+            let (now, heartbeat) =
+                (self.monitoring.observer.turn_at(), self.setup.timing.heartbeat);
             let (open, delay) = (self.links.peer_mut(link), Millis(heartbeat.0 / 2));
             return [open.map_or(&[], |it| it.poll_urgent(now, delay)), &[], &[]];
         }
-        self.peers.refill(&mut self.links, link, &self.replica.store, &self.setup.limits);
+        refill(&mut self.links, link, &mut self.replica);
         [self.links.peer_mut(link).map_or(&[], |open| open.link.poll_output()), &[], &[]]
     }
 
@@ -270,7 +264,7 @@ impl Node {
                 _ => self.consume_of_client(link, count),
             };
         };
-        self.admin.stats.traffic.on_sent_to_peer(count);
+        self.monitoring.stats.traffic.on_sent_to_peer(count);
         peer.link.handle_written(count);
         if peer.is_finished() {
             self.drop_link(link);
@@ -317,8 +311,9 @@ impl Node {
         }
         let clients_owed = self.clients.table.owes();
         let peers_owed = self.peers.iter().filter(|peer| peer.links.dialed().is_some());
-        let mut peers_owed =
-            peers_owed.map(|peer| peer.stream.outbox.len() > 0 || peer.stream.repair.is_needed());
+        let mut peers_owed = peers_owed
+            .map(|peer| peer.stream(&self.replica))
+            .map(|stream| stream.outbox().len() > 0 || stream.repair().is_needed());
         let owed =
             clients_owed || peers_owed.any(|owed| owed) || !self.replica.group_commit.is_idle();
         !owed
@@ -350,7 +345,7 @@ impl Node {
     /// Returns the GC watermark: all members have the deletions up to it. Returns `None` on a node that may lack data.
     #[must_use]
     pub fn watermark(&self) -> Option<u64> {
-        self.replica.watermarks.is_sound().then(|| self.replica.watermarks.watermark().hlc)
+        self.replica.watermarks().is_sound().then(|| self.replica.watermarks().watermark().hlc)
     }
 
     /// Whether everything that this node has to log is durable.
@@ -427,7 +422,7 @@ impl Node {
     /// Returns the number of bytes that the slowest peer has not acknowledged.
     #[must_use]
     pub fn outbox_size(&self) -> usize {
-        self.peers.iter().map(|peer| peer.stream.outbox.len()).max().unwrap_or(0)
+        self.replica.streams().map(|stream| stream.outbox().len()).max().unwrap_or(0)
     }
 
     /// Returns the number of operations in progress, and the bytes that they hold. Covers the strong databases,
@@ -446,37 +441,9 @@ impl Node {
         self.clients.table.buffered()
     }
 
-    /// Borrows the state of the horizon rounds, together with the components that they act on.
-    pub(crate) const fn rounds(
-        &mut self,
-        now: Now,
-    ) -> (&mut Rounds, Exchange<'_>, HorizonParts<'_>) {
-        let Self {
-            setup,
-            members,
-            links,
-            peers,
-            replica,
-            rng,
-            rounds,
-            removal,
-            quorum,
-            cluster,
-            ..
-        } = self;
-        let parts = HorizonParts { removal, quorum, cluster };
-        (rounds, Exchange { now, setup, members, links, peers, replica, rng }, parts)
-    }
-
     /// Whether a sweep for removable records is in progress and can continue now.
     fn can_sweep(&self) -> bool {
-        self.removal.is_under_way() && !self.is_log_full()
-    }
-
-    /// Borrows the state of database 1, together with the components that it acts on.
-    pub(crate) const fn quorum(&mut self, now: Now) -> (&mut Quorum, Ctx<'_>) {
-        let Self { quorum, replica, peers, rng, .. } = self;
-        (quorum, Ctx { now, replica, peers, rng })
+        self.gc.sweeper.is_under_way() && !self.is_log_full()
     }
 
     /// Whether so many operations are in progress that clients must wait.

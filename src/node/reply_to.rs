@@ -1,17 +1,8 @@
 //! The recipient of the result of an operation of database 1 or 2.
 
-use std::borrow::Cow;
-
 use crate::{LinkId, conn::Ticket};
 use base::time::Instant;
-use data::command::op::Answer;
-
-/// The reply to a write whose outcome is unknown.
-pub(crate) const IN_DOUBT: &str =
-    "INDOUBT the write may or may not take effect; read before you retry";
-/// The reply to a relayed write that missed its deadline, so that its client may already have received INDOUBT.
-pub(crate) const TOO_LATE: Answer<'static> =
-    Answer::Error(Cow::Borrowed("NOREPLICAS no majority answered in time; not written"));
+use leaderless::Requester;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ReplyTo {
@@ -24,4 +15,14 @@ pub(crate) enum ReplyTo {
     ServedPart { part: u32, index: u16, until: Instant },
     /// One part of a request on several keys.
     Part { fan_out: u64, index: u32 },
+}
+
+impl Requester for ReplyTo {
+    fn deletes_only_volatile(&self) -> bool {
+        matches!(self, Self::Eviction { volatile: true, .. })
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        if let Self::ServedPart { until, .. } = self { Some(*until) } else { None }
+    }
 }

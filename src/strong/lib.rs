@@ -21,7 +21,6 @@
 //! |---|---|
 //! | `request_id`, `turn` | the id of a batch from another node; the inputs and the budget of a turn |
 //! | `message`, `post` | the messages between members, and their framing |
-//! | `deadlines` | how long a request waits for a majority, and for progress |
 //! | `count`, `records` | a counter that is not hashed; the pages of the command RECORDS |
 //! | `digests` | the check that all members have the same keys |
 //! | `upgrade` | the import of the keys of a release before Raft |
@@ -36,7 +35,6 @@
 
 mod client;
 mod count;
-mod deadlines;
 mod digests;
 mod engine;
 mod format;
@@ -61,7 +59,6 @@ pub use crate::{
         submission::{After, Submission, Ticket},
     },
     count::Count,
-    deadlines::Deadlines,
     digests::Digests,
     engine::{
         messages::Notification,

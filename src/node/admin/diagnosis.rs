@@ -1,277 +1,281 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
+use super::shards::shard_problems;
 use crate::{
-    admin::{
+    Node,
+    capacity::{self, disk::checkpoint_estimate, stall::STALL},
+    monitoring::{
         expiry::expiry_warning,
         problems::{Kind, Problem, size},
-        view::View,
     },
-    capacity::{self, disk::checkpoint_estimate, stall::STALL},
     peers::Service,
     refusal::Refusal,
 };
+use base::time::Now;
 
-impl View<'_> {
-    /// Returns the current problems of this node. `displacement` is the reason why it serves no data, if it is fenced.
-    pub(super) fn problems(&self, displacement: Option<&str>) -> Vec<Problem> {
-        let displaced = displacement.map(|text| (Kind::Displaced, text.to_owned()));
-        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.cluster.obstacle()?)));
-        let clock = self.peers.clock.is_wrong().then(|| {
-            let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
-            (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))
-        });
-        let disaster = (self.stats.cold_starts > 0).then(|| {
-            let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
-            (Kind::DisasterStart, text.to_owned())
-        });
-        let behind = self.catch_up_problem().map(|text| (Kind::CatchingUp, text.to_owned()));
-        let leader =
-            self.leader_problem().filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
-        let all = [
-            stuck.or_else(|| self.member_problem()),
-            leader,
-            clock,
-            disaster,
-            behind,
-            self.digest_problem(),
-        ];
-        let all = all.into_iter().flatten().chain(self.shard_problems());
-        all.chain(self.shortages()).map(|(kind, text)| Problem { kind, text }).collect()
+/// Returns the current problems of this node. `node.displacement()` is the reason why it serves no data, if it is fenced.
+pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
+    let displaced = node.displacement().map(|text| (Kind::Displaced, text.to_owned()));
+    let stuck = displaced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
+    let clock = node.replica.wall_clock.is_wrong().then(|| {
+        let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
+        (Kind::ClockWrong, format!("{}; {until}", node.replica.wall_clock.error()))
+    });
+    let disaster = (node.monitoring.stats.cold_starts > 0).then(|| {
+        let text = "disaster recovery start since this node started: the last acknowledged writes may be lost";
+        (Kind::DisasterStart, text.to_owned())
+    });
+    let behind = catch_up_problem(node).map(|text| (Kind::CatchingUp, text.to_owned()));
+    let leader =
+        leader_problem(node, now).filter(|_| stuck.is_none()).map(|text| (Kind::NoLeader, text));
+    let all = [
+        stuck.or_else(|| member_problem(node)),
+        leader,
+        clock,
+        disaster,
+        behind,
+        digest_problem(node),
+    ];
+    let all = all.into_iter().flatten().chain(shard_problems(node, now));
+    all.chain(shortages(node, now)).map(|(kind, text)| Problem { kind, text }).collect()
+}
+
+/// Returns why clients should use another node, or `None` if this node is ready.
+pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
+    if !node.members.own().stays() {
+        return Some("leaving: this node is being removed from the cluster".to_owned());
     }
+    // A shortage of disk or memory, or an outage of another shard, affects all nodes alike, so they must keep
+    // serving what they can.
+    let keeps_away = |problem: &&Problem| match problem.kind {
+        Kind::DiskFull => node.capacity.disk.is_cut_off && node.members.len() > 1,
+        Kind::CatchingUp => true,
+        Kind::ShardBehind => node.strong.is_forgotten(),
+        Kind::ShardDown => false,
+        kind => kind.is_critical() && kind != Kind::MemoryFull,
+    };
+    let problem = problems.iter().find(keeps_away);
+    problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
+}
 
-    /// Returns why clients should use another node, or `None` if this node is ready.
-    pub(super) fn unready(&self, problems: &[Problem]) -> Option<String> {
-        if !self.members.own().stays() {
-            return Some("leaving: this node is being removed from the cluster".to_owned());
-        }
-        // A shortage of disk or memory, or an outage of another shard, affects all nodes alike, so they must keep
-        // serving what they can.
-        let keeps_away = |problem: &&Problem| match problem.kind {
-            Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
-            Kind::CatchingUp => true,
-            Kind::ShardBehind => self.strong.is_forgotten(),
-            Kind::ShardDown => false,
-            kind => kind.is_critical() && kind != Kind::MemoryFull,
-        };
-        let problem = problems.iter().find(keeps_away);
-        problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
-    }
+/// Returns the problems to log: resource shortages, a missing leader and problems of shards. The other problems are
+/// logged where they are found.
+pub(crate) fn problems_to_log(
+    node: &Node,
+    now: Now,
+) -> impl Iterator<Item = (Kind, String)> + use<> {
+    let leader = leader_problem(node, now).filter(|_| node.strong.import().is_done());
+    shortages(node, now)
+        .chain(leader.map(|text| (Kind::NoLeader, text)))
+        .chain(shard_problems(node, now))
+}
 
-    /// Returns the problems to log: resource shortages, a missing leader and problems of shards. The other problems are
-    /// logged where they are found.
-    pub(crate) fn problems_to_log(&self) -> impl Iterator<Item = (Kind, String)> + use<> {
-        let leader = self.leader_problem().filter(|_| self.strong.import().is_done());
-        self.shortages()
-            .chain(leader.map(|text| (Kind::NoLeader, text)))
-            .chain(self.shard_problems())
-    }
+fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
+    let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node));
+    [disk_full, disk_low, full, low, setting_problem(node), refusal_problem(node, now)]
+        .into_iter()
+        .chain(stall_problems(node))
+        .chain(certificate_problems(node, now))
+        .flatten()
+}
 
-    fn shortages(&self) -> impl Iterator<Item = (Kind, String)> + use<> {
-        let ([disk_full, disk_low], [full, low]) = (self.disk_problems(), self.memory_problems());
-        [disk_full, disk_low, full, low, self.setting_problem(), self.refusal_problem()]
-            .into_iter()
-            .chain(self.stall_problems())
-            .chain(self.certificate_problems())
-            .flatten()
-    }
-
-    /// Returns the problems for a stalled disk at this node and at its peers. A write that waits for space on a full
-    /// disk is reported as a different problem.
-    fn stall_problems(&self) -> [Option<(Kind, String)>; 2] {
-        let is_stalled = self.capacity.stalls.is_stalled() && !self.capacity.disk.is_stalled();
-        let own = is_stalled.then(|| {
-            let text = format!(
-                "a write to the disk has taken more than {} s, so this node does not store writes in time; check \
-                 the disk, and stop no other node meanwhile",
-                STALL.0 / 1000
-            );
-            (Kind::DiskStalled, text)
-        });
-        let stalled = self.peers.iter().filter(|peer| peer.health.is_stalled());
-        let names = stalled.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
-        let others = (!names.is_empty()).then(|| {
-            let advice = "check the disk there, and stop no other node meanwhile";
-            (Kind::MemberStalled, format!("the disk of {names} has stalled; {advice}"))
-        });
-        [own, others]
-    }
-
-    fn setting_problem(&self) -> Option<(Kind, String)> {
-        if self.numbering.is_stored() {
-            let text = "--strong-databases all has no effect at this node, because the cluster was switched to \
-                        default; remove the flag, or run quorate strong-databases all";
-            return self
-                .numbering
-                .overrides_flag()
-                .then(|| (Kind::DatabasesDiffer, text.to_owned()));
-        }
-        let own = self.strong.all_are_strong();
-        let others = self.peers.iter().filter(|peer| {
-            peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own
-        });
-        let others = others.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
-        let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
+/// Returns the problems for a stalled disk at this node and at its peers. A write that waits for space on a full
+/// disk is reported as a different problem.
+fn stall_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
+    let is_stalled = node.capacity.stalls.is_stalled() && !node.capacity.disk.is_stalled();
+    let own = is_stalled.then(|| {
         let text = format!(
-            "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
-             databases there; restart nodes until all have the same setting, or run quorate strong-databases"
+            "a write to the disk has taken more than {} s, so this node does not store writes in time; check \
+             the disk, and stop no other node meanwhile",
+            STALL.0 / 1000
         );
-        (!others.is_empty()).then_some((Kind::DatabasesDiffer, text))
-    }
+        (Kind::DiskStalled, text)
+    });
+    let stalled = node.peers.iter().filter(|peer| peer.health.is_stalled());
+    let names = stalled.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+    let others = (!names.is_empty()).then(|| {
+        let advice = "check the disk there, and stop no other node meanwhile";
+        (Kind::MemberStalled, format!("the disk of {names} has stalled; {advice}"))
+    });
+    [own, others]
+}
 
-    fn refusal_problem(&self) -> Option<(Kind, String)> {
-        let text = "in the last 10 minutes clients were refused in database 1 or 2, which are not strong and lack most \
-                    commands; let them use 0 or 3 to 15, or run quorate strong-databases all";
-        self.numbering
-            .has_recent_refusal(self.now.mono)
-            .then(|| (Kind::DatabaseRefusals, text.to_owned()))
+fn setting_problem(node: &Node) -> Option<(Kind, String)> {
+    if node.numbering.is_stored() {
+        let text = "--strong-databases all has no effect at this node, because the cluster was switched to \
+                    default; remove the flag, or run quorate strong-databases all";
+        return node.numbering.overrides_flag().then(|| (Kind::DatabasesDiffer, text.to_owned()));
     }
+    let own = node.strong.all_are_strong();
+    let others = node
+        .peers
+        .iter()
+        .filter(|peer| peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own);
+    let others = others.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+    let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
+    let text = format!(
+        "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
+         databases there; restart nodes until all have the same setting, or run quorate strong-databases"
+    );
+    (!others.is_empty()).then_some((Kind::DatabasesDiffer, text))
+}
 
-    fn digest_problem(&self) -> Option<(Kind, String)> {
-        let (differed, checked) = (self.strong.digests().differed, self.strong.digests().checked);
-        let text = || {
-            format!(
-                "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its \
-                 start; keep a copy of each directory, and replace that of the node which differs from the others"
-            )
-        };
-        (differed > 0).then(|| (Kind::KeysDiffer, text()))
-    }
+fn refusal_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+    let text = "in the last 10 minutes clients were refused in database 1 or 2, which are not strong and lack most \
+                commands; let them use 0 or 3 to 15, or run quorate strong-databases all";
+    node.numbering.has_recent_refusal(now.mono).then(|| (Kind::DatabaseRefusals, text.to_owned()))
+}
 
-    fn member_problem(&self) -> Option<(Kind, String)> {
-        let down = self.peers.iter().filter(|peer| !peer.links.is_live());
-        let down = down.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
-        if self.capacity.disk.is_cut_off {
-            None
-        } else if self.peers.service == Service::Relayed && down.is_empty() {
-            let text = "this node is joining the cluster, and passes requests to the others; wait";
-            Some((Kind::NoMajority, text.to_owned()))
-        } else if !self.cluster.votes() || !self.peers.have_quorum() {
-            let why = Refusal::of(self.cluster, "this node does not vote");
-            let advice = if down.is_empty() {
-                "wait".to_owned()
-            } else {
-                format!("start {down}, or check the network")
-            };
-            Some((
-                Kind::NoMajority,
-                format!("{why}; the levels strong and quorum refuse requests here; {advice}"),
-            ))
-        } else {
-            let mut text = format!("can't reach {down}; start what is down, or check the network");
-            for peer in self.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
-                text += &format!(
-                    "; {} ran an earlier release when last heard: upgrade it",
-                    self.members.name(peer.id)
-                );
-            }
-            (!down.is_empty()).then_some((Kind::MemberDown, text))
-        }
-    }
-
-    fn disk_problems(&self) -> [Option<(Kind, String)>; 2] {
-        let disk = &self.capacity.disk;
-        let is_full = disk.is_full(&self.replica.store);
-        let is_low = disk.is_low(&self.replica.store) || self.checkpoint.has_no_room;
-        let low = disk.space.bytes.filter(|_| is_low).map(|(free, total)| {
-            let [free, total, needed] =
-                [free, total, checkpoint_estimate(&self.replica.store)].map(size);
-            let left = format!("{free} of {total} are left, and a checkpoint needs {needed}");
-            (Kind::DiskLow, format!("the disk is filling up: {left}; free some space"))
-        });
-        let full = is_full.then(|| {
-            let is_apart = disk.is_cut_off && self.members.len() > 1;
-            let apart = if is_apart { " and has disconnected from its peers" } else { "" };
-            let advice = "free some space or delete keys, and it goes on by itself";
-            (
-                Kind::DiskFull,
-                format!("the disk is full, so this node refuses writes{apart}; {advice}"),
-            )
-        });
-        [full, low]
-    }
-
-    fn memory_problems(&self) -> [Option<(Kind, String)>; 2] {
-        let (store, settings) = (&self.replica.store, &self.observer.settings);
-        let (counted, limit) = (capacity::counted(store), settings.memory_max);
-        let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
-        let full = self.capacity.is_out_of_memory(store, settings).then(|| {
-            if counted > store.memory().0 {
-                let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
-                            down: start these, or raise the limit";
-                return (Kind::MemoryFull, text.to_owned());
-            }
-            let text = format!(
-                "the data exceed max-memory, so writes are refused; delete keys, raise the limit, or change \
-                 max-memory-policy ({}) or max-memory-databases ({})",
-                settings.policy, settings.caches
-            );
-            (Kind::MemoryFull, text)
-        });
-        let measured = self.stats.load.measured.unwrap_or_default();
-        let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
-            Some((resident, allowed)) if is_near(resident, allowed) => Some(format!(
-                "the process uses {} of the {} that the system allows; add memory, or lower max-memory",
-                size(resident),
-                size(allowed)
-            )),
-            _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(format!(
-                "the data take {}, and max-memory is {}; delete keys, or raise the limit",
-                size(counted),
-                size(limit)
-            )),
-            _ => None,
-        };
-        [full, low.map(|text| (Kind::MemoryLow, text))]
-    }
-
-    fn certificate_problems(&self) -> [Option<(Kind, String)>; 2] {
-        let ends =
-            self.stats.load.measured.map(|measured| measured.certificate_ends).unwrap_or_default();
-        let when = |end_s: Option<u64>| expiry_warning(end_s?, self.now.wall_ms / 1000);
-        let own = when(ends.own_s).map(|when| {
-            let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";
-            (Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}"))
-        });
-        let authority = when(ends.authority_s).map(|when| {
-            let advice =
-                "renew it, also at the clients, or remove it if it is not used; then send SIGHUP";
-            (Kind::AuthorityExpires, format!("an authority in the file of tls-ca {when}; {advice}"))
-        });
-        [own, authority]
-    }
-
-    /// Describes the problem if this node has no usable leader. Requests wait for an election, so an election that ends
-    /// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
-    /// missing majority is reported as a different problem.
-    fn leader_problem(&self) -> Option<String> {
-        let (since, is_founded) = (self.stats.leaderless_since?, self.strong.import().is_done());
-        let is_late = since + self.setup.timing.request <= self.now.mono || !is_founded;
-        if !is_late || !self.cluster.votes() || !self.peers.have_quorum() {
-            return None;
-        }
-        let why = match self.strong.raft().leader() {
-            None => "this node hears no leader; check the network between the members".to_owned(),
-            Some(_) if !is_founded => {
-                "the leader begins the log, with the keys of an earlier release if there are any; wait".to_owned()
-            }
-            Some(id) if id == self.members.me() => {
-                "this node is elected, but no majority stores its entries; check disks and network".to_owned()
-            }
-            Some(id) => format!("this node can't reach the leader {id}; check the network"),
-        };
-        Some(format!("the strong databases refuse requests here: {why}"))
-    }
-
-    /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
-    fn catch_up_problem(&self) -> Option<&'static str> {
-        if !self.admission.serves() {
-            return Some(
-                "this node fetches the users from the other members, and serves no client before; wait",
-            );
-        }
-        (self.observer.is_catching_up && self.cluster.votes() && self.peers.have_quorum()).then_some(
-            "this node fetches what was written while it was away; KEYS, SCAN, DBSIZE and database 2 may miss \
-             keys here; wait",
+fn digest_problem(node: &Node) -> Option<(Kind, String)> {
+    let (differed, checked) = (node.strong.digests().differed, node.strong.digests().checked);
+    let text = || {
+        format!(
+            "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its \
+             start; keep a copy of each directory, and replace that of the node which differs from the others"
         )
+    };
+    (differed > 0).then(|| (Kind::KeysDiffer, text()))
+}
+
+fn member_problem(node: &Node) -> Option<(Kind, String)> {
+    let down = node.peers.iter().filter(|peer| !peer.links.is_live());
+    let down = down.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+    if node.capacity.disk.is_cut_off {
+        None
+    } else if node.peers.service == Service::Relayed && down.is_empty() {
+        let text = "this node is joining the cluster, and passes requests to the others; wait";
+        Some((Kind::NoMajority, text.to_owned()))
+    } else if !node.cluster.votes() || !node.peers.have_quorum() {
+        let why = Refusal::of(&node.cluster, "this node does not vote");
+        let advice = if down.is_empty() {
+            "wait".to_owned()
+        } else {
+            format!("start {down}, or check the network")
+        };
+        Some((
+            Kind::NoMajority,
+            format!("{why}; the levels strong and quorum refuse requests here; {advice}"),
+        ))
+    } else {
+        let mut text = format!("can't reach {down}; start what is down, or check the network");
+        for peer in node.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
+            text += &format!(
+                "; {} ran an earlier release when last heard: upgrade it",
+                node.members.name(peer.id)
+            );
+        }
+        (!down.is_empty()).then_some((Kind::MemberDown, text))
     }
+}
+
+fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
+    let disk = &node.capacity.disk;
+    let is_full = disk.is_full(&node.replica.store);
+    let is_low = disk.is_low(&node.replica.store) || node.checkpoint.has_no_room;
+    let low = disk.space.bytes.filter(|_| is_low).map(|(free, total)| {
+        let [free, total, needed] =
+            [free, total, checkpoint_estimate(&node.replica.store)].map(size);
+        let left = format!("{free} of {total} are left, and a checkpoint needs {needed}");
+        (Kind::DiskLow, format!("the disk is filling up: {left}; free some space"))
+    });
+    let full = is_full.then(|| {
+        let is_apart = disk.is_cut_off && node.members.len() > 1;
+        let apart = if is_apart { " and has disconnected from its peers" } else { "" };
+        let advice = "free some space or delete keys, and it goes on by itself";
+        (Kind::DiskFull, format!("the disk is full, so this node refuses writes{apart}; {advice}"))
+    });
+    [full, low]
+}
+
+fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
+    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
+    let (counted, limit) = (capacity::counted(store), settings.memory_max);
+    let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
+    let full = node.capacity.is_out_of_memory(store, settings).then(|| {
+        if counted > store.memory().0 {
+            let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
+                        down: start these, or raise the limit";
+            return (Kind::MemoryFull, text.to_owned());
+        }
+        let text = format!(
+            "the data exceed max-memory, so writes are refused; delete keys, raise the limit, or change \
+             max-memory-policy ({}) or max-memory-databases ({})",
+            settings.policy, settings.caches
+        );
+        (Kind::MemoryFull, text)
+    });
+    let measured = node.monitoring.stats.load.measured.unwrap_or_default();
+    let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
+        Some((resident, allowed)) if is_near(resident, allowed) => Some(format!(
+            "the process uses {} of the {} that the system allows; add memory, or lower max-memory",
+            size(resident),
+            size(allowed)
+        )),
+        _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(format!(
+            "the data take {}, and max-memory is {}; delete keys, or raise the limit",
+            size(counted),
+            size(limit)
+        )),
+        _ => None,
+    };
+    [full, low.map(|text| (Kind::MemoryLow, text))]
+}
+
+fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
+    let ends = node
+        .monitoring
+        .stats
+        .load
+        .measured
+        .map(|measured| measured.certificate_ends)
+        .unwrap_or_default();
+    let when = |end_s: Option<u64>| expiry_warning(end_s?, now.wall_ms / 1000);
+    let own = when(ends.own_s).map(|when| {
+        let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";
+        (Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}"))
+    });
+    let authority = when(ends.authority_s).map(|when| {
+        let advice =
+            "renew it, also at the clients, or remove it if it is not used; then send SIGHUP";
+        (Kind::AuthorityExpires, format!("an authority in the file of tls-ca {when}; {advice}"))
+    });
+    [own, authority]
+}
+
+/// Describes the problem if this node has no usable leader. Requests wait for an election, so an election that ends
+/// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
+/// missing majority is reported as a different problem.
+fn leader_problem(node: &Node, now: Now) -> Option<String> {
+    let (since, is_founded) =
+        (node.monitoring.stats.leaderless_since?, node.strong.import().is_done());
+    let is_late = since + node.setup.timing.request <= now.mono || !is_founded;
+    if !is_late || !node.cluster.votes() || !node.peers.have_quorum() {
+        return None;
+    }
+    let why = match node.strong.raft().leader() {
+        None => "this node hears no leader; check the network between the members".to_owned(),
+        Some(_) if !is_founded => {
+            "the leader begins the log, with the keys of an earlier release if there are any; wait"
+                .to_owned()
+        }
+        Some(id) if id == node.members.me() => {
+            "this node is elected, but no majority stores its entries; check disks and network"
+                .to_owned()
+        }
+        Some(id) => format!("this node can't reach the leader {id}; check the network"),
+    };
+    Some(format!("the strong databases refuse requests here: {why}"))
+}
+
+/// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
+fn catch_up_problem(node: &Node) -> Option<&'static str> {
+    if !node.clients.accounts.admission.serves() {
+        return Some(
+            "this node fetches the users from the other members, and serves no client before; wait",
+        );
+    }
+    (node.monitoring.observer.is_catching_up && node.cluster.votes() && node.peers.have_quorum()).then_some(
+        "this node fetches what was written while it was away; KEYS, SCAN, DBSIZE and database 2 may miss \
+         keys here; wait",
+    )
 }

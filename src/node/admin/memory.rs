@@ -1,7 +1,7 @@
 //! Memory usage: MEMORY STATS, and MEMORY DOCTOR, which evaluates the same figures. Fields have Redis' names where they
 //! mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
-use crate::admin::{lag::Behind, view::View};
+use crate::{Node, monitoring::lag::Behind};
 use base::{proto::reply::ReplyWriter, record::Db};
 use data::store::{RECORD_COST, strong::StrongDb};
 
@@ -38,53 +38,53 @@ pub(crate) struct Account {
     dataset: u64,
 }
 
-impl View<'_> {
-    /// Returns the bytes in use for each purpose. Including `other`, they add up to the memory of the process.
-    pub(super) fn memory_by_purpose(&self) -> [(&'static str, u64); 8] {
-        let Account { resident, peers, buffers, log, undo, .. } = self.account();
-        let ((values, dead), usage) = (self.replica.store.memory(), self.capacity.usage.size());
-        let known = values + dead + usage + peers + buffers + log + undo;
-        [
-            ("data", values),
-            ("tombstones", dead),
-            ("eviction", usage),
-            ("replication", peers),
-            ("clients", buffers),
-            ("log", log),
-            ("undo", undo),
-            ("other", resident.unwrap_or(0).saturating_sub(known)),
-        ]
-    }
+/// Returns the bytes in use for each purpose. Including `other`, they add up to the memory of the process.
+pub(super) fn memory_by_purpose(node: &Node) -> [(&'static str, u64); 8] {
+    let Account { resident, peers, buffers, log, undo, .. } = account(node);
+    let ((values, dead), usage) = (node.replica.store.memory(), node.capacity.usage.size());
+    let known = values + dead + usage + peers + buffers + log + undo;
+    [
+        ("data", values),
+        ("tombstones", dead),
+        ("eviction", usage),
+        ("replication", peers),
+        ("clients", buffers),
+        ("log", log),
+        ("undo", undo),
+        ("other", resident.unwrap_or(0).saturating_sub(known)),
+    ]
+}
 
-    pub(crate) fn account(&self) -> Account {
-        let store = &self.replica.store;
-        let streams: u64 = self.peers.iter().map(|peer| peer.stream.outbox.len() as u64).sum();
-        let owed = self.peers.iter().map(|peer| Behind::of(peer, self.strong).bytes);
-        let mut records = [0; StrongDb::COUNT];
-        for db in Db::ALL {
-            records[db.index()] = store.live(db) + store.tombstones(db);
-        }
-        // At this point `records[0]` counts the keys of all strong databases. Move each count to its own number.
-        for (db, at) in StrongDb::all().zip(0..).skip(1) {
-            let keys = store.strong.counts(db).keys;
-            (records[0], records[at]) = (records[0] - keys, records[at] + keys);
-        }
-        let sum = |count: fn(&data::store::Store, Db) -> u64| {
-            Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
-        };
-        Account {
-            resident: self.stats.load.resident(),
-            peers: streams + self.strong.entries_size(),
-            peer_most: owed.max().unwrap_or(0),
-            buffers: self.clients.buffered as u64,
-            clients: self.clients.open as u64,
-            log: self.replica.group_commit.gathered() as u64,
-            undo: store.strong.overhead() as u64,
-            records,
-            keys: sum(|store, db| store.live(db)),
-            tombstones: sum(|store, db| store.tombstones(db)),
-            dataset: sum(|store, db| store.bytes(db)),
-        }
+pub(crate) fn account(node: &Node) -> Account {
+    let store = &node.replica.store;
+    let streams: u64 =
+        node.peers.iter().map(|peer| peer.stream(&node.replica).outbox().len() as u64).sum();
+    let owed =
+        node.peers.iter().map(|peer| Behind::of(peer.stream(&node.replica), &node.strong).bytes);
+    let mut records = [0; StrongDb::COUNT];
+    for db in Db::ALL {
+        records[db.index()] = store.live(db) + store.tombstones(db);
+    }
+    // At this point `records[0]` counts the keys of all strong databases. Move each count to its own number.
+    for (db, at) in StrongDb::all().zip(0..).skip(1) {
+        let keys = store.strong.counts(db).keys;
+        (records[0], records[at]) = (records[0] - keys, records[at] + keys);
+    }
+    let sum = |count: fn(&data::store::Store, Db) -> u64| {
+        Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
+    };
+    Account {
+        resident: node.monitoring.stats.load.resident(),
+        peers: streams + node.strong.entries_size(),
+        peer_most: owed.max().unwrap_or(0),
+        buffers: node.clients.census(&node.strong).buffered as u64,
+        clients: node.clients.census(&node.strong).open as u64,
+        log: node.replica.group_commit.gathered() as u64,
+        undo: store.strong.overhead() as u64,
+        records,
+        keys: sum(|store, db| store.live(db)),
+        tombstones: sum(|store, db| store.tombstones(db)),
+        dataset: sum(|store, db| store.bytes(db)),
     }
 }
 

@@ -2,10 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::{
-    admin::{lag::Behind, view::View},
-    peers::Peer,
-};
+use super::{diagnosis::problems, leader::leader, shards::shard_report};
+use crate::{Node, monitoring::lag::Behind, peers::Peer};
+
 use base::time::{Millis, Now};
 use cluster::Cluster;
 
@@ -24,7 +23,7 @@ pub(crate) enum Part {
 
 impl Part {
     /// Returns the state of this node.
-    pub(crate) fn own(View { cluster, .. }: &View<'_>) -> Self {
+    pub(crate) fn own(cluster: &Cluster) -> Self {
         if cluster.votes() {
             Self::Voting
         } else if cluster.is_recovering() || cluster.is_lost() || cluster.is_member() {
@@ -54,84 +53,78 @@ impl Part {
     }
 }
 
-impl View<'_> {
-    /// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
-    pub(crate) fn status(&self, displacement: Option<&str>, change: Option<String>) -> String {
-        let (members, me) = (self.members, self.members.me());
-        let (reached, count, needed) = self.peers.tally(self.cluster.votes());
-        let own = Part::own(self);
-        let reach = if reached >= needed { "reached" } else { "not reached" };
-        let (leader, term) = (self.leader(), self.strong.raft().term().0);
-        let (requests, size) = self.in_progress;
-        let mut text = String::new();
-        // Writing to a string can't fail.
-        let mut line = |words: std::fmt::Arguments<'_>| {
-            let _ = writeln!(text, "{words}");
-        };
-        line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
-        line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
-        for problem in self.problems(displacement) {
-            if let Some(label) = problem.kind.label() {
-                line(format_args!("{label:<10} {}", problem.text));
-            }
+/// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
+pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
+    let (members, me) = (&node.members, node.members.me());
+    let (reached, count, needed) = node.peers.tally(node.cluster.votes());
+    let own = Part::own(&node.cluster);
+    let reach = if reached >= needed { "reached" } else { "not reached" };
+    let (leader, term) = (leader(node), node.strong.raft().term().0);
+    let (requests, size) = node.under_way();
+    let mut text = String::new();
+    // Writing to a string can't fail.
+    let mut line = |words: std::fmt::Arguments<'_>| {
+        let _ = writeln!(text, "{words}");
+    };
+    line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
+    line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
+    for problem in problems(node, now) {
+        if let Some(label) = problem.kind.label() {
+            line(format_args!("{label:<10} {}", problem.text));
         }
-        if let Some(change) = change {
-            line(format_args!("change     {change}"));
-        }
-        if let Some(report) = self.shard_report() {
-            line(format_args!("shard      {}", report.place()));
-            report.moves().into_iter().for_each(|moves| line(format_args!("moves      {moves}")));
-        }
-        if self.setup.access.trusts_network {
-            line(format_args!(
-                "network    trusted (--trust-network): whoever reaches this node can read and change all data"
-            ));
-        }
-        match leader {
-            Some(id) => line(format_args!("leader     {id} {}, term {term}", members.name(id))),
-            None => line(format_args!("leader     none known, term {term}")),
-        }
-        let (commit, applied) =
-            (self.strong.raft().leader_commit().0, self.strong.applied().index.0);
-        let rest =
-            if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
-        line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
+    }
+    if let Some(change) = change {
+        line(format_args!("change     {change}"));
+    }
+    if let Some(report) = shard_report(node, now) {
+        line(format_args!("shard      {}", report.place()));
+        report.moves().into_iter().for_each(|moves| line(format_args!("moves      {moves}")));
+    }
+    if node.setup.access.trusts_network {
         line(format_args!(
-            "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
-            self.strong.waiting_for_leader()
+            "network    trusted (--trust-network): whoever reaches this node can read and change all data"
         ));
-        for member in members.ids() {
-            let name = members.name(member);
-            let leads = if leader == Some(member) { ", leads" } else { "" };
-            let what = match self.peers.iter().find(|peer| peer.id == member) {
-                Some(peer) => {
-                    let lag = lag(self.now, peer, Behind::of(peer, self.strong));
-                    format!("{}{leads}, {lag}", self.state(peer))
-                }
-                None => format!("this node, {}{leads}", own.name()),
-            };
-            line(format_args!("member     {member} {name}: {what}"));
-        }
-        text
     }
+    match leader {
+        Some(id) => line(format_args!("leader     {id} {}, term {term}", members.name(id))),
+        None => line(format_args!("leader     none known, term {term}")),
+    }
+    let (commit, applied) = (node.strong.raft().leader_commit().0, node.strong.applied().index.0);
+    let rest =
+        if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
+    line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
+    line(format_args!(
+        "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
+        node.strong.waiting_for_leader()
+    ));
+    for member in members.ids() {
+        let name = members.name(member);
+        let leads = if leader == Some(member) { ", leads" } else { "" };
+        let what = match node.peers.iter().find(|peer| peer.id == member) {
+            Some(peer) => {
+                let lag = lag(now, peer, Behind::of(peer.stream(&node.replica), &node.strong));
+                format!("{}{leads}, {lag}", state(node, now, peer))
+            }
+            None => format!("this node, {}{leads}", own.name()),
+        };
+        line(format_args!("member     {member} {name}: {what}"));
+    }
+    text
+}
 
-    pub(super) fn state(&self, peer: &Peer) -> String {
-        let link = peer
-            .links
-            .dialed()
-            .filter(|_| peer.links.is_live())
-            .and_then(|link| self.links.peer(link));
-        let Some(open) = link else { return "unreachable".to_owned() };
-        let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
-        let up = if open.link.alive_at() + silence <= self.now.mono { "suspect" } else { "up" };
-        let disk = if peer.health.is_stalled() { ", disk stalled" } else { "" };
-        format!("{up}, {}{disk}", Part::of(peer, self.cluster).name())
-    }
+pub(super) fn state(node: &Node, now: Now, peer: &Peer) -> String {
+    let link =
+        peer.links.dialed().filter(|_| peer.links.is_live()).and_then(|link| node.links.peer(link));
+    let Some(open) = link else { return "unreachable".to_owned() };
+    let silence = Millis(node.setup.timing.heartbeat.0 * MISSED);
+    let up = if open.link.alive_at() + silence <= now.mono { "suspect" } else { "up" };
+    let disk = if peer.health.is_stalled() { ", disk stalled" } else { "" };
+    format!("{up}, {}{disk}", Part::of(peer, &node.cluster).name())
 }
 
 /// Describes how much a peer has not acknowledged. What an unreachable peer lacks is unknown: other nodes write too,
 /// and the peer may come back with an empty disk.
-fn lag(now: Now, peer: &Peer, Behind { bytes, entries, is_far }: Behind) -> String {
+fn lag(now: Now, peer: &Peer, Behind { bytes, entries, is_far, .. }: Behind) -> String {
     if !peer.links.is_live() {
         return format!("not heard for {} s", now.mono.since(peer.links.alive_at()).0 / 1000);
     }

@@ -7,12 +7,13 @@
 //! Only a checkpoint frees the space of deleted keys, and it is written beside the files that it replaces. So the data
 //! may grow only as long as a checkpoint still fits.
 
-use crate::replica::{Replica, checkpoint::Checkpoint};
+use crate::checkpoint::Checkpoint;
 use base::{
     record::Db,
     time::{Instant, Millis, Now},
 };
 use data::store::Store;
+use leaderless::Replica;
 use log::ENTRY_HEAD_SIZE;
 
 /// Time after which the writes that were in flight when the disk stalled have arrived.

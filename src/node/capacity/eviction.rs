@@ -81,6 +81,7 @@ pub(crate) struct Cache<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) usage: &'a Usage,
     pub(crate) peers: &'a Peers,
+    pub(crate) is_clock_wrong: bool,
     /// Number of members that make a majority.
     pub(crate) quorum: usize,
     /// Whether the log currently accepts no writes, because its backlog is full or the disk has stalled.
@@ -120,7 +121,7 @@ impl Eviction {
         self.due_at = loop {
             if excess(cache.store, cache.settings) <= self.pending {
                 break None;
-            } else if cache.is_held_up || cache.peers.clock.is_wrong() {
+            } else if cache.is_held_up || cache.is_clock_wrong {
                 break Some(now.mono + PAUSE);
             } else if let Some(victim) = self.victims.pop() {
                 if let Some(size) = self.confirm(&victim, cache) {

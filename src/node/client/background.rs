@@ -7,17 +7,18 @@
 
 use std::collections::VecDeque;
 
+use super::fan_out::FanOuts;
 use crate::{
     LinkId,
-    client::{connections::Connections, fan_out::FanOuts, state::Caller},
-    replica::{
-        Replica,
-        keyspace::{KeySearch, RandomSearch},
-    },
+    connections::{Connections, state::Caller},
     reply_to::ReplyTo,
 };
 use base::record::Db;
 use data::command::op::KeptOp;
+use leaderless::{
+    Replica,
+    keyspace::{KeySearch, RandomSearch},
+};
 use log::Batch;
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.

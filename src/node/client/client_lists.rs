@@ -5,9 +5,10 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
+use super::copies::Copies;
 use crate::{
     LinkId,
-    client::{connections::Connections, copies::Copies, state::Caller},
+    connections::{Connections, state::Caller},
     wire::{FRAME_SIZE_MAX, Frame},
 };
 use base::{

@@ -1,7 +1,8 @@
 //! What WAIT and REPLICAS consult to learn which members hold a write.
 
-use crate::{peers::Peers, replica::Replica};
+use crate::peers::Peers;
 use base::{limits::Timing, members::Members, time::Now};
+use leaderless::Replica;
 use log::Batch;
 use strong::Engine;
 

@@ -5,9 +5,10 @@ use std::{
     hash::{Hash, Hasher},
 };
 
-use crate::{client::state::Caller, reply_to::IN_DOUBT};
+use crate::connections::state::Caller;
 use base::{proto::Stored, record::Db, time::Instant};
 use data::command::{Spec, op::Answer};
+use leaderless::IN_DOUBT;
 
 const IN_PART: &str = "INDOUBT only a part of this write was carried out: ";
 

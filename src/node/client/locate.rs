@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
+use super::copies::Copies;
 use crate::{
     LinkId,
-    client::{connections::Connections, copies::Copies, state::Caller},
-    replica::Replica,
+    connections::{Connections, state::Caller},
     wire::{Frame, SILENT, TOMBSTONE},
 };
 use base::{
@@ -14,6 +14,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::store::strong::StrongDb;
+use leaderless::Replica;
 use log::Batch;
 
 /// How long members have to answer.

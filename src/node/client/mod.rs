@@ -1,23 +1,21 @@
 //! The clients of a node, and those of their requests that wait for something outside the databases.
 //!
-//! [`connections`] owns the connections. Each other module owns one kind of request or waiting state, and is passed the
-//! connections when it has to reply. [`Clients`] has the logic that involves several of them.
+//! Each module owns one kind of request, and is passed the [connections](crate::connections) when it has to reply.
+//! [`Clients`] owns them all, and has the logic that involves several of them.
 
 use std::collections::VecDeque;
 
 use crate::{
     Access, Addresses, LinkId, Proof,
-    admin::{Admin, load::Asked, monitor::Monitors, stats::Stats, view::ClientCounts},
-    client::{
-        accounts::Accounts,
-        admission::Admission,
-        connections::Connections,
+    accounts::{Accounts, admission::Admission, events, is_local, is_user},
+    conn::{Connection, Ticket},
+    connections::{
+        Connections, list,
         state::{Caller, Client, ClientInfo, Wrote},
     },
-    conn::{Connection, Ticket},
+    monitoring::{Monitoring, load::Asked, monitor::Monitors, stats::Stats},
     numbering,
-    peers::Peers,
-    replica::Replica,
+    pubsub::Listeners,
     reply_to::ReplyTo,
 };
 use base::{
@@ -33,43 +31,47 @@ use data::{
     command::{op::Answer, parameters::Settings},
     tx::RecordExecutor,
 };
+use leaderless::Replica;
 use log::Batch;
 
-pub(crate) mod accounts;
-pub(crate) mod admission;
 pub(crate) mod background;
-pub(crate) mod catalog_writer;
+
 mod client_lists;
-pub(crate) mod connections;
+
 mod copies;
-pub(crate) mod default_user;
-pub(crate) mod entrance;
+
 pub(crate) mod fan_out;
 
-pub(crate) mod list;
-pub(crate) mod listeners;
-pub(crate) mod local;
 mod locate;
 mod pause;
 mod revocation;
-pub(crate) mod script_records;
-pub(crate) mod scripts;
+
 pub(crate) mod sleep;
-pub(crate) mod state;
+
 pub(crate) mod strong;
-mod unauthenticated;
+
 mod unblock;
 pub(crate) mod wait;
 
 pub(crate) use crate::conn::Input;
 pub(crate) use {copies::Copies, locate::Holding};
 
+/// Figures about the connections of clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientCounts {
+    pub(crate) open: usize,
+    /// Number of clients that are blocked on a key or in WAIT.
+    pub(crate) blocked: usize,
+    /// Bytes in the buffers of all clients.
+    pub(crate) buffered: usize,
+}
+
 /// The connections of clients, and their requests that are under way outside the databases.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Clients {
     pub(crate) table: Connections,
     pub(crate) accounts: Accounts,
-    pub(crate) scripts: scripts::Scripts,
+
     pub(crate) executor: RecordExecutor,
     pub(crate) fan_outs: fan_out::FanOuts,
     /// Answers to operations on this node's replica, each waiting for a batch of the log to become durable.
@@ -78,7 +80,7 @@ pub(crate) struct Clients {
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
     pub(crate) named: client_lists::ClientLists,
-    pub(crate) listeners: listeners::Listeners,
+    pub(crate) listeners: Listeners,
     pub(crate) background: background::Background,
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
@@ -94,8 +96,12 @@ impl Clients {
     pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing, access: Access) -> Self {
         Self {
             table: Connections::new(*limits),
-            accounts: Accounts::new(Admission::new(members.len() > 1, timing.request), access),
-            scripts: scripts::Scripts::new(limits.scripts_max, limits.scripts_size_max),
+            accounts: Accounts::new(
+                Admission::new(members.len() > 1, timing.request),
+                limits,
+                access,
+            ),
+
             executor: RecordExecutor::default(),
             fan_outs: Default::default(),
             unsynced: VecDeque::new(),
@@ -139,17 +145,22 @@ impl Clients {
 
     /// Handles a link whose first bytes show that it is a client's. Returns whether there is room for it, and refuses
     /// it otherwise. `others` is the number of further links that count as clients.
-    pub(crate) fn on_identified(&mut self, link: LinkId, others: usize, admin: &mut Admin) -> bool {
+    pub(crate) fn on_identified(
+        &mut self,
+        link: LinkId,
+        others: usize,
+        monitoring: &mut Monitoring,
+    ) -> bool {
         let is_local = self.table.change(link, |client| {
             client.fresh = false;
-            accounts::is_local(client.client_info.addresses.from.ip())
+            is_local(client.client_info.addresses.from.ip())
         });
         let reserved =
             if is_local == Some(true) { 0 } else { self.table.limits.clients_reserved() };
         let has_room =
-            self.table.count() + others + reserved <= admin.observer.settings.clients_max;
+            self.table.count() + others + reserved <= monitoring.observer.settings.clients_max;
         if !has_room {
-            self.table.turn_away(link, &mut admin.stats);
+            self.table.turn_away(link, &mut monitoring.stats);
         }
         has_room
     }
@@ -215,7 +226,7 @@ impl Clients {
         self.table.remove(link);
         self.accounts.changing.remove(&link);
         self.waits.forget(link);
-        self.scripts.forget(link);
+        self.accounts.scripts.forget(link);
         self.locates.forget(link);
         self.named.forget(link);
         self.background.forget(link, &mut self.fan_outs);
@@ -227,21 +238,20 @@ impl Clients {
     pub(crate) fn read_changed(
         &mut self,
         now: Now,
-        replica: &mut Replica,
-        peers: &Peers,
+        mut changed: Vec<Box<[u8]>>,
+        replica: &Replica,
         settings: &mut Settings,
     ) {
-        let mut changed = std::mem::take(&mut replica.changed_users);
-        settings.events = listeners::events::current(&self.accounts, &replica.store);
-        changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
+        settings.events = events::current(&self.accounts, &replica.store);
+        changed.retain(|key| !self.accounts.scripts.on_changed(&replica.store, key));
         self.accounts.is_dirty |= !changed.is_empty();
         for key in changed.iter().filter(|key| numbering::KEYS.contains(&&***key)) {
             self.accounts.update_digest(key, replica.store.get(base::record::Db::USERS, key));
         }
         // With a catalog, the users that this shard had before it joined don't count.
-        changed.retain(|key| accounts::is_user(key) && self.accounts.catalog().is_none());
+        changed.retain(|key| is_user(key) && self.accounts.catalog().is_none());
         if !changed.is_empty() {
-            self.accounts.read_changed(now, changed, &replica.store, peers, &mut self.table);
+            self.accounts.read_changed(now, changed, replica, &mut self.table);
             settings.has_password = self.accounts.has_password();
         }
     }

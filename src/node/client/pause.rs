@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use crate::{
     LinkId,
-    client::{connections::Connections, state::Client},
+    connections::{Connections, state::Client},
 };
 use base::time::{Instant, Millis, Now};
 

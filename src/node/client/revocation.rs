@@ -5,8 +5,8 @@
 //! at any later time. If the new rules forbid one of those, the connection is closed, which also ends its blocking
 //! command.
 
-use super::{Clients, connections::Connections};
-use crate::{LinkId, admin::monitor::Monitors};
+use super::Clients;
+use crate::{LinkId, connections::Connections, monitoring::monitor::Monitors};
 use base::{
     probe::{Mutant, planted},
     time::Now,

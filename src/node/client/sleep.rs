@@ -2,7 +2,7 @@
 
 use crate::{
     LinkId,
-    client::{connections::Connections, state::Caller},
+    connections::{Connections, state::Caller},
 };
 use base::{
     proto::http::{Get, Refusal},

@@ -2,22 +2,21 @@
 
 use std::ops::Range;
 
-use super::{
-    connections::Connections,
-    revocation,
-    state::{Client, ClientInfo},
-};
+use super::revocation;
 use crate::{
     LinkId,
-    admin::{
-        Admin,
+    conn::{After, Connection, Note, Ticket},
+    connections::{
+        Connections,
+        state::{Client, ClientInfo},
+    },
+    monitoring::{
+        Monitoring,
         observer::Observer,
         slow_log::{self, SlowLogClient},
         stats::Stats,
     },
-    conn::{After, Connection, Note, Ticket},
     refusal::Refusal,
-    reply_to::IN_DOUBT,
 };
 use base::{
     buffer::OutBuf,
@@ -35,6 +34,7 @@ use data::{
     store::strong::Watch,
     tx::{self, Apart, Replies, Watched},
 };
+use leaderless::IN_DOUBT;
 use strong::{Batch, Engine, Outcome};
 
 /// Gives a connection the replies of the next finished attempt to run a batch. Returns false if there is none. The
@@ -42,7 +42,7 @@ use strong::{Batch, Engine, Outcome};
 #[inline]
 pub(crate) fn deliver(
     now: Now,
-    (strong, table, admin): (&mut Engine, &mut Connections, &mut Admin),
+    (strong, table, monitoring): (&mut Engine, &mut Connections, &mut Monitoring),
     refusal: impl FnOnce() -> Refusal,
     flush: &mut Option<(LinkId, Ticket)>,
 ) -> bool {
@@ -57,7 +57,7 @@ pub(crate) fn deliver(
     }
     table.give(link, |Client { connection, client_info, .. }, limits| {
         count(
-            (&mut admin.observer, &mut admin.stats),
+            (&mut monitoring.observer, &mut monitoring.stats),
             now,
             (connection, client_info),
             batch,

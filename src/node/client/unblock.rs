@@ -1,8 +1,10 @@
 //! CLIENT UNBLOCK. Only the leader can unblock a client, so the reply is held back until the blocked client has its own
 //! reply. The next request then finds that client unblocked, as in Redis.
 
-use super::{connections::Connections, state::Caller};
-use crate::LinkId;
+use crate::{
+    LinkId,
+    connections::{Connections, state::Caller},
+};
 use strong::Engine;
 
 /// CLIENT UNBLOCK requests in progress: the caller, and the link of the blocked client. Each counts among its

@@ -13,18 +13,22 @@
 //!
 //! For a write that another shard has run, this node knows only that a majority of that shard holds it.
 
-use super::{
-    connections::Connections,
-    copies::Copies,
-    state::{Caller, Wrote},
+use super::copies::Copies;
+use crate::{
+    LinkId,
+    connections::{
+        Connections,
+        state::{Caller, Wrote},
+    },
 };
-use crate::{LinkId, peers::Peers, replica::group_commit::GroupCommit};
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
 use data::command::op::Answer;
+use leaderless::GroupCommit;
+use leaderless::{Replica, Stream};
 use log::Batch;
 use raft::{Index, Question};
 use strong::{Engine, Replication};
@@ -141,15 +145,13 @@ struct StreamEnd {
     end: u64,
 }
 
-fn stream_ends(peers: &Peers) -> Vec<StreamEnd> {
-    peers
-        .iter()
-        .map(|peer| StreamEnd {
-            peer: peer.id,
-            generation: peer.stream.generation,
-            end: peer.stream.outbox.end(),
-        })
-        .collect()
+fn stream_ends(replica: &Replica) -> Vec<StreamEnd> {
+    let end = |stream: &Stream| StreamEnd {
+        peer: stream.id(),
+        generation: stream.generation(),
+        end: stream.outbox().end(),
+    };
+    replica.streams().map(end).collect()
 }
 
 impl Waiting {
@@ -158,7 +160,7 @@ impl Waiting {
         if let Some(local) = &mut self.local {
             local.advance(copies.strong, &mut copies.replica.group_commit, !copies.synced);
         }
-        let (count, can_grow) = self.count(copies.peers, copies.strong, copies.members.quorum());
+        let (count, can_grow) = self.count(copies.replica, copies.strong, copies.members.quorum());
         let late = self.until.is_some_and(|until| until <= copies.now.mono);
         let enough = count >= self.replicas || !can_grow;
         let is_here = |local: LocalWait| match local.holds {
@@ -181,14 +183,12 @@ impl Waiting {
     }
 
     /// Returns how many other members hold each write, and whether that number can still rise.
-    fn count(&self, peers: &Peers, strong: &Engine, quorum: usize) -> (u64, bool) {
+    fn count(&self, replica: &Replica, strong: &Engine, quorum: usize) -> (u64, bool) {
         let has = |mark: &&StreamEnd| {
-            let peer = peers.iter().find(|peer| peer.id == mark.peer);
-            peer.is_some_and(|peer| {
-                let later = peer.stream.generation > mark.generation;
-                let acked =
-                    peer.stream.outbox.acked() >= mark.end || planted(Mutant::WaitCountsSent);
-                peer.stream.is_whole() && (later || acked || !self.wrote.alone)
+            replica.stream(mark.peer).is_some_and(|stream| {
+                let later = stream.generation() > mark.generation;
+                let acked = stream.outbox().acked() >= mark.end || planted(Mutant::WaitCountsSent);
+                stream.is_whole() && (later || acked || !self.wrote.alone)
             })
         };
         let streams =
@@ -238,7 +238,7 @@ impl Waits {
         });
         table.change(caller.0, |client| client.wrote.is_doubted = false);
         let until = timeout.map(|timeout| copies.now.mono + timeout);
-        let (entry, stream_ends) = (copies.strong.acknowledged(), stream_ends(copies.peers));
+        let (entry, stream_ends) = (copies.strong.acknowledged(), stream_ends(copies.replica));
         self.open.push(Waiting {
             caller,
             local,
@@ -261,7 +261,7 @@ impl Waits {
         copies: &Copies<'_>,
     ) {
         let (batch, stream_ends) =
-            (copies.replica.group_commit.wait_for_all(), stream_ends(copies.peers));
+            (copies.replica.group_commit.wait_for_all(), stream_ends(copies.replica));
         let until = Some(copies.now.mono + copies.timing.heartbeat);
         self.replicating.push(Replicating { caller, answer, batch, until, stream_ends });
     }
@@ -307,10 +307,9 @@ impl Waits {
 
     fn answer_replicated(&mut self, copies: &Copies<'_>, table: &mut Connections) {
         let lacks = |mark: &StreamEnd| {
-            let mut live =
-                copies.peers.iter().filter(|peer| peer.links.is_live() && peer.id == mark.peer);
-            live.any(|peer| {
-                peer.stream.generation == mark.generation && peer.stream.outbox.acked() < mark.end
+            let is_live = copies.peers.in_reach().contains(mark.peer);
+            copies.replica.stream(mark.peer).filter(|_| is_live).is_some_and(|stream| {
+                stream.generation() == mark.generation && stream.outbox().acked() < mark.end
             })
         };
         let over =

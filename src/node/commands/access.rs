@@ -4,8 +4,10 @@
 use super::call::{Call, Request};
 use crate::{
     Node, Proof,
+    accounts::{GUESS_PAUSE, entrance::NO_USERS},
     capacity::shortage_for_all,
-    client::{accounts::GUESS_PAUSE, entrance::NO_USERS, list, sleep::Delayed, state::Caller},
+    client::sleep::Delayed,
+    connections::{list, state::Caller},
     peers::Service,
 };
 use base::proto::{Args, Stored, http::Get};
@@ -136,7 +138,7 @@ pub(super) fn log_denial(call: &mut Call<'_>, denial: Denial) {
     let client = call.client();
     let state = (link, true, list::State::Usual);
     list::line(&mut line, now, state, &client.connection, &client.client_info);
-    call.node.admin.observer.deny(now, denial, line);
+    call.node.monitoring.observer.deny(now, denial, line);
 }
 
 /// Checks that the node serves this command now, and has memory and disk space for what it may write.
@@ -145,7 +147,7 @@ fn check_room(node: &mut Node, called: &'static Spec, args: Args<'_>) -> Result<
     if node.peers.service != Service::Full {
         node.peers.service.admit(called)?;
     }
-    node.capacity.admit((&node.replica.store, &node.admin.observer.settings), called, args)
+    node.capacity.admit((&node.replica.store, &node.monitoring.observer.settings), called, args)
 }
 
 /// Returns whether the client's user may make a request. If not, answers it with the reason.

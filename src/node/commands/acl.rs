@@ -4,7 +4,7 @@ use super::{
     access,
     call::{Call, Outcome, Reply, fail, ok},
 };
-use crate::{client::catalog_writer::Change, conn::Connection};
+use crate::{accounts::catalog_writer::Change, conn::Connection};
 use base::{proto::Args, record::KEY_SIZE_MAX};
 use data::command::{
     CommandError::{self, Fixed},
@@ -108,7 +108,7 @@ pub(super) fn load_or_save<'a>(
 }
 
 pub(super) fn log<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    let log = &mut call.node.admin.observer.acl_log;
+    let log = &mut call.node.monitoring.observer.acl_log;
     let count = match optional_word(args)? {
         None => LOG_COUNT,
         Some(word) if word.eq_ignore_ascii_case(b"reset") => {

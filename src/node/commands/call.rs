@@ -4,9 +4,9 @@ use std::fmt::Display;
 
 use crate::{
     LinkId, Node,
-    admin::slow_log::{self, SlowLogClient},
-    client::state::{Caller, Client},
     conn::{Connection, Done, Note, Wait},
+    connections::state::{Caller, Client},
+    monitoring::slow_log::{self, SlowLogClient},
 };
 use base::{
     buffer::OutBuf,
@@ -60,7 +60,7 @@ impl Running {
 
 /// For command functions.
 impl<'n> Call<'n> {
-    /// `link` must be the [current](crate::client::connections::Connections::begin_run) client.
+    /// `link` must be the [current](crate::connections::Connections::begin_run) client.
     pub(crate) fn new(node: &'n mut Node, now: Now, link: LinkId) -> Self {
         Self { node, now, link, running: Running::new(Style::Resp, None) }
     }
@@ -173,7 +173,7 @@ impl Call<'_> {
     #[cold]
     pub(super) fn count_rejected(&mut self, called: Option<&'static Spec>) {
         let code = self.connection().replies.last_error();
-        self.node.admin.observer.refuse(called, code);
+        self.node.monitoring.observer.refuse(called, code);
     }
 
     /// Counts a request that was refused only because database 1 or 2 is not strong.
@@ -185,7 +185,7 @@ impl Call<'_> {
     #[inline]
     pub(super) fn count_later(&mut self, request: Request<'_>, times: u32, timed: Option<Db>) {
         let (Request { called, args, .. }, since) = (request, self.now.mono);
-        let settings = &self.node.admin.observer.settings;
+        let settings = &self.node.monitoring.observer.settings;
         self.node.clients.table.current().connection.replies.remember(|earlier, words| {
             if let Some(note) = earlier
                 && (note.called.number, note.since, note.timed) == (called.number, since, timed)
@@ -203,7 +203,8 @@ impl Call<'_> {
 
     /// Counts a request whose reply was the last one, and waits for nothing.
     pub(super) fn count(&mut self, Request { called, args, .. }: Request<'_>) {
-        let (client, observer) = (self.node.clients.table.current(), &mut self.node.admin.observer);
+        let (client, observer) =
+            (self.node.clients.table.current(), &mut self.node.monitoring.observer);
         observer.count(called, client.connection.replies.last_error());
         // The request took no time by the node's clock, but a threshold of 0 logs every request.
         if observer.settings.slower_than_us == 0 {
@@ -218,7 +219,7 @@ impl Call<'_> {
     /// Shows a request to the clients that run MONITOR.
     #[inline]
     pub(super) fn show_to_monitors(&mut self, called: &'static Spec, args: Args<'_>) {
-        let feed = &mut self.node.admin.observer.feed;
+        let feed = &mut self.node.monitoring.observer.feed;
         if feed.is_on() {
             if called.name == "reset" {
                 feed.forget(self.link);

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use super::call::{Call, Outcome, Reply, ok};
 use crate::{
     LinkId,
-    client::state::Client,
     conn::{Connection, ReplyMode, Tracking, TrackingMode},
+    connections::state::Client,
 };
 use base::{
     proto::{Args, integer},

@@ -5,8 +5,9 @@ use super::{
     call::{Call, Outcome, Reply, fail, ok},
 };
 use crate::{
-    admin::{cross_slot::CrossSlot, observer::Observer},
-    client::{catalog_writer::Change, sleep::Delayed},
+    accounts::catalog_writer::Change,
+    client::sleep::Delayed,
+    monitoring::{cross_slot::CrossSlot, observer::Observer},
 };
 use base::{proto::Args, record::Db};
 use data::{
@@ -35,7 +36,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     if !pairs.len().is_multiple_of(2) {
         return Err(Syntax);
     }
-    let observer = &call.node.admin.observer;
+    let observer = &call.node.monitoring.observer;
     let (before, tuning_before) = (observer.settings, observer.tuning.clone());
     let password = match parameters(call).set(pairs) {
         Ok(password) => password,
@@ -48,7 +49,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let events = Some(call.node.settings().events).filter(|events| *events != before.events);
     if (events.is_some() || password.is_some()) && call.node.has_several_shards() {
         // The first shard may refuse these parameters, so they can't be set together with others.
-        undo(&mut call.node.admin.observer);
+        undo(&mut call.node.monitoring.observer);
         let change =
             events.map_or_else(|| set_password(password.unwrap_or_default()), Change::Events);
         return if pairs.len() > 2 {
@@ -60,7 +61,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     if let Some(Answer::Error(error)) =
         events.map(|events| call.node.catalog_writer(call.now).set_events(events))
     {
-        undo(&mut call.node.admin.observer);
+        undo(&mut call.node.monitoring.observer);
         return fail(error, reply);
     }
     let limits_before = *call.node.clients.table.limits();
@@ -88,9 +89,9 @@ pub(super) fn reset_stat<'a>(
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
     let node = &mut *call.node;
-    node.admin.observer.reset();
-    node.admin.stats.reset(node.strong.expired() + node.removal.removed().expired);
-    node.admin.stats.cross_slot = CrossSlot::new(call.now.mono, node.setup.slots);
+    node.monitoring.observer.reset();
+    node.monitoring.stats.reset(node.strong.expired() + node.gc.sweeper.removed().expired);
+    node.monitoring.stats.cross_slot = CrossSlot::new(call.now.mono, node.setup.slots);
     node.strong.lua_mut().crossings = Crossings::new();
     node.capacity.eviction.evicted = 0;
     ok(reply)
@@ -127,7 +128,7 @@ pub(super) fn strong_databases<'a>(
 
 fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
     let address = call.client().client_info.addresses.to;
-    let Observer { settings, tuning, .. } = &mut call.node.admin.observer;
+    let Observer { settings, tuning, .. } = &mut call.node.monitoring.observer;
     Parameters { settings, tuning, address }
 }
 

@@ -40,7 +40,7 @@ impl Server for Call<'_> {
         &mut self,
         requests: &mut Peekable<impl Iterator<Item = (Args<'a>, usize)> + Clone>,
     ) -> usize {
-        let is_observed = self.node.admin.observer.feed.is_on();
+        let is_observed = self.node.monitoring.observer.feed.is_on();
         let is_refused = access::refusal(self).is_some();
         let connection = self.connection();
         let takes_runs = connection.is_ordinary() && connection.db() == Db::STRONG;
@@ -109,7 +109,7 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
         return false;
     }
     let is_lua_busy = call.node.strong.lua().is_busy();
-    if row.is(table::USES_LUA) && call.node.clients.scripts.defer(call.link, is_lua_busy) {
+    if row.is(table::USES_LUA) && call.node.clients.accounts.scripts.defer(call.link, is_lua_busy) {
         call.connection().defer();
         return false;
     }

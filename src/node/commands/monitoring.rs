@@ -5,7 +5,11 @@ use super::{
     replication,
 };
 use crate::{
-    admin::{self, view::View},
+    admin::{
+        info::{self, Asker},
+        memory::account,
+        pages, status,
+    },
     conn::Connection,
 };
 use base::proto::{Args, integer};
@@ -20,14 +24,17 @@ const SLOW_LOG_COUNT: usize = 10;
 
 pub(super) fn info<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let (role, speaks_cluster) = (replication::own_role(call), call.connection().speaks_cluster());
-    let view = View { role, speaks_cluster, shards: None, ..call.node.view(call.now) };
-    reply.lines(&admin::info::render(&view, args.from(1)));
+    reply.lines(&info::render(
+        call.node,
+        Asker { now: call.now, role: &role, speaks_cluster },
+        args.from(1),
+    ));
     Ok(())
 }
 
 pub(super) fn status<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let change = call.node.progress(call.now).map(|progress| progress.text);
-    reply.lines(&call.node.view(call.now).status(call.node.displacement(), change));
+    reply.lines(&status::status(call.node, call.now, change));
     Ok(())
 }
 
@@ -36,12 +43,12 @@ pub(super) fn status_json<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    reply.lines(&call.node.view(call.now).status_json(call.node.displacement()));
+    reply.lines(&pages::status_json(call.node, call.now));
     Ok(())
 }
 
 pub(super) fn time<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    Answer::time(call.node.peers.clock.shown_ms(call.now.mono)).write(reply);
+    Answer::time(call.node.replica.wall_clock.shown_ms(call.now.mono)).write(reply);
     Ok(())
 }
 
@@ -50,7 +57,7 @@ pub(super) fn memory_doctor<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    reply.lines(&call.node.view(call.now).account().judge());
+    reply.lines(&account(call.node).judge());
     Ok(())
 }
 
@@ -59,12 +66,12 @@ pub(super) fn memory_stats<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    call.node.view(call.now).account().write(reply);
+    account(call.node).write(reply);
     Ok(())
 }
 
 pub(super) fn monitor<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    call.node.admin.observer.feed.add(call.link, reply);
+    call.node.monitoring.observer.feed.add(call.link, reply);
     Ok(())
 }
 
@@ -79,7 +86,7 @@ pub(super) fn slow_log_get<'a>(
         Some(Some(count @ 0..)) => usize::try_from(count).ok(),
         Some(_) => return Err(Fixed("ERR count should be greater than or equal to -1")),
     };
-    call.node.admin.observer.slow_log.show(count, reply);
+    call.node.monitoring.observer.slow_log.show(count, reply);
     Ok(())
 }
 
@@ -88,7 +95,7 @@ pub(super) fn slow_log_len<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    reply.integer(call.node.admin.observer.slow_log.len() as i64);
+    reply.integer(call.node.monitoring.observer.slow_log.len() as i64);
     Ok(())
 }
 
@@ -97,7 +104,7 @@ pub(super) fn slow_log_reset<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    call.node.admin.observer.slow_log.reset();
+    call.node.monitoring.observer.slow_log.reset();
     ok(reply)
 }
 
@@ -106,7 +113,7 @@ pub(super) fn latency_doctor<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    reply.lines(&call.node.admin.observer.latency.diagnose(call.node.settings()));
+    reply.lines(&call.node.monitoring.observer.latency.diagnose(call.node.settings()));
     Ok(())
 }
 
@@ -121,7 +128,7 @@ pub(super) fn latency_history<'a>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    call.node.admin.observer.latency.show_history(word(args, 2), reply);
+    call.node.monitoring.observer.latency.show_history(word(args, 2), reply);
     Ok(())
 }
 
@@ -130,7 +137,7 @@ pub(super) fn latency_latest<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    call.node.admin.observer.latency.show_latest(reply);
+    call.node.monitoring.observer.latency.show_latest(reply);
     Ok(())
 }
 
@@ -141,6 +148,6 @@ pub(super) fn latency_reset<'a>(
 ) -> Outcome<'a> {
     let events = args.from(2);
     let is_named = |name: &[u8]| events.is_empty() || events.iter().any(|event| event == name);
-    reply.integer(call.node.admin.observer.latency.reset(is_named) as i64);
+    reply.integer(call.node.monitoring.observer.latency.reset(is_named) as i64);
     Ok(())
 }

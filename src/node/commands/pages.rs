@@ -22,7 +22,7 @@ pub(super) fn serve(call: &mut Call<'_>, Request { mut get, refusal, login }: Re
             get.refuse(reply, refusal);
         } else if is_open || may_see(call, get, login, reply) {
             get.hides_clients = !is_open && denial_of(call.connection(), "client|list").is_some();
-            call.node.view(call.now).page(get, call.node.displacement(), is_http_port)(reply);
+            crate::admin::pages::page(call.node, call.now, get, is_http_port)(reply);
         }
         Ok(())
     });

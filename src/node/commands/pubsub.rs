@@ -3,8 +3,8 @@
 
 use super::call::{Call, Outcome, Reply, Request};
 use crate::{
-    client::listeners,
     conn::{Done, NO_TRACKING_HERE},
+    pubsub,
 };
 use base::proto::{Args, Style};
 use data::command::{Selected, Spec, Subscribe, args::word};
@@ -19,7 +19,7 @@ pub(super) fn subscribe<'a>(
     let change = Subscribe::parse(Spec::of(args)?, args)?;
     let is_plain = reply.style() == Style::Plain;
     let (caller, node) = (call.next_caller(), &mut *call.node);
-    let until = listeners::deadline(call.now, &node.strong, &node.setup.timing);
+    let until = pubsub::deadline(call.now, &node.strong, &node.setup.timing);
     let done = node.clients.listeners.subscribe((caller, until), change, &mut node.strong, reply);
     let counts = node.clients.listeners.subscribers.counts_of(call.link);
     call.connection().replies.set_silent(false);

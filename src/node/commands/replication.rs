@@ -125,7 +125,7 @@ fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
         _ if node.peers.service.refusal().is_some() => None,
         Some(leader) if node.directory.followers_are_replicas => Some(leader),
         Some(_) => Some(me),
-        None if node.admin.stats.leaderless_since.is_some_and(is_late) => None,
+        None if node.monitoring.stats.leaderless_since.is_some_and(is_late) => None,
         None => (node.votes() && node.peers.have_quorum()).then_some(me),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
-    client::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
+    accounts::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
     conn::Connection,
 };
 use base::proto::{Args, Stored};
@@ -23,7 +23,7 @@ use strong::protocol18;
 type Resolved = (Hash, Arc<[u8]>);
 
 pub(super) fn exists<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    let (hashes, scripts) = (args.from(2), &call.node.clients.scripts);
+    let (hashes, scripts) = (args.from(2), &call.node.clients.accounts.scripts);
     reply.array(hashes.len());
     for hash in hashes.iter().map(script::hash_of_hex) {
         reply.integer(hash.is_some_and(|hash| scripts.contains(&hash)).into());
@@ -159,12 +159,12 @@ pub(super) fn script_of(
         Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
         Script::Text(text) => compile(call, text, false)?,
     };
-    let cached = call.node.clients.scripts.get(&hash);
+    let cached = call.node.clients.accounts.scripts.get(&hash);
     let cached = cached.map(|cached| (Arc::clone(&cached.text), cached.is_stored));
     if matches!(cached, Some((_, false))) {
         call.node.catalog_writer(call.now).store_script(&hash);
         let clients = &mut call.node.clients;
-        clients.scripts.unshared.extend(clients.accounts.catalog().map(|_| hash));
+        clients.accounts.scripts.unshared.extend(clients.accounts.catalog().map(|_| hash));
     }
     match script {
         Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),

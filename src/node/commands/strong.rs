@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     Node,
+    accounts::entrance::NO_USERS,
     capacity::shortage_for,
-    client::entrance::NO_USERS,
     conn::{After, Submission},
 };
 use base::{
@@ -200,8 +200,8 @@ fn enqueue(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
         call.client().wrote.note(Db::STRONG);
     }
     if request.after == After::FlushAll {
-        let Node { clients, peers, .. } = &*call.node;
-        if let Some(Answer::Error(refusal)) = clients.accounts.change_refusal(peers) {
+        let Node { clients, replica, .. } = &*call.node;
+        if let Some(Answer::Error(refusal)) = clients.accounts.change_refusal(replica) {
             return Err(refusal.into_owned());
         }
         Db::ALL.into_iter().for_each(|db| call.client().wrote.note(db));
@@ -230,7 +230,7 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
         None => Vec::from_iter(scripting::script_of(call, request.called, request.args)?),
     };
     let node = &mut *call.node;
-    let (store, settings) = (&node.replica.store, &node.admin.observer.settings);
+    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
     let shortage = node.capacity.shortage(store, settings);
     let shortage = shortage.or_else(|| shortage_for(store, settings, request.args.size()));
     let address = Address { member: node.members.me(), link: call.link };

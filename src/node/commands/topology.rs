@@ -66,7 +66,7 @@ pub(super) fn cross_slot<'a>(
     let as_json = ends_with(args, 2, "json")?;
     let sees_all = |user: &User| StrongDb::all().all(|db| user.sees_all(db.number()));
     let shows_keys = call.connection().limited_user().as_deref().is_none_or(sees_all);
-    let (found, stats) = (call.node.crossings(), &call.node.admin.stats);
+    let (found, stats) = (call.node.crossings(), &call.node.monitoring.stats);
     reply.lines(&stats.cross_slot.report(call.now.mono, &found, as_json, shows_keys));
     Ok(())
 }

@@ -13,8 +13,8 @@ use super::{
     leaderless, strong, table,
 };
 use crate::{
-    client::listeners,
     conn::{After, Done, Finishing, Transaction},
+    pubsub,
 };
 use base::{
     buffer::OutBuf,
@@ -237,7 +237,7 @@ fn submit(
 /// takes the place of a reply, which is either empty or an error that ends the connection.
 fn awaits_shards(call: &mut Call<'_>, style: Style) -> bool {
     let (caller, node) = (call.next_caller(), &mut *call.node);
-    let until = listeners::deadline(call.now, &node.strong, &node.setup.timing);
+    let until = pubsub::deadline(call.now, &node.strong, &node.setup.timing);
     let connection = &mut node.clients.table.current().connection;
     let announces =
         |queued| node.clients.listeners.announce((caller, until), queued, &mut node.strong);
@@ -251,7 +251,7 @@ fn awaits_shards(call: &mut Call<'_>, style: Style) -> bool {
 
 /// Shows the requests that EXEC is about to execute to the clients that run MONITOR.
 fn show_queued(call: &mut Call<'_>) {
-    let is_observed = call.node.admin.observer.feed.is_on();
+    let is_observed = call.node.monitoring.observer.feed.is_on();
     let queued = call.connection().multi.requests().filter(|_| is_observed).cloned();
     for args in queued.iter().flat_map(Stored::iter) {
         if let Ok(called) = Spec::of(args) {

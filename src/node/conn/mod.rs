@@ -53,6 +53,7 @@ mod input;
 mod listening;
 mod multi;
 mod notes;
+pub(crate) mod push;
 mod refusal;
 mod replies;
 mod session;

@@ -53,12 +53,11 @@ impl Node {
     /// Handles a received [`Busy`] frame. If this node dialed the connection, `route` is the member or shard route that
     /// it dialed.
     pub fn handle_busy(&mut self, now: Now, route: Option<NodeId>, busy: &Busy) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         let is_member = busy.cluster == self.members.cluster_id()
-            && self
-                .peers
-                .get(busy.member)
-                .is_some_and(|peer| peer.stream.cursor.incarnation == busy.incarnation);
+            && self.peers.get(busy.member).is_some_and(|peer| {
+                peer.stream(&self.replica).cursor().incarnation == busy.incarnation
+            });
         if is_member {
             self.be_patient(now.mono, Votes::from_iter([busy.member]));
             self.with_strong(now, |strong, turn| {
@@ -78,7 +77,7 @@ impl Node {
 
     /// Reports that the previous turn took longer than a heartbeat. The driver calls this first in the next turn.
     pub fn handle_long_turn(&mut self, now: Now) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         let until = self.with_strong(now, Engine::handle_long_turn);
         self.be_patient(until, self.members.peers().collect());
         if let Some(shards) = &mut self.shards {
@@ -100,7 +99,7 @@ impl Node {
 impl Node {
     /// Postpones timers after a long turn of this node.
     pub(crate) fn postpone_for_own_turn(&mut self, now: Now) {
-        let span = now.mono.since(self.admin.observer.turn_at());
+        let span = now.mono.since(self.monitoring.observer.turn_at());
         self.clients.table.postpone(span);
         self.clients.accounts.unauthenticated.postpone(span);
         self.cluster.handle_pause(span);
@@ -117,7 +116,7 @@ impl Node {
         self.clients.accounts.admission.postpone(now);
         self.clients.locates.postpone(now);
         self.clients.named.postpone(now);
-        self.admin.postpone(now, timing);
+        self.monitoring.postpone(now, timing);
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.postpone(now));
         self.cluster_port.iter_mut().for_each(|port| port.postpone(now));
     }

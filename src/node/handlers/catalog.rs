@@ -3,10 +3,8 @@
 
 use crate::{
     Node,
-    client::{
-        catalog_writer::{CatalogWriter, Change},
-        state::Caller,
-    },
+    accounts::catalog_writer::{CatalogWriter, Change},
+    connections::state::Caller,
 };
 use base::{
     shards::{Catalog, Layout, ShardId},
@@ -16,13 +14,13 @@ use std::sync::Arc;
 
 macro_rules! catalog_writer {
     ($node:ident, $now:ident) => {
-        $crate::client::catalog_writer::CatalogWriter {
+        $crate::accounts::catalog_writer::CatalogWriter {
             now: $now,
             accounts: &mut $node.clients.accounts,
-            scripts: &mut $node.clients.scripts,
+
             replica: &mut $node.replica,
-            peers: &mut $node.peers,
-            settings: &mut $node.admin.observer.settings,
+            all_are_upgraded: $node.peers.all_have_keepalive,
+            settings: &mut $node.monitoring.observer.settings,
             stores_scripts: $node.capacity.disk.space.fullness
                 < $crate::capacity::disk::Fullness::Full,
         }
@@ -128,7 +126,7 @@ impl Node {
     fn follow_catalog(&mut self, now: Now, catalog: &Arc<Catalog>) {
         catalog_writer!(self, now).follow(catalog, &mut self.clients.table);
         self.read_numbering();
-        self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
+        self.clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.feed);
         self.forget_closed();
     }
 }

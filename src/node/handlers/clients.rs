@@ -4,17 +4,14 @@
 
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
-    admin::{monitor::Monitors, view::View},
+    accounts::{admission::HAS_SHARDS, default_user, is_local},
+    admin::diagnosis,
     capacity,
-    client::{
-        self, Clients, Copies, Holding, Input,
-        accounts::is_local,
-        admission::{HAS_SHARDS, Trust},
-        default_user,
-    },
+    client::{self, Clients, Copies, Holding, Input},
     commands::Call,
-    conn::{Role, Ticket, Wait},
-    peers::hangup::Hangup,
+    conn::{Ticket, Wait},
+    monitoring::monitor::Monitors,
+    peers::{hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     wire::{Frame, PEER_BYTE},
 };
@@ -50,7 +47,7 @@ impl Node {
 
     /// Takes over the clients that connected while the node recovered.
     pub fn handle_connected(&mut self, now: Now, connected: Connected) {
-        self.admin.stats.connections = connected.count;
+        self.monitoring.stats.connections = connected.count;
         for (link, addresses, served) in connected.links {
             self.open_client(now, link, addresses);
             let Some(served) = served else { continue };
@@ -68,8 +65,8 @@ impl Node {
     }
 
     pub fn handle_measured(&mut self, now: Now, measured: Measured) {
-        let now = self.peers.clock.read(now);
-        self.admin.on_measured(now.mono, measured, &self.peers, &self.strong);
+        let now = self.replica.wall_clock.read(now);
+        self.monitoring.on_measured(now.mono, measured, &self.replica, &self.strong);
         // Entries of the strong databases wait in Raft's memory until the disk takes more.
         let entries = self.raft().size_after(self.raft().durable()) as usize;
         let (waiting, is_full) =
@@ -83,8 +80,8 @@ impl Node {
         self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint);
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);
         self.watch_stalls(now);
-        let found = self.view(now).problems_to_log();
-        self.admin.stats.problem_log.note(now.mono, found);
+        let found = diagnosis::problems_to_log(self, now);
+        self.monitoring.stats.problem_log.note(now.mono, found);
     }
 
     /// Reports that the disk had no room for a checkpoint, and has removed the partial one.
@@ -104,13 +101,13 @@ impl Node {
     }
 
     pub const fn settings(&self) -> &Settings {
-        &self.admin.observer.settings
+        &self.monitoring.observer.settings
     }
 
     pub fn set_settings(&mut self, settings: Settings) {
         // `events` is a cluster-wide setting, so it keeps its value.
-        self.admin.observer.settings = Settings { events: self.settings().events, ..settings };
-        self.admin.observer.slow_log.trim(&settings);
+        self.monitoring.observer.settings = Settings { events: self.settings().events, ..settings };
+        self.monitoring.observer.slow_log.trim(&settings);
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
     }
@@ -125,7 +122,7 @@ impl Node {
     /// Sets the password that the default user has until the cluster stores rules for that user. If those rules lack
     /// the password, a warning is logged.
     pub fn set_password(&mut self, password: &[u8]) {
-        let settings = &mut self.admin.observer.settings;
+        let settings = &mut self.monitoring.observer.settings;
         self.clients.accounts.set_password(password, &self.replica.store, settings);
     }
 
@@ -160,8 +157,8 @@ impl Node {
     /// Returns the view that the checks of simulations read between turns.
     #[must_use]
     pub const fn claims(&self) -> Claims<'_> {
-        let Self { replica, peers, removal, membership, cluster, strong, capacity, .. } = self;
-        Claims { replica, peers, removal, membership, cluster, strong, capacity }
+        let Self { replica, peers, gc, membership, cluster, strong, capacity, .. } = self;
+        Claims { replica, peers, gc, membership, cluster, strong, capacity }
     }
 }
 
@@ -169,7 +166,7 @@ impl Node {
 impl Node {
     pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
         let (at_sentinel, clients_max) = (self.sentinel_links(), self.settings().clients_max);
-        let (clients, stats) = (&mut self.clients, &mut self.admin.stats);
+        let (clients, stats) = (&mut self.clients, &mut self.monitoring.stats);
         let is_port_of = |mode| self.directory.own_port(mode) == Some(addresses.to.port());
         if let Some(sentinel) = self.sentinel.as_mut().filter(|_| is_port_of(Mode::Sentinel)) {
             let taken = clients.table.count() + self.setup.limits.clients_reserved();
@@ -207,21 +204,25 @@ impl Node {
                 self.forget_closed();
             }
             Some(_)
-                if !self.clients.on_identified(link, self.sentinel_links(), &mut self.admin) => {}
+                if !self.clients.on_identified(
+                    link,
+                    self.sentinel_links(),
+                    &mut self.monitoring,
+                ) => {}
             Some(_) | None => self.run_client(now, link, Input::Bytes(bytes)),
         }
     }
 
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
         let (table, resumes) = (&mut self.clients.table, matches!(input, Input::Resume));
-        if !self.clients.accounts.lets_in(link, resumes, table, &mut self.admin.stats) {
+        if !self.clients.accounts.lets_in(link, resumes, table, &mut self.monitoring.stats) {
             return;
         }
         table.begin_run(link);
         let (limits, client) = (*table.limits(), table.current());
         if let Input::Bytes(bytes) = input {
             client.client_info.heard = now.mono;
-            self.admin.stats.traffic.on_received(bytes.len());
+            self.monitoring.stats.traffic.on_received(bytes.len());
         }
         let was_undecided = client.connection.is_undecided();
         let mut workspace = std::mem::take(&mut self.clients.workspace);
@@ -236,7 +237,7 @@ impl Node {
         if sent_first_line {
             self.clients.pauses.expect(now, link, table);
         }
-        table.feed_monitors(&mut self.admin);
+        table.feed_monitors(&mut self.monitoring);
         self.forget_closed();
     }
 
@@ -260,7 +261,7 @@ impl Node {
 
     pub(crate) fn consume_of_client(&mut self, link: LinkId, count: usize) {
         let Some((takes_more, end)) = self.clients.table.consume(link, count) else { return };
-        self.admin.stats.traffic.on_sent(count);
+        self.monitoring.stats.traffic.on_sent(count);
         if takes_more {
             self.strong.resume(link);
         }
@@ -292,7 +293,7 @@ impl Node {
         self.strong.forget(link, &mut self.replica.store.strong);
         self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
         self.levels.iter_mut().for_each(|levels| levels.forget(link));
-        self.admin.observer.feed.forget(link);
+        self.monitoring.observer.feed.forget(link);
         self.cluster_port.iter_mut().for_each(|port| port.forget(link));
     }
 
@@ -306,11 +307,10 @@ impl Node {
 
     /// Delivers what was committed in this turn to subscribers, and to clients that use client-side caching.
     pub(crate) fn run_listeners(&mut self, now: Now) {
-        let (tracked_max, mut shards) = (self.settings().tracked_max, self.shards.take());
-        let (clients, _, copies) = &mut self.copies(now);
-        let feeds = shards.as_mut().map(|shards| shards.for_listeners());
-        clients.listeners.run(copies, &mut clients.table, tracked_max, feeds);
-        self.shards = shards;
+        let (tracked_max, timing) = (self.settings().tracked_max, &self.setup.timing);
+        let (Clients { listeners, table, .. }, shards) =
+            (&mut self.clients, self.shards.as_mut().map(|shards| shards.for_listeners()));
+        listeners.run(now, timing, &mut self.strong, table, tracked_max, shards);
     }
 
     pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {
@@ -346,45 +346,14 @@ impl Node {
         }
     }
 
-    pub(crate) fn doubt_unreplicated_writes(&mut self) {
-        self.clients.waits.doubt(&mut self.clients.table);
-    }
-
     /// Borrows the clients, the MONITOR feed, and the replication state that requests consult while they wait for other
     /// members.
     #[inline]
     pub(crate) const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Monitors, Copies<'_>) {
         let (votes, synced) = (self.votes(), self.settings().synced);
         let (timing, stops) = (&self.setup.timing, self.stopping.draining.is_some());
-        let Self { clients, admin, members, replica, peers, strong, .. } = self;
+        let Self { clients, monitoring, members, replica, peers, strong, .. } = self;
         let copies = Copies { now, members, replica, peers, strong, timing, votes, synced, stops };
-        (clients, &mut admin.observer.feed, copies)
-    }
-
-    pub(crate) fn view(&self, now: Now) -> View<'_> {
-        View {
-            now,
-            setup: &self.setup,
-            members: &self.members,
-            links: &self.links,
-            peers: &self.peers,
-            replica: &self.replica,
-            strong: &self.strong,
-            cluster: &self.cluster,
-            removal: &self.removal,
-            checkpoint: &self.checkpoint,
-            capacity: &self.capacity,
-            stats: &self.admin.stats,
-            observer: &self.admin.observer,
-            admission: &self.clients.accounts.admission,
-            numbering: &self.numbering,
-            clients: self.clients.census(&self.strong),
-            listeners: &self.clients.listeners,
-            scripts: self.clients.scripts.len(),
-            role: Role::Master,
-            speaks_cluster: false,
-            shards: self.shards.as_deref(),
-            in_progress: self.under_way(),
-        }
+        (clients, &mut monitoring.observer.feed, copies)
     }
 }

@@ -2,10 +2,8 @@
 //! replies and acknowledgements once their data is durable.
 
 use crate::{
-    Action, Append, Found, LinkId, LogRead, Node,
-    capacity::disk::entries_size,
-    ctx::{ctx, exchange},
-    replica::checkpoint::ImagePart,
+    Action, Append, Found, LinkId, LogRead, Node, capacity::disk::entries_size,
+    checkpoint::ImagePart,
 };
 use base::{
     probe::{Hook, reached},
@@ -13,6 +11,7 @@ use base::{
     time::Now,
 };
 use cluster::Startup;
+use leaderless::Replica;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
 use raft::Mark;
 
@@ -95,14 +94,14 @@ impl Node {
         };
         self.with_cluster(now, |cluster, _, _| cluster.handle_startup(now.mono, &startup));
         if lost {
-            self.begin_refill(found.loss == Loss::Tail);
+            self.replica.begin_refill(found.loss == Loss::Tail);
         } else {
-            self.removal.sweep_leftovers(&mut self.replica);
+            self.gc.sweeper.sweep_leftovers(&mut self.replica);
         }
-        self.rounds.on_links_changed(now, &self.setup.timing);
+        self.gc.on_links_changed(now, &self.setup.timing);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
         self.clients.accounts.on_recovered(&found, self.cluster.has_logged_bootstrap());
-        self.admin.observer.is_catching_up =
+        self.monitoring.observer.is_catching_up =
             self.cluster.is_bootstrapped() && self.members.len() > 1;
         self.resume_numbering(&found);
         self.with_cluster(now, |cluster, batch, _| cluster.maybe_bootstrap(batch));
@@ -115,25 +114,25 @@ impl Node {
 
     /// Reports that the log is durable up to `batch`, and releases the replies and acknowledgements that waited for it.
     pub fn handle_durable(&mut self, now: Now, batch: Batch) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         let held = self.replica.group_commit.holds_peers();
         self.replica.group_commit.on_durable(batch);
         self.checkpoint.on_durable(batch);
         self.strong.handle_written(now.mono, &mut self.rng);
-        self.admin.observer.on_durable(now);
+        self.monitoring.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.links.mark_dirty(link));
         }
         self.on_log_durable(now, batch);
-        self.peers.send_acks(&self.replica.group_commit);
+        self.with_replica(Replica::send_acks);
         self.release(now);
     }
 
     /// Reports that a checkpoint is durable.
     pub fn handle_saved(&mut self, now: Now) {
-        let now = self.peers.clock.read(now);
+        let now = self.replica.wall_clock.read(now);
         self.checkpoint.on_saved(now);
         self.strong.end_checkpoint(&mut self.replica.store.strong, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
@@ -158,13 +157,13 @@ impl Node {
 
     /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
     pub fn poll_recovered(&mut self) -> bool {
-        self.votes() && self.peers.refill.poll_done(&self.replica.group_commit)
+        self.votes() && self.replica.poll_refilled()
     }
 
     /// Returns commands that would recreate the records that this node has discarded. The driver must have them on disk
     /// before it takes the next batch for the log.
     pub fn poll_unmerged(&mut self) -> Option<Vec<u8>> {
-        self.removal.unmerged.take()
+        self.gc.poll_unmerged()
     }
 
     /// Returns the next batch for the log. Call this only while the disk is not writing a batch.
@@ -194,7 +193,7 @@ impl Node {
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
-        self.admin.observer.on_handed();
+        self.monitoring.observer.on_handed();
         let (batch, entries, sync) = self.replica.group_commit.take();
         Some(Append { batch, entries, sync, rotate })
     }
@@ -210,8 +209,8 @@ impl Node {
             (false, true) => Format::Collections,
             (false, false) => Format::Raft,
         });
-        self.replica.old.is_superseded = true;
-        if std::mem::replace(&mut self.replica.format, format) != format {
+        self.replica.old.supersede();
+        if std::mem::replace(&mut self.format, format) != format {
             self.actions.extend(format.map(Action::SaveFormat));
         }
     }
@@ -236,14 +235,10 @@ impl Node {
         let bound = self.replica.group_commit.latest_bound();
         let unlogged = self.replica.group_commit.wait_for_all();
         let size = self.setup.limits.checkpoint_slice;
-        let (hlc, incarnations) = self.replica.watermark_kept();
+
         let others = |out: &mut Vec<u8>| {
             self.cluster.write_checkpoint(out);
-            Entry::Watermark { hlc, incarnations: &incarnations }.encode(out);
-            if !self.replica.horizon.is_unused() {
-                self.replica.horizon.entry().encode(out);
-            }
-            self.replica.old.log(&self.replica.store, out);
+            self.replica.write_checkpoint(out);
             self.peers.logs.log(out);
         };
         self.checkpoint.part(&self.replica.store, bound, unlogged, &mut self.slice, size, others)
@@ -260,10 +255,10 @@ impl Node {
             self.with_cluster(now, |cluster, _, _| cluster.handle_durable(now.mono, batch));
             self.maybe_start_voting(now);
         }
-        self.replica.watermarks.on_durable(batch);
+        self.replica.handle_durable(batch);
         if self.members.len() == 1 {
             // In a larger cluster, nodes do this with each heartbeat.
-            self.removal.look_at_watermark(&mut exchange!(self, now), &self.cluster);
+            self.gc.sweeper.look_at_watermark(now, &mut self.replica);
         }
         let group_commit = &self.replica.group_commit;
         self.peers
@@ -272,6 +267,6 @@ impl Node {
 
         self.deliver_durable_answers(now);
 
-        self.quorum.on_durable(&mut ctx!(self, now), batch);
+        self.with_quorum(|quorum, replica| quorum.on_durable(now, replica, batch));
     }
 }

@@ -3,11 +3,11 @@
 //! This module owns no state. It calls the components in order, and passes each one what it needs from the others.
 
 use crate::{
-    Action, Node,
+    Node,
+    accounts::catalog_writer::CATALOG,
     capacity::{Cache, Candidate, disk::Fullness},
-    client::{self, Clients, Input, catalog_writer::CATALOG, local},
-    ctx::{ctx, exchange},
-    peers::{OldTableMerged, Service, timers::Due},
+    client::{self, Clients, Input},
+    peers::Service,
     refusal::Refusal,
     wire::Frame,
 };
@@ -22,7 +22,7 @@ use data::command::{
     op::{self, Op},
     parameters::Settings,
 };
-use net::Target;
+use leaderless::{OldTableMerged, Outcome, Stream};
 use raft::Mark;
 use strong::{Engine, Turn, protocol18};
 
@@ -34,82 +34,125 @@ const NO_MAJORITY: &str = "no majority answered in time";
 impl Node {
     /// Runs after all inputs of a turn, and sends all the messages that its requests need at once. Part of
     /// [`crate::turn::finish_turn`].
+    ///
+    /// Each phase uses the results of those before it. So a request that needs no other node and no sync is answered in
+    /// the turn in which it has arrived, and no frame waits for a further turn.
     pub fn end_inputs(&mut self, now: Now) {
-        let now = self.peers.clock.read(now);
-        self.admin.observer.on_turn(now);
+        let now = self.replica.wall_clock.read(now);
+        self.update_status(now);
+        self.run_databases(now);
+        self.run_waiting_requests(now);
+        self.update_accounts(now);
+        self.watch_state(now);
+        self.deliver_answers(now);
+        self.end_turn_of_clients(now);
+        self.send_frames(now);
+        self.count_script_calls(now);
+        self.peers.logs.note(now, &mut self.replica.group_commit, false);
+    }
+
+    /// Decides what this node may do in this turn: whether its disk has room, whether it votes, and who the members are.
+    fn update_status(&mut self, now: Now) {
+        self.monitoring.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
         self.capacity.disk.watch(now, &self.replica, &mut self.checkpoint);
         self.maybe_start_voting(now);
         if self.membership.due_at.is_some() {
             self.run_membership(now);
         }
+    }
+
+    /// Runs the requests of this turn. Relays, evictions and other shards come first, because they add requests.
+    fn run_databases(&mut self, now: Now) {
         if self.peers.service != Service::Full {
             self.run_relays(now);
         }
-        if self.admin.observer.settings.memory_max > 0 || self.capacity.eviction.due_at.is_some() {
+        if self.settings().memory_max > 0 || self.capacity.eviction.due_at.is_some() {
             self.evict(now);
         }
         if self.levels.is_some() {
             self.begin_turn_of_levels(now);
         }
         self.end_turn_of_strong(now);
-        self.quorum.end_turn(&mut ctx!(self, now));
-        self.removal.maybe_whole(&mut ctx!(self, now));
+        if !self.quorum.is_idle() {
+            self.with_quorum(|quorum, replica| quorum.end_turn(now, replica));
+        }
+        self.gc.sweeper.maybe_whole(now, &mut self.replica);
         self.run_recovery(now);
+    }
+
+    /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.
+    fn run_waiting_requests(&mut self, now: Now) {
         let (clients, _, mut copies) = self.copies(now);
         clients.waits.run(&mut copies, &mut clients.table);
         clients.locates.run(&copies, &mut clients.table);
         clients.named.run(&copies, &mut clients.table);
         clients.sleeps.run(now, copies.stops, &mut clients.table);
+    }
+
+    /// Applies changed users before any reply is sent, so that no client of a deleted user gets another one.
+    fn update_accounts(&mut self, now: Now) {
         if !planted(Mutant::UsersNotReread) {
             self.read_changed_users(now);
         }
         self.run_admission(now);
         self.settle_numbering(now);
-        self.admin.watch_leader(now.mono, &self.strong, &self.peers);
-        self.admin.watch_copy(
-            self.cluster.is_lost(),
-            self.cluster.votes(),
-            &self.peers,
-            &self.strong,
-        );
-        self.removal.expect_expiry(now.mono, &self.replica.store);
-        for (origin, answer) in self.quorum.take_outcomes() {
+    }
+
+    /// Notes whether there is a leader, whether the replica is complete, and whether values will expire.
+    fn watch_state(&mut self, now: Now) {
+        let Self { monitoring, cluster, peers, replica, strong, .. } = self;
+        monitoring.watch_leader(now.mono, strong, peers);
+        monitoring.watch_copy(cluster.is_lost(), cluster.votes(), peers, replica, strong);
+        self.gc.sweeper.expect_expiry(now.mono, &self.replica.store);
+    }
+
+    /// Delivers the answers of databases 1 and 2. Those of database 1 may complete a request of another shard.
+    fn deliver_answers(&mut self, now: Now) {
+        for (origin, outcome) in self.quorum.take_outcomes() {
+            let answer = match outcome {
+                Outcome::Answer(answer) => answer,
+                Outcome::Refused { why, is_read } => Refusal::of(&self.cluster, why).reply(is_read),
+            };
             self.deliver_answer(now, origin, answer);
         }
         if self.levels.is_some() {
             self.end_turn_of_levels(now);
         }
+    }
+
+    /// Serves the sentinel port and the cluster port, and enforces the limits on what all clients have buffered.
+    fn end_turn_of_clients(&mut self, now: Now) {
         if self.sentinel.is_some() {
             self.run_sentinel(now);
         }
         if self.cluster_port.is_some() {
             self.run_cluster_port(now);
         }
-        self.clients.table.end_turn(now, &mut self.admin);
+        self.clients.table.end_turn(now, &mut self.monitoring);
         self.forget_closed();
         while let Some(excerpt) =
             self.clients.table.poll_dropped().or_else(|| self.strong.poll_dropped())
         {
             excerpt.discard(&mut self.replica.store.strong);
         }
-        self.send_frames(now);
-        self.strong
-            .lua_mut()
-            .take_calls()
-            .for_each(|called| self.admin.observer.count(called, None));
-        for denial in self.strong.lua_mut().end_turn() {
+    }
+
+    /// Adds the commands that scripts have called in this turn to the statistics, and their denials to ACL LOG.
+    fn count_script_calls(&mut self, now: Now) {
+        let (lua, observer) = (self.strong.lua_mut(), &mut self.monitoring.observer);
+        lua.take_calls().for_each(|called| observer.count(called, None));
+        for denial in lua.end_turn() {
             // The client may be connected to another node, so no client info is recorded.
-            self.admin.observer.deny(now, denial, String::new());
+            observer.deny(now, denial, String::new());
         }
-        self.peers.logs.note(now, &mut self.replica.group_commit, false);
     }
 
     pub(crate) fn run_timers(&mut self, now: Now) {
         self.run_link_timers(now);
-        self.peers.check_clock(now);
+        self.replica.wall_clock.check(now.mono);
         self.watch_stalls(now);
-        self.clients.close_overdue(now, &mut self.admin.stats);
+        self.clients.close_overdue(now, &mut self.monitoring.stats);
         self.forget_closed();
         let is_full = self.is_log_full() || self.is_loaded();
         self.clients.pauses.look(now, is_full, &mut self.clients.table);
@@ -118,45 +161,14 @@ impl Node {
         }
     }
 
-    fn run_link_timers(&mut self, now: Now) {
-        let pings = self.peers.pings_until(now.mono, &self.setup.timing);
-        for id in self.members.peers().collect::<Votes>().iter(self.peers.ids) {
-            let (position, is_apart) = (self.log_position(), self.is_apart());
-            let ctx = &mut exchange!(self, now);
-            match ctx.run_timers(id, pings, position, is_apart) {
-                Due::Nothing => {}
-                Due::Dial => self.actions.push_back(Action::Dial(Target::Member(id))),
-                Due::GaveUp => self.clients.accounts.admission.on_silence(),
-                Due::Silent(link) => {
-                    self.clients.accounts.admission.on_silence();
-                    self.close(now, link);
-                }
-                Due::Talk { link, is_pinged, repairs } => {
-                    if is_pinged {
-                        self.removal.look_at_watermark(ctx, &self.cluster);
-                        ctx.send_watermark(id, link, false);
-                    }
-                    if repairs {
-                        ctx.start_repair(id, link);
-                    }
-                }
-            }
-        }
-        for link in self.links.poll_silent(now.mono, self.setup.timing.silence) {
-            tracing::debug!(link = link.0, "node connection closed: nothing was heard on it");
-            self.close(now, link);
-        }
-    }
-
     /// Returns when [`Node::run_timers`] next has work. Called after each turn.
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
-        self.peers.note_timers(&self.links, &self.setup.timing, &mut due);
+        self.peers.note_timers(&self.links, &self.replica, &self.setup.timing, &mut due);
         due.maybe(self.cluster.poll_timeout());
         due.maybe(self.membership.due_at);
         due.maybe(self.failover.next_timer());
-        due.maybe(self.removal.next_timer());
-        due.maybe(self.rounds.next_timer());
+        due.maybe(self.gc.next_timer());
         self.clients.note_timers(&mut due);
         due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
         due.maybe(self.strong.next_timer());
@@ -170,7 +182,7 @@ impl Node {
     }
 
     pub(crate) fn tick(&mut self, now: Now) {
-        self.admin.observer.reach.log_obstacle(
+        self.monitoring.observer.reach.log_obstacle(
             now.mono,
             self.cluster.obstacle(),
             self.setup.timing.silence,
@@ -178,16 +190,12 @@ impl Node {
         let is_stopping = self.stopping.draining.is_some();
         if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
             let patience = self.setup.timing.silence;
-            self.admin.observer.reach.look(now.mono, &self.members, &self.peers, patience);
+            self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, patience);
         }
-        let (rounds, ctx, parts) = &mut self.rounds(now);
-        rounds.run(ctx, parts, is_stopping);
-
-        if self.quorum.next_deadline().is_some_and(|deadline| deadline <= now.mono) {
-            let refusal = Refusal::of(&self.cluster, NO_MAJORITY);
-            let (quorum, mut ctx) = self.quorum(now);
-            quorum.expire(&mut ctx, &refusal);
-        }
+        self.with_leaderless(|replica, quorum, gc, _| {
+            gc.run(now, replica, quorum, is_stopping);
+            quorum.expire(now, replica);
+        });
     }
 }
 
@@ -195,7 +203,8 @@ impl Node {
 impl Node {
     /// Whether a client or a background job can continue immediately.
     pub(crate) fn can_resume_clients(&self) -> bool {
-        let can_resume = self.clients.table.resumable() > 0 || self.clients.scripts.has_waiting();
+        let can_resume =
+            self.clients.table.resumable() > 0 || self.clients.accounts.scripts.has_waiting();
         (can_resume && !self.holds_clients()) || self.can_run_background()
     }
 
@@ -214,7 +223,7 @@ impl Node {
     pub(crate) fn resume_scripts(&mut self, now: Now) {
         loop {
             let may = !self.strong.lua().is_busy() && !self.holds_clients();
-            let Some(link) = self.clients.scripts.poll_waiting(may) else { break };
+            let Some(link) = self.clients.accounts.scripts.poll_waiting(may) else { break };
             self.run_client(now, link, Input::Resume);
         }
     }
@@ -236,7 +245,7 @@ impl Node {
 
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
-        let (store, own) = (&self.replica.store, &self.admin.observer.settings);
+        let (store, own) = (&self.replica.store, &self.monitoring.observer.settings);
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, store, own) {
             self.strong.send_memory_limit(limit, own.policy);
         }
@@ -249,15 +258,12 @@ impl Node {
         {
             if db == Db::QUORUM {
                 let origin = self.capacity.eviction.expect_answer(size, settings);
-                self.quorum.submit(
-                    &mut ctx!(self, now),
-                    origin,
-                    &Op::new(&key, op::Action::Delete),
-                );
+                let delete = Op::new(&key, op::Action::Delete);
+                self.with_quorum(|quorum, replica| quorum.submit(now, replica, origin, &delete));
             } else {
                 self.capacity.eviction.evicted += u64::from(match db {
                     Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),
-                    _ => local::delete(now, (&mut self.replica, &mut self.peers), db, &key),
+                    _ => self.replica.delete(now, db, &key).is_some(),
                 });
             }
         }
@@ -270,6 +276,7 @@ impl Node {
             settings,
             usage: &self.capacity.usage,
             peers: &self.peers,
+            is_clock_wrong: self.replica.wall_clock.is_wrong(),
             quorum: self.members.quorum(),
             is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
             takes_strong: self.strong.takes_writes(),
@@ -280,15 +287,16 @@ impl Node {
     }
 
     pub(crate) fn read_changed_users(&mut self, now: Now) {
-        if !self.replica.changed_users.is_empty() {
-            let has_catalog = self.replica.changed_users.iter().any(|key| **key == *CATALOG);
-            let settings = &mut self.admin.observer.settings;
-            self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
+        let changed = self.replica.take_changed_users();
+        if !changed.is_empty() {
+            let has_catalog = changed.iter().any(|key| **key == *CATALOG);
+            let settings = &mut self.monitoring.observer.settings;
+            self.clients.read_changed(now, changed, &self.replica, settings);
             if has_catalog {
                 self.read_catalog(now);
             }
             self.read_numbering();
-            self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
+            self.clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.feed);
             self.forget_closed();
         }
     }
@@ -341,7 +349,7 @@ impl Node {
         let mut flush = None;
         while client::strong::deliver(
             now,
-            (&mut self.strong, &mut self.clients.table, &mut self.admin),
+            (&mut self.strong, &mut self.clients.table, &mut self.monitoring),
             || Refusal::of(&self.cluster, NO_MAJORITY),
             &mut flush,
         ) {
@@ -392,10 +400,10 @@ impl Node {
     fn run_founding(&mut self) {
         let heard = self.strong.acknowledging_followers().among(self.peers.voting());
         let shown = self
-            .peers
-            .iter()
-            .filter(|peer| peer.stream.old_table == OldTableMerged::Whole)
-            .map(|peer| peer.id);
+            .replica
+            .streams()
+            .filter(|stream| stream.old_table() == OldTableMerged::Whole)
+            .map(Stream::id);
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
         let needs_none = self.cluster.has_bootstrapped_empty()
@@ -407,13 +415,11 @@ impl Node {
                 &mut self.rng,
             );
         }
-        for peer in self
-            .peers
-            .iter_mut()
-            .filter(|peer| heard.contains(peer.id) && peer.stream.old_table == OldTableMerged::No)
-        {
-            peer.stream.old_table = OldTableMerged::Asked;
-            peer.ask(&Frame::ShowAll);
+        for peer in self.peers.iter_mut().filter(|peer| heard.contains(peer.id)) {
+            if peer.stream(&self.replica).old_table() == OldTableMerged::No {
+                self.replica.with_stream(peer.id, Stream::on_old_table_asked);
+                peer.ask(&Frame::ShowAll);
+            }
         }
     }
 
@@ -425,14 +431,14 @@ impl Node {
         let is_reluctant = (self.stopping.draining.is_some()
             && !planted(Mutant::StopsWithoutTransfer))
             || !self.cluster.votes()
-            || self.peers.clock.is_wrong()
+            || self.replica.wall_clock.is_wrong()
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
         let is_mixed = !self.peers.all_have_keepalive
             || self.shards.as_ref().is_some_and(|shards| shards.has_old_origins());
-        let limits = self.admin.observer.settings.requests;
+        let limits = self.monitoring.observer.settings.requests;
         let turn = &mut Turn {
             now,
             is_mixed,
@@ -442,7 +448,7 @@ impl Node {
             rng: &mut self.rng,
             is_reluctant,
 
-            events: self.admin.observer.settings.events,
+            events: self.monitoring.observer.settings.events,
         };
         work(&mut self.strong, turn)
     }

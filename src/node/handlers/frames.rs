@@ -6,23 +6,21 @@
 
 use crate::{
     LinkId, Node,
-    ctx::{ctx, exchange},
-    peers::{Peer, hangup::Hangup, inbound::prefetch},
+    peers::{Peer, hangup::Hangup},
     ports::directory::{ClientPort, Mode},
-    quorum::Quorum,
-    replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
     wire::{
-        self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
+        Frame, FrameStep, answers, horizon, identities, membership, opening, questions, stream,
     },
 };
 use base::{
     members::{Map, MemberAddress, Votes},
     probe::{Hook, reached},
-    record::{Db, NodeId},
+    record::{Db, NodeId, Record},
     time::Now,
 };
 use cluster::{NotVoting, Report};
-use data::store::strong::StrongDb;
+use data::store::{Store, strong::StrongDb};
+use leaderless::{PeerError, Refused, Replica, Stream};
 use net::Side;
 use strong::Notification;
 
@@ -30,8 +28,8 @@ impl Node {
     /// Parses and handles bytes received on a link to a peer, whichever side dialed it.
     pub(crate) fn read_frames(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let Some(open) = self.links.readable(link) else { return };
-        self.admin.stats.traffic.on_peer_received(bytes.len());
-        let applied = self.peers.applied(open.side());
+        self.monitoring.stats.traffic.on_peer_received(bytes.len());
+        let before = applied(&self.replica, open.side());
         let mut input = open.link.handle_bytes(now.mono, bytes);
         // Number of bytes at the end of the input whose keys are not prefetched yet.
         let mut cold = usize::MAX;
@@ -56,10 +54,12 @@ impl Node {
         }
         let Some(open) = self.links.peer_mut(link) else { return };
         open.link.keep(input);
-        if let Some((from, _)) = self.peers.applied(open.side()).filter(|at| Some(*at) != applied) {
-            self.peers.owe_ack(from, &self.replica.group_commit);
+        let (side, delayed) =
+            (open.side(), open.poll_delayed(now.mono, self.setup.timing.heartbeat));
+        if let Some((from, _)) = applied(&self.replica, side).filter(|at| Some(*at) != before) {
+            self.with_replica(|replica| replica.acknowledge(from));
         }
-        if let Some(from) = open.poll_delayed(now.mono, self.setup.timing.heartbeat) {
+        if let Some(from) = delayed {
             self.with_strong(now, |strong, turn| strong.handle_receiving(turn, from));
         }
     }
@@ -100,13 +100,14 @@ impl Node {
             (
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
-            ) => exchange!(self, now).on_begin(link, from, generation, pos)?,
+            ) => {
+                self.with_replica(|replica| replica.handle_begin(from, generation, pos))?;
+                self.links.set_side(link, Side::Accepted { from: Some(from), begun: true });
+            }
             (Side::Accepted { from: Some(from), begun: true }, frame) => {
                 self.note_usage(&frame);
-                if let Some(pos) = frame.stream_pos() {
-                    self.peers.in_order(from, pos)?;
-                    self.on_stream(now, from, frame)?;
-                    self.peers.advance(from, size);
+                if frame.stream_pos().is_some() {
+                    self.on_stream(now, from, &frame, size)?;
                 } else {
                     self.on_question(now, link, from, frame)?;
                 }
@@ -135,8 +136,10 @@ impl Node {
                     return Err(Hangup::Foreign);
                 }
                 if let Side::Accepted { from, .. } = side {
-                    let peer = from.and_then(|from| self.peers.get_mut(from));
-                    peer.ok_or(Hangup::Unexpected)?.stream.epoch = map.epoch;
+                    let from = from
+                        .filter(|from| self.peers.get(*from).is_some())
+                        .ok_or(Hangup::Unexpected)?;
+                    self.replica.with_stream(from, |stream| stream.set_epoch(map.epoch));
                 }
                 self.adopt(now, map);
             }
@@ -196,40 +199,13 @@ impl Node {
             Side::Dialed { to, .. } => (to, true),
             Side::Accepted { .. } => return Err(Hangup::Unexpected),
         };
-        let (rounds, ctx, parts) = &mut self.rounds(now);
-        match (frame, is_answer) {
-            (
-                Frame::Horizon { hlc, .. } | Frame::Round { hlc, .. } | Frame::Prepared { hlc },
-                _,
-            ) if !is_possible(hlc) => {
-                return Err(Hangup::Refused(Refused::Ahead));
-            }
-            (Frame::Horizon { behind, hlc, watermark, incarnations }, _) => {
-                let incarnations: Option<_> = wire::incarnations(incarnations).collect();
-                let incarnations = incarnations.ok_or(Hangup::Unexpected)?;
-                ctx.replica.horizon.on_common(Watermark { hlc: watermark, incarnations });
-                if let Some(peer) = ctx.peers.get_mut(from).filter(|_| is_answer) {
-                    peer.stream.horizon.on_received(hlc, behind);
-                }
-                if parts.on_horizon(ctx, from, hlc) {
-                    self.on_fallen_behind(now);
-                }
-                let (_, ctx, parts) = &mut self.rounds(now);
-                parts.maybe_resume_quorum(ctx);
-            }
-            (Frame::Round { hlc, members, ready }, false) => {
-                let round = Round { hlc, coordinator: from, members: Votes::of_bits(members) };
-                rounds.on_round(ctx, parts, round, ready);
-            }
-            (Frame::Prepared { hlc }, false) => rounds.on_prepared(ctx, from, hlc),
-            (Frame::RoundOver { hlc }, true) => Rounds::on_round_over(ctx, parts, from, hlc),
-            (Frame::ShowAll, false) => {
-                ctx.peers
-                    .get_mut(from)
-                    .into_iter()
-                    .for_each(|peer| peer.stream.restart_repair(now));
-            }
-            _ => return Err(Hangup::Unexpected),
+        let has_fallen_behind = self.with_leaderless(|replica, quorum, gc, _| {
+            gc.handle_horizon_frame(now, replica, quorum, from, is_answer, frame)
+        })?;
+        if has_fallen_behind {
+            // The peers must stop copying from this node, and WAIT must not count records that they refused.
+            self.clients.waits.doubt(&mut self.clients.table);
+            self.close_all(now, self.peers.links().collect::<Vec<_>>());
         }
         Ok(())
     }
@@ -251,7 +227,7 @@ impl Node {
                 if self.capacity.lowest.on_heard(
                     now.mono,
                     (limit, policy),
-                    &self.admin.observer.settings,
+                    &self.monitoring.observer.settings,
                 ) {
                     self.capacity.eviction.due_at = Some(now.mono);
                 }
@@ -270,30 +246,55 @@ impl Node {
     }
 
     /// Applies the next frame of a peer's stream.
-    fn on_stream(&mut self, now: Now, from: NodeId, frame: Frame<'_>) -> Result<(), Hangup> {
-        let taken = match frame {
-            Frame::Record { record, .. } => self.replica.merge(now, from, record),
-            Frame::Flush { db: Db::STRONG, .. } => return Err(Refused::Strong.into()),
-            Frame::Flush { db, version, .. } => {
-                reached(Hook::FlushTaken);
-                self.replica.merge_flush(now, db, version)
-            }
-            opening!()
-            | questions!()
-            | answers!()
-            | membership!()
-            | identities!()
-            | horizon!()
-            | notices!() => {
-                return Err(Hangup::Unexpected);
-            }
-        };
-        match taken {
-            Ok(()) => {}
-            Err(Refused::Contests) => self.peers.end_inbound_session(from),
-            Err(_) => self.admin.stats.ahead += 1,
+    fn on_stream(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        frame: &Frame<'_>,
+        size: usize,
+    ) -> Result<(), PeerError> {
+        let applied = self.replica.handle_stream(now, from, frame, size);
+        if matches!(applied, Err(PeerError::Refused(why)) if why != Refused::Contests) {
+            self.monitoring.stats.ahead += 1;
         }
-        Ok(taken?)
+        applied
+    }
+
+    /// Handles a frame of a repair pass, in either direction.
+    fn on_repair(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        from: NodeId,
+        frame: Frame<'_>,
+    ) -> Result<(), PeerError> {
+        // The last request of a pass has no digests.
+        let ends_pass = matches!(frame, Frame::Compare { digests: [], .. });
+        let handled = self.with_leaderless(|replica, quorum, gc, links| {
+            links.write(link, |out| gc.handle_repair_frame(now, replica, quorum, from, frame, out))
+        });
+        handled.ok_or(PeerError::Unexpected)??;
+        if ends_pass {
+            self.capacity.eviction.current.add(from);
+        }
+        Ok(())
+    }
+
+    /// Answers a learner without data that asks for the record of a key: see [`crate::peers::relays`].
+    fn on_relay(&mut self, from: NodeId, id: u64, key: &[u8]) {
+        let answer = self.replica.store.encoded(Db::EVENTUAL, key).unwrap_or_default();
+        // Wait for all writes, not only those of this key, or answers would overtake each other.
+        let wait = self.replica.group_commit.wait_for_all();
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.answer_when_durable(wait, &Frame::Answer { id, answer });
+        }
+    }
+
+    /// Records the last frame of a peer's log. `incarnation` returns the peer's incarnation on the link.
+    fn on_logged(&mut self, from: NodeId, last: u64, incarnation: impl Fn(&Stream) -> u64) {
+        if let Some(stream) = self.replica.stream(from) {
+            self.peers.logs.on_received(from, incarnation(stream), last);
+        }
     }
 
     /// Handles a request, or any other frame outside the stream, on a link that the peer dialed.
@@ -304,21 +305,21 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let (quorum, ctx) = (&mut self.quorum, &mut ctx!(self, now));
         match frame {
             Frame::Ping { asked_ms } => self.on_ping(now, link, from, asked_ms),
             Frame::Watermark(watermark) => {
                 let takes = self.peers.get(from).is_some_and(|peer| self.takes_old_table(peer));
-                self.removal.on_watermark(&mut exchange!(self, now), from, &watermark, takes)?;
+                self.gc.sweeper.handle_watermark(
+                    now,
+                    &mut self.replica,
+                    from,
+                    &watermark,
+                    takes,
+                )?;
             }
-            Frame::Compare { db, flushed, first, span, digests } => {
-                exchange!(self, now).on_flushed_at(db, flushed)?;
-                self.on_compare(now, (link, from), db, (first, span), digests)?;
+            Frame::Compare { .. } | Frame::Offer { .. } | Frame::Copy { .. } => {
+                self.on_repair(now, link, from, frame)?
             }
-            Frame::Offer { db, entries } => {
-                exchange!(self, now).on_offer(link, from, db, entries)?
-            }
-            Frame::Copy { record } => self.on_copy(now, from, record)?,
             Frame::Locate { id, db, number, key } => {
                 let strong = StrongDb::new(number).ok_or(Hangup::Unexpected)?;
                 self.on_locate(from, id, (db, strong), key);
@@ -340,22 +341,17 @@ impl Node {
                 });
             }
             Frame::Recover { nonce } => self.on_recover(now, from, nonce),
-            Frame::Relay { id, key } => exchange!(self, now).on_relay(from, id, key),
-            Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
-            Frame::QueryFull { id, db: Db::QUORUM, keys } => {
-                quorum.on_query_full(ctx, from, id, keys)?;
+            Frame::Relay { id, key } => self.on_relay(from, id, key),
+            Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
+                self.with_quorum(|quorum, replica| quorum.handle_frame(now, replica, from, frame))?;
             }
-            Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
             Frame::Logged { last } => {
-                ctx.peers.on_logged(from, last, |peer| peer.stream.cursor.incarnation)
+                self.on_logged(from, last, |stream| stream.cursor().incarnation)
             }
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, false), (is_last, part))?
             }
 
-            Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
-                return Err(Hangup::Unexpected);
-            }
             opening!() | stream!() | answers!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }
@@ -365,25 +361,8 @@ impl Node {
 
     /// Handles a peer's announcement that it has lost data and is recovering.
     fn on_recover(&mut self, now: Now, from: NodeId, nonce: u64) {
-        let incarnation = self.peers.get(from).map_or(0, |peer| peer.stream.cursor.incarnation);
+        let incarnation = self.replica.stream(from).map_or(0, |stream| stream.cursor().incarnation);
         self.with_cluster(now, |cluster, _, _| cluster.handle_recover(from, incarnation, nonce));
-    }
-
-    /// Handles a peer's response to a repair request. `bits` marks the digests that differ.
-    fn on_differ(
-        &mut self,
-        now: Now,
-        link: LinkId,
-        from: NodeId,
-        db: Db,
-        bits: &[u8],
-    ) -> Result<(), Hangup> {
-        if exchange!(self, now).on_differ(link, from, db, bits)? {
-            let (_, ctx, parts) = &mut self.rounds(now);
-            parts.on_cleaned_by(ctx, from);
-        }
-        self.links.mark_dirty(link);
-        Ok(())
     }
 
     /// Handles a peer's response, on the link that this node dialed.
@@ -394,22 +373,19 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let (quorum, ctx) = (&mut self.quorum, &mut ctx!(self, now));
         match frame {
             Frame::Ack { generation, pos } => {
-                if ctx.peers.on_ack(from, (ctx.replica.incarnation(), generation), pos)? {
-                    quorum.on_ack(from, pos);
+                if self.replica.handle_ack(from, generation, pos)?
+                    && let Some(peer) = self.peers.get_mut(from)
+                {
+                    peer.links.handle_answer();
+                    if peer.votes {
+                        self.quorum.on_ack(from, pos);
+                    }
                 }
             }
             Frame::Pong { asked_ms, wall_ms } => self.on_pong(now, from, asked_ms, wall_ms),
-            Frame::Differ { db, flushed, bits } => {
-                exchange!(self, now).on_flushed_at(db, flushed)?;
-                self.on_differ(now, link, from, db, bits)?;
-            }
-            Frame::Want { bits, dead } => {
-                let dead = exchange!(self, now).on_want(link, from, bits, dead)?;
-                self.removal.drop_dead(&mut ctx!(self, now), from, &dead);
-            }
+            Frame::Differ { .. } | Frame::Want { .. } => self.on_repair(now, link, from, frame)?,
             Frame::Health { condition, unreached } => self.on_health(from, condition, unreached)?,
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
@@ -417,7 +393,7 @@ impl Node {
                 if self.with_cluster(now, |cluster, _, _| {
                     cluster.handle_vote_claim(from, directory_id, formed)
                 }) {
-                    self.quorum.on_live(&mut ctx!(self, now), from, false);
+                    self.with_quorum(|quorum, replica| quorum.on_live(now, replica, from, false));
                 }
             }
             Frame::DisasterStarting { nonce, directory_id, merged } => {
@@ -431,67 +407,46 @@ impl Node {
                     cluster.handle_known_loss(member, incarnation)
                 });
             }
-            Frame::Answers { id, db: Db::QUORUM, watermark, entries } => {
-                let handled = quorum.on_answers(ctx, from, id, (watermark, entries));
-                handled.ok_or(Hangup::Unexpected)?;
+            Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
+                self.with_quorum(|quorum, replica| quorum.handle_frame(now, replica, from, frame))?;
             }
-            Frame::FullAnswers { id, db: Db::QUORUM, records } => {
-                quorum.on_full_answers(ctx, from, id, records)?;
-            }
-            Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
-            Frame::Logged { last } => {
-                ctx.peers.on_logged(from, last, |peer| peer.stream.peer_incarnation)
-            }
+            Frame::Logged { last } => self.on_logged(from, last, Stream::peer_incarnation),
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, true), (is_last, part))?
             }
 
-            Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
-                return Err(Hangup::Unexpected);
-            }
             opening!() | stream!() | questions!() | membership!() | identities!() | horizon!() => {
                 return Err(Hangup::Unexpected);
             }
         }
         Ok(())
     }
+}
 
-    /// Handles a repair request that asks which of the peer's digests differ from this node's. `slots` is the first
-    /// slot and the number of slots per digest.
-    fn on_compare(
-        &mut self,
-        now: Now,
-        (link, from): (LinkId, NodeId),
-        db: Db,
-        slots: (u32, u32),
-        digests: &[u8],
-    ) -> Result<(), Hangup> {
-        let bits = exchange!(self, now).differing(from, db, slots, digests)?;
-        let answer = Frame::Differ { db, flushed: self.replica.store.flushed(db), bits: &bits };
-        // The last request of a repair pass has no digests, and only asks whether everything before it was received.
-        if digests.is_empty() {
-            self.capacity.eviction.current.add(from);
-            self.on_full_pass(from);
-            let ctx = &mut ctx!(self, now);
-            self.removal.on_pass_ended(ctx, from);
-            ctx.answer_when_durable(from, ctx.replica.group_commit.wait_for_all(), &answer);
-        } else {
-            self.links.send(link, &answer);
-        }
-        Ok(())
-    }
+/// Returns the peer and the position up to which its stream is applied, if `side` is an accepted link on which the
+/// stream has started.
+fn applied(replica: &Replica, side: Side) -> Option<(NodeId, u64)> {
+    let Side::Accepted { from: Some(from), begun: true } = side else { return None };
+    Some((from, replica.stream(from)?.cursor().pos))
+}
 
-    /// Merges a record that a repair pass sent because this node lacks it.
-    fn on_copy(&mut self, now: Now, from: NodeId, record: &[u8]) -> Result<(), Refused> {
-        reached(Hook::CopyTaken);
-        let (rounds, ctx, parts) = &mut self.rounds(now);
-        if ctx.on_old_record(from, record) {
-            return Ok(());
+/// Prefetches the keys of the first frames. Returns the size of these frames in bytes.
+fn prefetch(store: &Store, frames: &[u8], limit: usize) -> usize {
+    let mut size = 0;
+    let frames = std::iter::from_fn(|| {
+        let FrameStep::Complete { frame, consumed } = Frame::next(frames.get(size..)?, limit)
+        else {
+            return None;
+        };
+        size += consumed;
+        Some(frame)
+    });
+    let keys = frames.filter_map(|frame| match frame {
+        Frame::Copy { record } | Frame::Record { record, .. } => {
+            Record::decode(record).ok().map(|record| (record.db, record.key))
         }
-        parts.removal.give_way(&mut ctx.narrow(), from, record);
-        match ctx.replica.merge(now, from, record) {
-            Err(Refused::Contests) => rounds.contest(ctx, parts, record),
-            merged => merged,
-        }
-    }
+        _ => None,
+    });
+    store.prefetch(keys, drop);
+    size
 }

@@ -2,9 +2,9 @@
 
 use crate::{
     LinkId, Node,
-    client::{background::Slice, fan_out::Waiting, local, state::Caller},
+    client::{background::Slice, fan_out::Waiting},
     commands,
-    ctx::ctx,
+    connections::state::Caller,
     peers::{Service, relays::Relay},
     refusal::Refusal,
     reply_to::ReplyTo,
@@ -16,6 +16,35 @@ use base::{
     time::Now,
 };
 use data::command::op::{Answer, Op};
+use leaderless::{GarbageCollector, Quorum, Replica};
+use net::Links;
+
+/// Calls of the crate `leaderless` that depend on the links, or may send frames.
+impl Node {
+    #[inline]
+    pub(crate) fn with_leaderless<T>(
+        &mut self,
+        call: impl FnOnce(&mut Replica, &mut Quorum<ReplyTo>, &mut GarbageCollector, &mut Links) -> T,
+    ) -> T {
+        self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
+        let result = call(&mut self.replica, &mut self.quorum, &mut self.gc, &mut self.links);
+        self.peers.take_outputs(&mut self.replica, &mut self.links);
+        result
+    }
+
+    #[inline]
+    pub(crate) fn with_quorum<T>(
+        &mut self,
+        call: impl FnOnce(&mut Quorum<ReplyTo>, &mut Replica) -> T,
+    ) -> T {
+        self.with_leaderless(|replica, quorum, _, _| call(quorum, replica))
+    }
+
+    #[inline]
+    pub(crate) fn with_replica<T>(&mut self, call: impl FnOnce(&mut Replica) -> T) -> T {
+        self.with_leaderless(|replica, _, _, _| call(replica))
+    }
+}
 
 /// Operations and their answers.
 impl Node {
@@ -45,7 +74,7 @@ impl Node {
         {
             levels.submit(now.mono, (client, origin), db, op);
         } else if db == Db::QUORUM {
-            self.quorum.submit(&mut ctx!(self, now), origin, op);
+            self.with_quorum(|quorum, replica| quorum.submit(now, replica, origin, op));
         } else if self.peers.service == Service::Relayed {
             self.peers.relays.submit(now.mono, origin, op);
         } else {
@@ -70,8 +99,7 @@ impl Node {
 
     /// Runs an operation on this node's replica alone, and answers it when what it shows is durable.
     fn run_on_replica(&mut self, now: Now, origin: ReplyTo, db: Db, op: &Op<'_>) {
-        let key = self.replica.store.key(op.key);
-        let answer = local::carry_out(now, (&mut self.replica, &mut self.peers), db, key, op);
+        let answer = self.replica.perform(now, db, op);
         match self.replica.group_commit.wait_for_key(db, op.key) {
             Some(batch) => self.clients.unsynced.push_back((batch, origin, answer)),
             None => self.deliver_answer(now, origin, answer),
@@ -95,8 +123,8 @@ impl Node {
             ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
             ReplyTo::Client { link, ticket } => {
                 let absence =
-                    self.clients.table.end_wait(now, (link, ticket), &mut self.admin.stats);
-                self.admin.stats.traffic.on_answer(absence, &answer);
+                    self.clients.table.end_wait(now, (link, ticket), &mut self.monitoring.stats);
+                self.monitoring.stats.traffic.on_answer(absence, &answer);
                 self.clients.table.reply((link, ticket), |reply| answer.write(reply));
             }
             ReplyTo::ServedPart { part, index, .. } => {
@@ -127,8 +155,8 @@ impl Node {
             }
             return;
         }
-        self.quorum.flush(&mut ctx!(self, now), part(Db::QUORUM));
-        local::flush(now, (&mut self.replica, &mut self.peers), Db::EVENTUAL);
+        self.with_quorum(|quorum, replica| quorum.flush(now, replica, part(Db::QUORUM)));
+        self.replica.flush(now, Db::EVENTUAL);
         match self.replica.group_commit.wait_for_all() {
             Some(batch) => self.clients.unsynced.push_back((batch, part(Db::EVENTUAL), Answer::Ok)),
             None => self.deliver_answer(now, part(Db::EVENTUAL), Answer::Ok),
@@ -230,8 +258,12 @@ impl Node {
             self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;
         let levels = self.levels.as_deref_mut()?;
         levels.follow(self.strong.committed_layout(), is_fit, self.strong.is_held());
+        self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
         let context = &mut LevelsContext {
-            ctx: ctx!(self, now),
+            now,
+            replica: &mut self.replica,
+            peers: &self.peers,
+            rng: &mut self.rng,
             shards: self.shards.as_deref_mut()?,
             quorum: &mut self.quorum,
             strong: &mut self.strong,
@@ -239,10 +271,12 @@ impl Node {
 
             capacity: &mut self.capacity,
             members: &self.members,
-            settings: &self.admin.observer.settings,
+            settings: &self.monitoring.observer.settings,
             is_busy,
             stops: self.stopping.draining.is_some(),
         };
-        Some(work(levels, context))
+        let result = work(levels, context);
+        self.peers.take_outputs(&mut self.replica, &mut self.links);
+        Some(result)
     }
 }

@@ -6,21 +6,21 @@
 use crate::{
     Action, LinkId, Node,
     capacity::disk::Fullness,
-    ctx::{ctx, exchange},
     peers::{
-        clock,
         hangup::Hangup,
         health::{Condition, Health},
+        links::Due,
     },
 };
 use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
     record::NodeId,
-    time::Now,
+    time::{Millis, Now},
 };
 use cluster::{Caller, NotVoting, Report, Rollback};
 
+use leaderless::{Stream, millis};
 use net::{
     PeerLink, Side, Target,
     wire::{Frame, Greeting, Hello, PROTOCOL, Welcome},
@@ -100,13 +100,13 @@ impl Node {
             return Some((0, format!("{taken}, and it is another process: this one is a copy")));
         }
         let is_elsewhere = greeting.address.as_ref().is_some_and(|address| address != known);
-        let seen = peer.stream.cursor.incarnation.max(logged);
+        let seen = peer.stream(&self.replica).cursor().incarnation.max(logged);
         if is_elsewhere || theirs >= seen {
-            peer.callers.on_hello(clock::millis(now.mono), theirs);
+            peer.callers.on_hello(millis(now.mono), theirs);
         }
         // A link that was being dialed when the configuration brought back an earlier address leads to the caller
         // itself.
-        let is_other = peer.stream.peer_incarnation != theirs;
+        let is_other = peer.stream(&self.replica).peer_incarnation() != theirs;
         let is_vacant = peer.callers.is_address_vacant() || planted(Mutant::TakesCloneForMove);
         if is_elsewhere && (is_new || (is_other && (peer.links.is_live() || !is_vacant))) {
             return Some((0, taken));
@@ -129,7 +129,9 @@ impl Node {
     fn introduce_self(&mut self, now: Now, link: LinkId, caller: &Caller<'_>) {
         let (greeting, from) = (&caller.greeting, caller.hello.from);
         self.on_link_changed(now, from);
-        exchange!(self, now).greet_with_horizon(link);
+        if let Some(horizon) = self.replica.horizon_greeting() {
+            self.links.write(link, |out| out.extend(horizon));
+        }
         self.with_cluster(now, |cluster, _, _| {
             cluster.handle_protocol(from, greeting.newest.into())
         });
@@ -150,9 +152,8 @@ impl Node {
         let incarnation = self.replica.incarnation();
         self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
         self.capacity.eviction.current.retract(from);
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.stream.epoch = greeting.map.as_ref().map_or(1, |map| map.epoch);
-        }
+        let epoch = greeting.map.as_ref().map_or(1, |map| map.epoch);
+        self.replica.with_stream(from, |stream| stream.set_epoch(epoch));
     }
 
     /// Makes `link` the one on which the caller's stream arrives, and closes the links that it replaces.
@@ -160,7 +161,7 @@ impl Node {
         let Hello { from, incarnation, .. } = *hello;
         let must_resend = self.with_cluster(now, |cluster, _, _| cluster.handle_hello(hello));
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.forget_acks();
+        peer.forget_acks(&mut self.replica);
         peer.links.hurry(now.mono);
         let earlier = peer.links.replace_accepted(Some(link));
         // An earlier incarnation of the caller will never answer on the link that this node has dialed.
@@ -168,12 +169,12 @@ impl Node {
         let outdated = peer
             .links
             .dialed()
-            .filter(|_| peer.stream.peer_incarnation != incarnation)
+            .filter(|_| peer.stream(&self.replica).peer_incarnation() != incarnation)
             .filter(is_live);
-        if incarnation > peer.stream.cursor.incarnation || must_resend {
+        if incarnation > peer.stream(&self.replica).cursor().incarnation || must_resend {
             self.on_restarted(from, incarnation);
         }
-        self.replica.watermarks.on_link_lost(from);
+        self.replica.handle_inbound_lost(from);
         if let Some(earlier) = earlier {
             self.drop_inbound(now, from, earlier);
         }
@@ -191,9 +192,9 @@ impl Node {
         let Some(peer) = self.peers.get(to) else { return };
         let welcome = Welcome {
             incarnation: self.replica.incarnation(),
-            generation: peer.stream.cursor.generation,
-            pos: peer.stream.cursor.pos,
-            wall_ms: self.peers.clock.shown_ms(now.mono),
+            generation: peer.stream(&self.replica).cursor().generation,
+            pos: peer.stream(&self.replica).cursor().pos,
+            wall_ms: self.replica.wall_clock.shown_ms(now.mono),
             directory_id: self.cluster.offered_directory_id().unwrap_or(0),
             formed: self.votes(),
             logged: self.peers.logs.of(to),
@@ -215,8 +216,8 @@ impl Node {
     ) -> Result<(), Hangup> {
         let incarnation = welcome.incarnation;
         self.on_link_changed(now, to);
-        let asked_ms = self.links.peer(link).map_or(0, |open| clock::millis(open.opened_at()));
-        self.peers.clock.on_received(now.mono, to, asked_ms, welcome.wall_ms);
+        let asked_ms = self.links.peer(link).map_or(0, |open| millis(open.opened_at()));
+        self.replica.wall_clock.on_received(now.mono, to, asked_ms, welcome.wall_ms);
         self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.logs.on_welcome();
         if let Some(rollback) = self.cluster.handle_welcome(to, welcome) {
             match rollback {
@@ -229,7 +230,7 @@ impl Node {
             return Ok(());
         }
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
-        let duplicate = peer.on_answered_at_address(asked_ms, incarnation);
+        let duplicate = peer.on_answered_at_address(&self.replica, asked_ms, incarnation);
         if !peer.is_undecided {
             self.numbering.on_member_decided(peer.all_are_strong);
             self.apply_numbering();
@@ -237,17 +238,115 @@ impl Node {
         self.close_all(now, duplicate);
         self.on_welcomed_anew(now, to, incarnation);
         self.directory.on_welcomed(to, incarnation, &self.members);
-        let is_resumed = exchange!(self, now).begin_stream(link, to, welcome)?;
+        let is_resumed = self.begin_stream(now, link, to, welcome)?;
         self.with_cluster(now, |cluster, batch, _| {
             cluster.handle_connected(to, incarnation, batch)
         });
-        self.quorum.on_live(&mut ctx!(self, now), to, is_resumed);
+        self.with_quorum(|quorum, replica| quorum.on_live(now, replica, to, is_resumed));
         // If the peer's hello has not arrived yet, its protocol version is unknown here. The peer will then already
         // know this node's version, and dials the keepalive connection instead.
         if self.has_keepalive(to) {
             self.actions.push_back(Action::DialKeepalive(link, Target::Member(to)));
         }
         Ok(())
+    }
+}
+
+/// The stream of databases 1 and 2 on the link that this node has dialed.
+impl Node {
+    /// Resumes the session that the peer remembers, or starts a new one. Returns whether it is resumed.
+    fn begin_stream(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        to: NodeId,
+        welcome: &Welcome,
+    ) -> Result<bool, Hangup> {
+        self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.links.handle_welcome(now.mono);
+        self.links.set_side(link, Side::Dialed { to, live: true });
+        let resumed =
+            self.links.write(link, |out| self.replica.handle_welcome(to, welcome, out)).flatten();
+        tracing::info!(peer = %self.members.name(to), resumed = resumed > Some(0), "peer connected");
+        if self.replica.stream(to).is_some_and(|stream| stream.repair().is_needed()) {
+            self.start_repair(now, to, link);
+        }
+        self.peers.send_addresses(&self.members);
+        self.peers.take_outputs(&mut self.replica, &mut self.links);
+        Ok(resumed.is_some())
+    }
+
+    fn start_repair(&mut self, now: Now, to: NodeId, link: LinkId) {
+        let interval = self.setup.timing.repair;
+        let next_at = now.mono + interval + Millis(self.rng.below(interval.0 / 4 + 1));
+        self.links.write(link, |out| self.replica.start_repair(to, next_at, out));
+    }
+}
+
+/// Timers, and dialing.
+impl Node {
+    pub(crate) fn run_link_timers(&mut self, now: Now) {
+        let timing = self.setup.timing;
+        let pings = self.peers.pings_until(now.mono, &timing);
+        for id in self.members.peers().collect::<Votes>().iter(self.peers.ids) {
+            let position = self.log_position();
+            match self.peers.run_timers(now.mono, id, &mut self.links, &timing, pings, position) {
+                Due::Nothing => {}
+                Due::Dial if self.is_apart() => self.on_unreachable(now, id),
+                Due::Dial => {
+                    if let Some(peer) = self.peers.get_mut(id) {
+                        peer.links.handle_dialing(now.mono + timing.dial);
+                    }
+                    self.actions.push_back(Action::Dial(Target::Member(id)));
+                }
+                Due::GaveUp => {
+                    self.on_dial_failed(now, id);
+                    self.clients.accounts.admission.on_silence();
+                }
+                Due::Silent(link) => {
+                    tracing::info!(peer = %self.members.name(id), "peer silent: closing the connection");
+                    self.clients.accounts.admission.on_silence();
+                    self.close(now, link);
+                }
+                Due::AwaitsWelcome => self
+                    .replica
+                    .with_stream(id, |stream| stream.postpone_repair(now.mono + timing.heartbeat)),
+                Due::Live { link, is_pinged } => {
+                    if is_pinged {
+                        self.gc.sweeper.look_at_watermark(now, &mut self.replica);
+                        self.links.write(link, |out| self.replica.write_watermark(id, false, out));
+                    }
+                    if self
+                        .replica
+                        .stream(id)
+                        .and_then(Stream::repair_at)
+                        .is_some_and(|at| at <= now.mono)
+                    {
+                        self.start_repair(now, id, link);
+                    }
+                }
+            }
+        }
+        for link in self.links.poll_silent(now.mono, timing.silence) {
+            tracing::debug!(link = link.0, "node connection closed: nothing was heard on it");
+            self.close(now, link);
+        }
+    }
+
+    /// Handles the driver's failure to connect to a peer.
+    pub(crate) fn on_dial_failed(&mut self, now: Now, id: NodeId) {
+        if let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.links.is_connecting()) {
+            peer.logs.heard = true;
+            self.on_unreachable(now, id);
+        }
+    }
+
+    /// Handles an unreachable peer: forgets its outdated clock reading, and schedules the next dial.
+    fn on_unreachable(&mut self, now: Now, id: NodeId) {
+        self.replica.wall_clock.forget(now.mono, id);
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.callers.on_no_answer();
+            peer.on_link_lost(now, &mut self.replica, &self.setup.timing, &mut self.rng);
+        }
     }
 }
 
@@ -258,7 +357,9 @@ impl Node {
         if self.members.map().is_changing() {
             let (Report { is_synced, bytes }, epoch) =
                 (self.own_report(), self.members.map().epoch);
-            ctx!(self, now).say(from, &Frame::Report { epoch, shown: is_synced, bytes });
+            if let Some(peer) = self.peers.get_mut(from) {
+                peer.say(&Frame::Report { epoch, shown: is_synced, bytes });
+            }
         }
         let health = self.health();
         if self.has_keepalive(from)
@@ -267,17 +368,21 @@ impl Node {
         {
             self.links.send(link, &health.frame());
         }
-        let wall_ms = self.peers.clock.shown_ms(now.mono);
+        let wall_ms = self.replica.wall_clock.shown_ms(now.mono);
         self.links.send(link, &Frame::Pong { asked_ms, wall_ms });
     }
 
     /// Handles the response to a ping. `wall_ms` is the peer's wall clock, and `asked_ms` is when the ping was sent.
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
-        self.peers.clock.on_received(now.mono, from, asked_ms, wall_ms);
+        self.replica.wall_clock.on_received(now.mono, from, asked_ms, wall_ms);
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.links.handle_answer();
         peer.health.received.get_or_insert_default();
-        let duplicate = peer.on_answered_at_address(asked_ms, peer.stream.peer_incarnation);
+        let duplicate = peer.on_answered_at_address(
+            &self.replica,
+            asked_ms,
+            peer.stream(&self.replica).peer_incarnation(),
+        );
         self.close_all(now, duplicate);
     }
 
@@ -299,7 +404,7 @@ impl Node {
     }
 
     fn health(&self) -> Health {
-        let is_behind = self.admin.observer.is_catching_up
+        let is_behind = self.monitoring.observer.is_catching_up
             || self.capacity.stalls.is_behind()
             || !self.strong.has_recovered();
         let condition = if self.stopping.draining.is_some() {
@@ -352,7 +457,12 @@ impl Node {
             members: &greeting,
         };
         self.cluster.handle_dialed(to);
-        if let Some(stale) = exchange!(self, now).send_hello(link, hello) {
+        let Some(peer) = self.peers.get_mut(to) else { return };
+        let stale = peer.links.dialed().filter(|stale| *stale != link);
+        peer.on_link_gone(&mut self.replica);
+        peer.links.handle_open(link);
+        self.links.handle_dialed(now.mono, link, hello);
+        if let Some(stale) = stale {
             self.drop_link(stale);
         }
     }
@@ -395,7 +505,7 @@ impl Node {
                     peer.links.replace_accepted(None);
                     self.strong.handle_inbound_closed(now.mono, from, &mut self.rng);
                     self.capacity.eviction.current.retract(from);
-                    self.replica.watermarks.on_link_lost(from);
+                    self.replica.handle_inbound_lost(from);
                     self.on_link_changed(now, from);
                 }
             }
@@ -407,14 +517,14 @@ impl Node {
                     return;
                 };
                 if live {
-                    peer.on_link_lost(now, &self.setup.timing, &mut self.rng);
+                    peer.on_link_lost(now, &mut self.replica, &self.setup.timing, &mut self.rng);
                     tracing::info!(peer = %self.members.name(to), "peer disconnected");
                     self.on_link_changed(now, to);
                 } else {
-                    exchange!(self, now).on_unreachable(to);
+                    self.on_unreachable(now, to);
                 }
                 self.with_cluster(now, |cluster, _, _| cluster.handle_disconnected(to));
-                self.quorum.on_lost(&mut ctx!(self, now), to);
+                self.with_quorum(|quorum, replica| quorum.on_lost(now, replica, to));
                 while self.peers.relays.to == Some(to) && self.peers.relays.has_sent() {
                     self.give_up_relay(now);
                 }
@@ -424,18 +534,18 @@ impl Node {
 
     /// Called when a link to a member has opened or closed.
     pub(crate) fn on_link_changed(&mut self, now: Now, member: NodeId) {
-        self.rounds.on_links_changed(now, &self.setup.timing);
-        self.replica.horizon.on_link_changed(member);
+        self.gc.on_links_changed(now, &self.setup.timing);
+        self.replica.handle_link_changed(member);
     }
 
     /// Moves frames for other members into their links. If the outbox of a peer has overflowed, its link is
     /// closed and the session ends.
     pub(crate) fn send_frames(&mut self, now: Now) {
         let position = self.log_position();
-        for (id, link) in self.peers.send_frames(&mut self.links, position) {
+        for (id, link) in self.peers.send_frames(&mut self.links, &self.replica, position) {
             tracing::warn!(peer = %self.members.name(id), "peer too far behind: a repair pass sends what it lacks");
             reached(Hook::Behind);
-            self.admin.stats.behind += 1;
+            self.monitoring.stats.behind += 1;
             self.close(now, link);
         }
     }
@@ -444,11 +554,11 @@ impl Node {
     /// incarnation dialed, which may still deliver frames.
     pub(crate) fn on_welcomed_anew(&mut self, now: Now, from: NodeId, incarnation: u64) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        if incarnation <= peer.stream.cursor.incarnation {
+        if incarnation <= peer.stream(&self.replica).cursor().incarnation {
             return;
         }
         let outdated = peer.links.replace_accepted(None);
-        peer.forget_acks();
+        peer.forget_acks(&mut self.replica);
         self.on_restarted(from, incarnation);
         outdated.into_iter().for_each(|link| self.drop_inbound(now, from, link));
     }
@@ -465,20 +575,11 @@ impl Node {
         self.actions.push_back(Action::SaveIncarnation);
         let links = self.peers.iter().flat_map(|peer| [peer.links.dialed(), peer.links.accepted()]);
         self.close_all(now, links.flatten().collect::<Vec<_>>());
-        self.peers.iter_mut().for_each(|peer| peer.stream.outbox.give_up());
-    }
-
-    /// Called when this node turns out to be behind a peer's horizon. Peers must stop copying from it, and WAIT must
-    /// not count records that they refused.
-    pub(crate) fn on_fallen_behind(&mut self, now: Now) {
-        self.doubt_unreplicated_writes();
-        self.close_all(now, self.peers.links().collect::<Vec<_>>());
-        self.rounds.wake(now);
     }
 
     /// Closes all links with peers, so that each session starts over.
     pub(crate) fn close_peer_links(&mut self, now: Now) {
-        let sessions = self.peers.sessions();
+        let sessions = self.peers.sessions(&self.replica);
         self.close_all(now, self.peers.links().collect::<Vec<_>>());
         for (id, incarnation, _) in sessions {
             self.on_restarted(id, incarnation);

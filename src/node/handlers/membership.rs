@@ -5,12 +5,10 @@
 //! can propose the next step.
 
 use crate::{
-    Action, LinkId, Node,
-    admin::problems::size,
-    capacity,
+    Action, LinkId, Node, capacity,
     conn::Ticket,
-    ctx::{ctx, exchange},
     membership::Request,
+    monitoring::problems::size,
     peers::{Peer, Service},
 };
 use base::{
@@ -187,7 +185,7 @@ impl Node {
             self.fetch_lost_data(now, true);
         } else if !self.votes() {
             // What peers sent for the recovery under another configuration may not be enough under this one (M8).
-            for (id, incarnation, link) in self.peers.sessions() {
+            for (id, incarnation, link) in self.peers.sessions(&self.replica) {
                 self.close_all(now, link);
                 self.on_restarted(id, incarnation);
             }
@@ -213,13 +211,13 @@ impl Node {
             .log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
         self.membership.unsaved = Some(self.replica.group_commit.gathering());
         self.send_frames(now);
-        exchange!(self, now).send_to_all(&Frame::Map { map: &bytes });
+        self.peers.send_to_all(&mut self.links, &Frame::Map { map: &bytes });
     }
 
     /// Drops the records written by removed members, if this node may have copied from them (M11). The current members
     /// resend those of the records that they have.
     fn drop_records_of(&mut self, removed: &[NodeId]) {
-        self.replica.watermarks.forget_donor_among(removed);
+        self.replica.distrust(removed);
         if !self.cluster.is_new_and_has_met(removed) {
             return;
         }
@@ -227,23 +225,22 @@ impl Node {
         if self.replica.store.records(Db::USERS).any(is_theirs) {
             self.clients.accounts.admission.begin_again();
         }
-        // Drop the GC watermark first, or the removed records below it would count as deleted.
-        self.replica.lose(false);
+
         self.replica.remove_versions_of(removed);
     }
 
     fn set_members(&mut self, now: Now, members: Members) {
         self.membership.since = now.mono;
         self.membership.due_at = Some(now.mono);
-        self.peers.set_members(&members, &self.setup.limits, now);
-        self.replica.watermarks.set_members(members.ids().collect(), members.map().next_id);
-        self.rounds.on_links_changed(now, &self.setup.timing);
-        self.admin.stats.forget_lags();
+        self.peers.set_members(&members, now);
+        self.replica.set_members(now, &members);
+        self.gc.on_links_changed(now, &self.setup.timing);
+        self.monitoring.stats.forget_lags();
         self.with_cluster(now, |cluster, _, rng| cluster.set_members(&members, rng));
-        self.quorum.set_members(&mut ctx!(self, now), &members);
+        self.with_quorum(|quorum, replica| quorum.set_members(now, replica, &members));
         self.members = members;
         self.update_service();
-        self.maybe_refilled();
+        self.replica.maybe_refilled();
         self.actions.push_back(Action::SetMembers);
     }
 
@@ -273,8 +270,8 @@ impl Node {
         let (own, leaves) = (self.members.own(), self.peers.service == Service::Leaving);
         let has_all = |peer: &&Peer| {
             peer.votes_in_reach()
-                && peer.stream.is_caught_up()
-                && !(leaves && peer.stream.outbox.len() > 0)
+                && peer.stream(&self.replica).is_caught_up()
+                && !(leaves && peer.stream(&self.replica).outbox().len() > 0)
         };
         let holders: Votes =
             self.peers.iter().filter(has_all).map(|peer| peer.id).chain([own.id]).collect();
@@ -282,7 +279,7 @@ impl Node {
         let is_replicated = self.peers.quorums.is_met(holders) && holders.includes(joining);
         // The others refuse some records of a node that is behind the horizon, and it has yet to save those to a file.
         let is_complete =
-            (self.votes() || !(own.is_voter || own.stays())) && !self.replica.horizon.is_behind();
+            (self.votes() || !(own.is_voter || own.stays())) && !self.replica.horizon().is_behind();
         let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
         Report {
             is_synced: is_replicated && is_complete && (!leaves || is_idle),

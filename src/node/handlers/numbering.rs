@@ -4,7 +4,8 @@
 use super::catalog::catalog_writer;
 use crate::{
     Found, Node, StrongDatabases,
-    client::{admission::Stage, catalog_writer::Change, state::Caller},
+    accounts::{admission::Stage, catalog_writer::Change},
+    connections::state::Caller,
     numbering::{self, Contents, INITIAL_KEY, Proposal},
 };
 use base::{record::Db, time::Now};

@@ -5,7 +5,7 @@
 
 use crate::{
     ClusterOptions, LinkId, Node, SentinelOptions,
-    client::accounts::GUESS_PAUSE,
+    accounts::GUESS_PAUSE,
     conn::Connection,
     failover::Failure,
     peers::{Peer, Service},

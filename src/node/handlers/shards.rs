@@ -26,21 +26,21 @@ macro_rules! outlook {
         let store = &$node.replica.store;
         Outlook {
             members: &$node.members,
-            is_synced: $node.admin.observer.settings.synced,
+            is_synced: $node.monitoring.observer.settings.synced,
             directory: &$node.directory,
             keys: store.strong.keys_and_bytes().0
                 + store.live(Db::QUORUM)
                 + store.live(Db::EVENTUAL),
             bytes: memory::counted(store),
-            memory_max: $node.admin.observer.settings.memory_max,
+            memory_max: $node.monitoring.observer.settings.memory_max,
             all_have_users: $node.clients.accounts.all_have_catalog(&$node.peers),
             all_are_here: $node
                 .peers
                 .iter()
-                .all(|peer| peer.votes_in_reach() && peer.stream.is_whole()),
+                .all(|peer| peer.votes_in_reach() && peer.stream(&$node.replica).is_whole()),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
-            has_busy_member: $node.admin.observer.turn_at() < $node.peers.busy_until,
+            has_busy_member: $node.monitoring.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
 
             trackers: &$node.clients.listeners.trackers,
@@ -137,7 +137,7 @@ impl Node {
         }
         if self.shards.is_some() {
             self.share_users(now);
-            let is_wanted = tracks_usage(&self.admin.observer.settings);
+            let is_wanted = tracks_usage(&self.monitoring.observer.settings);
             if let Some(used) = self.strong.poll_keys_used_by_origins(is_wanted) {
                 self.capacity.usage.on_reported(&self.replica.store, &used);
             }
@@ -145,7 +145,8 @@ impl Node {
     }
 
     fn begin_turn_of_shards(&mut self, now: Now) {
-        let shortage = self.capacity.shortage(&self.replica.store, &self.admin.observer.settings);
+        let shortage =
+            self.capacity.shortage(&self.replica.store, &self.monitoring.observer.settings);
         self.strong.set_shortage(shortage);
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());
@@ -176,7 +177,7 @@ impl Node {
     /// Returns this node's combined counts of cross-slot requests.
     pub(crate) fn crossings(&self) -> Crossings {
         let mut all = self.strong.crossings(self.setup.slots);
-        all.merge(&self.admin.stats.cross_slot.found);
+        all.merge(&self.monitoring.stats.cross_slot.found);
         all
     }
 

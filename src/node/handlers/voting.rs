@@ -1,23 +1,16 @@
 //! Connects the [`Cluster`], which decides whether this node votes, with the links, the log and the
 //! databases. This module owns no state.
 
-use crate::{
-    Node,
-    ctx::{ctx, exchange},
-    peers::{Service, refill::Refill},
-};
+use crate::{Node, peers::Service};
 use base::{
     members::Votes,
-    probe::{
-        Hook,
-        claims::{Word, say},
-        reached,
-    },
+    probe::{Hook, reached},
     record::NodeId,
     rng::Rng,
     time::Now,
 };
 use cluster::{Cluster, NotVoting, Output};
+use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::{Frame, PROTOCOL_NEWEST};
 use raft::Mark;
@@ -39,6 +32,7 @@ impl Node {
             peer.voted = known.is_some_and(cluster::Peer::voted_at_hello);
             peer.is_outdated = self.cluster.is_outdated(peer.id);
         }
+        self.replica.set_known_losses(self.cluster.known_losses());
         while let Some(output) = self.cluster.poll_output() {
             self.on_cluster_output(now, output);
         }
@@ -53,10 +47,15 @@ impl Node {
                     peer.links.requests().extend_from_slice(&frame);
                 }
             }
-            Output::Response { to, frame } => ctx!(self, now).say(to, &frame),
+            Output::Response { to, frame } => {
+                if let Some(peer) = self.peers.get_mut(to) {
+                    peer.say(&frame);
+                }
+            }
             Output::DurableResponse { to, frame } => {
-                let wait = log.wait_for_all();
-                ctx!(self, now).answer_when_durable(to, wait, &frame);
+                if let Some(peer) = self.peers.get_mut(to) {
+                    peer.answer_when_durable(log.wait_for_all(), &frame);
+                }
             }
             Output::LogBootstrap(directory_ids) => log.log_formed(&directory_ids),
             Output::LogLoss { member, incarnation } => log.log_known(member, incarnation),
@@ -68,10 +67,11 @@ impl Node {
             Output::SyncLog => log.force_sync(),
             Output::Identity(identity) => {
                 log.log_before_talking(&Entry::Cluster { identity });
-                exchange!(self, now).send_to_all(&Frame::Cluster { identity: identity.to_bits() });
+                self.peers
+                    .send_to_all(&mut self.links, &Frame::Cluster { identity: identity.to_bits() });
             }
             Output::DiscardAcks(member) => {
-                self.quorum.discard(&mut ctx!(self, now), member);
+                self.with_quorum(|quorum, replica| quorum.discard(now, replica, member));
                 self.distrust_donor(member);
             }
             Output::FenceChanged => {
@@ -99,6 +99,7 @@ impl Node {
         } else {
             Service::Full
         };
+        self.replica.set_write_refusal(self.peers.write_refusal());
     }
 
     /// Returns the last durable frame of the log to report to peers, or 0 while it must not be reported.
@@ -134,17 +135,17 @@ impl Node {
         self.start_strong(now);
         if is_after_disaster {
             reached(Hook::DisasterStartEnded);
-            self.admin.stats.cold_starts += 1;
+            self.monitoring.stats.cold_starts += 1;
             tracing::warn!(
                 "disaster recovery start complete: acknowledged writes that were on no disk are lost, \
                  and deletes that were on no disk may be undone"
             );
         }
-        self.quorum.start_voting(&mut ctx!(self, now));
+        self.with_quorum(|quorum, replica| quorum.start_voting(now, replica));
         self.with_cluster(now, |cluster, _, _| cluster.announce_vote());
         if self.members.map().is_changing() {
             // Earlier repair passes lacked the data that this node has recovered (M7).
-            self.peers.iter_mut().for_each(|peer| peer.stream.restart_repair(now));
+            self.replica.restart_repairs(now);
         }
     }
 
@@ -168,34 +169,9 @@ impl Node {
     /// offer all their records. `is_only_the_end` is whether only the end of the log was lost.
     pub(crate) fn fetch_lost_data(&mut self, now: Now, is_only_the_end: bool) {
         self.close_peer_links(now);
-        self.begin_refill(is_only_the_end);
+        self.replica.begin_refill(is_only_the_end);
         if self.cluster.is_lost() {
             self.begin_recovery(now);
-        }
-    }
-
-    /// Marks the replica as possibly incomplete, until each peer has completed a repair pass.
-    pub(crate) fn begin_refill(&mut self, is_only_the_end: bool) {
-        self.replica.lose(is_only_the_end);
-        self.peers.refill = Refill::RepairPasses;
-        self.maybe_refilled();
-    }
-
-    /// Called when a peer has completed a repair pass, in which it offered this node all records that it held.
-    pub(crate) fn on_full_pass(&mut self, from: NodeId) {
-        self.replica.watermarks.on_pass_complete(from);
-        say(Word::RepairPassEnded(from.0));
-        if let Some(peer) = self.peers.get_mut(from) {
-            peer.stream.on_full_pass();
-        }
-        self.maybe_refilled();
-    }
-
-    pub(crate) fn maybe_refilled(&mut self) {
-        if self.peers.refill == Refill::RepairPasses
-            && self.peers.iter().all(|peer| peer.stream.has_full_pass)
-        {
-            self.peers.refill = Refill::Durable(self.replica.group_commit.wait_for_all());
         }
     }
 
@@ -233,15 +209,16 @@ impl Node {
         let new_voters = self.cluster.new_voters();
         let outdated = self.peers.iter().filter(|peer| {
             new_voters.contains(peer.id)
-                && peer.stream.peer_incarnation == peer.stream.cursor.incarnation
+                && peer.stream(&self.replica).peer_incarnation()
+                    == peer.stream(&self.replica).cursor().incarnation
         });
         self.close_all(now, Vec::from_iter(outdated.filter_map(|peer| peer.links.accepted())));
 
         let repaired_by: Votes = self
-            .peers
-            .iter()
-            .filter(|peer| peer.stream.has_full_pass)
-            .map(|peer| peer.id)
+            .replica
+            .streams()
+            .filter(|stream| stream.has_full_pass())
+            .map(Stream::id)
             .collect();
         // This node must not hold deleted records whose tombstones all others have removed.
         if self.cluster.is_recovery_answered()
@@ -268,9 +245,10 @@ impl Node {
     /// Called when a member has restarted. What its earlier incarnation held or sent stops counting, and nothing more
     /// is accepted from that incarnation.
     pub(crate) fn on_restarted(&mut self, member: NodeId, incarnation: u64) {
-        let Some(peer) = self.peers.get_mut(member) else { return };
-        peer.stream.on_restarted(incarnation);
-        self.replica.watermarks.on_incarnation(member, incarnation);
+        if self.peers.get(member).is_none() {
+            return;
+        }
+        self.replica.handle_restarted(member, incarnation);
         self.distrust_donor(member);
     }
 
@@ -278,7 +256,7 @@ impl Node {
     /// data, and with it the only configuration that lists this learner (M8).
     fn distrust_donor(&mut self, member: NodeId) {
         if !self.members.own().is_voter && self.cluster.is_lost() {
-            self.replica.watermarks.forget_donor_among(&[member]);
+            self.replica.distrust(&[member]);
         }
     }
 }

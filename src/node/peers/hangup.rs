@@ -2,22 +2,21 @@
 
 use std::fmt;
 
-use crate::{peers::repair::Unexpected, replica::Refused, wire::FrameError};
 use cluster::IdentityError;
+use leaderless::PeerError;
+use net::wire::FrameError;
 
 /// An error returned by a frame handler, which closes the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hangup {
-    /// The stream did not continue at the next position.
-    Gap { cursor: u64, pos: u64 },
     /// The peer's configuration or identity belongs to another cluster.
     Foreign,
     /// The bytes are not a valid frame.
     Malformed(FrameError),
     /// The peer's cluster has formed without this node's restored directory.
     NotRestored,
-    /// A record or flush is invalid.
-    Refused(Refused),
+    /// A frame about databases 1 and 2 is refused.
+    Leaderless(PeerError),
     /// A message about the strong databases is refused, for this reason.
     Strong(&'static str),
     /// The frame is not allowed at this point, or its content is malformed.
@@ -27,9 +26,6 @@ pub(crate) enum Hangup {
 impl fmt::Display for Hangup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gap { cursor, pos } => {
-                write!(f, "its stream continues at {pos} instead of {cursor}")
-            }
             Self::Foreign => {
                 write!(f, "it is of another cluster that was founded at the same addresses")
             }
@@ -37,26 +33,10 @@ impl fmt::Display for Hangup {
             Self::NotRestored => {
                 write!(f, "this node has a restored backup, and it has other data")
             }
-            Self::Refused(Refused::Ahead) => write!(f, "a version is later than any clock shows"),
-            Self::Refused(Refused::Malformed(error)) => write!(f, "{error}"),
-            Self::Refused(Refused::Strong) => {
-                write!(f, "its stream has a record of database 0")
-            }
-            Self::Refused(Refused::Contests) => {
-                write!(
-                    f,
-                    "its stream has an old write of database 1, which only a repair pass may bring"
-                )
-            }
+            Self::Leaderless(error) => error.fmt(f),
             Self::Strong(why) => f.write_str(why),
-            Self::Unexpected => write!(f, "a message was malformed or out of place"),
+            Self::Unexpected => PeerError::Unexpected.fmt(f),
         }
-    }
-}
-
-impl From<Unexpected> for Hangup {
-    fn from(_: Unexpected) -> Self {
-        Self::Unexpected
     }
 }
 
@@ -69,8 +49,8 @@ impl From<IdentityError> for Hangup {
     }
 }
 
-impl From<Refused> for Hangup {
-    fn from(refused: Refused) -> Self {
-        Self::Refused(refused)
+impl From<PeerError> for Hangup {
+    fn from(error: PeerError) -> Self {
+        Self::Leaderless(error)
     }
 }

@@ -8,11 +8,12 @@
 //! Peers log these positions within a second, and when they stop. A leader may have answered a client just before it
 //! failed, without having reported the last frames to any peer.
 
-use crate::{replica::group_commit::GroupCommit, wire::Frame};
+use crate::wire::Frame;
 use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };
+use leaderless::GroupCommit;
 use log::{Entry, Seq};
 use std::{
     collections::BTreeMap,

@@ -1,54 +1,49 @@
-//! The other members. For each, the crate `net` has the links, [`stream`] the exchange of records, and the crate
-//! `cluster` its vote. A [`Peer`] holds the first two, and what else the member has reported on its current links.
+//! The other members: the links with each, and what it has reported on them. The crate `leaderless` has the stream to
+//! each, and the crate `cluster` its vote.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{LinkId, client::admission::UsersReports, wire::Frame};
+use crate::{LinkId, wire::Frame};
 use base::{
-    limits::{Limits, Timing},
+    limits::Timing,
     members::{Ids, Members, Quorums, Votes},
     record::NodeId,
     rng::Rng,
-    time::{Instant, Millis, Now},
+    time::{Instant, Now},
 };
-use clock::Clock;
-use data::command::op::Answer;
 use duplicates::Callers;
 use health::HealthReports;
+use leaderless::{Replica, Stream};
 use log::{Batch, Seq};
 use log_end::{Logs, PeerLogs};
 use net::LinkPair;
-use refill::Refill;
+
 use relays::Relays;
-use stream::{SentWatermark, Stream};
+use users::UsersReports;
 
 pub(crate) mod addresses;
-pub(crate) mod clock;
+
 mod duplicates;
 pub(crate) mod hangup;
 pub(crate) mod health;
-pub(crate) mod horizon;
-pub(crate) mod inbound;
+pub(crate) mod links;
 pub(crate) mod log_end;
-mod outbound;
-pub(crate) mod outbox;
+
 pub(crate) mod reach;
-pub(crate) mod refill;
+
 pub(crate) mod relays;
-pub(crate) mod repair;
+
 mod service;
-mod stream;
-pub(crate) mod timers;
+pub(crate) mod users;
 
 pub(crate) use service::{NO_PEER_MET, Service};
-pub(crate) use stream::{Cursor, OldTableMerged};
 
 /// One other member.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     pub(crate) links: LinkPair,
-    pub(crate) stream: Stream,
+
     /// Encoded responses, each to be sent once its batch is durable.
     owed: VecDeque<(Batch, Vec<u8>)>,
     /// Whether the peer votes. This and the next three fields are copies of what the cluster knows.
@@ -70,11 +65,11 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn new(id: NodeId, limits: &Limits, now: Now) -> Self {
+    fn new(id: NodeId, now: Now) -> Self {
         Self {
             id,
             links: LinkPair::new(now.mono),
-            stream: Stream::new(limits, now),
+
             owed: VecDeque::new(),
             votes: false,
             voted: false,
@@ -89,15 +84,26 @@ impl Peer {
         }
     }
 
+    /// Returns the stream of databases 1 and 2 with this peer.
+    pub(crate) fn stream<'r>(&self, replica: &'r Replica) -> &'r Stream {
+        replica.stream(self.id).expect("each peer has a stream")
+    }
+
     /// Schedules the next attempt after the link dialed by this node has closed or could not be opened.
-    pub(crate) fn on_link_lost(&mut self, now: Now, timing: &Timing, rng: &mut Rng) {
+    pub(crate) fn on_link_lost(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        timing: &Timing,
+        rng: &mut Rng,
+    ) {
         self.links.handle_lost(now.mono, timing, rng);
-        self.on_link_gone();
+        self.on_link_gone(replica);
     }
 
     /// Forgets what was sent and received on the link dialed by this node.
-    fn on_link_gone(&mut self) {
-        self.stream.on_link_gone();
+    pub(crate) fn on_link_gone(&mut self, replica: &mut Replica) {
+        replica.with_stream(self.id, Stream::on_link_gone);
         self.votes = false;
         self.all_are_strong = false;
         self.is_undecided = false;
@@ -108,8 +114,8 @@ impl Peer {
     }
 
     /// Drops the answers for the peer's earlier link, after the peer has dialed a new one or restarted.
-    pub(crate) fn forget_acks(&mut self) {
-        self.stream.acks.clear();
+    pub(crate) fn forget_acks(&mut self, replica: &mut Replica) {
+        replica.with_stream(self.id, Stream::forget_acks);
         self.owed.clear();
         self.links.responses().clear();
         self.logs.sent_accepted = Seq(0);
@@ -129,18 +135,19 @@ impl Peer {
 
     /// Sends an answer once a batch is durable.
     pub(crate) fn answer_when_durable(&mut self, wait: Option<Batch>, answer: &Frame<'_>) {
-        let Some(batch) = wait else { return self.say(answer) };
-        if self.links.accepted().is_none() {
-            return;
+        if let Some(queue) = self.responses_after(wait) {
+            answer.encode(queue);
         }
-        match self.owed.back_mut() {
-            Some((last, bytes)) if *last == batch => answer.encode(bytes),
-            Some(_) | None => {
-                let mut bytes = Vec::new();
-                answer.encode(&mut bytes);
-                self.owed.push_back((batch, bytes));
-            }
+    }
+
+    /// Returns the queue for responses that wait for this batch, or `None` if the peer has no link to this node.
+    fn responses_after(&mut self, wait: Option<Batch>) -> Option<&mut Vec<u8>> {
+        self.links.accepted()?;
+        let Some(batch) = wait else { return Some(self.links.responses()) };
+        if self.owed.back().is_none_or(|(last, _)| *last != batch) {
+            self.owed.push_back((batch, Vec::new()));
         }
+        self.owed.back_mut().map(|(_, bytes)| bytes)
     }
 
     /// Sends the answers whose batch is durable.
@@ -155,31 +162,18 @@ impl Peer {
         self.links.is_live() && self.votes
     }
 
-    /// Disregards the peer's earlier repair passes and asks for a new one, because this node has refused records that
-    /// it needs after all.
-    pub(crate) fn void_passes(&mut self) {
-        self.stream.has_full_pass = false;
-        self.stream.horizon.owes_pass = true;
-        self.ask_for_owed_pass();
-    }
-
-    /// Asks the peer for the repair pass that it owes, if any. A request is lost with its link, so this is repeated on
-    /// each link until the pass starts.
-    pub(crate) fn ask_for_owed_pass(&mut self) {
-        if self.stream.horizon.owes_pass {
-            self.ask(&Frame::ShowAll);
-        }
-    }
-
     /// Records that the process at the peer's address has answered. If another process has sent a hello as this member,
     /// returns that process's link. The link must be closed, and the process is told why when it dials again.
     pub(crate) fn on_answered_at_address(
         &mut self,
+        replica: &Replica,
         asked_ms: u64,
         incarnation: u64,
     ) -> Option<LinkId> {
         let duplicate = self.callers.on_answer(asked_ms, incarnation);
-        self.links.accepted().filter(|_| duplicate == Some(self.stream.cursor.incarnation))
+        self.links
+            .accepted()
+            .filter(|_| duplicate == Some(self.stream(replica).cursor().incarnation))
     }
 }
 
@@ -194,7 +188,7 @@ pub(crate) struct Peers {
     pub(crate) busy_until: Instant,
     all: Vec<Peer>,
     me: NodeId,
-    pub(crate) clock: Clock,
+
     pub(crate) ids: Ids,
     pub(crate) quorums: Quorums,
     pub(crate) service: Service,
@@ -204,20 +198,16 @@ pub(crate) struct Peers {
     pub(crate) has_shards: bool,
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
-    pub(crate) refill: Refill,
 }
 
 impl Peers {
-    pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing, now: Now) -> Self {
-        let all = members.peers().map(|id| Peer::new(id, limits, now)).collect();
-        // Long enough for each member to learn that the other clocks were set too.
-        let timeout = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
-        let clock = Clock::new(members.len(), timing.skew_max, timeout, now);
+    pub(crate) fn new(members: &Members, now: Now) -> Self {
+        let all = members.peers().map(|id| Peer::new(id, now)).collect();
+
         let (ids, quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
         Self {
             all,
             me: members.me(),
-            clock,
             ids,
             quorums,
             service: Service::Full,
@@ -230,27 +220,21 @@ impl Peers {
             has_shards: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),
-            refill: Refill::Done,
         }
     }
 
-    /// Applies a new configuration, under which every peer needs a new repair pass (M7, M10).
-    pub(crate) fn set_members(&mut self, members: &Members, limits: &Limits, now: Now) {
+    /// Applies a new configuration.
+    pub(crate) fn set_members(&mut self, members: &Members, now: Now) {
         let mut before: BTreeMap<NodeId, Peer> =
             self.all.drain(..).map(|peer| (peer.id, peer)).collect();
         for id in members.peers() {
-            let mut peer = before.remove(&id).unwrap_or_else(|| Peer::new(id, limits, now));
+            let mut peer = before.remove(&id).unwrap_or_else(|| Peer::new(id, now));
             peer.is_candidate = members.map().candidates().any(|candidate| candidate == id);
-            peer.stream.sent_watermark = SentWatermark::default();
-            peer.stream.restart_repair(now);
+
             self.all.push(peer);
         }
         (self.ids, self.quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
-        self.clock.set_quorum(members.quorum());
-        for gone in before.into_keys() {
-            self.clock.forget(now.mono, gone);
-            self.logs.forget(gone);
-        }
+        before.into_keys().for_each(|gone| self.logs.forget(gone));
     }
 
     pub(crate) fn get(&self, id: NodeId) -> Option<&Peer> {
@@ -282,12 +266,9 @@ impl Peers {
         self.quorums.tally(self.voting().without((!votes).then_some(self.me).into_iter().collect()))
     }
 
-    /// Returns the error for writes that this node would make on its own, if it currently refuses them.
-    pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
-        let unmet = self.refuses_writes.then_some(NO_PEER_MET);
-        self.clock
-            .refusal()
-            .or_else(|| Some(Answer::Error(self.service.refusal().or(unmet)?.into())))
+    /// Returns the error for writes that this node would make on its own, if it refuses them because of its peers.
+    pub(crate) fn write_refusal(&self) -> Option<&'static str> {
+        self.service.refusal().or_else(|| self.refuses_writes.then_some(NO_PEER_MET))
     }
 
     /// Asks a voting member for the keys of the [relayed](crate::peers::relays) operations.
@@ -308,10 +289,10 @@ impl Peers {
     }
 
     /// Returns each peer's id, with the incarnation and the link from which its stream comes.
-    pub(crate) fn sessions(&self) -> Vec<(NodeId, u64, Option<LinkId>)> {
+    pub(crate) fn sessions(&self, replica: &Replica) -> Vec<(NodeId, u64, Option<LinkId>)> {
         self.all
             .iter()
-            .map(|peer| (peer.id, peer.stream.cursor.incarnation, peer.links.accepted()))
+            .map(|peer| (peer.id, peer.stream(replica).cursor().incarnation, peer.links.accepted()))
             .collect()
     }
 

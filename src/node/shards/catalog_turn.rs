@@ -2,9 +2,9 @@
 //! databases run.
 
 use super::{catalog::CatalogSync, shard_link::ShardLink, state::Shards};
-use crate::client::{
-    catalog_writer::{CatalogWriter, Change},
-    state::Caller,
+use crate::{
+    accounts::catalog_writer::{CatalogWriter, Change},
+    connections::state::Caller,
 };
 use base::{
     shards::{Catalog, Layout, ShardId},

@@ -5,7 +5,7 @@ use super::{
     shard_link::ShardLink,
     survey::{Survey, SurveyResult},
 };
-use crate::admin::problems::size;
+use crate::monitoring::problems::size;
 use base::{
     members::Votes,
     shards::{Phase, Plan, Shard, ShardId},

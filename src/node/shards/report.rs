@@ -1,7 +1,7 @@
 //! The reply to SHARDS: the shards and the progress of their slot moves, as known to this node.
 
 use super::{message::State, shard_link::ShardLink};
-use crate::admin::problems::{Kind, size};
+use crate::monitoring::problems::{Kind, size};
 use base::{
     shards::{Owner, Owners, Phase, Plan, Shard, ShardId, SlotSet},
     time::{Instant, Millis},

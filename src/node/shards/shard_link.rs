@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{LinkId, ports::cluster};
 use base::{
+    deadlines::Deadlines,
     limits::Timing,
     members::MemberAddress,
     probe::{Mutant, planted},
@@ -21,7 +22,7 @@ use data::tx::{Replies, Requests};
 use net::{DialStep, Dialer, Link};
 use raft::{Index, Term};
 use std::collections::BTreeMap;
-use strong::{BlockProgress, Deadlines, Response, Rollback, suspect_replies};
+use strong::{BlockProgress, Response, Rollback, suspect_replies};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ShardLink {

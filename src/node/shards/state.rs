@@ -15,12 +15,12 @@ use super::{
 };
 use crate::{
     Action, LinkId,
-    client::listeners::Trackers,
     numbering::Proposal,
     ports::{
         cluster::{self, Topology},
         directory::{Directory, Mode},
     },
+    tracking::Trackers,
 };
 use base::{
     limits::{Limits, Timing},

@@ -10,7 +10,7 @@ use super::{
     state::{Outlook, Shards},
     survey::{self, CrossSlotCount},
 };
-use crate::{Action, client::listeners::Trackers, numbering::Proposal};
+use crate::{Action, numbering::Proposal, tracking::Trackers};
 use base::{
     members::Votes,
     record::NodeId,

@@ -6,7 +6,7 @@ use super::{
     session::{Attempt, Batch, Outcome, Session},
     submission::Submission,
 };
-use crate::deadlines::Deadlines;
+use base::deadlines::Deadlines;
 use base::time::{Earliest, Instant, Millis};
 use data::{
     store::strong::Tables,

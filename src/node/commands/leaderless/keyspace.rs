@@ -4,22 +4,19 @@
 use std::sync::Arc;
 
 use crate::{
-    client::{background::Job, local},
+    client::background::Job,
     commands::call::{Call, Outcome, Reply},
     conn::{Done, Wait},
     refusal::Refusal,
-    replica::{
-        keyspace::{KeySearch, RandomSearch, Scan},
-        records,
-    },
     reply_to::ReplyTo,
     shards::levels::Whole,
 };
 use base::{
     proto::{Args, Style},
-    record::Db,
+    record::{Db, Version},
     rng::Rng,
     shards::SlotSet,
+    slot::Slot,
 };
 use data::{
     acl::User,
@@ -31,6 +28,9 @@ use data::{
     },
     store::RECORD_COST,
 };
+use leaderless::keyspace::{KeySearch, RandomSearch, Scan};
+use log::Entry;
+use strong::records::{NO_TEXT, write_page};
 
 const NOT_HERE: &str = "ERR this command shows the copy of one shard, and this node does not serve the key; \
     SHARDS lists the nodes of the others";
@@ -113,15 +113,16 @@ fn flush_db<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> St
     }
     let ((link, ticket), node) = (call.next_caller(), &mut *call.node);
     if db == Db::QUORUM {
-        let (quorum, mut ctx) = node.quorum(call.now);
-        quorum.flush(&mut ctx, ReplyTo::Client { link, ticket });
+        node.with_quorum(|quorum, replica| {
+            quorum.flush(call.now, replica, ReplyTo::Client { link, ticket })
+        });
         return Ok(Done::Alone(0));
     }
-    if let Some(refusal) = node.clients.accounts.change_refusal(&node.peers) {
+    if let Some(refusal) = node.clients.accounts.change_refusal(&node.replica) {
         refusal.write(reply);
         return Ok(Done::Now(None));
     }
-    local::flush(call.now, (&mut node.replica, &mut node.peers), db);
+    node.replica.flush(call.now, db);
     reply.ok();
     Ok(after_log(call))
 }
@@ -141,13 +142,28 @@ fn memory_usage<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 fn records<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
     let (at, db, node) = (records_cursor(args)?, call.connection().db(), &*call.node);
     if reply.style() == Style::Plain {
-        return Err(Fixed(records::NO_TEXT));
+        return Err(Fixed(NO_TEXT));
     } else if !node.votes() {
         // The replica of a node that does not vote may lack acknowledged writes.
         Refusal::of(&node.cluster, "this node does not vote").reply(true).write(reply);
         return Ok(Done::Now(None));
     }
-    records::write((&node.replica.store, node.replica.reported_horizon(db)), db, at, reply);
+    // The page begins with the horizon and the last flush, if there are any.
+    let (store, hlc, mut entries) =
+        (&node.replica.store, node.replica.reported_horizon(db), Vec::new());
+    if hlc > 0 {
+        Entry::Horizon { hlc, awaited: 0, needed: 0, prepared: 0, coordinators: 0 }
+            .encode(&mut entries);
+    }
+    if store.flushed(db) > Version::NONE {
+        Entry::Flush { db, version: store.flushed(db) }.encode(&mut entries);
+    }
+    write_page(
+        entries,
+        (store.slots(), at),
+        |slot, page, visit| store.page(db, Slot(slot), page, visit),
+        reply,
+    );
     Ok(after_log(call))
 }
 

@@ -59,7 +59,7 @@ pub(super) fn start(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -
     if !ops.iter().all(|op| op.op().is_read()) {
         call.client().wrote.note(db);
     }
-    call.node.admin.stats.load.on_begun(db, 1);
+    call.node.monitoring.stats.load.on_begun(db, 1);
     if is_long {
         let fan_out = begin_fan_out(call, work, &ops);
         let job = Job::Operations(Operations::new(db, is_local && may_read_replica, fan_out, ops));
@@ -72,9 +72,9 @@ pub(super) fn start(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -
 
 /// Writes the reply to a request whose operations are all answered.
 pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answers }: Answered) {
-    let wall_ms = node.peers.clock.shown_ms(now.mono);
-    let Node { clients, admin, .. } = node;
-    clients.table.end_wait(now, caller, &mut admin.stats);
+    let wall_ms = node.replica.wall_clock.shown_ms(now.mono);
+    let Node { clients, monitoring, .. } = node;
+    clients.table.end_wait(now, caller, &mut monitoring.stats);
     let (work, db, since) = match &waiting {
         Waiting::Writes => {
             let errors = answers.iter().filter_map(|answer| match answer {
@@ -90,7 +90,7 @@ pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answ
             (command.map_or(Work::Transaction(requests), alone), *db, *since)
         }
     };
-    let records = &mut Answers { answers: answers.iter(), traffic: &mut admin.stats.traffic };
+    let records = &mut Answers { answers: answers.iter(), traffic: &mut monitoring.stats.traffic };
     let mut counts = None;
     clients.table.reply(caller, |reply| {
         counts = Some(work.run(&mut clients.executor, records, wall_ms, reply));
@@ -111,29 +111,28 @@ fn is_small(node: &Node, work: Work<'_>) -> bool {
 
 fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
     let (now, db) = (call.now, call.connection().db());
-    let Node { replica, peers, admin, clients, .. } = &mut *call.node;
+    let Node { replica, monitoring, clients, .. } = &mut *call.node;
     if let Work::Command(called, args) = work
         && called.is_split()
     {
         let step = called.keys.first().map_or(1, |keys| keys.step);
         replica.store.prefetch(args.iter().skip(1).step_by(step).map(|key| (db, key)), drop);
     }
-    let wall_ms = peers.clock.shown_ms(now.mono);
-    let traffic = &mut admin.stats.traffic;
-    let records =
-        &mut OnReplica { now, db, replica, peers, traffic, wait: None, has_written: false };
+    let wall_ms = replica.wall_clock.shown_ms(now.mono);
+    let traffic = &mut monitoring.stats.traffic;
+    let records = &mut OnReplica { now, db, replica, traffic, wait: None, has_written: false };
     let counts = work.run(&mut clients.executor, records, wall_ms, reply);
     let (wait, has_keys) = (records.wait, counts.with_keys > 0);
     if records.has_written {
         clients.table.current().wrote.note(db);
     }
     counts.add_to(call.node, db, now.mono, now.mono);
-    call.node.admin.stats.load.on_begun(db, has_keys.into());
+    call.node.monitoring.stats.load.on_begun(db, has_keys.into());
     match wait {
         // READONLY reads count toward the latency of no consistency level.
         _ if db != Db::EVENTUAL || !has_keys => {}
         Some(_) => call.count_latency_in(db),
-        None => call.node.admin.stats.load.on_instant(now.mono, db, 1),
+        None => call.node.monitoring.stats.load.on_instant(now.mono, db, 1),
     }
     Done::Now(wait.map(Wait::Durable))
 }

@@ -1,11 +1,12 @@
 //! The three things on which a command function can run in databases 1 and 2.
 
-use crate::{admin::traffic::Traffic, client::local, peers::Peers, replica::Replica};
+use crate::monitoring::traffic::Traffic;
 use base::{record::Db, time::Now};
 use data::{
     command::op::{Answer, KeptOp, Op},
     tx::Records,
 };
+use leaderless::Replica;
 use log::Batch;
 
 /// Performs each operation at once on this node's replica.
@@ -13,7 +14,7 @@ pub(super) struct OnReplica<'a> {
     pub(super) now: Now,
     pub(super) db: Db,
     pub(super) replica: &'a mut Replica,
-    pub(super) peers: &'a mut Peers,
+
     pub(super) traffic: &'a mut Traffic,
     /// The batch of the log that must be durable before the answers so far may be sent.
     pub(super) wait: Option<Batch>,
@@ -22,17 +23,16 @@ pub(super) struct OnReplica<'a> {
 
 impl Records for OnReplica<'_> {
     fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
-        let key = self.replica.store.key(op.key);
-        let answer = if op.is_read() {
-            let held = local::held(self.replica, self.now.wall_ms, self.db, key);
-            self.traffic.on_looked_up(held.is_some());
-            op.answer(held, self.now.wall_ms)
-        } else {
+        if !op.is_read() {
+            let answer = self.replica.perform(self.now, self.db, op);
             self.has_written = true;
-            local::carry_out(self.now, (self.replica, self.peers), self.db, key, op)
-        };
+            self.wait = self.wait.max(self.replica.group_commit.wait_for_key(self.db, op.key));
+            return answer;
+        }
+        let held = self.replica.read(self.now.wall_ms, self.db, op.key);
+        self.traffic.on_looked_up(held.is_some());
         self.wait = self.wait.max(self.replica.group_commit.wait_for_key(self.db, op.key));
-        answer
+        op.answer(held, self.now.wall_ms)
     }
 }
 

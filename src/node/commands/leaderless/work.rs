@@ -80,12 +80,12 @@ impl Counts {
         (0..self.needing_strong).for_each(|_| node.numbering.on_refusal(now));
         let micros = now.as_micros().saturating_sub(since.as_micros());
         for (called, failed) in self.queued {
-            node.admin.observer.count_queued(called, failed, micros);
+            node.monitoring.observer.count_queued(called, failed, micros);
         }
         // EXEC itself was counted in place of its first command with keys.
         if self.with_keys > 1 {
-            node.admin.stats.load.on_begun(db, self.with_keys - 1);
-            node.admin.stats.load.on_ended(now, (since, db), self.with_keys - 1);
+            node.monitoring.stats.load.on_begun(db, self.with_keys - 1);
+            node.monitoring.stats.load.on_ended(now, (since, db), self.with_keys - 1);
         }
     }
 }

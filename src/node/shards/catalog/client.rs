@@ -5,10 +5,8 @@
 use super::message::{Query, Reply};
 use crate::{
     LinkId,
-    client::{
-        catalog_writer::{CatalogWriter, Change, FLUSHED},
-        state::Caller,
-    },
+    accounts::catalog_writer::{CatalogWriter, Change, FLUSHED},
+    connections::state::Caller,
     shards::{message::Question, shard_link::ShardLink},
 };
 use base::{
@@ -151,7 +149,7 @@ impl CatalogClient {
                 if catalog_writer.accounts.catalog()?.version(FLUSHED) == self.flushed {
                     offered
                         .iter()
-                        .for_each(|hash| _ = catalog_writer.scripts.unshared.remove(hash));
+                        .for_each(|hash| _ = catalog_writer.accounts.scripts.unshared.remove(hash));
                     let unoffered = surplus.iter().filter(|hash| !offered.contains(hash));
                     catalog_writer.adopt_scripts(unoffered, (self.flushed, timing.skew_max));
                 }
@@ -193,17 +191,19 @@ impl CatalogClient {
         let (now, flushed) =
             (catalog_writer.now.mono, catalog_writer.accounts.catalog()?.version(FLUSHED));
         let is_lost = self.offered.take_if(|(_, until)| *until <= now).is_some();
-        self.is_offer_due = self.offered.is_none() && !catalog_writer.scripts.unshared.is_empty();
+        self.is_offer_due =
+            self.offered.is_none() && !catalog_writer.accounts.scripts.unshared.is_empty();
         let offers = self.is_offer_due && self.quiet_until <= now;
         let is_due = self.is_outdated || is_lost || offers || flushed != self.flushed;
         if self.offered.is_some() || !is_due {
             return None;
         }
-        let (offered, new) = catalog_writer.texts(catalog_writer.scripts.unshared.iter().copied());
+        let (offered, new) =
+            catalog_writer.texts(catalog_writer.accounts.scripts.unshared.iter().copied());
         (self.offered, self.flushed) = (Some((offered, now + timing.request)), flushed);
         (self.is_outdated, self.is_offer_due) = (false, false);
         self.quiet_until = now + timing.heartbeat;
-        Some(Query::Compare { flushed, held: catalog_writer.scripts.list(), new })
+        Some(Query::Compare { flushed, held: catalog_writer.accounts.scripts.list(), new })
     }
 }
 

@@ -6,7 +6,7 @@
 
 use super::message::{Query, Reply};
 use crate::{
-    client::{
+    accounts::{
         catalog_writer::{CatalogWriter, Change, FLUSHED},
         script_records::Text,
     },
@@ -153,7 +153,7 @@ impl CatalogLeader {
         if flushed >= catalog_writer.version(FLUSHED) {
             new.iter().for_each(|text| catalog_writer.take_script(text));
         }
-        let (held, scripts) = (BTreeMap::from_iter(held), &catalog_writer.scripts);
+        let (held, scripts) = (BTreeMap::from_iter(held), &catalog_writer.accounts.scripts);
         let surplus = held.keys().filter(|hash| !scripts.contains(hash)).copied().collect();
         let mut lacking = scripts.list();
         lacking.retain(|(hash, is_loaded)| held.get(hash) < Some(is_loaded));
@@ -193,7 +193,7 @@ impl CatalogLeader {
     ) {
         let now = catalog_writer.now.mono;
         self.is_round_due |=
-            self.is_leading && std::mem::take(&mut catalog_writer.scripts.is_dirty);
+            self.is_leading && std::mem::take(&mut catalog_writer.accounts.scripts.is_dirty);
         let mut begins = self.is_round_due && self.quiet_until <= now;
         let is_logged = |(key, version): &(Box<[u8]>, Version)| match catalog.entries.get(key) {
             Some(entry) => entry.version >= *version,

@@ -1,6 +1,6 @@
 //! Messages about users and scripts between a node and the leader of the first shard. They use the kinds 30 to 39.
 
-use crate::client::{catalog_writer::Change, script_records::Text, scripts::KEPT_SIZE_MAX};
+use crate::accounts::{catalog_writer::Change, script_records::Text, scripts::KEPT_SIZE_MAX};
 use base::{
     proto::{Style, reply::error_code},
     record::{KEY_SIZE_MAX, Version},

@@ -1,16 +1,20 @@
 //! Borrows the parts of the node that databases 1 and 2 need when there are several shards.
 
 use crate::{
-    capacity::Capacity, client::connections::Connections, ctx::Ctx, quorum::Quorum, shards::Shards,
+    capacity::Capacity, connections::Connections, peers::Peers, reply_to::ReplyTo, shards::Shards,
 };
-use base::members::Members;
+use base::{members::Members, rng::Rng, time::Now};
 use data::command::parameters::Settings;
+use leaderless::{Quorum, Replica};
 use strong::Engine;
 
 pub(crate) struct LevelsContext<'a> {
-    pub(crate) ctx: Ctx<'a>,
+    pub(crate) now: Now,
+    pub(crate) replica: &'a mut Replica,
+    pub(crate) peers: &'a Peers,
+    pub(crate) rng: &'a mut Rng,
     pub(crate) shards: &'a mut Shards,
-    pub(crate) quorum: &'a mut Quorum,
+    pub(crate) quorum: &'a mut Quorum<ReplyTo>,
     pub(crate) strong: &'a mut Engine,
     pub(crate) clients: &'a mut Connections,
     pub(crate) capacity: &'a mut Capacity,

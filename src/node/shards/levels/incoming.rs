@@ -51,11 +51,10 @@ impl IncomingMove {
     pub(super) fn on_values(&mut self, context: &mut LevelsContext<'_>, values: &[u8]) {
         if !matches!(self.state, ReceiveState::Writing) {
             return;
-        } else if context.capacity.shortage(&context.ctx.replica.store, context.settings).is_some()
-        {
+        } else if context.capacity.shortage(&context.replica.store, context.settings).is_some() {
             return self.end(context, Progress::Refused(Obstacle::Full));
         }
-        let (mut fields, slots) = (Fields::of(values), context.ctx.replica.store.slots());
+        let (mut fields, slots) = (Fields::of(values), context.replica.store.slots());
         while !fields.is_empty() {
             let is_intended =
                 |value: &Value<'_>| self.moving.slots.contains(&Slot::of(value.key, slots).0);
@@ -73,11 +72,11 @@ impl IncomingMove {
         context: &mut LevelsContext<'_>,
         Value { db, key, value, expires_at_ms }: Value<'_>,
     ) {
-        let (ctx, at_ms) = (&mut context.ctx, self.moving.at_ms);
-        let before = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
-        let record = ctx.replica.set(ctx.now, db, key, value, expires_at_ms);
-        ctx.peers.iter_mut().for_each(|peer| _ = peer.stream.outbox.push_record(record));
-        let after = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
+        let (replica, at_ms) = (&mut *context.replica, self.moving.at_ms);
+        let before = replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
+        replica.set(context.now, db, key, value, expires_at_ms);
+
+        let after = replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
         self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
     }
 
@@ -93,7 +92,7 @@ impl IncomingMove {
     pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, shown: &MemberDigests) {
         match &mut self.state {
             ReceiveState::Clearing(walk) => {
-                if !context.is_busy && walk.clear(&mut context.ctx, |_| true) {
+                if !context.is_busy && walk.clear(context.now, context.replica, |_| true) {
                     self.state = ReceiveState::Writing;
                 }
             }
@@ -102,7 +101,7 @@ impl IncomingMove {
             }
             ReceiveState::Checking | ReceiveState::Ended | ReceiveState::Writing => {}
         }
-        let log = &context.ctx.replica.group_commit;
+        let log = &context.replica.group_commit;
         if matches!(self.state, ReceiveState::Writing) && self.reported != Some(self.taken) {
             let (batch, size) =
                 *self.unreported.get_or_insert_with(|| (log.wait_for_all(), self.taken));

@@ -2,7 +2,6 @@
 //! So each slot is covered once, even while slots move.
 
 use super::message::{Outcome, Task};
-use crate::replica::keyspace::{FOUND_SIZE_MAX, Scan, too_many_keys};
 use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},
@@ -12,6 +11,7 @@ use base::{
     slot::SLOTS_MAX,
 };
 use data::{acl::User, command::op::Answer, store::ScanCursor};
+use leaderless::keyspace::{FOUND_SIZE_MAX, Scan, too_many_keys};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Number of records from which RANDOMKEY picks.

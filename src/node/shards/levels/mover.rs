@@ -97,7 +97,7 @@ impl Mover {
                 }
                 None => {
                     let (now, moving) =
-                        (context.ctx.now, Move { at_ms: context.ctx.now.wall_ms, ..moving });
+                        (context.now, Move { at_ms: context.now.wall_ms, ..moving });
                     self.begin(Attempt::IncomingMove(IncomingMove::new(now.mono, origin, moving)));
                 }
             },
@@ -143,9 +143,7 @@ impl Mover {
         };
         let is_known = |(_, owner): (_, Owner)| owner.shard == me || owner.epoch >= to.epoch;
         let is_busy = self.attempt.is_some() || levels.moving.is_some() || self.open.is_some();
-        if is_busy
-            || context.ctx.now.mono < self.flushed.1
-            || levels.owners.within(slots).any(is_known)
+        if is_busy || context.now.mono < self.flushed.1 || levels.owners.within(slots).any(is_known)
         {
             Some(Obstacle::Disturbed)
         } else if to.shard != me || slots.end > levels.owners.slots() {
@@ -156,16 +154,16 @@ impl Mover {
     }
 
     fn watch_flushes(&mut self, context: &LevelsContext<'_>) {
-        let last = LEVELS.map(|db| context.ctx.replica.store.flushed(db));
+        let last = LEVELS.map(|db| context.replica.store.flushed(db));
         if self.flushed.0.replace(last).is_some_and(|before| before != last) {
-            self.flushed.1 = context.ctx.now.mono + Millis(context.shards.timing.request.0 / 2);
+            self.flushed.1 = context.now.mono + Millis(context.shards.timing.request.0 / 2);
         }
     }
 
     /// Whether a flush has happened since the attempt started. A member accepts flushes until it knows that the move is
     /// committed.
     fn is_flushed(&self, context: &LevelsContext<'_>) -> bool {
-        context.ctx.now.mono < self.flushed.1
+        context.now.mono < self.flushed.1
     }
 
     fn begin(&mut self, attempt: Attempt) {
@@ -195,7 +193,7 @@ impl Mover {
         let levels = &layout.holding.levels;
         if self.open != levels.moving {
             let ended = std::mem::replace(&mut self.open, levels.moving.clone());
-            ended.into_iter().for_each(|ended| self.on_ended(context.ctx.now.mono, &ended));
+            ended.into_iter().for_each(|ended| self.on_ended(context.now.mono, &ended));
         }
         self.clear_leftovers(context, layout);
         let next = match &levels.moving {
@@ -217,7 +215,7 @@ impl Mover {
                 .map(|moving| Levels { moving: Some(moving), ..levels.clone() }),
         };
         if next.is_some() || self.attempt.is_some() {
-            self.wake_at(context.ctx.now.mono + LOOK);
+            self.wake_at(context.now.mono + LOOK);
         }
         next
     }
@@ -255,7 +253,7 @@ impl Mover {
             return Some(kept);
         };
         if is_flushed {
-            outgoing.on_progress(context.ctx.now.mono, Progress::Refused(Obstacle::Disturbed));
+            outgoing.on_progress(context.now.mono, Progress::Refused(Obstacle::Disturbed));
         }
         let end = outgoing.run(context, &self.shown);
         self.due_at = outgoing.can_send(context).then_some(Instant::ZERO).or(self.due_at);
@@ -270,11 +268,11 @@ impl Mover {
     fn spare(&mut self, context: &mut LevelsContext<'_>, shard: ShardId, obstacle: Obstacle) {
         // Randomize the pause, so that two shards whose attempts conflict don't retry at the same time.
         let pause = if obstacle == Obstacle::Disturbed {
-            Millis(REST.0 + context.ctx.rng.below(4 * REST.0))
+            Millis(REST.0 + context.rng.below(4 * REST.0))
         } else {
             RETRY
         };
-        self.spared.insert(shard, context.ctx.now.mono + pause);
+        self.spared.insert(shard, context.now.mono + pause);
         if obstacle != Obstacle::Disturbed
             && self.obstacle.replace((shard, obstacle)) != self.obstacle
         {
@@ -296,7 +294,7 @@ impl Mover {
 
     /// Deletes the keys of slots that have moved away, or whose move to this shard has failed.
     fn clear_leftovers(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) {
-        let (levels, now) = (&layout.holding.levels, context.ctx.now.mono);
+        let (levels, now) = (&layout.holding.levels, context.now.mono);
         let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
         if self.sweeps_at <= now && self.leftovers.slots.is_empty() && layout.is_sharded() {
             self.sweeps_at = now + context.shards.timing.repair;
@@ -305,16 +303,16 @@ impl Mover {
         if self.leftovers.slots.is_empty() || layout.is_unused() {
             return;
         }
-        if context.is_busy || context.ctx.peers.refusal().is_some() {
-            self.wake_at(context.ctx.now.mono + LOOK);
-        } else if !self.leftovers.clear(&mut context.ctx, is_left) {
+        if context.is_busy || context.replica.write_refusal().is_some() {
+            self.wake_at(context.now.mono + LOOK);
+        } else if !self.leftovers.clear(context.now, context.replica, is_left) {
             self.wake_at(Instant::ZERO);
         }
     }
 
     /// Returns the next move to log, if any. Called while the committed layout has no open move.
     fn next_move(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) -> Option<Move> {
-        let (now, timeout) = (context.ctx.now.mono, context.shards.timing.request);
+        let (now, timeout) = (context.now.mono, context.shards.timing.request);
         self.attempt.take_if(|attempt| match attempt {
             // Once the plan has changed, the other shard may be removed without waiting for this move (S3).
             Attempt::OutgoingMove(OutgoingMove { until, moving, .. }) => {
@@ -335,7 +333,7 @@ impl Mover {
     }
 
     fn look_for_move(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) {
-        let (now, timing) = (context.ctx.now, context.shards.timing);
+        let (now, timing) = (context.now, context.shards.timing);
         let wanted = misplaced(layout);
         self.spared.retain(|_, until| now.mono < *until);
         self.obstacle.take_if(|(shard, _)| wanted.iter().all(|(_, to)| to.shard != *shard));
@@ -351,7 +349,7 @@ impl Mover {
                 continue;
             }
             let size = MESSAGES_PER_MOVE * context.shards.limits.checkpoint_slice as u64;
-            let (slots, records) = few(slots, &context.ctx.replica.store, size);
+            let (slots, records) = few(slots, &context.replica.store, size);
             // The attempt must time out before the requests that wait for its slots do.
             let timeout = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
             let moving = Move { slots, to, at_ms: now.wall_ms };
@@ -371,8 +369,8 @@ impl Mover {
 
 /// Whether all members are reachable and vote. Otherwise an attempt would fail, and only make requests wait.
 fn has_all_members(context: &LevelsContext<'_>) -> bool {
-    let peers = &context.ctx.peers;
-    peers.refusal().is_none() && peers.iter().all(|peer| peer.votes_in_reach())
+    context.replica.write_refusal().is_none()
+        && context.peers.iter().all(|peer| peer.votes_in_reach())
 }
 
 /// Returns the slot ranges of this shard that the plan assigns to others, each with its next owner.

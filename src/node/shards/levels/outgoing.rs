@@ -85,7 +85,7 @@ impl OutgoingMove {
             _ if context.shards.line_to_leader(to) != Some(self.line) => {
                 self.state = SendState::Ended(Err(Obstacle::Disturbed));
             }
-            _ if self.until <= context.ctx.now.mono => {
+            _ if self.until <= context.now.mono => {
                 self.state = SendState::Ended(Err(Obstacle::Incomplete))
             }
             SendState::Unannounced => {
@@ -109,10 +109,10 @@ impl OutgoingMove {
         let SendState::Sending(walk) = &mut self.state else { return };
         let (mut values, size_max) = (Vec::new(), context.shards.limits.checkpoint_slice);
         let is_over = walk.slice(
-            &context.ctx.replica.store,
+            &context.replica.store,
             |_| true,
             |record| {
-                if let Some(value) = record.visible(context.ctx.now.wall_ms) {
+                if let Some(value) = record.visible(context.now.wall_ms) {
                     let (db, key, end) = (record.db, record.key, record.expires_at_ms);
                     let expires_at_ms = end.filter(|_| !planted(Mutant::MovesWithoutExpiry));
                     Value { db, key, value, expires_at_ms }.encode(&mut values);

@@ -8,12 +8,12 @@ use super::{
     message::{Question, Step},
     walk::{LEVELS, Walk, digest_of},
 };
-use crate::{peers::Peer, quorum::inflight::Number};
 use base::{
     record::NodeId,
     shards::{Move, ShardId},
     time::{Instant, Millis},
 };
+use leaderless::Stream;
 use log::Batch;
 use raft::Index;
 
@@ -26,7 +26,7 @@ pub(super) struct MoveParticipant {
     since: Instant,
     /// The move is logged at or before `entry`. No operation of database 1 from `first_task` on touches its slots.
     entry: Index,
-    first_task: Number,
+    first_task: u64,
     count: Option<DigestInProgress>,
     checks_at: Instant,
     pub(super) due_at: Instant,
@@ -67,7 +67,7 @@ impl MoveParticipant {
             return;
         };
         participant.take_if(|participant| participant.moving != *moving);
-        let (now, timing) = (context.ctx.now.mono, context.shards.timing);
+        let (now, timing) = (context.now.mono, context.shards.timing);
         let participant = participant.get_or_insert_with(|| Self {
             moving: moving.clone(),
             since: now,
@@ -97,7 +97,7 @@ impl MoveParticipant {
     }
 
     fn count(&mut self, context: &mut LevelsContext<'_>, looks: bool) {
-        let (replica, Move { slots, at_ms, .. }) = (&mut *context.ctx.replica, &self.moving);
+        let (replica, Move { slots, at_ms, .. }) = (&mut *context.replica, &self.moving);
         let present = || {
             let digests =
                 LEVELS.map(|db| replica.store.digest(db, slots.start, slots.end - slots.start));
@@ -129,25 +129,24 @@ impl MoveParticipant {
             // Sync, because the other shard deletes its copy on the strength of this node's digest.
             replica.group_commit.force_sync();
         }
-        let stream = |peer: &Peer| (peer.id, peer.stream.generation, peer.stream.outbox.end());
-        let (batch, streams) =
-            (replica.group_commit.wait_for_all(), context.ctx.peers.iter().map(stream));
+        let stream = |stream: &Stream| (stream.id(), stream.generation(), stream.outbox().end());
+        let (batch, streams) = (replica.group_commit.wait_for_all(), replica.streams().map(stream));
         count.end =
             Some(DigestBarrier { batch, streams: streams.collect(), sends_at: Instant::ZERO });
     }
 
     fn send_digest(&mut self, context: &mut LevelsContext<'_>, me: ShardId) {
         let Some(DigestInProgress { digest, end: Some(end), .. }) = &mut self.count else { return };
-        let (now, ctx) = (context.ctx.now.mono, &context.ctx);
+        let (now, replica) = (context.now.mono, &*context.replica);
         // The digest does not cover tombstones, and one that arrived late could hide a later write.
         let has_arrived = |(id, generation, end): &(NodeId, u64, u64)| {
-            let has = |peer: &Peer| {
-                peer.stream.generation > *generation || peer.stream.outbox.acked() >= *end
+            let has = |stream: &Stream| {
+                stream.generation() > *generation || stream.outbox().acked() >= *end
             };
-            ctx.peers.get(*id).is_none_or(|peer| peer.stream.is_whole() && has(peer))
+            replica.stream(*id).is_none_or(|stream| stream.is_whole() && has(stream))
         };
         if end.sends_at <= now
-            && end.batch.is_none_or(|batch| ctx.replica.group_commit.is_durable(batch))
+            && end.batch.is_none_or(|batch| replica.group_commit.is_durable(batch))
             && end.streams.iter().all(has_arrived)
         {
             end.sends_at = now + context.shards.timing.heartbeat;

@@ -11,11 +11,7 @@ use super::{
     message::{Outcome, Part, PartResult, Question, TASKS_MAX, Task},
     serving::{Requester, ServedParts},
 };
-use crate::{
-    LinkId,
-    refusal::Refusal,
-    reply_to::{ReplyTo, TOO_LATE},
-};
+use crate::{LinkId, refusal::Refusal, reply_to::ReplyTo};
 use base::{
     limits::Timing,
     record::{Db, Version},
@@ -24,6 +20,7 @@ use base::{
     time::{Earliest, Instant, Millis},
 };
 use data::command::op::{Answer, KeptOp};
+use leaderless::TOO_LATE;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use strong::Rollback;
 
@@ -138,7 +135,7 @@ impl Job {
     }
 
     fn destination(&self, context: &LevelsContext<'_>, gate: &Gate) -> Destination {
-        let (owners, now) = (&context.shards.level_owners, context.ctx.now.mono);
+        let (owners, now) = (&context.shards.level_owners, context.now.mono);
         let (slot, stays) = match self {
             Self::Op(op) => (Slot::of(op.op().key, owners.slots()).0, false),
             Self::Whole(whole) => (whole.slot(), whole.stays()),
@@ -231,7 +228,7 @@ impl PendingRequests {
         gate: &Gate,
         served_parts: &mut ServedParts,
     ) {
-        let now = context.ctx.now.mono;
+        let now = context.now.mono;
         let due = Vec::from_iter(self.due.extract_if(..=(now, LinkId(u32::MAX)), |_| true));
         for (_, client) in due {
             let Some(mut pending) = self.clients.remove(&client) else { continue };
@@ -284,7 +281,7 @@ impl PendingRequests {
         mut item: Item,
         (shard, why): (ShardId, fn(ShardId) -> String),
     ) {
-        let now = context.ctx.now.mono;
+        let now = context.now.mono;
         let since = self.busy_at.max(*item.deferred_at.get_or_insert(now));
         if since + context.shards.timing.request <= now {
             pending.given_up = Some((shard, now));
@@ -306,7 +303,7 @@ impl PendingRequests {
         items: Vec<Item>,
     ) {
         self.last_number += 1;
-        let (number, now, timing) = (self.last_number, context.ctx.now.mono, context.shards.timing);
+        let (number, now, timing) = (self.last_number, context.now.mono, context.shards.timing);
         let tasks = items.iter().map(|item| (item.db, item.job.task())).collect();
         let (mut part, me) =
             (Part { number, until: Instant::FAR, clock: 0, tasks }, context.shards.me());
@@ -326,7 +323,7 @@ impl PendingRequests {
         let reading = host.reading.filter(|(of, _, at)| *of == line && now < *at + READING_AGE_MAX);
         // The serving node's clock has advanced at least as far as this node's since the reading arrived.
         part.until = reading.map_or(Instant::ZERO, |(_, time, at)| time + until.since(at));
-        part.clock = host.clock.max(if shard == me { context.ctx.replica.clock() } else { 0 });
+        part.clock = host.clock.max(if shard == me { context.replica.clock() } else { 0 });
         context.shards.ask_levels(shard, Question::Part(part));
         // Let the serving node time out first, because it knows more about the outcome.
         let (until, ends_at) = (reading.map(|_| until), now + timing.progress + timing.heartbeat);
@@ -362,15 +359,14 @@ impl PendingRequests {
             return;
         };
         let Some(mut pending) = self.clients.remove(&sent.client) else { return };
-        let now = context.ctx.now.mono;
+        let now = context.now.mono;
         if let Some(line) = sent.line {
             let host = self.clocks.entry(shard).or_default();
             (host.reading, host.clock) = (Some((line, back.now, now)), host.clock.max(back.clock));
             if shard == context.shards.me() {
                 _ = context
-                    .ctx
                     .replica
-                    .witness(context.ctx.now, Version::at(back.clock, context.members.me(), 0));
+                    .witness(context.now, Version::at(back.clock, context.members.me(), 0));
             }
         }
         if sent.at < self.busy_at {
@@ -391,7 +387,7 @@ impl PendingRequests {
                     self.answer(&item, pending.admit(item.origin, answer, size_max));
                 }
                 (Some(outcome @ (Outcome::Covered(..) | Outcome::Page(..))), Job::Whole(whole)) => {
-                    match whole.take(outcome, context.ctx.rng) {
+                    match whole.take(outcome, context.rng) {
                         Some(answer) => self.answer(&item, answer),
                         None => pending.left.push(Item { since: now, deferred_at: None, ..item }),
                     }
@@ -408,7 +404,7 @@ impl PendingRequests {
     /// Ends the parts that will get no answer. A write is reported as in doubt only once it can't get a version any
     /// more. Otherwise it might overwrite the next write of its client.
     pub(super) fn watch_lines(&mut self, context: &LevelsContext<'_>) {
-        let now = context.ctx.now.mono;
+        let now = context.now.mono;
         let may_write = |sent: &SentPart| {
             sent.until.filter(|_| sent.items.iter().any(|item| !item.job.is_read()))
         };

@@ -6,16 +6,18 @@ use super::{
     gate::Gate,
     message::{Outcome, Part, PartResult, Task},
 };
-use crate::{capacity, client::local, ctx::Ctx, replica::keyspace::Scan, reply_to::ReplyTo};
+use crate::{capacity, reply_to::ReplyTo};
 use base::{
     record::{Db, Version},
     shards::SlotSet,
     slot::Slot,
+    time::Instant,
 };
 use data::{
     command::op::{Action, Answer, Op},
     store::{PageCursor, ScanCursor, Store},
 };
+use leaderless::{Replica, keyspace::Scan};
 use log::Batch;
 use std::collections::BTreeMap;
 use strong::OriginId;
@@ -58,10 +60,7 @@ impl ServedParts {
         part: Part,
     ) {
         let Part { number, until, clock, tasks } = part;
-        _ = context
-            .ctx
-            .replica
-            .witness(context.ctx.now, Version::at(clock, context.members.me(), 0));
+        _ = context.replica.witness(context.now, Version::at(clock, context.members.me(), 0));
         self.last = self.last.wrapping_add(1);
         let mut hosted = ServedPart {
             requester,
@@ -73,9 +72,9 @@ impl ServedParts {
         };
         let takes = !context.is_busy
             && (requester == Requester::Own || !context.stops)
-            && context.ctx.now.mono < until;
+            && context.now.mono < until;
         // Refuse without a majority: another member may have one, and the sender will eventually connect to it.
-        let has_quorum = requester == Requester::Own || context.ctx.peers.have_quorum();
+        let has_quorum = requester == Requester::Own || context.peers.have_quorum();
         for ((db, task), index) in tasks.into_iter().zip(0..) {
             let origin = ReplyTo::ServedPart { part: self.last, index, until };
             let needs_quorum = db == Db::QUORUM && matches!(task, Task::Flush(_) | Task::Op(_));
@@ -98,11 +97,15 @@ impl ServedParts {
         }
     }
 
-    pub(super) fn take_finished(&mut self, ctx: &Ctx<'_>) -> Vec<(Requester, PartResult)> {
-        let is_durable = |batch| ctx.replica.group_commit.is_durable(batch);
+    pub(super) fn take_finished(
+        &mut self,
+        now: Instant,
+        replica: &Replica,
+    ) -> Vec<(Requester, PartResult)> {
+        let is_durable = |batch| replica.group_commit.is_durable(batch);
         let finished =
             self.open.extract_if(.., |_, of| of.missing == 0 && of.batch.is_none_or(is_durable));
-        let (now, clock) = (ctx.now.mono, ctx.replica.clock());
+        let clock = replica.clock();
         let back = |ServedPart { requester, number, outcomes, .. }| {
             (requester, PartResult { number, now, clock, outcomes })
         };
@@ -119,7 +122,7 @@ impl ServedPart {
         (db, origin): (Db, ReplyTo),
         task: &Task,
     ) -> Option<Outcome> {
-        let (store, wall_ms) = (&context.ctx.replica.store, context.ctx.now.wall_ms);
+        let (store, wall_ms) = (&context.replica.store, context.now.wall_ms);
         let among =
             |slots: &SlotSet| Some(gate.served().among(slots)).filter(|own| !own.is_empty());
         let outcome = match task {
@@ -154,7 +157,7 @@ impl ServedPart {
                 Outcome::Page(if next == 0 { ScanCursor::at(end).0 } else { next }, keys)
             }
         };
-        self.batch = context.ctx.replica.group_commit.wait_for_all();
+        self.batch = context.replica.group_commit.wait_for_all();
         Some(outcome)
     }
 
@@ -165,8 +168,8 @@ impl ServedPart {
         (db, origin): (Db, ReplyTo),
         op: &Op<'_>,
     ) -> Answer<'static> {
-        let LevelsContext { ctx, capacity, settings, quorum, .. } = context;
-        let store = &ctx.replica.store;
+        let LevelsContext { now, replica, capacity, settings, quorum, .. } = context;
+        let store = &replica.store;
         if self.requester != Requester::Own {
             if matches!(op.action, Action::Set { .. })
                 && let Some(shortage) = capacity.shortage(store, settings)
@@ -182,12 +185,11 @@ impl ServedPart {
         self.size += held.map_or(0, <[u8]>::len);
         if db == Db::QUORUM {
             self.missing += 1;
-            quorum.submit(ctx, origin, op);
+            quorum.submit(*now, replica, origin, op);
             return Answer::Nil;
         }
-        let key = store.key(op.key);
-        let answer = local::carry_out(ctx.now, (ctx.replica, ctx.peers), db, key, op);
-        self.batch = self.batch.max(ctx.replica.group_commit.wait_for_key(db, op.key));
+        let answer = replica.perform(*now, db, op);
+        self.batch = self.batch.max(replica.group_commit.wait_for_key(db, op.key));
         answer
     }
 
@@ -197,15 +199,15 @@ impl ServedPart {
         context: &mut LevelsContext<'_>,
         (db, origin): (Db, ReplyTo),
     ) -> Option<Answer<'static>> {
-        let LevelsContext { ctx, quorum, .. } = context;
+        let LevelsContext { now, replica, quorum, .. } = context;
         if db == Db::QUORUM {
             self.missing += 1;
-            quorum.flush(ctx, origin);
+            quorum.flush(*now, replica, origin);
             return None;
         }
-        let refusal = ctx.peers.refusal();
+        let refusal = replica.write_refusal();
         if refusal.is_none() {
-            local::flush(ctx.now, (ctx.replica, ctx.peers), db);
+            replica.flush(*now, db);
         }
         refusal
     }

@@ -141,7 +141,7 @@ impl Levels {
                     pending_requests.on_result(context, shard, back)
                 }
                 Mail::Answer(_, Answer::Move(name, progress)) => {
-                    mover.on_progress(context.ctx.now.mono, name, progress);
+                    mover.on_progress(context.now.mono, name, progress);
                 }
             }
         }
@@ -152,7 +152,8 @@ impl Levels {
 
     /// Runs after the databases. Answers the finished parts, and ends those that will get no answer.
     pub(crate) fn end_turn(&mut self, context: &mut LevelsContext<'_>) {
-        for (requester, back) in self.served_parts.take_finished(&context.ctx) {
+        for (requester, back) in self.served_parts.take_finished(context.now.mono, context.replica)
+        {
             match requester {
                 Requester::Origin(origin) => {
                     context.shards.answer_levels(origin, Answer::Part(back))

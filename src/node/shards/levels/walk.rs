@@ -1,12 +1,13 @@
 //! An incremental scan of all records that databases 1 and 2 have in some slots, one slice per turn.
 
-use crate::ctx::Ctx;
+use base::time::Now;
 use base::{
     record::{Db, Record},
     shards::Slots,
     slot::Slot,
 };
 use data::store::{PageCursor, Store};
+use leaderless::Replica;
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 pub(super) const LEVELS: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
@@ -61,16 +62,19 @@ impl Walk {
     /// Deletes the keys of the next slice as a client would, so the other members delete them too. That includes values
     /// that have expired here: a member with a slower clock would serve them when their slot returns. Returns whether
     /// the scan is complete.
-    pub(super) fn clear(&mut self, ctx: &mut Ctx<'_>, wanted: impl Fn(u32) -> bool) -> bool {
+    pub(super) fn clear(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        wanted: impl Fn(u32) -> bool,
+    ) -> bool {
         let mut keys = Vec::new();
-        let is_over = self.slice(&ctx.replica.store, wanted, |record| {
+        let is_over = self.slice(&replica.store, wanted, |record| {
             keys.extend(is_no_tombstone(&record).then(|| (record.db, record.key.to_vec())));
             keys.len() < DELETED_PER_TURN
         });
         for (db, key) in keys {
-            if let Some(record) = ctx.replica.delete_if(ctx.now, (db, &key), is_no_tombstone) {
-                ctx.peers.iter_mut().for_each(|peer| _ = peer.stream.outbox.push_record(record));
-            }
+            replica.delete_if(now, db, &key, is_no_tombstone);
         }
         is_over
     }

@@ -5,8 +5,8 @@
 use super::message::PubSubRequest;
 use crate::{
     LinkId,
-    client::listeners::Trackers,
     shards::{message::Question, shard_link::ShardLink, shard_links::ShardLinks},
+    tracking::Trackers,
 };
 use base::{
     probe::{Mutant, planted},

@@ -1,0 +1,195 @@
+//! Garbage collection: the removal of tombstones and expired values.
+//!
+//! A tombstone may be removed only when no member can bring back the value that it has deleted. Normally the
+//! [GC watermark](crate::replica::watermark) shows that, and a [`sweep`] removes what it covers. While a member is
+//! away the watermark does not rise, so the others agree on a [horizon](crate::replica::horizon) in [`rounds`], and the
+//! member must [catch up](catch_up) when it returns.
+//!
+//! This file handles the peers' frames that concern garbage collection, which include those of repair passes.
+
+use std::hash::{Hash, Hasher};
+
+use crate::{
+    PeerError, Quorum, Refused, Replica, Requester, Route,
+    replica::{horizon::Round, is_possible, watermark::Watermark},
+};
+use base::{
+    members::Votes,
+    probe::{Hook, reached},
+    record::NodeId,
+    time::{Instant, Now},
+};
+use net::wire::{self, Frame};
+use rounds::Attempt;
+use sweep::Sweeper;
+use unmerged::Unmerged;
+
+mod catch_up;
+mod rounds;
+mod sweep;
+mod unmerged;
+
+#[derive(Clone, Debug, Default)]
+pub struct GarbageCollector {
+    pub sweeper: Sweeper,
+    unmerged: Unmerged,
+    /// This node's part in a round that raises the horizon.
+    attempt: Option<Attempt>,
+    /// Whether a repair pass has started towards each connected peer since this node's links last changed. Those passes
+    /// and the streams carry everything that this node must send for a round.
+    has_started_passes: bool,
+    /// The earliest time at which this node may start a round.
+    next_round_at: Instant,
+    /// When to continue a round, or catching up.
+    due_at: Option<Instant>,
+}
+
+/// Nothing is hashed, because the exhaustive search (`sim/explore`) has no tombstones.
+impl Hash for GarbageCollector {
+    fn hash<H: Hasher>(&self, _state: &mut H) {}
+}
+
+impl GarbageCollector {
+    /// Returns when [`GarbageCollector::run`] or [`Sweeper::look_for_expired`] is due.
+    pub fn next_timer(&self) -> Option<Instant> {
+        self.due_at.into_iter().chain(self.sweeper.next_timer()).min()
+    }
+
+    /// Returns commands that would recreate the records which this node has discarded while catching up, if any.
+    pub fn poll_unmerged(&mut self) -> Option<Vec<u8>> {
+        self.unmerged.take()
+    }
+
+    /// Returns the number of discarded records that this incarnation has saved.
+    pub const fn unmerged_count(&self) -> u64 {
+        self.unmerged.count()
+    }
+
+    /// Handles a frame about the horizon. `is_response` is whether it has arrived on the link that this node has
+    /// dialed. Returns whether this node has fallen behind the horizon: all links must then be closed, so that the
+    /// peers stop copying from it.
+    ///
+    /// # Errors
+    /// If the frame is invalid, or not allowed on that link.
+    pub fn handle_horizon_frame(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        quorum: &mut Quorum<impl Requester>,
+        from: NodeId,
+        is_response: bool,
+        frame: Frame<'_>,
+    ) -> Result<bool, PeerError> {
+        match (frame, is_response) {
+            (
+                Frame::Horizon { hlc, .. } | Frame::Round { hlc, .. } | Frame::Prepared { hlc },
+                _,
+            ) if !is_possible(hlc) => {
+                return Err(Refused::Ahead.into());
+            }
+            (Frame::Horizon { behind, hlc, watermark, incarnations }, _) => {
+                let incarnations: Option<_> = wire::incarnations(incarnations).collect();
+                let incarnations = incarnations.ok_or(PeerError::Unexpected)?;
+                replica.horizon.on_common(Watermark { hlc: watermark, incarnations });
+                if is_response {
+                    replica.with_stream(from, |stream| stream.horizon.on_received(hlc, behind));
+                }
+                if self.on_horizon(now, replica, quorum, from, hlc) {
+                    self.due_at = Some(now.mono);
+                    return Ok(true);
+                }
+                catch_up::maybe_resume_quorum(now, replica, quorum);
+            }
+            (Frame::Round { hlc, members, ready }, false) => {
+                let round = Round { hlc, coordinator: from, members: Votes::of_bits(members) };
+                self.on_round(now, replica, round, ready);
+            }
+            (Frame::Prepared { hlc }, false) => self.on_prepared(now, replica, from, hlc),
+            // The coordinator's rounds up to `hlc` have ended. They ended without a new horizon, unless this node has
+            // already received one.
+            (Frame::RoundOver { hlc }, true) => {
+                if replica.horizon.prepared().is_some_and(|open| open.hlc == hlc) {
+                    rounds::abort(now, replica, quorum, Votes::from_iter([from]));
+                }
+            }
+            (Frame::ShowAll, false) => replica.streams.restart_repair(from, now),
+            _ => return Err(PeerError::Unexpected),
+        }
+        Ok(false)
+    }
+
+    /// Handles a frame of a repair pass, of this node or of the peer. `out` is the output of the link on which it has
+    /// arrived.
+    ///
+    /// # Errors
+    /// If the frame is invalid, or answers no request.
+    pub fn handle_repair_frame(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        quorum: &mut Quorum<impl Requester>,
+        from: NodeId,
+        frame: Frame<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), PeerError> {
+        match frame {
+            Frame::Compare { db, flushed, first, span, digests } => {
+                replica.on_flushed_at(now, db, flushed)?;
+                let bits = replica
+                    .differing(from, db, first, span, digests)
+                    .ok_or(PeerError::Unexpected)?;
+                let answer = Frame::Differ { db, flushed: replica.store.flushed(db), bits: &bits };
+                // The last request of a pass has no digests, and only asks whether everything before it was received.
+                if digests.is_empty() {
+                    replica.on_full_pass(from);
+                    self.on_pass_ended(now, replica, from);
+                    let route = Route::Response(replica.group_commit.wait_for_all());
+                    replica.streams.send(from, route, &answer);
+                } else {
+                    answer.encode(out);
+                }
+            }
+            Frame::Differ { db, flushed, bits } => {
+                replica.on_flushed_at(now, db, flushed)?;
+                if replica.on_differ(from, db, bits, out)? {
+                    self.on_cleaned_by(now, replica, quorum, from);
+                }
+            }
+            Frame::Offer { db, entries } => replica.on_offer(from, db, entries, out)?,
+            Frame::Want { bits, dead } => {
+                let dead = replica.on_want(from, bits, dead, out)?;
+                self.drop_dead(now, replica, from, &dead);
+            }
+            Frame::Copy { record } => self.on_copy(now, replica, quorum, from, record)?,
+            _ => return Err(PeerError::Unexpected),
+        }
+        Ok(())
+    }
+
+    /// Merges a record that a peer has sent because this node lacks it.
+    fn on_copy(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        quorum: &mut Quorum<impl Requester>,
+        from: NodeId,
+        record: &[u8],
+    ) -> Result<(), Refused> {
+        reached(Hook::CopyTaken);
+        if replica.on_old_record(from, record) {
+            return Ok(());
+        }
+        self.give_way(now, replica, from, record);
+        match replica.merge(now, from, record) {
+            // The coordinator of a prepared round may refuse this record, so database 1 pauses until that is known.
+            Err(Refused::Contests) => {
+                if replica.horizon.needed().is_none() {
+                    quorum.pause(now, replica);
+                }
+                self.due_at = Some(now.mono);
+                replica.merge_contesting(record)
+            }
+            merged => merged,
+        }
+    }
+}

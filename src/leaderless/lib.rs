@@ -1,0 +1,35 @@
+//! Databases 1 and 2, which any member serves without a leader. Each key holds one record, and the record with the
+//! higher version wins. The users of a cluster are stored in the same way.
+//!
+//! This crate knows nothing of connections, commands or Raft, and does no I/O. The node tells it which peers it is
+//! connected to ([`Replica::set_connectivity`]), passes it frames and durable batches, and sends the frames that it
+//! returns ([`Replica::poll_output`]).
+//!
+//! | type | owns |
+//! |---|---|
+//! | [`Replica`] | this node's records, their log, the versions that it assigns, and a [`Stream`] for each peer |
+//! | [`Quorum`] | the operations of database 1 that wait for a majority |
+//! | [`GarbageCollector`] | the removal of tombstones, and the agreement with the peers that it needs |
+//! | [`Clock`] | whether this node's wall clock agrees with those of its peers |
+//!
+//! A write goes into the replica, the next batch of its log, and the stream to each peer. A *repair pass* compares two
+//! replicas by digests, and copies what a stream has not delivered. `docs/protocol.md` is the specification.
+
+pub use crate::{
+    clock::{Clock, millis},
+    error::{PeerError, Refused},
+    gc::GarbageCollector,
+    quorum::{IN_DOUBT, Outcome, Quorum, Requester, TOO_LATE},
+    replica::{Replica, group_commit::GroupCommit, hlc_ms},
+    stream::{Connectivity, OldTableMerged, Output, Route, Stream},
+};
+
+pub mod keyspace;
+
+mod clock;
+mod error;
+mod gc;
+mod old_table;
+mod quorum;
+mod replica;
+mod stream;

@@ -1,0 +1,368 @@
+//! The cluster's ACL users as this node knows them, and which user each connection is logged in as.
+//!
+//! Each user is a record in the users database, and its value is the user's rules. So a change reaches all nodes as a
+//! write in database 2 does, and of two changes to one user the later one wins.
+//!
+//! Outside the first shard the users come from a [`Catalog`] instead: the list of users that the first shard publishes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::{
+    Access, Found, LinkId, Proof,
+    connections::{
+        Connections,
+        state::{Client, LoginFacts},
+    },
+    hlc_ms,
+    peers::{NO_PEER_MET, Peers},
+};
+use admission::{Admission, Stage};
+use base::{
+    limits::Limits,
+    record::{Db, Record, Version},
+    shards::Catalog,
+    time::{Instant, Millis, Now},
+};
+use data::{
+    acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
+    command::{op::Answer, parameters::Settings},
+    store::Store,
+};
+use default_user::Pending;
+use leaderless::Replica;
+use log::Loss;
+use scripts::Scripts;
+use unauthenticated::Unauthenticated;
+
+pub(crate) mod admission;
+pub(crate) mod catalog_writer;
+pub(crate) mod default_user;
+pub(crate) mod entrance;
+pub(crate) mod events;
+pub(crate) mod script_records;
+pub(crate) mod scripts;
+mod unauthenticated;
+
+/// Delay of the reply to a wrong password. A connection can try only one password at a time.
+pub(crate) const GUESS_PAUSE: Millis = Millis(250);
+/// Minimum time between two warnings about certificates.
+const WARNING_PAUSE: Millis = Millis(60_000);
+
+/// The error for a client on another host while the default user needs no password.
+pub(crate) const NOT_PROTECTED: &str = "DENIED this node takes clients from other hosts only when the user default \
+    has a password: set one on the node's own machine with CONFIG SET requirepass, or start the node with \
+    --password-file";
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Accounts {
+    pub(crate) users: Users,
+    pub(crate) passwords: Passwords,
+    pub(crate) scripts: Scripts,
+    pub(crate) admission: Admission,
+    pub(crate) unauthenticated: Unauthenticated,
+    pub(crate) access: Access,
+    pub(crate) pending: Pending,
+    /// Whether recovery at startup found that any part of the data on disk may be lost.
+    pub(crate) is_damaged: bool,
+    /// The dirty flag: whether users have changed since the leader of the first shard last checked them, or since the
+    /// catalog was last stored.
+    pub(crate) is_dirty: bool,
+    /// Connections that wait for a change that they requested. Their logins predate that change, whatever the clocks
+    /// say.
+    pub(crate) changing: BTreeSet<LinkId>,
+    /// Connections whose user was changed or deleted, and whose open requests have yet to be checked again.
+    pub(crate) changed_logins: Vec<LinkId>,
+    catalog: Option<Arc<Catalog>>,
+    /// A hash of the name and version of each stored user, by name.
+    hashes: BTreeMap<Box<[u8]>, u128>,
+    /// The XOR of all `hashes`.
+    digest: u128,
+    quiet_until: Instant,
+}
+
+impl Accounts {
+    pub(crate) fn new(admission: Admission, limits: &Limits, access: Access) -> Self {
+        Self {
+            users: Users::default(),
+            scripts: Scripts::new(limits.scripts_max, limits.scripts_size_max),
+            passwords: Passwords::new([0; 32]),
+            admission,
+            access,
+            pending: Pending::default(),
+            unauthenticated: Unauthenticated::default(),
+            is_damaged: false,
+            is_dirty: false,
+            changing: BTreeSet::new(),
+            changed_logins: Vec::new(),
+            catalog: None,
+            hashes: BTreeMap::new(),
+            digest: 0,
+            quiet_until: Instant::ZERO,
+        }
+    }
+
+    /// Returns a digest that is equal on members with the same stored users, and 0 if there are none.
+    pub(crate) fn digest(&self) -> u128 {
+        self.catalog.as_ref().map_or(self.digest, |catalog| catalog.number.into())
+    }
+
+    /// Returns the catalog that this node takes its users from, or `None` in the first shard.
+    pub(crate) const fn catalog(&self) -> Option<&Arc<Catalog>> {
+        self.catalog.as_ref()
+    }
+
+    /// Whether all members use the same catalog.
+    pub(crate) fn all_have_catalog(&self, peers: &Peers) -> bool {
+        let has_it = |(_, digest)| digest == self.digest();
+        self.catalog.is_some() && peers.iter().all(|peer| peer.users.received.is_some_and(has_it))
+    }
+
+    /// Returns the error to reply with if this node currently refuses user changes and flushes.
+    pub(crate) fn change_refusal(&self, replica: &Replica) -> Option<Answer<'static>> {
+        let unmet = || Answer::Error(NO_PEER_MET.into());
+        replica.write_refusal().or_else(|| self.admission.refuses_changes().then(unmet))
+    }
+
+    /// Takes note of what recovery found at startup. `has_formed` is whether the log says that the cluster has formed.
+    pub(crate) fn on_recovered(&mut self, found: &Found, has_formed: bool) {
+        self.is_damaged = found.loss == Loss::More;
+        if found.disaster || has_formed {
+            self.admission.trust_disk();
+        }
+    }
+
+    /// Returns the time and password hash to record for a login that happens now.
+    pub(crate) fn login_facts(&self, now: Now, password: Option<&[u8]>) -> LoginFacts {
+        let at_ms = (self.admission.stage() == Stage::Current).then_some(now.wall_ms);
+        LoginFacts { at_ms, password: password.map(PasswordHash::of) }
+    }
+
+    /// Returns the login of a connection when it opens, and after RESET. A connection with a user's certificate never
+    /// falls back to the default user.
+    pub(crate) fn first_login(&self, proof: Option<&Proof>) -> Login {
+        match proof {
+            Some(Proof::User(name)) => self.users.proved(name.as_bytes()).unwrap_or(Login::Nobody),
+            Some(Proof::Member) | None => self.users.before_login(),
+        }
+    }
+
+    /// Whether the default user has a password.
+    pub(crate) fn has_password(&self) -> bool {
+        !self.users.default_user().takes_any_password()
+    }
+
+    /// Sets the default user's password from `--password-file`.
+    pub(crate) fn set_password(&mut self, password: &[u8], store: &Store, settings: &mut Settings) {
+        self.users.set_initial(Some(password));
+        self.pending.password = Some(PasswordHash::of(password));
+        self.is_dirty = true;
+        if self.catalog.is_none() && !default_user::is_stored(store) {
+            self.users.remove(DEFAULT_USER);
+            settings.has_password = true;
+        }
+    }
+
+    pub(crate) const fn reset_default_user(&mut self) {
+        self.pending.reset = true;
+        self.admission.trust_disk();
+    }
+
+    /// Records the identity that the other side of a link has proved. A user's certificate logs the connection in.
+    pub(crate) fn on_proved(&mut self, link: LinkId, proof: &Proof, table: &mut Connections) {
+        table.change(link, |Client { connection, proof: known, client_info, .. }| {
+            if let Proof::User(name) = proof {
+                connection.set_login(self.first_login(Some(proof)));
+                if *connection.login() == Login::Nobody && client_info.since >= self.quiet_until {
+                    self.quiet_until = client_info.since + WARNING_PAUSE;
+                    tracing::warn!(user = ?name, "certificate of an unknown or disabled user: the client needs AUTH");
+                }
+            }
+            *known = Some(proof.clone());
+        });
+    }
+
+    /// Whether the client connects from another host while anybody could run any command without logging in.
+    pub(crate) fn is_unprotected(&self, client: &Client) -> bool {
+        let is_user = |name: &str| self.users.proved(name.as_bytes()).is_some();
+        !self.access.trusts_network
+            && !is_local(client.client_info.addresses.from.ip())
+            && !matches!(&client.proof, Some(Proof::User(name)) if is_user(name))
+            && self.users.default_user().is_open()
+    }
+
+    /// Reads the rules of users that have changed, and applies them to open connections.
+    pub(crate) fn read_changed(
+        &mut self,
+        now: Now,
+        names: impl IntoIterator<Item = Box<[u8]>>,
+        replica: &Replica,
+        table: &mut Connections,
+    ) {
+        let mut times = BTreeMap::new();
+        for name in names {
+            let record = replica.store.get(Db::USERS, &name);
+            // A change made by a client of this node is in `self.users` already.
+            if self.read(&name, record) {
+                times.insert(name, record.map_or(0, |record| time_of(record.version, replica)));
+            }
+        }
+        self.check_late_logins(now, &times, table);
+        self.renew_logins(table);
+    }
+
+    /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
+    pub(crate) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
+        let joins = self.catalog.replace(Arc::clone(catalog)).is_none();
+        let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));
+        let names = self.users.iter().map(|user| user.name()).chain(listed);
+        let mut times = BTreeMap::new();
+        for name in BTreeSet::from_iter(names.map(Box::<[u8]>::from)) {
+            let initial = (*name == *DEFAULT_USER).then_some(&*catalog.initial);
+            let has_changed = self.set_rules(&name, catalog.value(&name).or(initial));
+            // The time at which a password file changed is not recorded.
+            let changed_ms = catalog.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
+            if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
+                times.insert(name, ms);
+            }
+        }
+        self.check_late_logins(now, &times, table);
+        if joins {
+            self.close_privileged(table);
+        }
+        self.renew_logins(table);
+        self.is_dirty = true;
+    }
+
+    /// Closes the connections whose permissions change when this node gets its first catalog. Their blocked requests,
+    /// subscriptions and monitors were permitted under the rules of the empty cluster, before it became a shard.
+    fn close_privileged(&self, table: &mut Connections) {
+        let mut outdated = Vec::new();
+        table.change_all(|link, Client { connection, client_info, .. }| {
+            let (login, is_page) = (connection.login(), connection.serves_only_pages());
+            let has_changed = self.users.renewed(login).as_ref() != Some(login);
+            outdated.extend((has_changed && !is_page).then_some(link));
+            client_info.is_let_in = false;
+        });
+        outdated.into_iter().for_each(|link| table.close(link));
+    }
+
+    fn renew_logins(&mut self, table: &mut Connections) {
+        let mut gone = Vec::new();
+        table.change_all(|link, Client { connection, .. }| {
+            let renewed = self.users.renewed(connection.login());
+            if renewed.as_ref() != Some(connection.login()) {
+                self.changed_logins.push(link);
+            }
+            gone.extend(renewed.is_none().then_some(link));
+            connection.set_login(renewed.unwrap_or(Login::Nobody));
+        });
+        for link in gone {
+            // A client that has deleted its own user gets its reply first.
+            table.shut(link);
+            if table.get(link).is_some_and(|client| client.connection.is_finished()) {
+                table.close(link);
+            }
+        }
+    }
+
+    /// Checks logins again that happened after their user was changed, and may have succeeded only because this node
+    /// had not received the change yet. Earlier logins stay valid when a password changes. `times` holds the time at
+    /// which each user was changed.
+    fn check_late_logins(
+        &mut self,
+        now: Now,
+        times: &BTreeMap<Box<[u8]>, u64>,
+        table: &mut Connections,
+    ) {
+        let (mut outdated, mut logged_out) = (Vec::new(), Vec::new());
+        table.change_all(|link, Client { connection, client_info, proof, .. }| {
+            let (login, facts) = (connection.login(), client_info.login);
+            let name = match (login, &*proof) {
+                (Login::Nobody, Some(Proof::User(name))) => name.as_bytes(),
+                (Login::Nobody, _) => DEFAULT_USER,
+                _ => login.name(),
+            };
+            let is_late = |changed_ms: &u64| facts.at_ms.is_none_or(|at_ms| at_ms > *changed_ms);
+            let is_exempt = connection.serves_only_pages() || self.changing.contains(&link);
+            if !times.get(name).is_some_and(is_late) || is_exempt {
+                return;
+            }
+            if connection.last().is_none() && facts.password.is_none() {
+                // The connection has run no command yet, so it is treated like a new one.
+                let was_in = *login != Login::Nobody;
+                connection.set_login(self.first_login(proof.as_ref()));
+                client_info.is_let_in = false;
+                logged_out.extend(was_in.then_some(link));
+            } else if !self.still_admits(login, &facts, proof.as_ref()) {
+                outdated.push(link);
+            }
+        });
+        logged_out.into_iter().for_each(|link| self.unauthenticated.expect_login(now, link, table));
+        if !outdated.is_empty() {
+            let clients = outdated.len();
+            tracing::warn!(clients, "clients closed: they logged in by rules that were outdated");
+        }
+        outdated.into_iter().for_each(|link| table.close(link));
+    }
+
+    /// Updates a user from its record. Returns whether the user has changed.
+    fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
+        self.update_digest(name, record);
+        self.set_rules(name, record.and_then(|record| record.value))
+    }
+
+    /// Includes a record in the digest, so that a starting member admits clients only once it has that record.
+    pub(crate) fn update_digest(&mut self, key: &[u8], record: Option<Record<'_>>) {
+        self.digest ^= self.hashes.remove(key).unwrap_or(0);
+        if let Some(Record { version, value: Some(_), .. }) = record {
+            let hash = xxh3_128(&[key, &version.to_bits().to_le_bytes()].concat());
+            self.hashes.insert(key.into(), hash);
+            self.digest ^= hash;
+        }
+    }
+
+    /// Sets a user's rules, or removes the user if `rules` is `None`. Returns whether the user has changed.
+    fn set_rules(&mut self, name: &[u8], rules: Option<&[u8]>) -> bool {
+        let before = self.users.get(name).cloned();
+        if let Some(rules) = rules {
+            self.users.put(User::with_rules(name, rules).unwrap_or_else(|wrong| {
+                let shown = String::from_utf8_lossy(name);
+                tracing::error!(user = ?shown, "user turned off: this release does not know its rules: {wrong}");
+                User::new(name)
+            }));
+        } else {
+            self.users.remove(name);
+        }
+        self.users.get(name) != before.as_ref()
+    }
+
+    /// Whether the current rules would accept the login of a connection.
+    fn still_admits(&self, login: &Login, facts: &LoginFacts, proof: Option<&Proof>) -> bool {
+        match facts.password {
+            Some(hash) => self.users.get(login.name()).is_some_and(|user| user.accepts_hash(&hash)),
+            None => *login == Login::Nobody || self.first_login(proof).name() == login.name(),
+        }
+    }
+}
+
+/// Whether a key of the users database is a user name. All other keys there contain a zero byte.
+pub(crate) fn is_user(key: &[u8]) -> bool {
+    !key.contains(&0)
+}
+
+/// Returns the time at which a version was assigned, converted to this node's clock.
+fn time_of(version: Version, replica: &Replica) -> u64 {
+    let offset_ms = replica.wall_clock.offset_ms(version.node()).unwrap_or(0);
+    hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
+}
+
+/// Whether an address is this machine's own. The unspecified address, which simulated clients have, counts as local.
+pub(crate) fn is_local(from: IpAddr) -> bool {
+    from.to_canonical().is_loopback() || from.is_unspecified()
+}

@@ -1,0 +1,105 @@
+//! Closes the clients that exceed a limit on unread output: `client-output-buffer-limit` for one client, and
+//! `max-memory-clients` for all together. A warning in the log identifies the client.
+
+use super::{Connections, counting, state::Client, unread::Output};
+use crate::{
+    LinkId,
+    conn::Connection,
+    monitoring::{Monitoring, stats::Stats},
+};
+use base::{limits::OutputLimit, time::Instant};
+
+impl Connections {
+    /// Sets whether the numbers 1 and 2 name strong databases, and closes the connections whose selected database
+    /// changes meaning.
+    pub(crate) fn renumber(&mut self, all_are_strong: bool) {
+        let mut affected = Vec::new();
+        self.change_all(|link, client| {
+            affected.extend(client.connection.set_all_strong(all_are_strong).then_some(link));
+        });
+        affected.into_iter().for_each(|link| self.close(link));
+    }
+
+    /// Sends the pending MONITOR lines to their clients.
+    #[inline]
+    pub(crate) fn feed_monitors(&mut self, Monitoring { observer, stats }: &mut Monitoring) {
+        observer.feed.take_lines(|link, lines| {
+            self.write(link, |client| client.connection.push_message(lines));
+            stats.stalled += u64::from(self.close_above_limit(link, Output::Monitor));
+        });
+    }
+
+    /// Applies a change that pushes unrequested output to a client. A client that has left too much unread is closed
+    /// instead. That check comes first, so a single message may be larger than the limit.
+    #[inline]
+    pub(crate) fn push(&mut self, link: LinkId, push: impl FnOnce(&mut Connection)) {
+        self.close_above_limit(link, Output::Messages);
+        let Some(client) = self.table.get_mut(link) else { return };
+        counting(&mut self.buffered, client, |client| push(&mut client.connection));
+        self.table.mark_dirty(link);
+        if self.buffered > self.limits.buffers_total {
+            self.free_buffers();
+        }
+    }
+
+    /// Enforces the limit on unread replies for a client whose requests wait, perhaps because it does not read.
+    pub(crate) fn limit_replies(&mut self, link: LinkId) {
+        if self.limits.unread_replies != OutputLimit::NONE
+            && self.get(link).is_some_and(|client| !client.connection.is_subscribed())
+        {
+            self.close_above_limit(link, Output::Replies);
+        }
+    }
+
+    /// Closes the clients that have been above a soft limit for too long, and counts those closed in this turn.
+    #[inline]
+    pub(crate) fn apply_soft_limits(&mut self, now: Instant, stats: &mut Stats) {
+        if self.unread.has_any_above_soft_limit() {
+            let connection_of = |link| self.table.get(link).map(|client| &client.connection);
+            for (link, output) in self.unread.take_overdue(now, &self.limits, connection_of) {
+                self.close_with_warning(link, output.warning());
+            }
+        }
+        self.unread.count(stats);
+    }
+
+    /// While the buffers of all clients together are over their limit, closes the client with the largest ones.
+    pub(crate) fn free_buffers(&mut self) {
+        while self.buffered > self.limits.buffers_total {
+            let sizes = self.iter().map(|(link, client)| (client.connection.buffered(), link));
+            let Some((_, link)) = sizes.max() else { return };
+            self.unread.on_evicted();
+            self.close_with_warning(
+                link,
+                "client closed: the buffers of all clients are full (max-memory-clients), and it holds most of them",
+            );
+        }
+    }
+
+    /// Closes a client, and logs a warning that identifies it by the fields of CLIENT LIST.
+    #[cold]
+    pub(crate) fn close_with_warning(&mut self, link: LinkId, warning: &str) {
+        let Some(Client { connection, client_info, .. }) = self.get(link) else { return };
+        tracing::warn!(
+            id = connection.id(),
+            addr = %client_info.addresses.from,
+            name = %connection.name().escape_ascii(),
+            user = %connection.login().name().escape_ascii(),
+            lib = %connection.library()[0].escape_ascii(),
+            bytes = connection.buffered(),
+            "{warning}"
+        );
+        self.close(link);
+    }
+
+    /// Closes a client if it is above the hard limit, and returns whether it was.
+    #[inline]
+    fn close_above_limit(&mut self, link: LinkId, output: Output) -> bool {
+        let Some(Client { connection, .. }) = self.table.get(link) else { return false };
+        let is_above = self.unread.check(link, connection, output, &self.limits);
+        if is_above {
+            self.close_with_warning(link, output.warning());
+        }
+        is_above
+    }
+}

@@ -1,0 +1,593 @@
+//! The table of client connections. It routes replies, releases them when they may be sent, and limits the total memory
+//! of all connections.
+//!
+//! A connection changes only inside a closure that this file calls, or between [`Connections::begin_run`] and
+//! [`Connections::end_run`], so the total size of all buffers is always right. A connection that is closed here leaves
+//! the table at once. The node learns of it from [`Connections::poll_closed`], and then notifies its other parts and
+//! the driver.
+
+mod closing;
+pub(crate) mod list;
+pub(crate) mod state;
+mod unread;
+
+use std::collections::VecDeque;
+
+use crate::{
+    Action, LinkId,
+    conn::{Connection, Wait},
+    monitoring::{Monitoring, slow_log::SlowLogClient, stats::Stats},
+};
+use base::{
+    limits::Limits,
+    probe::{Hook, Mutant, planted, reached},
+    proto::reply::ReplyWriter,
+    time::{Instant, Millis, Now},
+};
+use data::{
+    command::{op::Absence, parameters::Settings},
+    tx::Excerpt,
+};
+use net::Table;
+use state::{Caller, Client};
+
+/// Maximum number of connections to the HTTP port. Each lasts for one request.
+const FOR_PAGES_MAX: usize = 32;
+/// Slices of long replies that one turn writes, for all clients together.
+const SLICES_PER_TURN: usize = 2;
+/// Interval between checks of a client that does not read its replies.
+const WATCH: Millis = Millis(1000);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Connections {
+    table: Table<Client>,
+    pub(crate) limits: Limits,
+    /// Bytes in the buffers of all clients.
+    buffered: usize,
+    /// Connections to the HTTP port. They don't count as clients, because they could otherwise keep clients out.
+    for_pages: VecDeque<LinkId>,
+    /// Clients that were answered since their finished requests were last counted.
+    answered: Vec<LinkId>,
+    /// Clients whose replies wait for the disk. The list is scanned for each log batch, so clients that are blocked on
+    /// a key are left out.
+    held: Vec<LinkId>,
+    /// Clients that have read enough of their replies for their next requests to run.
+    resumable: VecDeque<LinkId>,
+    /// Clients that need the next slice of a long reply, in the order in which they get it.
+    sliced: VecDeque<LinkId>,
+    /// Excerpts (the collection data behind long replies) that were completely written in this turn, or whose client is
+    /// gone.
+    dropped: Vec<Excerpt>,
+    slow_readers: Vec<SlowReader>,
+    overfull: Vec<Overfull>,
+    unread: unread::Unread,
+    closed: VecDeque<LinkId>,
+    /// The client whose requests are being executed, if any.
+    current: Option<ExecutingClient>,
+}
+
+/// The client whose requests are being executed.
+#[derive(Clone, Copy, Debug, Hash)]
+struct ExecutingClient {
+    link: LinkId,
+    /// The size of all buffers before its first request.
+    buffered_before: usize,
+    /// Whether the client was closed meanwhile. It stays in the table until [`Connections::end_run`].
+    is_closed: bool,
+}
+
+/// A client whose requests wait because it does not read its replies.
+#[derive(Clone, Copy, Debug, Hash)]
+struct SlowReader {
+    link: LinkId,
+    /// The result of [`passed`] at the last check. `since` is when it last changed.
+    passed: u64,
+    since: Instant,
+    check_at: Instant,
+}
+
+/// A client whose buffers have grown too large in this turn.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Overfull {
+    link: LinkId,
+    /// Whether the buffers of all clients together are over their limit.
+    all: bool,
+}
+
+impl Connections {
+    pub(crate) fn new(limits: Limits) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
+    /// Updates the limits from the settings. `initial` holds the limits that the node was started with.
+    pub(crate) fn follow(&mut self, settings: &Settings, initial: &Limits) {
+        self.limits = settings.applied_to(initial);
+    }
+
+    #[inline]
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, link: LinkId) -> Option<&Client> {
+        self.table.get(link)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &Client)> {
+        self.table.iter()
+    }
+
+    /// Returns the number of open connections, excluding those to the HTTP port.
+    pub(crate) fn count(&self) -> usize {
+        self.table.len() - self.for_pages.len()
+    }
+
+    pub(crate) const fn buffered(&self) -> usize {
+        self.buffered
+    }
+
+    /// Returns the difference in bytes between the tracked total of the buffers and their actual total.
+    pub(crate) fn miscounted(&self) -> usize {
+        self.buffered.abs_diff(self.iter().map(|(_, client)| client.connection.buffered()).sum())
+    }
+
+    /// Whether any client has yet to get a reply.
+    pub(crate) fn owes(&self) -> bool {
+        let mut connections = self.iter().map(|(_, client)| &client.connection);
+        connections.any(|connection| {
+            !connection.output().is_empty() || connection.is_held() || connection.needs_slice()
+        })
+    }
+
+    /// Whether to read more bytes from a connection. A client that sends without reading its replies gets only a share
+    /// of the free buffer space. That leaves room for other clients however many do so, and for a buffer that has to
+    /// double.
+    pub(crate) fn takes_more(&self, connection: &Connection) -> bool {
+        connection.wants_read()
+            || connection.reads_ahead(self.limits.buffers_total.saturating_sub(self.buffered) / 8)
+    }
+
+    pub(crate) fn insert(&mut self, link: LinkId, client: Client) {
+        self.for_pages.extend(client.connection.serves_only_pages().then_some(link));
+        self.table.insert(link, client);
+        if self.for_pages.len() > FOR_PAGES_MAX {
+            self.close(self.for_pages[0]);
+        }
+    }
+
+    /// Replaces a new connection with `served`, which the driver served while the node was recovering.
+    pub(crate) fn take_over(&mut self, now: Now, link: LinkId, mut served: Connection) {
+        // A new connection for which `may_stall` holds was refused, because there are too many clients.
+        if self.get(link).is_some_and(|client| !client.connection.may_stall()) {
+            self.write(link, |client| {
+                served.set_login(client.connection.login().clone());
+                (client.connection, client.fresh) = (served, false);
+            });
+            self.watch(now, link);
+        }
+    }
+
+    /// Removes the connection of a link that is closed, or has turned out to be a member's.
+    pub(crate) fn remove(&mut self, link: LinkId) {
+        let Some(client) = self.table.remove(link) else { return };
+        self.buffered -= if planted(Mutant::BuffersKept) { 0 } else { client.counted };
+        self.for_pages.retain(|open| *open != link);
+        self.slow_readers.retain(|watched| watched.link != link);
+        self.sliced.retain(|other| *other != link);
+        self.unread.forget(link);
+        self.dropped.extend(client.connection.into_excerpts());
+    }
+
+    pub(crate) fn close(&mut self, link: LinkId) {
+        if let Some(current) = self.current.as_mut().filter(|current| current.link == link) {
+            // The running command still needs a connection, so it gets an empty one.
+            current.is_closed = true;
+            let old = self.change(link, |client| {
+                let old = std::mem::take(&mut client.connection);
+                client.connection.shut();
+                old
+            });
+            return self.dropped.extend(old.into_iter().flat_map(Connection::into_excerpts));
+        }
+        self.remove(link);
+        self.closed.push_back(link);
+    }
+
+    /// Accepts no more requests from a client, and closes it once it has all its replies.
+    pub(crate) fn shut(&mut self, link: LinkId) {
+        self.write(link, |client| client.connection.shut());
+    }
+
+    /// Refuses a client because the node has too many, or is stopping.
+    pub(crate) fn turn_away(&mut self, link: LinkId, stats: &mut Stats) {
+        self.reject(link, "ERR max number of clients reached", stats);
+    }
+
+    /// Refuses a client with an error.
+    pub(crate) fn reject(&mut self, link: LinkId, error: &str, stats: &mut Stats) {
+        self.write(link, |client| {
+            (client.fresh, client.client_info.is_let_in) = (false, true);
+            client.connection.reject(error);
+            stats.turned_away += 1;
+        });
+    }
+
+    /// Whether a client must read its replies before more of its requests run.
+    pub(crate) fn is_backed_up(&self, link: LinkId) -> bool {
+        self.get(link).is_some_and(|client| client.connection.is_backed_up(&self.limits))
+    }
+
+    /// Records that another node runs a write of this client in database 1 or 2.
+    pub(crate) fn note_relayed_write(&mut self, link: LinkId) {
+        self.change(link, |client| client.wrote.is_relayed = true);
+    }
+
+    /// See [`Connection::stop_replica_reads`].
+    pub(crate) fn stop_replica_reads(&mut self) {
+        self.change_all(|_, client| client.connection.stop_replica_reads());
+    }
+
+    /// Changes a client, if it is still connected.
+    pub(crate) fn change<T>(
+        &mut self,
+        link: LinkId,
+        change: impl FnOnce(&mut Client) -> T,
+    ) -> Option<T> {
+        Some(counting(&mut self.buffered, self.table.get_mut(link)?, change))
+    }
+
+    pub(crate) fn change_all(&mut self, mut change: impl FnMut(LinkId, &mut Client)) {
+        for (link, client) in self.table.iter_mut() {
+            counting(&mut self.buffered, client, |client| change(link, client));
+        }
+    }
+
+    /// Like `change`, for a change that may produce output. Marks the link as dirty.
+    pub(crate) fn write(&mut self, link: LinkId, change: impl FnOnce(&mut Client)) {
+        self.change(link, change);
+        self.table.mark_dirty(link);
+    }
+
+    /// Makes a client the current one, so that its requests can be executed. The client must be in the table.
+    #[inline]
+    pub(crate) fn begin_run(&mut self, link: LinkId) {
+        self.current =
+            Some(ExecutingClient { link, buffered_before: self.buffered, is_closed: false });
+    }
+
+    /// Returns the current client.
+    #[inline(always)]
+    pub(crate) fn current(&mut self) -> &mut Client {
+        let client = self.current.and_then(|current| self.table.get_mut(current.link));
+        client.expect("requests are executed only between begin_run and end_run")
+    }
+
+    /// Ends what `begin_run` has started.
+    #[inline]
+    pub(crate) fn end_run(&mut self, now: Now) {
+        match self.current.take() {
+            Some(ExecutingClient { link, is_closed: true, .. }) => self.close(link),
+            Some(ExecutingClient { link, buffered_before, .. }) => {
+                self.settle(now, link, buffered_before)
+            }
+            None => {}
+        }
+    }
+
+    /// Like `change`, for a change that may end the connection or pause it.
+    pub(crate) fn run(&mut self, now: Now, link: LinkId, change: impl FnOnce(&mut Client)) {
+        let before = self.buffered;
+        self.change(link, change);
+        self.settle(now, link, before);
+    }
+
+    /// Updates the queues of a client that has changed, and enforces the buffer limits. `before` is the size of all
+    /// buffers before the change.
+    #[inline]
+    fn settle(&mut self, now: Now, link: LinkId, before: usize) {
+        let Some(client) = self.table.get_mut(link) else { return };
+        counting(&mut self.buffered, client, |_| ());
+        if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
+            self.held.push(link);
+        }
+        let (has_grown, stalls) = (self.buffered > before, client.connection.may_stall());
+        if stalls && client.connection.take_yielded() {
+            self.resumable.push_back(link);
+        }
+        if client.connection.is_finished() {
+            self.close(link);
+        } else if !client.connection.output().is_empty() {
+            self.table.mark_dirty(link);
+        }
+        if has_grown && self.buffered > self.limits.buffers_total {
+            self.free_buffers();
+        }
+        if stalls {
+            self.watch(now, link);
+        }
+    }
+
+    /// Applies a change that delivers replies. The closure returns whether the connection was waiting for any of them.
+    #[inline]
+    pub(crate) fn give(&mut self, link: LinkId, give: impl FnOnce(&mut Client, &Limits) -> bool) {
+        let Some(client) = self.table.get_mut(link) else { return };
+        let before = self.buffered;
+        if !counting(&mut self.buffered, client, |client| give(client, &self.limits)) {
+            return;
+        }
+        let all = self.buffered > self.limits.buffers_total && self.buffered > before;
+        if all || client.connection.is_paused() {
+            // The client is not closed here, because the caller may have more replies for it.
+            self.overfull.push(Overfull { link, all });
+        }
+        if client.connection.can_resume() {
+            self.resumable.push_back(link);
+        }
+        note_sliced(&mut self.sliced, link, client);
+        self.table.mark_dirty(link);
+        if self.answered.last() != Some(&link) {
+            self.answered.push(link);
+        }
+    }
+
+    /// Writes a reply, if the client is still connected.
+    pub(crate) fn reply(
+        &mut self,
+        (link, ticket): Caller,
+        write: impl FnOnce(&mut ReplyWriter<'_>),
+    ) {
+        self.give(link, |client, limits| client.connection.reply(ticket, limits, write));
+    }
+
+    /// Records for INFO how long a client has waited for the operations of a request. If the request is one lookup,
+    /// returns how its answer indicates a missing key.
+    pub(crate) fn end_wait(
+        &mut self,
+        now: Now,
+        (link, ticket): Caller,
+        stats: &mut Stats,
+    ) -> Option<Absence> {
+        stats.load.on_answered(now.mono, &mut self.table.get_mut(link)?.asked, ticket)
+    }
+
+    /// Releases replies whose wait for the disk is over.
+    pub(crate) fn release(&mut self, now: Now, is_over: impl Fn(Wait) -> bool) {
+        self.held.retain(|link| {
+            let Some(client) = self.table.get_mut(*link) else { return false };
+            // Released replies move to another buffer.
+            let released =
+                counting(&mut self.buffered, client, |client| client.connection.release(&is_over));
+            let waits = client.connection.awaits_disk();
+            client.waits = waits;
+            self.answered.push(*link);
+            if released {
+                self.table.mark_dirty(*link);
+                // The client could not read the replies before, so its timeout restarts now.
+                let watched = self.slow_readers.iter_mut().filter(|watch| watch.link == *link);
+                watched.for_each(|watch| watch.since = now.mono);
+            }
+            waits
+        });
+    }
+
+    /// Resumes all clients after they were made to wait.
+    pub(crate) fn wake_all(&mut self) {
+        let all: Vec<_> =
+            self.iter().map(|(link, client)| (link, client.connection.can_resume())).collect();
+        for (link, can_resume) in all {
+            self.resumable.extend(can_resume.then_some(link));
+            self.table.mark_dirty(link);
+        }
+    }
+
+    /// Removes `count` written bytes from a client's output. Returns whether the client can take more replies, and the
+    /// action that ends its link if these bytes were the last.
+    #[inline]
+    pub(crate) fn consume(&mut self, link: LinkId, count: usize) -> Option<(bool, Option<Action>)> {
+        let client = self.table.get_mut(link)?;
+        let waited = !client.connection.can_resume();
+        // Replies that were held back may move into the output.
+        counting(&mut self.buffered, client, |client| client.connection.consume(count));
+        note_sliced(&mut self.sliced, link, client);
+        let connection = &client.connection;
+        if waited && connection.can_resume() {
+            self.resumable.push_back(link);
+        }
+        let end =
+            || if connection.has_ended() { Action::Close(link) } else { Action::HangUp(link) };
+        Some((!connection.is_backed_up(&self.limits), connection.is_finished().then(end)))
+    }
+
+    /// Whether a client waits for [`Connections::write_slices`].
+    pub(crate) fn has_sliced(&self) -> bool {
+        !self.sliced.is_empty()
+    }
+
+    /// Writes the next slices of long replies, in round-robin order.
+    pub(crate) fn write_slices(&mut self) {
+        for _ in 0..SLICES_PER_TURN {
+            let Some(link) = self.sliced.pop_front() else { return };
+            let mut ended = None;
+            self.give(link, |client, limits| {
+                (client.is_sliced, ended) = (false, client.connection.write_slice(limits));
+                true
+            });
+            self.dropped.extend(ended);
+        }
+    }
+
+    /// Returns the next excerpt that no client needs any more.
+    pub(crate) fn poll_dropped(&mut self) -> Option<Excerpt> {
+        self.dropped.pop()
+    }
+
+    /// Frees memory if all buffers together are too large, watches clients that don't read, and counts the requests
+    /// whose replies may be sent now.
+    pub(crate) fn end_turn(&mut self, now: Now, Monitoring { observer, stats }: &mut Monitoring) {
+        for Overfull { link, all } in std::mem::take(&mut self.overfull) {
+            if all {
+                self.free_buffers();
+            }
+            self.watch(now, link);
+        }
+        self.apply_soft_limits(now.mono, stats);
+        while let Some(link) = self.answered.pop() {
+            self.change(link, |Client { connection, client_info, .. }| {
+                connection.take_ended(|note, words, name| {
+                    let asker =
+                        || SlowLogClient { address: client_info.addresses.from, name: name.into() };
+                    if let Some(db) = note.timed {
+                        stats.load.on_ended(now.mono, (note.since, db), note.times);
+                    }
+                    observer.end(now, note, words, asker);
+                });
+            });
+        }
+    }
+
+    /// Closes clients that have read nothing for too long.
+    pub(crate) fn close_stalled(&mut self, now: Now, stats: &mut Stats) {
+        let (mut stalled, timeout) = (Vec::new(), self.limits.output_stall);
+        self.slow_readers.retain_mut(|watch| {
+            let Some(Client { connection, .. }) = self.table.get(watch.link) else { return false };
+            if watch.check_at > now.mono {
+                return true;
+            }
+            watch.check_at = now.mono + WATCH.min(timeout);
+            if passed(connection) != watch.passed || connection.output().is_empty() {
+                (watch.passed, watch.since) = (passed(connection), now.mono);
+            } else if watch.since + timeout <= now.mono {
+                stalled.push(watch.link);
+            }
+            connection.may_stall()
+        });
+        for link in stalled {
+            stats.stalled += 1;
+            self.close_with_warning(link, "client closed: it does not read its replies");
+        }
+    }
+
+    /// Extends the timeout of clients that don't read by `span`, the time for which this node has written nothing.
+    pub(crate) fn postpone(&mut self, span: Millis) {
+        self.slow_readers.iter_mut().for_each(|watch| watch.since = watch.since + span);
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        self.slow_readers.iter().map(|watched| watched.check_at).min()
+    }
+
+    pub(crate) fn mark_dirty(&mut self, link: LinkId) {
+        self.table.mark_dirty(link);
+    }
+
+    #[inline]
+    pub(crate) fn pop_dirty(&mut self) -> Option<LinkId> {
+        self.table.pop_dirty()
+    }
+
+    /// Returns the number of clients that can go on with their requests.
+    pub(crate) fn resumable(&self) -> usize {
+        self.resumable.len()
+    }
+
+    pub(crate) fn poll_resumable(&mut self) -> Option<LinkId> {
+        self.resumable.pop_front()
+    }
+
+    #[inline]
+    pub(crate) fn poll_closed(&mut self) -> Option<LinkId> {
+        self.closed.pop_front()
+    }
+
+    /// Watches a client whose requests wait until it reads its replies.
+    fn watch(&mut self, now: Now, link: LinkId) {
+        self.limit_replies(link);
+        if let Some(Client { connection, .. }) = self.table.get(link)
+            && connection.may_stall()
+            && self.slow_readers.iter().all(|watched| watched.link != link)
+        {
+            reached(Hook::ClientPaused);
+            let (passed, check_at) = (passed(connection), now.mono + WATCH);
+            self.slow_readers.push(SlowReader { link, passed, since: now.mono, check_at });
+        }
+    }
+}
+
+/// Applies `change` to a client, and adjusts `sum` by the change in the size of its buffers.
+#[inline(always)]
+fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Client) -> T) -> T {
+    let result = change(client);
+    let size = client.connection.buffered();
+    *sum = *sum + size - std::mem::replace(&mut client.counted, size);
+    result
+}
+
+#[inline(always)]
+fn note_sliced(sliced: &mut VecDeque<LinkId>, link: LinkId, client: &mut Client) {
+    if client.connection.needs_slice() && !std::mem::replace(&mut client.is_sliced, true) {
+        sliced.push_back(link);
+    }
+}
+
+/// Returns the reply bytes that a client has read plus the unparsed request bytes that it has sent. While this sum
+/// grows, the client is alive.
+fn passed(connection: &Connection) -> u64 {
+    connection.written() + connection.unparsed() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use base::{buffer::OutBuf, proto::Style};
+
+    use super::*;
+    use crate::{
+        Addresses,
+        conn::Done,
+        connections::state::{ClientInfo, LoginFacts},
+    };
+
+    #[test]
+    fn a_batch_of_the_log_concerns_only_the_clients_that_wait_for_the_disk() {
+        let (limits, now) = (Limits::default(), Now::default());
+        let (mut all, address) = (Connections::new(limits), ([127, 0, 0, 1], 1).into());
+        let addresses = Addresses { from: address, to: address };
+        for (link, wait) in [(LinkId(0), None), (LinkId(1), Some(Wait::Saved(1)))] {
+            let client_info =
+                ClientInfo::new(addresses, now, LoginFacts { at_ms: None, password: None });
+            let (wrote, asked) = Default::default();
+            let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
+            let (is_sliced, counted) = (false, 0);
+            all.insert(
+                link,
+                Client {
+                    connection,
+                    fresh,
+                    proof,
+                    waits,
+                    is_sliced,
+                    counted,
+                    wrote,
+                    client_info,
+                    asked,
+                },
+            );
+            all.begin_run(link);
+            let (connection, mut written) = (&mut all.current().connection, OutBuf::new());
+            if wait.is_some() {
+                written.extend(b"+OK\r\n");
+            }
+            connection.replies.put(
+                Style::Resp,
+                &mut written,
+                wait.map_or(Done::Later(0), |_| Done::Now(wait)),
+            );
+            assert!(connection.is_held());
+            all.end_run(now);
+        }
+        all.release(now, |_| false);
+        assert_eq!(all.held, [LinkId(1)]);
+        all.release(now, |_| true);
+        assert_eq!(all.held, []);
+    }
+}

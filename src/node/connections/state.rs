@@ -1,0 +1,118 @@
+//! What a node knows of one client.
+
+use std::hash::{Hash, Hasher};
+
+use crate::{
+    Addresses, LinkId, Proof,
+    conn::{Connection, Ticket},
+    monitoring::load::Asked,
+};
+use base::{
+    record::Db,
+    time::{Instant, Now},
+};
+use data::{
+    acl::PasswordHash,
+    command::{Spec, spec::Group},
+};
+
+/// Identifies where a reply goes: the client's link, and the position among its replies.
+pub(crate) type Caller = (LinkId, Ticket);
+
+/// The other end of an accepted link.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Client {
+    pub(crate) connection: Connection,
+    /// Whether the link has sent nothing yet, so that it may still turn out to be a peer's.
+    pub(crate) fresh: bool,
+    /// The identity that the other side has proved before its first byte.
+    pub(crate) proof: Option<Proof>,
+    /// Whether the client is in the list of those whose replies wait for the disk.
+    pub(crate) waits: bool,
+    /// Whether the client is in the list of those that need the next slice of a long reply.
+    pub(crate) is_sliced: bool,
+    /// The size of the connection's buffers, as it is included in the total of all clients.
+    pub(crate) counted: usize,
+    /// The databases that the client has written to, for WAIT.
+    pub(crate) wrote: Wrote,
+    pub(crate) client_info: ClientInfo,
+    /// Operations that are not answered yet.
+    pub(crate) asked: Asked,
+}
+
+impl Client {
+    /// Whether the client uses only strong databases, and without READONLY. Operators and their tools don't count:
+    /// their last request was about the node or the connection.
+    pub(crate) fn needs_leader(&self) -> bool {
+        let Self { connection, wrote, .. } = self;
+        let uses_data = |last: &Spec| !matches!(last.group, Group::Connection | Group::Server);
+        connection.db() == Db::STRONG
+            && !(wrote.majority || wrote.alone || connection.is_readonly())
+            && (connection.is_subscribed() || connection.last().is_some_and(uses_data))
+    }
+}
+
+/// Clients that connected while the node recovered, and were answered by its driver.
+#[derive(Debug, Default)]
+pub struct Connected {
+    /// Open links. The connection is `None` if nothing was read from it yet.
+    pub links: Vec<(LinkId, Addresses, Option<Box<Connection>>)>,
+    /// The number of connections so far, which is the ID of the last one.
+    pub count: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientInfo {
+    pub(crate) addresses: Addresses,
+    pub(crate) since: Instant,
+    /// When the client last sent something.
+    pub(crate) heard: Instant,
+    pub(crate) login: LoginFacts,
+    /// Whether the node has checked that it accepts clients from this address.
+    pub(crate) is_let_in: bool,
+}
+
+/// When and how a connection logged in.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoginFacts {
+    /// The time of the login, in Unix milliseconds. `None` as long as the node's users may be outdated.
+    pub(crate) at_ms: Option<u64>,
+    /// The hash of the password that was given. `None` if the login needed no password, or used a certificate.
+    pub(crate) password: Option<PasswordHash>,
+}
+
+/// Hashes nothing: node states that differ only in statistics count as the same state.
+impl Hash for ClientInfo {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl ClientInfo {
+    pub(crate) const fn new(addresses: Addresses, now: Now, login: LoginFacts) -> Self {
+        Self { addresses, since: now.mono, heard: now.mono, login, is_let_in: false }
+    }
+}
+
+/// The databases that a connection has written to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Wrote {
+    /// A strong database, whose writes are entries of the Raft log.
+    pub(crate) strong: bool,
+    /// Database 1, where a majority holds each acknowledged write.
+    pub(crate) majority: bool,
+    /// Database 2, where only this node is certain to hold an acknowledged write.
+    pub(crate) alone: bool,
+    /// Whether the peers may have refused the writes to database 2, and no WAIT has reported that to the client yet.
+    pub(crate) is_doubted: bool,
+    /// Whether some writes in databases 1 and 2 were relayed. Only one other node is certain to hold those.
+    pub(crate) is_relayed: bool,
+}
+
+impl Wrote {
+    pub(crate) fn note(&mut self, db: Db) {
+        match db {
+            Db::STRONG => self.strong = true,
+            Db::EVENTUAL => self.alone = true,
+            _ => self.majority = true,
+        }
+    }
+}

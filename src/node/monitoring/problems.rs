@@ -1,0 +1,139 @@
+//! What can be wrong with a node: one list for STATUS, pages, metrics and the log.
+
+use base::time::{Instant, Millis};
+
+/// A problem counts as resolved when it has not been seen for this long. If it returns sooner, it is the same problem.
+const OVER_AFTER: Millis = Millis(5000);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Stuck,
+    NoMajority,
+    MemberDown,
+    ClockWrong,
+    DisasterStart,
+    DiskLow,
+    DiskFull,
+    MemoryLow,
+    MemoryFull,
+    CertificateExpires,
+    AuthorityExpires,
+    Displaced,
+    CatchingUp,
+    NoLeader,
+    DatabasesDiffer,
+    KeysDiffer,
+    ShardDown,
+    MoveStuck,
+    ShardBehind,
+    ShardMemberDown,
+    DiskStalled,
+    MemberStalled,
+    DatabaseRefusals,
+}
+
+impl Kind {
+    /// The names of the variants, in declaration order.
+    pub(crate) const NAMES: [&str; 23] = [
+        "stuck",
+        "no_majority",
+        "member_down",
+        "clock_wrong",
+        "disaster_start",
+        "disk_low",
+        "disk_full",
+        "memory_low",
+        "memory_full",
+        "certificate_expires",
+        "authority_expires",
+        "displaced",
+        "catching_up",
+        "no_leader",
+        "databases_differ",
+        "keys_differ",
+        "shard_down",
+        "move_stuck",
+        "shard_behind",
+        "shard_member_down",
+        "disk_stalled",
+        "member_stalled",
+        "database_refusals",
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+
+    /// Returns the first word of the problem's line in STATUS, or `None` if other lines already show the problem.
+    pub(crate) const fn label(self) -> Option<&'static str> {
+        match self {
+            Self::NoMajority | Self::MemberDown => None,
+            Self::Stuck => Some("stuck"),
+            Self::Displaced => Some("displaced"),
+            Self::CatchingUp | Self::KeysDiffer => Some("copy"),
+            Self::NoLeader => Some("outage"),
+            Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
+            Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
+                Some("shards")
+            }
+            Self::ClockWrong => Some("clock"),
+            Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
+                Some("disk")
+            }
+            Self::MemoryLow | Self::MemoryFull => Some("memory"),
+            Self::DisasterStart | Self::CertificateExpires | Self::AuthorityExpires => {
+                Some("warning")
+            }
+        }
+    }
+
+    /// Whether this problem causes requests to be refused.
+    pub(crate) const fn is_critical(self) -> bool {
+        matches!(
+            self,
+            Self::Stuck
+                | Self::Displaced
+                | Self::NoMajority
+                | Self::NoLeader
+                | Self::ClockWrong
+                | Self::DiskFull
+                | Self::DiskStalled
+                | Self::MemoryFull
+                | Self::ShardDown
+                | Self::ShardBehind
+        )
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    pub(crate) kind: Kind,
+    /// What is wrong, and what to do.
+    pub(crate) text: String,
+}
+
+/// Problems that were logged, and when each was last seen.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ProblemLog(Vec<(Kind, Instant)>);
+
+impl ProblemLog {
+    /// Logs each problem once when it appears, and once when it is resolved.
+    pub(crate) fn note(&mut self, now: Instant, found: impl Iterator<Item = (Kind, String)>) {
+        for (kind, text) in found {
+            if let Some((_, seen)) = self.0.iter_mut().find(|(known, _)| *known == kind) {
+                *seen = now;
+            } else {
+                tracing::warn!(problem = kind.name(), "{text}");
+                self.0.push((kind, now));
+            }
+        }
+        for (kind, _) in self.0.extract_if(.., |(_, seen)| *seen + OVER_AFTER <= now) {
+            tracing::info!(problem = kind.name(), "problem over");
+        }
+    }
+}
+
+pub(crate) fn size(bytes: u64) -> String {
+    let mib = bytes as f64 / f64::from(1 << 20);
+    if mib < 1024.0 { format!("{mib:.1} MiB") } else { format!("{:.1} GiB", mib / 1024.0) }
+}

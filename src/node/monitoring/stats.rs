@@ -1,0 +1,63 @@
+//! Counters of a node.
+
+use std::hash::{Hash, Hasher};
+
+use super::{cross_slot::CrossSlot, lag::Lag, load::Load, problems::ProblemLog, traffic::Traffic};
+use base::time::{Instant, Now};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Stats {
+    pub(crate) started: Instant,
+    pub(crate) started_ms: u64,
+    pub(crate) connections: u64,
+    /// Connections refused because there were too many.
+    pub(crate) turned_away: u64,
+    pub(crate) traffic: Traffic,
+    /// Number of values that had expired before the last CONFIG RESETSTAT.
+    pub(crate) expired_before: u64,
+    /// Clients that were closed because they did not read.
+    pub(crate) stalled: u64,
+    /// Clients that were closed by `client-output-buffer-limit`. `evicted_clients` counts those closed by
+    /// `max-memory-clients`.
+    pub(crate) over_output_limit: u64,
+    pub(crate) evicted_clients: u64,
+    /// Disaster recovery starts that this node took part in.
+    pub(crate) cold_starts: u64,
+    /// How often the outbox to a peer overflowed.
+    pub(crate) behind: u64,
+    /// Records and flushes that were refused because their version was too far in the future.
+    pub(crate) ahead: u64,
+    pub(crate) load: Load,
+    pub(crate) cross_slot: CrossSlot,
+    /// The replication lag of each peer, in the order of the peers.
+    pub(crate) lags: Vec<Lag>,
+    /// Since when this node has had a majority, but no leader that could take its requests.
+    pub(crate) leaderless_since: Option<Instant>,
+    pub(crate) problem_log: ProblemLog,
+}
+
+/// Statistics are left out of the hash of the node's state.
+impl Hash for Stats {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Stats {
+    pub(crate) fn new(now: Now, slots: u32) -> Self {
+        let cross_slot = CrossSlot::new(now.mono, slots);
+        Self { started: now.mono, started_ms: now.wall_ms, cross_slot, ..Self::default() }
+    }
+
+    /// Drops the lag samples. Called when the set of peers changes.
+    pub(crate) fn forget_lags(&mut self) {
+        self.lags.clear();
+    }
+
+    /// Resets the counters for CONFIG RESETSTAT. The number of connections stays, because it is also the ID of the last
+    /// connection.
+    pub(crate) fn reset(&mut self, expired: u64) {
+        (self.turned_away, self.stalled, self.expired_before) = (0, 0, expired);
+        (self.over_output_limit, self.evicted_clients) = (0, 0);
+        self.traffic.reset();
+        (self.behind, self.ahead) = (0, 0);
+    }
+}
