@@ -7,7 +7,7 @@ use base::{
     record::{Db, NodeId},
 };
 use node::Node;
-use raft::{Mark, Position, Raft};
+use raft::{DataLoss, Position, Raft};
 
 impl World {
     /// Checks this world. `before` is the world before the last step.
@@ -49,13 +49,15 @@ impl World {
     /// Checks that committed entries cannot be lost: the voting members whose disks lack the last one must not form a
     /// quorum.
     fn check_quorums(&self) -> Result<(), String> {
-        let (at, Some(map)) = (self.history.committed(), self.maps.values().last()) else {
+        let (at, Some(map)) = (self.history.committed(), self.configurations.values().last())
+        else {
             return Ok(());
         };
         let lacks = |id: NodeId| {
             let raft = self.node(id.index()).filter(|node| node.votes()).map(Node::raft);
             raft.is_some_and(|raft| {
-                raft.promise().mark == Mark::None && !(has(raft, at) && at.index <= raft.durable())
+                raft.promise().data_loss == DataLoss::None
+                    && !(has(raft, at) && at.index <= raft.durable())
             })
         };
         if is_majority(map.voters(), lacks)

@@ -8,7 +8,7 @@ use super::{
     setup::{Change, Role},
     world::World,
 };
-use base::members::{Map, MemberAddress, Members};
+use base::members::{Configuration, MemberAddress, Members};
 use node::Node;
 
 impl World {
@@ -44,23 +44,34 @@ impl World {
             return Members::form(&name(at), &founders).ok();
         }
         let address = MemberAddress::parse(&name(at)).ok()?;
-        self.maps.values().find_map(|map| Members::joining(map.clone(), &address))
+        self.configurations
+            .values()
+            .find_map(|configuration| Members::joining(configuration.clone(), &address))
     }
 
     /// Records a node's configuration. Fails if a different configuration was seen for the same epoch.
-    pub(super) fn note_map(&mut self, at: usize) -> Result<(), String> {
-        let is_new = |map: &&Map| self.maps.get(&map.epoch) != Some(map);
-        let Some(map) = self.node(at).map(Node::map).filter(is_new).cloned() else { return Ok(()) };
-        let other = Rc::make_mut(&mut self.maps).insert(map.epoch, map);
+    pub(super) fn note_configuration(&mut self, at: usize) -> Result<(), String> {
+        let is_new = |configuration: &&Configuration| {
+            self.configurations.get(&configuration.epoch) != Some(configuration)
+        };
+        let Some(configuration) = self.node(at).map(Node::configuration).filter(is_new).cloned()
+        else {
+            return Ok(());
+        };
+        let other =
+            Rc::make_mut(&mut self.configurations).insert(configuration.epoch, configuration);
         other.map_or(Ok(()), |other| Err(format!("epoch {} has two maps", other.epoch)))
     }
 
     /// Whether all members of the final configuration have adopted it and are voting.
     pub(super) fn has_changed_members(&self) -> bool {
-        self.maps.values().filter(|map| !map.is_first() && !map.is_changing()).any(|map| {
-            let is_there = |node: &Node| node.votes() && node.map() == map;
-            map.voters().all(|id| self.node(id.index()).is_some_and(is_there))
-        })
+        self.configurations
+            .values()
+            .filter(|configuration| !configuration.is_first() && !configuration.is_changing())
+            .any(|configuration| {
+                let is_there = |node: &Node| node.votes() && node.configuration() == configuration;
+                configuration.voters().all(|id| self.node(id.index()).is_some_and(is_there))
+            })
     }
 }
 

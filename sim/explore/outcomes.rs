@@ -4,7 +4,7 @@ use super::setup::{ClientOp, KEY};
 use data::{
     check::{
         Budget, History, Operation, Verdict,
-        cell::{Cell, Told},
+        cell::{Cell, Observed},
         search,
     },
     command::op::Answer,
@@ -85,7 +85,7 @@ impl Outcomes {
                 OpState::Unsent | OpState::Refused => continue,
                 OpState::Sent { at } | OpState::InDoubt { at } => (*at, None, None),
                 OpState::Answered { at, end, answer } => {
-                    (*at, Some(*end), Some(Told(answer.clone())))
+                    (*at, Some(*end), Some(Observed(answer.clone())))
                 }
             };
             let (start, end) = (start.into(), end.map(u64::from));
@@ -95,7 +95,7 @@ impl Outcomes {
             let now = u64::from(self.events) + 1;
             let answer = value.map_or(Answer::Nil, |value| Answer::Bulk(value.to_vec().into()));
             let op = ClientOp::Get.asked();
-            let outcome = Some(Told(answer));
+            let outcome = Some(Observed(answer));
             history.push(Operation { start: now, end: Some(now), op, outcome, client: None });
         }
         search::check(&history, &Budget::default()) == Verdict::Linearizable
@@ -111,7 +111,7 @@ impl Outcomes {
                 OpState::InDoubt { .. } => Some(format!("{words} -> in doubt")),
                 OpState::Refused => Some(format!("{words} -> refused")),
                 OpState::Answered { answer, .. } => {
-                    Some(format!("{words} -> {}", Told(answer.clone())))
+                    Some(format!("{words} -> {}", Observed(answer.clone())))
                 }
             }
         };

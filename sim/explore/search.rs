@@ -204,7 +204,7 @@ fn run_to_joint(world: &mut World) -> Result<(), String> {
     (world.setup.founders()..world.setup.nodes).try_for_each(|at| world.start(at))?;
     for _ in 0..100 {
         run_until_idle(world)?;
-        if world.maps.values().any(|map| map.stage == Stage::Joint) {
+        if world.configurations.values().any(|map| map.stage == Stage::Joint) {
             return Ok(());
         }
         world.fire(world.at(Role::Leader))?;

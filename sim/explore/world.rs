@@ -13,7 +13,7 @@ use super::{
     setup::{ClientOp, Loss, NEAR, Role, Setup},
     wires::{Side, Wires},
 };
-use base::{members::Map, record::NodeId};
+use base::{members::Configuration, record::NodeId};
 use node::{Addresses, LinkId, Node, Origin};
 
 /// Counts of the events that a setup limits.
@@ -43,10 +43,10 @@ pub(super) struct World {
     pub(super) counts: EventCounts,
     /// The host index for each role, the leader first.
     roles: Rc<[usize]>,
-    /// The facts observed on the path to this world. The fingerprint excludes them, and also `maps`, which holds the
-    /// configurations seen on the path, by epoch.
+    /// The facts observed on the path to this world. The fingerprint excludes them, and also `configurations`, which
+    /// holds the configurations seen on the path, by epoch.
     pub(super) history: History,
-    pub(super) maps: Rc<BTreeMap<u32, Map>>,
+    pub(super) configurations: Rc<BTreeMap<u32, Configuration>>,
 }
 
 impl World {
@@ -63,7 +63,7 @@ impl World {
             counts: EventCounts::default(),
             roles: (0..setup.nodes).collect(),
             history: History::default(),
-            maps: Rc::default(),
+            configurations: Rc::default(),
             operator: None,
             setup: Rc::new(setup),
             operations,
@@ -184,7 +184,8 @@ impl World {
             // Deliver the Hello frame, and then the Welcome frame.
             let place = |world: &Self| world.wires.find(from, here);
             let is_gone = |at| {
-                self.node(from).is_some_and(|node| node.map().get(NodeId(at as u16)).is_none())
+                self.node(from)
+                    .is_some_and(|node| node.configuration().get(NodeId(at as u16)).is_none())
             };
             debug_assert!(
                 place(self) == Some((wire, Side::Dialer)) || is_gone(from) || is_gone(to)
@@ -248,7 +249,7 @@ impl World {
         if let Some(node) = self.hosts[at].node() {
             self.history.note(node, self.setup.db).map_err(|why| format!("n{at} {why}"))?;
         }
-        self.note_map(at)
+        self.note_configuration(at)
     }
 
     /// Applies the network effects of a turn to the links and clients.

@@ -6,7 +6,7 @@ use base::time::Now;
 use data::store::strong::Tables;
 use log::{Batch, Entry, Loss};
 use node::{
-    Append, Found, ImagePart, Node,
+    Append, CheckpointPart, Found, Node,
     backup::{BackupWriter, Replay},
     turn::{Appended, Storage},
 };
@@ -219,17 +219,17 @@ impl Storage for MemoryLog {
         self.unmerged.extend_from_slice(commands);
     }
 
-    fn has_image_room(&self) -> bool {
+    fn has_checkpoint_room(&self) -> bool {
         !self.saving
     }
 
-    fn write_image(&mut self, part: ImagePart<'_>) {
+    fn write_snapshot(&mut self, part: CheckpointPart<'_>) {
         match part {
-            ImagePart::Begin { .. } => {
+            CheckpointPart::Begin { .. } => {
                 self.image = Checkpoint { entries: Vec::new(), replaces: self.segment }
             }
-            ImagePart::Entries(entries) => self.image.entries.extend(entries),
-            ImagePart::End => self.saving = true,
+            CheckpointPart::Entries(entries) => self.image.entries.extend(entries),
+            CheckpointPart::End => self.saving = true,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::{members::Map, record::NodeId};
+use base::{members::Configuration, record::NodeId};
 use raft::{Entry, Index, Payload, Position, Raft, Term};
 
 /// The result of a check. An error says which property is violated.
@@ -30,9 +30,9 @@ impl Checker {
     }
 
     /// Returns the newest committed configuration, or `None` if only the initial one exists.
-    pub(crate) fn map(&self) -> Option<&Map> {
+    pub(crate) fn configuration(&self) -> Option<&Configuration> {
         self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
-            Payload::Map(map) => Some(&**map),
+            Payload::Configuration(configuration) => Some(&**configuration),
             Payload::Data(_) | Payload::Piece(_) | Payload::Empty | Payload::Name { .. } => None,
         })
     }

@@ -4,12 +4,14 @@ use std::hash::{Hash, Hasher};
 
 use crate::checker::{Checked, Checker, require};
 use base::{
-    members::Map,
+    members::Configuration,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
 };
-use raft::{Config, Fitness, Index, Mark, Message, Question, Raft, Record, Round, Snapshot, Term};
+use raft::{
+    Config, DataLoss, Fitness, Index, Message, Question, Raft, Record, Round, Snapshot, Term,
+};
 
 /// A packet that one host sends to another.
 #[derive(Clone, Debug, Hash)]
@@ -69,10 +71,10 @@ enum ReadState {
 }
 
 impl Host {
-    pub(crate) fn new(id: NodeId, map: &Map, config: Config) -> Self {
+    pub(crate) fn new(id: NodeId, configuration: &Configuration, config: Config) -> Self {
         Self {
             id,
-            raft: Raft::new(id, map, config),
+            raft: Raft::new(id, configuration, config),
             clock: Clock::default(),
             is_up: false,
             disk: Vec::new(),
@@ -87,10 +89,11 @@ impl Host {
     }
 
     /// Simulates a crash: discards the state in memory, and restores the member from its disk.
-    pub(crate) fn crash(&mut self, map: &Map, config: Config) -> Checked {
+    pub(crate) fn crash(&mut self, configuration: &Configuration, config: Config) -> Checked {
         let (disk, synced, incarnation, clock) =
             (std::mem::take(&mut self.disk), self.synced, self.incarnation, self.clock);
-        *self = Self { disk, synced, incarnation, clock, ..Self::new(self.id, map, config) };
+        *self =
+            Self { disk, synced, incarnation, clock, ..Self::new(self.id, configuration, config) };
         for record in &self.disk {
             if let Record::Snapshot(snapshot) = record {
                 self.applied = snapshot.last.index;
@@ -101,23 +104,23 @@ impl Host {
     }
 
     /// Durably records on the disk that the member may have lost data, as a real data directory does.
-    pub(crate) fn mark_disk(&mut self, mark: Mark) {
+    pub(crate) fn mark_disk(&mut self, data_loss: DataLoss) {
         let mut promise = self.raft.promise();
-        promise.mark = promise.mark.max(mark);
+        promise.data_loss = promise.data_loss.max(data_loss);
         self.disk.push(Record::Promise(promise));
         self.synced = self.disk.len();
     }
 
-    /// Returns the highest `Mark` that the member has now, or may have after a crash.
-    pub(crate) fn worst_mark(&self) -> Mark {
+    /// Returns the highest `DataLoss` that the member has now, or may have after a crash.
+    pub(crate) fn worst_data_loss(&self) -> DataLoss {
         let last_in = |records: &[Record]| {
             records.iter().rev().find_map(|record| match record {
-                Record::Promise(promise) => Some(promise.mark),
+                Record::Promise(promise) => Some(promise.data_loss),
                 _ => None,
             })
         };
         let stored = last_in(&self.disk).max(self.writing.as_deref().and_then(last_in));
-        stored.unwrap_or_default().max(self.raft.promise().mark)
+        stored.unwrap_or_default().max(self.raft.promise().data_loss)
     }
 
     pub(crate) fn boot(&mut self, rng: &mut Rng) {

@@ -12,14 +12,14 @@ use crate::{
     world::{CONFIG, World},
 };
 use base::{
-    members::Map,
+    members::Configuration,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
 };
 use raft::{
-    Ack, Append, Body, Campaign, Config, Entry, Fitness, Index, Mark, Message, Payload, Position,
-    Raft, Record, Round, Term, Vote,
+    Ack, Append, Body, Campaign, Config, DataLoss, Entry, Fitness, Index, Message, Payload,
+    Position, Raft, Record, Round, Term, Vote,
 };
 
 const TURNS: u64 = 200;
@@ -32,9 +32,9 @@ pub fn run(seed: u64) -> Checked {
     let rng = &mut Rng::new(seed);
     let config = Config { kept: pick(rng, &[1, 1 << 20]), ..CONFIG };
     let mut world = World::new((pick(rng, &[1, 2, 3]), 3), config, rng)?;
-    let (raft, map) = (&mut world.hosts[0].raft, &world.first);
+    let (raft, configuration) = (&mut world.hosts[0].raft, &world.first);
     let (mut restarted, mut misread) =
-        (Raft::new(NodeId(0), map, config), Raft::new(NodeId(0), map, config));
+        (Raft::new(NodeId(0), configuration, config), Raft::new(NodeId(0), configuration, config));
     for turn in 0..TURNS {
         let now = Instant::ZERO + Millis(40 * turn);
         let mut bytes = Vec::new();
@@ -78,27 +78,30 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
     let older = |rng: &mut Rng| Term(term.0.saturating_sub(pick(rng, &[0, 0, 1, 2])));
     let position = |rng: &mut Rng| Position { term: older(rng), index: index(rng) };
     let flag = |rng: &mut Rng| rng.below(2) == 0;
-    let mark = pick(rng, &[Mark::None, Mark::None, Mark::None, Mark::Tail, Mark::Accepted]);
+    let data_loss = pick(
+        rng,
+        &[DataLoss::None, DataLoss::None, DataLoss::None, DataLoss::Tail, DataLoss::Accepted],
+    );
     let (number, round) = (rng.below(3), Round(rng.below(2)));
     let body = match rng.below(9) {
         0 | 1 => Body::Ack(Ack {
             durable: index(rng),
             rejected: flag(rng).then(|| (index(rng), index(rng))),
             round,
-            mark,
+            data_loss,
             fitness: pick(rng, &[Fitness::Fit, Fitness::Fit, Fitness::Reluctant, Fitness::Void]),
         }),
         2 | 3 => Body::Append(Append {
             previous: position(rng),
             entries: (0..number)
-                .map(|_| Entry { term: older(rng), payload: payload(raft.map(), rng) })
+                .map(|_| Entry { term: older(rng), payload: payload(raft.configuration(), rng) })
                 .collect(),
             commit: index(rng),
             shared: index(rng),
             round,
             is_urgent: flag(rng),
         }),
-        4 => Body::Ask { number, mark },
+        4 => Body::Ask { number, data_loss },
         5 => Body::Campaign(Campaign {
             is_pre_vote: flag(rng),
             is_disaster: flag(rng),
@@ -110,15 +113,15 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
             is_pre_vote: flag(rng),
             is_granted: true,
             is_up_to_date: flag(rng),
-            mark,
+            data_loss,
         }),
     };
     Message { term, incarnation: rng.below(3), body }
 }
 
-fn payload(map: &Map, rng: &mut Rng) -> Payload {
+fn payload(configuration: &Configuration, rng: &mut Rng) -> Payload {
     match rng.below(8) {
-        0 => Payload::Map(Arc::new(map.advanced())),
+        0 => Payload::Configuration(Arc::new(configuration.advanced())),
         1 => Payload::Name { member: NodeId(0), incarnation: 1 },
         _ => Payload::Empty,
     }

@@ -11,12 +11,12 @@ use crate::{
     world::{CONFIG, Event, Packet, World},
 };
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
 };
-use raft::{Config, Mark, Message, Payload, Record};
+use raft::{Config, DataLoss, Message, Payload, Record};
 
 /// Duration of the period with faults, in milliseconds. `QUIET_PERIOD_MS` is the time that the members then have to
 /// converge.
@@ -30,7 +30,7 @@ pub struct Totals {
     pub elections: u64,
     pub lost_disks: u64,
     pub snapshots: u64,
-    pub maps: u64,
+    pub configurations: u64,
     pub disasters: u64,
 }
 
@@ -117,8 +117,11 @@ pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
     }
     simulation.totals.commits += simulation.world.checker.commit().0;
     simulation.totals.elections += simulation.world.checker.elections();
-    simulation.totals.maps +=
-        simulation.world.checker.map().map_or(0, |map| u64::from(map.epoch) - 1);
+    simulation.totals.configurations += simulation
+        .world
+        .checker
+        .configuration()
+        .map_or(0, |configuration| u64::from(configuration.epoch) - 1);
     simulation
         .world
         .divergence()
@@ -297,7 +300,11 @@ impl<'a> Simulation<'a> {
             Fault::Disaster => self.disaster()?,
             Fault::Gossip => {
                 let host = &mut self.world.hosts[at.index()];
-                self.world.checker.map().into_iter().for_each(|map| host.raft.learn_map(map));
+                self.world
+                    .checker
+                    .configuration()
+                    .into_iter()
+                    .for_each(|configuration| host.raft.learn_configuration(configuration));
             }
             Fault::Members => {
                 let voters = self.rng.bits();
@@ -312,14 +319,14 @@ impl<'a> Simulation<'a> {
             Fault::Stand => self.world.apply(at, Event::Stand, &mut self.rng)?,
             Fault::Doubt | Fault::Tail | Fault::Wipe if !self.is_tolerable(Some(at), None) => {}
             Fault::Doubt => {
-                let mark = pick(&mut self.rng, &[Mark::Tail, Mark::Lost]);
-                self.world.apply(at, Event::Doubt(mark), &mut self.rng)?;
+                let data_loss = pick(&mut self.rng, &[DataLoss::Tail, DataLoss::Lost]);
+                self.world.apply(at, Event::Doubt(data_loss), &mut self.rng)?;
             }
             Fault::Tail | Fault::Wipe => {
                 self.totals.lost_disks += 1;
                 self.stop(
                     at,
-                    if fault == Fault::Tail { Event::Tail } else { Event::Wipe(Mark::Lost) },
+                    if fault == Fault::Tail { Event::Tail } else { Event::Wipe(DataLoss::Lost) },
                 )?;
             }
             Fault::Transfer => {
@@ -350,12 +357,14 @@ impl<'a> Simulation<'a> {
     /// accepts the loss.
     fn disaster(&mut self) -> Checked {
         let has_operator = self.rng.below(2) == 0
-            || self.world.hosts.iter().any(|host| host.worst_mark() > Mark::Tail);
+            || self.world.hosts.iter().any(|host| host.worst_data_loss() > DataLoss::Tail);
         let accepting = self.pick_member();
         for id in self.world.ids() {
             let how = match has_operator {
-                true if id == accepting => Event::Wipe(Mark::Accepted),
-                true => pick(&mut self.rng, &[Event::Tail, Event::Tail, Event::Wipe(Mark::Lost)]),
+                true if id == accepting => Event::Wipe(DataLoss::Accepted),
+                true => {
+                    pick(&mut self.rng, &[Event::Tail, Event::Tail, Event::Wipe(DataLoss::Lost)])
+                }
                 false => Event::Tail,
             };
             self.stop(id, how)?;
@@ -375,15 +384,19 @@ impl<'a> Simulation<'a> {
             .world
             .hosts
             .iter()
-            .filter(|host| host.worst_mark() != Mark::None)
+            .filter(|host| host.worst_data_loss() != DataLoss::None)
             .map(|host| host.id);
         let lost: Votes = marked.chain(also_lost).collect();
-        let committed = self.world.checker.map().unwrap_or(&self.world.first);
-        let on_the_way = self.queue.values().flat_map(|(_, due)| maps_in(due));
-        let held = self.world.hosts.iter().map(|host| host.raft.map());
-        let maps =
-            held.chain(on_the_way).filter(|map| map.epoch > committed.epoch).chain([committed]);
-        let sets = maps.flat_map(|map| [map.voters().collect(), map.candidates().collect()]);
+        let committed = self.world.checker.configuration().unwrap_or(&self.world.first);
+        let on_the_way = self.queue.values().flat_map(|(_, due)| configurations_in(due));
+        let held = self.world.hosts.iter().map(|host| host.raft.configuration());
+        let configurations = held
+            .chain(on_the_way)
+            .filter(|configuration| configuration.epoch > committed.epoch)
+            .chain([committed]);
+        let sets = configurations.flat_map(|configuration| {
+            [configuration.voters().collect(), configuration.candidates().collect()]
+        });
         sets.chain(also_set)
             .all(|set: Votes| set.among(lost).count() <= tolerable_losses(set.count()))
     }
@@ -402,8 +415,11 @@ impl<'a> Simulation<'a> {
         (self.lost, self.late, self.disk_ms) = (0, 0, 2);
         self.reconnect();
         // Real nodes send each other the committed configuration on each new connection.
-        if let Some(map) = self.world.checker.map() {
-            self.world.hosts.iter_mut().for_each(|host| host.raft.learn_map(map));
+        if let Some(configuration) = self.world.checker.configuration() {
+            self.world
+                .hosts
+                .iter_mut()
+                .for_each(|host| host.raft.learn_configuration(configuration));
         }
     }
 }
@@ -413,7 +429,7 @@ const fn tolerable_losses(voters: usize) -> usize {
     if voters == 2 { 1 } else { voters.saturating_sub(1) / 2 }
 }
 
-fn maps_in(due: &Scheduled) -> impl Iterator<Item = &Map> {
+fn configurations_in(due: &Scheduled) -> impl Iterator<Item = &Configuration> {
     let entries = match due {
         Scheduled::Arrival(
             _,
@@ -422,7 +438,11 @@ fn maps_in(due: &Scheduled) -> impl Iterator<Item = &Map> {
         _ => &[],
     };
     entries.iter().filter_map(|entry| {
-        if let Payload::Map(map) = &entry.payload { Some(&**map) } else { None }
+        if let Payload::Configuration(configuration) = &entry.payload {
+            Some(&**configuration)
+        } else {
+            None
+        }
     })
 }
 

@@ -27,7 +27,7 @@ use crate::{
     world::{CONFIG, Event, Packet, World},
 };
 use base::{record::NodeId, rng::Rng};
-use raft::{Ack, Body, Mark, Vote};
+use raft::{Ack, Body, DataLoss, Vote};
 
 type Link = (NodeId, NodeId);
 
@@ -77,16 +77,16 @@ impl Script {
         let named: Vec<NodeId> =
             operand.chars().filter_map(|id| Some(NodeId(id.to_digit(10)? as u16))).collect();
         let event = match (verb, &named[..]) {
-            ("accept", _) => Event::Wipe(Mark::Accepted),
+            ("accept", _) => Event::Wipe(DataLoss::Accepted),
             ("beat", _) => Event::Beat,
             ("crash", _) => Event::Crash,
-            ("doubt", _) => Event::Doubt(Mark::Lost),
+            ("doubt", _) => Event::Doubt(DataLoss::Lost),
             ("read", _) => Event::Read,
             ("revert", _) => Event::Revert,
             ("stand", _) => Event::Stand,
             ("tail", _) => Event::Tail,
             ("timeout", _) => Event::Timeout,
-            ("wipe", _) => Event::Wipe(Mark::Lost),
+            ("wipe", _) => Event::Wipe(DataLoss::Lost),
             ("write", _) => Event::Write,
             ("members", _) => {
                 let event = Event::Members(named.iter().map(|id| 1 << id.0).sum());
@@ -201,11 +201,11 @@ fn describe(packet: &Packet) -> String {
         Packet::Snapshot(_, snapshot) => return format!("snapshot up to {}", snapshot.last),
     };
     let pre = |is_pre_vote| if is_pre_vote { "pre-" } else { "" };
-    let mark = match body {
-        Body::Ack(Ack { mark, .. }) | Body::Ask { mark, .. } | Body::Vote(Vote { mark, .. }) => {
-            *mark
-        }
-        _ => Mark::None,
+    let data_loss = match body {
+        Body::Ack(Ack { data_loss, .. })
+        | Body::Ask { data_loss, .. }
+        | Body::Vote(Vote { data_loss, .. }) => *data_loss,
+        _ => DataLoss::None,
     };
     let words = match body {
         Body::Ack(ack) => match ack.rejected {
@@ -229,5 +229,5 @@ fn describe(packet: &Packet) -> String {
             format!("{}vote {}", pre(vote.is_pre_vote), if vote.is_granted { "yes" } else { "no" })
         }
     };
-    if mark == Mark::None { words } else { format!("{words}, marked {mark:?}") }
+    if data_loss == DataLoss::None { words } else { format!("{words}, marked {data_loss:?}") }
 }

@@ -8,12 +8,12 @@ use crate::{
     host::Host,
 };
 use base::{
-    members::{Intent, Map, MemberAddress, Stage},
+    members::{Configuration, Intent, MemberAddress, Stage},
     record::NodeId,
     rng::Rng,
     time::Millis,
 };
-use raft::{Body, Config, Mark, Message, Record};
+use raft::{Body, Config, DataLoss, Message, Record};
 
 /// The default settings, with size limits that leave room for many entries.
 pub const CONFIG: Config = Config {
@@ -32,7 +32,7 @@ pub struct World {
     /// The packets in transit, by sender and receiver. Empty queues are removed.
     pub(crate) links: BTreeMap<(NodeId, NodeId), VecDeque<Packet>>,
     pub(crate) checker: Checker,
-    pub(crate) first: Map,
+    pub(crate) first: Configuration,
     pub(crate) config: Config,
     /// Number of writes so far. It is also the data of a write, so that all writes differ.
     writes: u64,
@@ -48,7 +48,7 @@ pub enum Event {
     /// The first packet in transit from the given member arrives.
     Deliver(NodeId),
     /// The member learns that it may have lost data, and keeps running in the same incarnation.
-    Doubt(Mark),
+    Doubt(DataLoss),
     /// If the member is the leader, it proposes the next configuration on the way to these voters (one bit each).
     Members(u64),
     Read,
@@ -56,12 +56,12 @@ pub enum Event {
     Revert,
     /// The member starts an election without a pre-vote, as in a leadership transfer.
     Stand,
-    /// The member restarts with `Mark::Tail`, and loses its last entry unless that is synced.
+    /// The member restarts with `DataLoss::Tail`, and loses its last entry unless that is synced.
     Tail,
     /// The member's clock advances until it has given up on its leader, or on its followers.
     Timeout,
     /// The member restarts with an empty disk and this mark.
-    Wipe(Mark),
+    Wipe(DataLoss),
     Write,
     /// A write whose proposal is split into three entries.
     WriteInPieces,
@@ -80,7 +80,7 @@ impl World {
         rng: &mut Rng,
     ) -> Result<Self, String> {
         let address = |id| MemberAddress::Name("host".into(), 1000 + id);
-        let mut first = Map::first((0..members).map(address).collect());
+        let mut first = Configuration::first((0..members).map(address).collect());
         first.members.iter_mut().for_each(|member| member.is_voter = member.id.0 < voters);
         let hosts = (0..members).map(|id| Host::new(NodeId(id), &first, config)).collect();
         let (links, checker) = (BTreeMap::new(), Checker::default());
@@ -113,18 +113,22 @@ impl World {
                 let Some(packet) = self.take(from, at) else { return Ok(()) };
                 return self.deliver((from, at), packet, rng);
             }
-            Event::Doubt(mark) => host.raft.set_mark(host.clock.0, mark, rng),
+            Event::Doubt(data_loss) => host.raft.set_data_loss(host.clock.0, data_loss, rng),
             Event::Members(voters) => {
-                if let Some(map) = towards(host.raft.map(), voters) {
+                if let Some(configuration) = towards(host.raft.configuration(), voters) {
                     // First try to skip the joint configuration, which Raft must refuse.
-                    let hasty = Map { epoch: map.epoch, ..settled(&map) };
-                    let _ = host.raft.propose_map(&hasty).or_else(|_| host.raft.propose_map(&map));
+                    let hasty =
+                        Configuration { epoch: configuration.epoch, ..settled(&configuration) };
+                    let _ = host
+                        .raft
+                        .propose_configuration(&hasty)
+                        .or_else(|_| host.raft.propose_configuration(&configuration));
                 }
             }
             Event::Read => host.read(&self.checker),
             Event::Revert => {
-                if let Some(map) = reverted(host.raft.map()) {
-                    let _ = host.raft.propose_map(&map);
+                if let Some(configuration) = reverted(host.raft.configuration()) {
+                    let _ = host.raft.propose_configuration(&configuration);
                 }
             }
             Event::Stand => {
@@ -145,22 +149,22 @@ impl World {
     /// Stops a member. Depending on `how`, its disk also loses the last entry or everything.
     pub(crate) fn crash(&mut self, at: NodeId, how: Event) -> Checked {
         let host = &mut self.hosts[at.index()];
-        let mark = match how {
+        let data_loss = match how {
             Event::Tail => {
                 let entry =
                     host.disk.iter().rposition(|record| matches!(record, Record::Entry { .. }));
                 host.disk.truncate(entry.unwrap_or(0).max(host.synced));
-                Mark::Tail
+                DataLoss::Tail
             }
-            Event::Wipe(mark) => {
+            Event::Wipe(data_loss) => {
                 host.disk.clear();
-                mark
+                data_loss
             }
-            _ => Mark::None,
+            _ => DataLoss::None,
         };
         host.crash(&self.first, self.config)?;
-        if mark != Mark::None {
-            host.mark_disk(mark);
+        if data_loss != DataLoss::None {
+            host.mark_disk(data_loss);
             host.crash(&self.first, self.config)?;
         }
         Ok(())
@@ -223,9 +227,9 @@ impl World {
     /// Returns a one-line summary of the state of all members.
     pub(crate) fn states(&self) -> String {
         let states = self.hosts.iter().map(|host| {
-            let (raft, mark) = (&host.raft, host.raft.promise().mark);
+            let (raft, data_loss) = (&host.raft, host.raft.promise().data_loss);
             let leads = if raft.leads().is_some() { " leads" } else { "" };
-            let marked = if mark == Mark::None { "" } else { " marked" };
+            let marked = if data_loss == DataLoss::None { "" } else { " marked" };
             let reads = if host.reads.is_empty() { "" } else { " reading" };
             let (term, commit) = (raft.term().0, raft.commit().0);
             format!(
@@ -247,7 +251,7 @@ impl World {
             Some("no leader has committed its log")
         } else if any(&|host| host.applied < self.checker.commit()) {
             Some("a member does not catch up")
-        } else if any(&|host| host.raft.promise().mark != Mark::None) {
+        } else if any(&|host| host.raft.promise().data_loss != DataLoss::None) {
             Some("a mark never goes")
         } else {
             any(&|host| !host.reads.is_empty()).then_some("a read is never answered")
@@ -257,29 +261,33 @@ impl World {
 
 /// Returns the next configuration on the way to these voters: the joint one, or the one after it. Voters that leave
 /// stay as learners.
-fn towards(map: &Map, voters: u64) -> Option<Map> {
-    let mut next = Map { epoch: map.epoch + 1, ..map.clone() };
-    if map.stage == Stage::Joint {
+fn towards(configuration: &Configuration, voters: u64) -> Option<Configuration> {
+    let mut next = Configuration { epoch: configuration.epoch + 1, ..configuration.clone() };
+    if configuration.stage == Stage::Joint {
         return Some(settled(&next));
     }
     for member in &mut next.members {
         member.intent = if voters >> member.id.0 & 1 == 1 { Intent::Stays } else { Intent::Leaves };
     }
     next.stage = Stage::Joint;
-    (next.candidates().count() > 0 && !next.candidates().eq(map.voters())).then_some(next)
+    (next.candidates().count() > 0 && !next.candidates().eq(configuration.voters())).then_some(next)
 }
 
-/// Returns the configuration that reverts a joint one to the old voters, or `None` if `map` is not joint.
-fn reverted(map: &Map) -> Option<Map> {
-    let mut next = Map { epoch: map.epoch + 1, stage: Stage::Steady, ..map.clone() };
+/// Returns the configuration that reverts a joint one to the old voters, or `None` if `configuration` is not joint.
+fn reverted(configuration: &Configuration) -> Option<Configuration> {
+    let mut next = Configuration {
+        epoch: configuration.epoch + 1,
+        stage: Stage::Steady,
+        ..configuration.clone()
+    };
     next.members.iter_mut().for_each(|member| member.intent = Intent::Stays);
-    (map.stage == Stage::Joint).then_some(next)
+    (configuration.stage == Stage::Joint).then_some(next)
 }
 
 /// Returns the steady configuration whose voters are the members that stay.
-fn settled(map: &Map) -> Map {
-    let mut next = Map { stage: Stage::Steady, ..map.clone() };
-    for member in next.members.iter_mut().filter(|_| map.stage == Stage::Joint) {
+fn settled(configuration: &Configuration) -> Configuration {
+    let mut next = Configuration { stage: Stage::Steady, ..configuration.clone() };
+    for member in next.members.iter_mut().filter(|_| configuration.stage == Stage::Joint) {
         (member.is_voter, member.intent) = (member.stays(), Intent::Stays);
     }
     next

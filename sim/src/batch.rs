@@ -33,10 +33,10 @@ const LONG_FROM: u64 = 5000;
 /// its deletion (one seed in 8000), so a unit test covers it.
 const RARE_HOOKS: [Hook; 1] = [Hook::BelowWatermarkRefused];
 /// Hooks that only membership changes reach.
-const MAP_HOOKS: [Hook; 5] =
+const CONFIGURATION_HOOKS: [Hook; 5] =
     [Hook::MapAdopted, Hook::MapChosen, Hook::MapJoint, Hook::MapProposed, Hook::MapRescued];
-/// A batch of cases with membership changes must reach all `MAP_HOOKS` if it has at least this many seeds.
-const MAPS_FROM: u64 = 300;
+/// A batch of cases with membership changes must reach all `CONFIGURATION_HOOKS` if it has at least this many seeds.
+const CONFIGURATIONS_FROM: u64 = 300;
 /// A batch of cases with shards must have every class of faults that its cases enable, and every event in
 /// [`Coverage::seen`], if it has at least this many seeds.
 const SHARDS_FROM: u64 = 100;
@@ -257,12 +257,14 @@ impl Summary {
     pub fn idle_hooks(&self) -> Vec<Hook> {
         let of_members = match self.demand {
             Demand::AllHooks if self.seeds >= LONG_FROM => false,
-            Demand::MembershipHooks if self.seeds >= MAPS_FROM => true,
+            Demand::MembershipHooks if self.seeds >= CONFIGURATIONS_FROM => true,
             _ => return Vec::new(),
         };
         let hooks = Hook::ALL.iter().zip(&self.coverage.hooks);
         let idle = hooks.filter(|(hook, count)| **count == 0 && !RARE_HOOKS.contains(hook));
-        idle.map(|(hook, _)| *hook).filter(|hook| MAP_HOOKS.contains(hook) == of_members).collect()
+        idle.map(|(hook, _)| *hook)
+            .filter(|hook| CONFIGURATION_HOOKS.contains(hook) == of_members)
+            .collect()
     }
 
     /// Returns an event of shards that a batch of this length should have had, and did not.

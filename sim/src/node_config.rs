@@ -2,7 +2,7 @@
 
 use base::{
     limits::Limits,
-    members::{Map, MemberAddress, Members},
+    members::{Configuration, MemberAddress, Members},
     time::Millis,
 };
 use node::{Access, NodeConfig};
@@ -24,14 +24,14 @@ pub fn address(port: u16) -> MemberAddress {
 }
 
 /// Returns the initial configuration of the cluster of node `id`.
-pub fn first_map(case: &Case, id: usize) -> Map {
+pub fn first_configuration(case: &Case, id: usize) -> Configuration {
     let founders = case.cluster_of(id).take(case.config.founders.unwrap_or(usize::MAX));
-    Map::first(founders.map(|founder| address(FIRST_PORT + founder as u16)).collect())
+    Configuration::first(founders.map(|founder| address(FIRST_PORT + founder as u16)).collect())
 }
 
 /// Returns the initial membership of the founder `id`.
 pub fn founder(case: &Case, id: usize) -> Members {
-    Members::joining(first_map(case, id), &address(FIRST_PORT + id as u16))
+    Members::joining(first_configuration(case, id), &address(FIRST_PORT + id as u16))
         .expect("it is a founder")
 }
 

@@ -5,7 +5,10 @@
 
 use crate::{cluster::Cluster, rollback::has_moved, status::Event};
 use base::{
-    members::{Change, ClusterIdentity, Intent, Map, Member, MemberAddress, Quorums, Stage, Votes},
+    members::{
+        Change, ClusterIdentity, Configuration, Intent, Member, MemberAddress, Quorums, Stage,
+        Votes,
+    },
     record::NodeId,
 };
 
@@ -48,46 +51,49 @@ impl Cluster {
     /// Returns the newest configuration that this node knows.
     #[inline]
     #[must_use]
-    pub fn map(&self) -> &Map {
-        self.configuration.newest(self.peers.members.map())
+    pub fn configuration(&self) -> &Configuration {
+        self.membership.newest(self.peers.members.configuration())
     }
 
     /// Whether the newest configuration does not list this node.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        self.map().get(self.peers.me()).is_none()
+        self.configuration().get(self.peers.me()).is_none()
     }
 
     /// Whether this node is removed or about to be, so that new writes would be lost with it (M7).
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.is_removed() || (self.map().stage == Stage::Joint && !self.peers.members.own().stays())
+        self.is_removed()
+            || (self.configuration().stage == Stage::Joint && !self.peers.members.own().stays())
     }
 
     /// Whether a configuration belongs to another cluster, perhaps an earlier one with the same founding members.
     #[must_use]
-    pub fn is_foreign(&self, map: &Map) -> bool {
-        let own = self.peers.members.map();
-        let is_other = match (self.identity(), ClusterIdentity::from_bits(map.formed)) {
-            _ if !own.is_first() => map.formed != own.formed,
+    pub fn is_foreign(&self, configuration: &Configuration) -> bool {
+        let own = self.peers.members.configuration();
+        let is_other = match (self.identity(), ClusterIdentity::from_bits(configuration.formed)) {
+            _ if !own.is_first() => configuration.formed != own.formed,
             (Some(ours), Some(theirs)) => ours != theirs,
             (_, theirs) => {
-                let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
+                let formed_ms = theirs.map_or(configuration.formed, ClusterIdentity::formed_ms);
                 // An accepted proposal can outlive all data directories that its proposer knew.
-                self.configuration.accepted().is_none_or(|accepted| accepted.formed != map.formed)
+                self.membership
+                    .accepted()
+                    .is_none_or(|accepted| accepted.formed != configuration.formed)
                     && self.bootstrap.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
             }
         };
-        map.cluster != own.cluster || is_other
+        configuration.cluster != own.cluster || is_other
     }
 
     /// Reports a chosen configuration that does not list this node.
-    pub fn handle_removed(&mut self, map: Map) {
+    pub fn handle_removed(&mut self, configuration: Configuration) {
         // Only the last step of a graceful removal waits until the node has transferred its writes (M7).
-        let own = self.peers.members.map();
-        let is_last_step = own.stage == Stage::Joint && map.epoch == own.epoch + 1;
+        let own = self.peers.members.configuration();
+        let is_last_step = own.stage == Stage::Joint && configuration.epoch == own.epoch + 1;
         if is_last_step
-            && map.stage == Stage::Steady
+            && configuration.stage == Stage::Steady
             && self.peers.members.own().intent == Intent::Leaves
         {
             tracing::info!(
@@ -99,15 +105,15 @@ impl Cluster {
                  copy of acknowledged writes: save them with `quorate backup DIR FILE`"
             );
         }
-        self.configuration.on_removed(map);
+        self.membership.on_removed(configuration);
         self.advance(Event::Removed);
     }
 
-    /// Whether this node may have been copying data from the members that `map` removes. A node that lost its
+    /// Whether this node may have been copying data from the members that `configuration` removes. A node that lost its
     /// configuration with its disk may have copied from nodes that were removed long ago (M11).
     #[must_use]
-    pub fn distrusts_removed(&self, map: &Map) -> bool {
-        self.is_waiting() && !self.has_merged() && map.stage != Stage::Rescued
+    pub fn distrusts_removed(&self, configuration: &Configuration) -> bool {
+        self.is_waiting() && !self.has_merged() && configuration.stage != Stage::Rescued
     }
 
     /// Whether this directory has never been part of the cluster, and has had a hello from one of these members.
@@ -120,19 +126,19 @@ impl Cluster {
     /// Returns the newest protocol version that a peer announced in its last hello.
     #[must_use]
     pub fn protocol_of(&self, member: NodeId) -> Option<u64> {
-        self.configuration.protocol(member)
+        self.membership.protocol(member)
     }
 
     /// Returns the cluster's protocol version: the newest one that no member is known to lack. It gates new features.
     #[must_use]
     pub fn protocol(&self) -> u64 {
-        self.configuration.common_protocol(self.peers.members.peers())
+        self.membership.common_protocol(self.peers.members.peers())
     }
 
     /// Whether a member last announced a protocol version that this release does not speak.
     #[must_use]
     pub fn is_outdated(&self, member: NodeId) -> bool {
-        self.configuration.is_outdated(member)
+        self.membership.is_outdated(member)
     }
 }
 
@@ -142,23 +148,26 @@ impl Cluster {
     /// before Raft.
     #[must_use]
     pub fn has_proposal(&self) -> bool {
-        self.configuration.accepted().is_some() || has_moved(&self.peers.members)
+        self.membership.accepted().is_some() || has_moved(&self.peers.members)
     }
 
     /// Whether the configuration needs no further step.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        let map = self.peers.members.map();
-        map.stage != Stage::Rescued && !map.is_changing() && !self.has_proposal()
+        let configuration = self.peers.members.configuration();
+        configuration.stage != Stage::Rescued
+            && !configuration.is_changing()
+            && !self.has_proposal()
     }
 
     /// Returns what the next step waits for, or `None` if it may be taken.
     #[must_use]
     pub fn pending(&self, progress: &Progress) -> Option<Pending> {
-        let (map, quorums) = (self.peers.members.map(), &self.peers.quorums);
-        let joining: Votes = map.those(Member::joins).collect();
-        let leaving: Votes = map.those(|member| member.intent == Intent::Leaves).collect();
-        let alive: Votes = map.those(|member| member.intent != Intent::Dead).collect();
+        let (configuration, quorums) = (self.peers.members.configuration(), &self.peers.quorums);
+        let joining: Votes = configuration.those(Member::joins).collect();
+        let leaving: Votes =
+            configuration.those(|member| member.intent == Intent::Leaves).collect();
+        let alive: Votes = configuration.those(|member| member.intent != Intent::Dead).collect();
         let synced = self.peers.those(|peer| peer.report.is_some_and(|report| report.is_synced));
         let synced = synced.with(Votes::from_iter(progress.is_synced.then(|| self.peers.me())));
         let voting = self.voting();
@@ -168,7 +177,8 @@ impl Cluster {
             Some(Pending::Away(away))
         } else if copying.count() > 0 {
             Some(Pending::Copying(copying))
-        } else if !quorums.is_met(voting) || !Quorums::of(&map.advanced()).is_met(voting) {
+        } else if !quorums.is_met(voting) || !Quorums::of(&configuration.advanced()).is_met(voting)
+        {
             Some(Pending::Away(alive.without(voting)))
         } else if !quorums.is_met(synced.among(voting)) || !synced.includes(leaving) {
             Some(Pending::Passes(alive.without(synced)))
@@ -179,17 +189,18 @@ impl Cluster {
 
     /// Returns the configuration that this node should suggest next, if any, while the current one is not settled.
     #[must_use]
-    pub fn next_map(&self, progress: &Progress) -> Option<Map> {
+    pub fn next_configuration(&self, progress: &Progress) -> Option<Configuration> {
         let members = &self.peers.members;
-        let next = if let Some(accepted) = self.configuration.accepted() {
+        let next = if let Some(accepted) = self.membership.accepted() {
             // The accepted proposal may have been chosen without anyone knowing.
             Some(accepted.clone())
         } else if has_moved(members) {
             let change = Change::Move(members.me(), members.address(members.me()).clone());
             self.plan(&change, progress).ok().flatten().filter(|_| self.votes())
         } else {
-            let is_due = members.map().stage == Stage::Rescued || self.pending(progress).is_none();
-            (is_due && progress.is_leader).then(|| members.map().advanced())
+            let is_due =
+                members.configuration().stage == Stage::Rescued || self.pending(progress).is_none();
+            (is_due && progress.is_leader).then(|| members.configuration().advanced())
         };
         next.map(|next| self.with_identity(next))
     }
@@ -202,8 +213,8 @@ impl Cluster {
         &self,
         address: MemberAddress,
         progress: &Progress,
-    ) -> Result<Option<Map>, Objection> {
-        let why = match self.peers.members.map().at(&address) {
+    ) -> Result<Option<Configuration>, Objection> {
+        let why = match self.peers.members.configuration().at(&address) {
             Some(listed) if self.peers.reachable().contains(listed.id) => {
                 format!("another node answers at {address}")
             }
@@ -220,13 +231,17 @@ impl Cluster {
     ///
     /// # Errors
     /// If the change can't be made, now or ever.
-    pub fn plan(&self, change: &Change, progress: &Progress) -> Result<Option<Map>, Objection> {
+    pub fn plan(
+        &self,
+        change: &Change,
+        progress: &Progress,
+    ) -> Result<Option<Configuration>, Objection> {
         if let Some(why) = self.fence_reason() {
             return Err(Objection::Refused(why.to_owned()));
         }
         let members = &self.peers.members;
         let (reached, count, needed) = self.peers.quorums.tally(self.voting());
-        if self.is_removed() && change.apply(self.map(), |_| false) == Ok(None) {
+        if self.is_removed() && change.apply(self.configuration(), |_| false) == Ok(None) {
             return Ok(None);
         }
         if !self.is_bootstrapped() || self.is_removed() {
@@ -242,7 +257,9 @@ impl Cluster {
             return Err(Objection::Unavailable(NO_LEADER.to_owned()));
         }
         let answers = |id| self.peers.reachable().contains(id);
-        let Some(next) = change.apply(members.map(), answers).map_err(Objection::Refused)? else {
+        let Some(next) =
+            change.apply(members.configuration(), answers).map_err(Objection::Refused)?
+        else {
             return Ok(None);
         };
         let is_needed = |id| next.get(id).is_some_and(|member| member.intent != Intent::Dead);
@@ -271,11 +288,12 @@ impl Cluster {
 
     /// Fills in `formed` on the first membership change. The field identifies the bootstrap of the cluster that the
     /// change belongs to.
-    fn with_identity(&self, mut map: Map) -> Map {
-        if map.formed == 0 {
+    fn with_identity(&self, mut configuration: Configuration) -> Configuration {
+        if configuration.formed == 0 {
             let identity = self.identity().map(ClusterIdentity::to_bits);
-            map.formed = identity.or_else(|| self.bootstrap.known_ids().max()).unwrap_or_default();
+            configuration.formed =
+                identity.or_else(|| self.bootstrap.known_ids().max()).unwrap_or_default();
         }
-        map
+        configuration
     }
 }

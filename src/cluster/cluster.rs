@@ -2,9 +2,9 @@
 
 use crate::{
     bootstrap::Bootstrap,
-    configuration::Configuration,
     disaster::{self, Disaster, Phase},
     identity::Identity,
+    membership::Membership,
     peers::{NotVoting, Output, Peer, Peers, Report},
     recovery::Recovery,
     restored::BackupGuard,
@@ -13,7 +13,7 @@ use crate::{
     status::{Directory, Event, Status},
 };
 use base::{
-    members::{ClusterIdentity, Ids, Map, Members, Provenance, Votes},
+    members::{ClusterIdentity, Configuration, Ids, Members, Provenance, Votes},
     probe::{
         Hook, Mutant,
         claims::{Word, say},
@@ -42,7 +42,7 @@ pub struct Cluster {
     disaster: Disaster,
     pub(crate) backup_guard: BackupGuard,
     pub(crate) identity: Identity,
-    pub(crate) configuration: Configuration,
+    pub(crate) membership: Membership,
     /// How long this node waits for its peers before it votes without having heard from all of them.
     check_timeout: Millis,
 }
@@ -68,7 +68,7 @@ impl Cluster {
             disaster: Disaster::default(),
             backup_guard: BackupGuard::default(),
             identity: Identity::default(),
-            configuration: Configuration::default(),
+            membership: Membership::default(),
             check_timeout,
         }
     }
@@ -79,14 +79,16 @@ impl Cluster {
             Entry::Cluster { identity } => self.identity.set(identity),
             Entry::Formed { directory_ids } => self.bootstrap.on_logged(directory_ids),
             Entry::Known { member, incarnation } => self.recovery.replay(member, incarnation),
-            Entry::Map { ballot, map } => {
-                if let Some(map) = Map::decode(map) {
-                    self.configuration.replay(self.peers.members.map(), ballot, map);
+            Entry::Configuration { ballot, configuration } => {
+                if let Some(configuration) = Configuration::decode(configuration) {
+                    self.membership.replay(
+                        self.peers.members.configuration(),
+                        ballot,
+                        configuration,
+                    );
                 }
             }
-            Entry::Protocol { member, version } => {
-                _ = self.configuration.on_protocol(member, version)
-            }
+            Entry::Protocol { member, version } => _ = self.membership.on_protocol(member, version),
             _ => {}
         }
     }
@@ -98,7 +100,7 @@ impl Cluster {
             Entry::Formed { directory_ids: self.bootstrap.directory_ids() }.encode(out);
         }
         self.recovery.write_checkpoint(out);
-        self.configuration.write_checkpoint(self.peers.members.map(), out);
+        self.membership.write_checkpoint(self.peers.members.configuration(), out);
         self.identity.write_checkpoint(out);
     }
 
@@ -130,7 +132,8 @@ impl Cluster {
             self.advance(Event::Removed);
         }
         // A log without protocol versions was written by the first release, which all members ran at that time.
-        if !self.configuration.knows_protocols() && self.is_member() && self.map().is_first() {
+        if !self.membership.knows_protocols() && self.is_member() && self.configuration().is_first()
+        {
             for peer in Vec::from_iter(self.peers.members.peers()) {
                 self.handle_protocol(peer, PROTOCOL_OLDEST.into());
             }
@@ -346,16 +349,16 @@ impl Cluster {
     }
 
     fn lacks_identity(&self) -> bool {
-        self.peers.members.map().is_first() && self.identity().is_none()
+        self.peers.members.configuration().is_first() && self.identity().is_none()
     }
 
     /// Adopts a chosen configuration that lists this node. A recovery in progress starts over, because it may need
     /// answers from different members (M8).
     pub fn set_members(&mut self, members: &Members, rng: &mut Rng) {
-        self.configuration.on_adopted(members.me(), members.map());
+        self.membership.on_adopted(members.me(), members.configuration());
         self.peers.set_members(members);
         self.bootstrap.on_members_changed();
-        self.recovery.forget_removed(members.map());
+        self.recovery.forget_removed(members.configuration());
         if !self.votes() {
             self.disaster.abort_round();
             self.recovery.on_members_changed(&mut self.peers, rng);
@@ -367,7 +370,7 @@ impl Cluster {
 impl Cluster {
     /// Records the protocol version in a member's hello.
     pub fn handle_protocol(&mut self, member: NodeId, version: u64) {
-        if self.configuration.on_protocol(member, version) {
+        if self.membership.on_protocol(member, version) {
             self.peers.push(Output::LogProtocol { member, version });
         }
     }
@@ -557,7 +560,7 @@ impl Cluster {
 
     /// Handles a member's progress report under the configuration of this epoch.
     pub fn handle_report(&mut self, from: NodeId, epoch: u32, report: Report) {
-        let is_current = epoch == self.peers.members.map().epoch;
+        let is_current = epoch == self.peers.members.configuration().epoch;
         if let Some(peer) = self.peers.get_mut(from).filter(|_| is_current) {
             peer.report = Some(report);
         }
@@ -695,7 +698,7 @@ impl Cluster {
     /// identities.
     #[must_use]
     pub const fn identity(&self) -> Option<ClusterIdentity> {
-        self.identity.get(self.peers.members.map())
+        self.identity.get(self.peers.members.configuration())
     }
 
     #[must_use]

@@ -84,9 +84,9 @@ impl Cluster {
             ));
         }
         let ours = self.provenance();
-        let has_foreign_map = greeting.map.as_ref().is_some_and(|map| self.is_foreign(map));
-        if !has_foreign_map && !ours.is_foreign(self.peers.me(), (hello.from, &greeting.provenance))
-        {
+        let is_foreign =
+            greeting.configuration.as_ref().is_some_and(|theirs| self.is_foreign(theirs));
+        if !is_foreign && !ours.is_foreign(self.peers.me(), (hello.from, &greeting.provenance)) {
             return None;
         }
         self.identity.on_replaced(hello.from);

@@ -116,7 +116,8 @@ impl Disaster {
         }
         round.is_merging = true;
         let id_of = |member| round.paused.get(&NodeId(member)).copied().unwrap_or_default();
-        let directory_ids = bootstrap::encode((0..peers.members.map().next_id).map(id_of));
+        let directory_ids =
+            bootstrap::encode((0..peers.members.configuration().next_id).map(id_of));
         let nonce = round.nonce;
         peers.request_all(&Frame::DisasterStart { nonce, directory_ids: &directory_ids });
         self.merge(peers, own, directory_ids);

@@ -7,7 +7,7 @@
 
 use crate::peers::Peers;
 use base::{
-    members::{ClusterIdentity, Map, Members, Votes},
+    members::{ClusterIdentity, Configuration, Members, Votes},
     probe::{Hook, reached},
     record::NodeId,
 };
@@ -31,8 +31,12 @@ impl Identity {
         self.logged = Some(identity);
     }
 
-    pub(crate) const fn get(&self, map: &Map) -> Option<ClusterIdentity> {
-        if map.is_first() { self.logged } else { ClusterIdentity::from_bits(map.formed) }
+    pub(crate) const fn get(&self, configuration: &Configuration) -> Option<ClusterIdentity> {
+        if configuration.is_first() {
+            self.logged
+        } else {
+            ClusterIdentity::from_bits(configuration.formed)
+        }
     }
 
     pub(crate) fn write_checkpoint(&self, out: &mut Vec<u8>) {

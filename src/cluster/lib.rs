@@ -19,7 +19,7 @@
 //! | `disaster` | the disaster recovery start, when too many members have lost data |
 //! | `restored` | the protection of a restored backup from the data that it replaces |
 //! | `identity` | the cluster's identity, and the reasons to fence this node |
-//! | `configuration` | configurations that are not in use yet, and the members' protocol versions |
+//! | `membership` | configurations that are not in use yet, and the members' protocol versions |
 //! | `cluster` | the `Cluster`, which ties these together |
 //! | `changes` | its methods that decide the steps of a membership change |
 //! | `diagnosis` | its methods that explain why a node is refused, or why the cluster can't continue |
@@ -38,10 +38,10 @@ pub use status::{Directory, Event, Status};
 mod bootstrap;
 mod changes;
 mod cluster;
-mod configuration;
 mod diagnosis;
 mod disaster;
 mod identity;
+mod membership;
 mod peers;
 mod recovery;
 mod restored;

@@ -150,7 +150,7 @@ impl Peers {
     pub(crate) fn new(members: &Members) -> Self {
         Self {
             members: members.clone(),
-            quorums: Quorums::of(members.map()),
+            quorums: Quorums::of(members.configuration()),
             all: members.peers().map(Peer::new).collect(),
             outputs: VecDeque::new(),
         }
@@ -162,7 +162,7 @@ impl Peers {
         };
         self.all = members.peers().map(kept).collect();
         self.members = members.clone();
-        self.quorums = Quorums::of(members.map());
+        self.quorums = Quorums::of(members.configuration());
     }
 
     pub(crate) const fn me(&self) -> NodeId {

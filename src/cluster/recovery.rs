@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::peers::{Output, Peers};
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     probe::{Hook, Mutant, planted, reached},
     record::NodeId,
     rng::Rng,
@@ -116,8 +116,8 @@ impl Recovery {
         }
     }
 
-    pub(crate) fn forget_removed(&mut self, map: &Map) {
-        self.known_losses.retain(|id, _| map.get(*id).is_some());
+    pub(crate) fn forget_removed(&mut self, configuration: &Configuration) {
+        self.known_losses.retain(|id, _| configuration.get(*id).is_some());
     }
 
     /// Logs that a member's incarnations before `incarnation` have ended and may have lost what they acknowledged. All

@@ -77,7 +77,7 @@ impl BackupGuard {
         if hello.formed && has_our_ids {
             self.voting.add(from);
         }
-        if Quorums::of(members.map()).is_met(self.voting) {
+        if Quorums::of(members.configuration()).is_met(self.voting) {
             tracing::warn!(
                 "this node was restored from a backup, but a majority of its cluster runs with data of its \
                  own: this node takes those. To go back to the backup, stop all nodes and restore it again, \
@@ -89,7 +89,7 @@ impl BackupGuard {
             self.lift();
         } else if theirs.identity.is_some()
             || !theirs.directory_ids.is_empty()
-            || greeting.map.is_some()
+            || greeting.configuration.is_some()
         {
             self.refused.add(from);
         } else if !hello.formed {
@@ -114,7 +114,7 @@ impl BackupGuard {
                 false
             }
             (_, Frame::Welcome(welcome)) if welcome.formed => false,
-            (_, Frame::Cluster { .. } | Frame::Map { .. }) => false,
+            (_, Frame::Cluster { .. } | Frame::Configuration { .. }) => false,
             _ => true,
         }
     }

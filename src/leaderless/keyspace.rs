@@ -190,7 +190,7 @@ impl KeySearch {
         if self.too_much {
             return reply.error(too_many_keys());
         }
-        self.claims.told();
+        self.claims.replied();
         reply.array_of(self.count, self.found.pending());
     }
 }

@@ -29,7 +29,7 @@
 use std::fmt;
 
 use base::{
-    members::{ClusterIdentity, IDS_MAX, Map},
+    members::{ClusterIdentity, Configuration, IDS_MAX},
     record::{
         Ballot, Db, KEY_SIZE_MAX, NodeId, RECORD_SIZE_MAX, Record, RecordError, Version,
         fields::{Body, Fields},
@@ -125,11 +125,11 @@ pub enum Entry<'a> {
         /// The first incarnation whose acknowledgements count.
         incarnation: u64,
     },
-    /// A committed configuration ([`Map`]). A release before Raft also logs one that it has only accepted, with its
-    /// ballot.
-    Map {
+    /// A committed configuration ([`Configuration`]). A release before Raft also logs one that it has only accepted,
+    /// with its ballot.
+    Configuration {
         ballot: Ballot,
-        map: &'a [u8],
+        configuration: &'a [u8],
     },
     /// A member has reported that its log reached frame `last` in this incarnation.
     PeerLog {
@@ -179,7 +179,9 @@ impl<'a> Entry<'a> {
             }
             Self::Known { member, incarnation } => (KNOWN, body.node(member).u64(incarnation)),
             Self::Promise { ballot, slots } => (PROMISE, body.ballot(ballot).rest(slots)),
-            Self::Map { ballot, map } => (MAP, body.ballot(ballot).rest(map)),
+            Self::Configuration { ballot, configuration } => {
+                (MAP, body.ballot(ballot).rest(configuration))
+            }
             Self::Protocol { member, version } => {
                 (KNOWN, body.u16(PROTOCOL_OF | member.0).u64(version))
             }
@@ -293,9 +295,11 @@ impl<'a> Entry<'a> {
                 }
                 (id, incarnation) => Self::Known { member: NodeId(id), incarnation },
             },
-            MAP => Self::Map {
+            MAP => Self::Configuration {
                 ballot: fields.ballot()?,
-                map: fields.rest().filter(|map| Map::decode(map).is_some())?,
+                configuration: fields
+                    .rest()
+                    .filter(|configuration| Configuration::decode(configuration).is_some())?,
             },
             WATERMARK => Self::Watermark {
                 hlc: fields.u64()?,
@@ -392,9 +396,9 @@ mod tests {
             Entry::Protocol { member: NodeId(2), version: 10 },
             Entry::Cluster { identity: ClusterIdentity::of(&[7, 8]) },
             Entry::PeerLog { member: NodeId(2), incarnation: 7, last: 9 },
-            Entry::Map {
+            Entry::Configuration {
                 ballot: Ballot::NONE,
-                map: &base::members::Members::single(1).map().encode(),
+                configuration: &base::members::Members::single(1).configuration().encode(),
             },
         ];
         let mut bytes = Vec::new();

@@ -28,11 +28,11 @@
 //! - `ended` is present after a clean shutdown: the last frame before the clean-shutdown frame.
 //! - `history` lists the last incarnations, each with its last frame if another incarnation has followed. Earlier
 //!   releases ignore the line, and may write `unheard` with one such incarnation instead.
-//! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows with the
-//!   configuration in Base64. The log may have a later configuration.
-//! - The format is 4, with or without `map`, once the log has Raft records, 5 once it has had a collection, and 6 once
-//!   the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB. In format
-//!   7 a line `shards yes` after the history says that the cluster was given a shard.
+//! - `members` are the founders. Once the members have changed, the format is 3, and a line `configuration` follows
+//!   with the configuration in Base64. The log may have a later configuration.
+//! - The format is 4, with or without `configuration`, once the log has Raft records, 5 once it has had a collection,
+//!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
+//!   In format 7 a line `shards yes` after the history says that the cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -46,7 +46,7 @@ use super::{
     scan::Fault,
 };
 use base::{
-    members::{Map, MemberAddress, Members},
+    members::{Configuration, MemberAddress, Members},
     record::NodeId,
 };
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -58,8 +58,8 @@ pub(super) const UNFINISHED_IDENTITY: &str = "identity.tmp";
 const SIZE_MAX: u64 = 64 * 1024;
 /// The first format that has a directory id.
 const WITH_DIRECTORY_ID: u16 = 2;
-/// The format with a `map` line, which releases of protocol 9 can't read.
-const WITH_MAP: u16 = 3;
+/// The format with a `configuration` line, which releases of protocol 9 can't read.
+const WITH_CONFIGURATION: u16 = 3;
 
 /// The newest feature in a directory that earlier releases can't read. It determines the format number of the identity
 /// file.
@@ -121,7 +121,7 @@ pub struct Home {
     /// The names of all members, in the order of their ids.
     pub members: Vec<String>,
     /// The configuration. `None` as long as releases of protocol 9 can use the directory.
-    pub map: Option<Map>,
+    pub configuration: Option<Configuration>,
 }
 
 /// The circumstances of an incarnation that the next one needs in order to tell what may be lost.
@@ -139,13 +139,14 @@ pub struct RunInfo {
 
 impl Home {
     pub fn of(members: &Members, slots: u32) -> Self {
-        let map = Some(members.map().clone()).filter(|map| !map.is_first());
+        let configuration =
+            Some(members.configuration().clone()).filter(|configuration| !configuration.is_first());
         Self {
             cluster: members.cluster_id(),
             node: members.me(),
             slots,
             members: members.names(),
-            map,
+            configuration,
         }
     }
 
@@ -160,9 +161,11 @@ impl Home {
     }
 
     /// Returns the last configuration that was recorded, or else the initial one of the founders.
-    pub fn last_map(&self) -> Option<Map> {
+    pub fn last_configuration(&self) -> Option<Configuration> {
         let founders = self.members.iter().map(|name| MemberAddress::parse(name).ok());
-        self.map.clone().or_else(|| founders.collect::<Option<_>>().map(Map::first))
+        self.configuration
+            .clone()
+            .or_else(|| founders.collect::<Option<_>>().map(Configuration::first))
     }
 
     /// Returns how many other nodes the cluster has. This node itself may have been removed from it.
@@ -172,8 +175,10 @@ impl Home {
 
     /// The name of the node.
     pub fn name(&self) -> &str {
-        match &self.map {
-            Some(map) => map.get(self.node).map_or("removed", |member| &member.name),
+        match &self.configuration {
+            Some(configuration) => {
+                configuration.get(self.node).map_or("removed", |member| &member.name)
+            }
             None => self.members.get(self.node.index()).map_or("unknown", String::as_str),
         }
     }
@@ -211,9 +216,16 @@ impl Loss {
 }
 
 /// Copies a configuration from the log into the identity file, for the next start.
-pub fn save_map<D: Disk>(disk: &mut D, map: Map) -> Result<(), DiskError> {
+pub fn save_configuration<D: Disk>(
+    disk: &mut D,
+    configuration: Configuration,
+) -> Result<(), DiskError> {
     Identity::change(disk, |identity| Identity {
-        home: Home { members: map.names(), map: Some(map), ..identity.home },
+        home: Home {
+            members: configuration.names(),
+            configuration: Some(configuration),
+            ..identity.home
+        },
         ..identity
     })
 }
@@ -319,14 +331,16 @@ impl Identity {
     }
 
     fn text(&self) -> String {
-        let Home { cluster, node, slots, members, map } = &self.home;
-        let format = match (self.format, map) {
+        let Home { cluster, node, slots, members, configuration } = &self.home;
+        let format = match (self.format, configuration) {
             (Some(format), _) => format.number(),
-            (None, Some(_)) => WITH_MAP,
+            (None, Some(_)) => WITH_CONFIGURATION,
             (None, None) => FORMAT,
         };
-        let map = map.as_ref().map(|map| format!("map {}\n", BASE64_STANDARD.encode(map.encode())));
-        let map = map.unwrap_or_default();
+        let configuration = configuration.as_ref().map(|configuration| {
+            format!("map {}\n", BASE64_STANDARD.encode(configuration.encode()))
+        });
+        let configuration = configuration.unwrap_or_default();
         let (incarnation, directory_id) = (self.incarnation, self.directory_id);
         let members = members.join(" ");
         let lost = self.loss.name();
@@ -338,7 +352,7 @@ impl Identity {
         let text = format!(
             "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
              incarnation {incarnation}\nbirth {directory_id}\nlost {lost}\nbegun {}\nfsync {fsync}\n\
-             boot {boot}\nmembers {members}\n{map}{ended}history {}\n{shards}",
+             boot {boot}\nmembers {members}\n{configuration}{ended}history {}\n{shards}",
             node.0, self.begun, self.history
         );
         let checksum = xxh3_64(text.as_bytes());
@@ -373,12 +387,14 @@ impl Identity {
             let boot = value("boot").filter(|boot| *boot != NO_BOOT).unwrap_or_default();
             let run_info = RunInfo { everysec, boot: boot.to_owned(), ..RunInfo::default() };
             let members = value("members")?.split_whitespace().map(str::to_owned).collect();
-            let map = match value("map") {
-                Some(map) => Some(Map::decode(&BASE64_STANDARD.decode(map).ok()?)?),
-                None if format == WITH_MAP => return None,
+            let configuration = match value("map") {
+                Some(configuration) => {
+                    Some(Configuration::decode(&BASE64_STANDARD.decode(configuration).ok()?)?)
+                }
+                None if format == WITH_CONFIGURATION => return None,
                 None => None,
             };
-            let home = Home { cluster, node, slots, members, map };
+            let home = Home { cluster, node, slots, members, configuration };
             let ended = value("ended").and_then(|last| last.parse().ok()).map(Seq);
             let unheard = value("unheard").and_then(|unheard| unheard.split_once(' '));
             let unheard = unheard

@@ -57,7 +57,9 @@ pub use entry::{ENTRY_HEAD_SIZE, Entry, EntryError};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use header::Owner;
 pub use history::{History, Shortfall};
-pub use identity::{Format, Home, Loss, RunInfo, recovered, renumbered, save_map, upgraded};
+pub use identity::{
+    Format, Home, Loss, RunInfo, recovered, renumbered, save_configuration, upgraded,
+};
 pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};

@@ -267,7 +267,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
     };
     let (mut home, run_info, mut history) = (home.clone(), run_info.clone(), History::default());
     if let Found::Mine(last) = found {
-        home.map = home.map.or_else(|| last.home.map.clone());
+        home.configuration = home.configuration.or_else(|| last.home.configuration.clone());
         history.clone_from(&last.history);
     }
     let format = if let Found::Mine(last) = &found { last.format } else { None };

@@ -13,7 +13,7 @@ use super::{
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 use base::{
-    members::{ClusterIdentity, Map},
+    members::{ClusterIdentity, Configuration},
     record::Version,
 };
 
@@ -81,9 +81,9 @@ impl Verified {
             // Entries about other members are of no use to readers.
             Entry::Known { .. } | Entry::PeerLog { .. } | Entry::Protocol { .. } => {}
             Entry::Cluster { identity } => self.cluster = Some(*identity),
-            Entry::Map { map, .. } => {
-                let formed =
-                    Map::decode(map).and_then(|map| ClusterIdentity::from_bits(map.formed));
+            Entry::Configuration { configuration, .. } => {
+                let formed = Configuration::decode(configuration)
+                    .and_then(|configuration| ClusterIdentity::from_bits(configuration.formed));
                 self.cluster = formed.or(self.cluster);
             }
             Entry::Watermark { hlc, incarnations } => {

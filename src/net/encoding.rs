@@ -9,7 +9,7 @@ pub use base::record::fields::{Body, Fields};
 use base::{
     members::MemberAddress,
     record::{Db, NodeId, Version},
-    shards::{self, Holding, Move, Plan, ShardId, SlotSet, Slots},
+    shards::{self, Holding, Move, ShardId, SlotSet, Slots, TargetAssignment},
     time::{Instant, Millis},
 };
 use raft::{Index, Term};
@@ -101,7 +101,7 @@ encodings! {
     // These types are also stored in the log, in the same encoding.
     Holding as Plain: |holding, out| holding.encode(out), |fields| Holding::decode(fields);
     Move as Plain: |moving, out| moving.encode(out), |fields| Move::decode(fields);
-    Plan as Plain: |plan, out| plan.encode(out), |fields| Plan::decode(fields);
+    TargetAssignment as Plain: |assignment, out| assignment.encode(out), |fields| TargetAssignment::decode(fields);
     Slots as Plain: |slots, out| shards::encode_slots(slots, out), |fields| shards::decode_slots(fields);
     SlotSet as Plain: |slots, out| slots.encode(out), |fields| SlotSet::decode(fields);
     Vec<MemberAddress> as Plain:

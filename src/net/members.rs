@@ -265,7 +265,9 @@ impl PeerLink {
         }
         self.link.poll_urgent(now, delay, |body| match Frame::decode(body) {
             // The other side needs these frames to understand the later ones.
-            Ok(Frame::Map { .. } | identities!() | opening!()) | Err(_) => Priority::Barrier,
+            Ok(Frame::Configuration { .. } | identities!() | opening!()) | Err(_) => {
+                Priority::Barrier
+            }
             Ok(
                 Frame::Logged { .. }
                 | Frame::Ping { .. }

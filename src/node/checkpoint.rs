@@ -73,7 +73,7 @@ enum Stage {
 
 /// A part of a checkpoint, for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ImagePart<'a> {
+pub enum CheckpointPart<'a> {
     /// Starts a new checkpoint, which replaces everything before the newest log segment. `is_urgent` is true if it
     /// stores a snapshot from the leader.
     Begin {
@@ -90,11 +90,11 @@ impl Checkpoint {
         Self { completed_at_ms: now.wall_ms, ..Self::default() }
     }
 
-    /// Records the sizes of the checkpoint (`image`) and of the log that were found at startup, in bytes.
-    pub(crate) const fn recover(&mut self, image: u64, log: u64) {
-        self.last_size = image;
+    /// Records the sizes of the checkpoint (`checkpoint`) and of the log that were found at startup, in bytes.
+    pub(crate) const fn recover(&mut self, checkpoint: u64, log: u64) {
+        self.last_size = checkpoint;
         self.log_before = log;
-        self.peak_size = image;
+        self.peak_size = checkpoint;
     }
 
     /// Whether no checkpoint is in progress.
@@ -237,7 +237,7 @@ impl Checkpoint {
         slice: &'b mut Vec<u8>,
         size: usize,
         others: impl FnOnce(&mut Vec<u8>),
-    ) -> Option<ImagePart<'b>> {
+    ) -> Option<CheckpointPart<'b>> {
         slice.clear();
         match self.stage {
             Stage::Idle
@@ -248,7 +248,7 @@ impl Checkpoint {
             Stage::Beginning => {
                 let cursor = PageCursor::default();
                 self.stage = Stage::Writing { db: 0, slot: 0, cursor };
-                Some(ImagePart::Begin { is_urgent: self.is_urgent })
+                Some(CheckpointPart::Begin { is_urgent: self.is_urgent })
             }
             Stage::Writing { db: Db::STORED_COUNT.., .. } | Stage::Logged => {
                 let written = self.stage != Stage::Logged;
@@ -259,7 +259,7 @@ impl Checkpoint {
                     return None;
                 }
                 self.stage = Stage::Ending;
-                Some(ImagePart::End)
+                Some(CheckpointPart::End)
             }
             Stage::Writing { db, slot, cursor } => {
                 if (db, slot, cursor) == (0, 0, PageCursor::default()) {
@@ -271,7 +271,7 @@ impl Checkpoint {
                 }
                 self.stage = write_slice(store, db, slot, cursor, slice, size);
                 self.size += slice.len() as u64;
-                Some(ImagePart::Entries(slice))
+                Some(CheckpointPart::Entries(slice))
             }
         }
     }
@@ -335,13 +335,13 @@ mod tests {
         assert!(checkpoint.on_batch(Batch(1), 0));
         checkpoint.on_durable(Batch(1));
         while let Some(part) = checkpoint.part(&store, 0, Some(Batch(3)), &mut slice, 100, |_| {}) {
-            assert_ne!(part, ImagePart::End, "batch 3 is not in the log");
+            assert_ne!(part, CheckpointPart::End, "batch 3 is not in the log");
         }
         checkpoint.on_durable(Batch(2));
         assert!(!checkpoint.has_part());
         checkpoint.on_durable(Batch(3));
         let part = checkpoint.part(&store, 0, Some(Batch(4)), &mut slice, 100, |_| {});
-        assert_eq!(part, Some(ImagePart::End), "what came later does not matter");
+        assert_eq!(part, Some(CheckpointPart::End), "what came later does not matter");
         checkpoint.on_saved(now);
         assert!(checkpoint.is_idle());
     }

@@ -122,7 +122,7 @@ pub enum Action {
     SaveIncarnation,
     /// The log has a new membership configuration. Save it separately, because the next start needs it before it reads
     /// the log.
-    SaveMap,
+    SaveConfiguration,
 }
 
 /// What a node is created with.

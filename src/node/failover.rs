@@ -176,7 +176,7 @@ impl Target {
                     let told = |mode| directory.contact(*member, mode, members).address;
                     [Mode::Cluster, Mode::Sentinel].map(told).contains(address)
                 };
-                let listed = members.map().at(address).map(|member| member.id);
+                let listed = members.configuration().at(address).map(|member| member.id);
                 listed.or_else(|| members.ids().find(is_told)).map(Some).ok_or(Failure::NotMember)
             }
             Self::ThisNode if leader == Some(members.me()) => Err(Failure::LeadsAlready),

@@ -30,7 +30,7 @@
 pub use crate::{
     busy::Busy,
     capacity::disk::{Fullness, Space},
-    checkpoint::ImagePart,
+    checkpoint::CheckpointPart,
     claims::Claims,
     commands::Loading,
     connections::state::Connected,

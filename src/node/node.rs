@@ -19,7 +19,7 @@ use crate::{
     shards::{Shards, levels::Levels},
 };
 use base::{
-    members::{ClusterIdentity, Map, Members, Provenance},
+    members::{ClusterIdentity, Configuration, Members, Provenance},
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis, Now},
@@ -53,7 +53,7 @@ pub struct Node {
     /// The buffer that holds the most recent part of a checkpoint.
     pub(crate) slice: Vec<u8>,
     /// Whether the disk had room for a part of a checkpoint when it was last asked.
-    pub(crate) image_room: bool,
+    pub(crate) checkpoint_room: bool,
     pub(crate) capacity: Capacity,
     pub(crate) monitoring: Monitoring,
     pub(crate) directory: Directory,
@@ -95,7 +95,7 @@ impl Node {
             gc: GarbageCollector::default(),
             format: None,
             slice: Vec::new(),
-            image_room: true,
+            checkpoint_room: true,
             actions: VecDeque::new(),
             rng,
             directory: Directory::default(),
@@ -296,7 +296,7 @@ impl Node {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let can_go_on =
-            self.links.has_unfinished() || self.can_resume_clients() || self.can_write_image();
+            self.links.has_unfinished() || self.can_resume_clients() || self.can_write_checkpoint();
         let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
         let can_go_on = can_go_on || self.can_drop_old_records() || self.clients.table.has_sliced();
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }
@@ -368,8 +368,8 @@ impl Node {
 
     /// Returns the newest membership configuration that this node knows.
     #[must_use]
-    pub fn map(&self) -> &Map {
-        self.cluster.map()
+    pub fn configuration(&self) -> &Configuration {
+        self.cluster.configuration()
     }
 
     /// Whether this node has been removed from the cluster. It then serves nothing, and wants to stop.
@@ -393,7 +393,7 @@ impl Node {
 
     /// If this node is fenced, returns why it serves no data and what the operator should do.
     #[must_use]
-    pub fn displacement(&self) -> Option<&str> {
+    pub fn fence_reason(&self) -> Option<&str> {
         self.cluster.fence_reason()
     }
 

@@ -4,9 +4,9 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so the
 //! simulators find its bugs.
 
-use crate::{Action, Append, ImagePart, LinkId, LogRead, Node, driver::route_of};
+use crate::{Action, Append, CheckpointPart, LinkId, LogRead, Node, driver::route_of};
 use base::{
-    members::{Map, MemberAddress, Members},
+    members::{Configuration, MemberAddress, Members},
     record::NodeId,
     time::Now,
 };
@@ -73,11 +73,11 @@ pub trait Storage {
     fn append(&mut self, append: Append<'_>) -> Appended;
 
     /// Whether the disk accepts another part of a checkpoint now.
-    fn has_image_room(&self) -> bool;
+    fn has_checkpoint_room(&self) -> bool;
 
     /// Writes a part of a checkpoint. After the last part, the driver calls [`Node::handle_saved`] or
     /// [`Node::handle_not_saved`].
-    fn write_image(&mut self, part: ImagePart<'_>);
+    fn write_snapshot(&mut self, part: CheckpointPart<'_>);
 
     /// Begins to read a part of the log, and returns whether [`Node::handle_log_read`] will follow. With a disk that
     /// can't do that, followers that are far behind get a snapshot.
@@ -98,8 +98,8 @@ pub trait Storage {
     /// batches.
     fn save_unmerged(&mut self, _commands: &[u8]) {}
 
-    /// See [`Action::SaveMap`].
-    fn save_map(&mut self, _: &Map) {}
+    /// See [`Action::SaveConfiguration`].
+    fn save_configuration(&mut self, _: &Configuration) {}
 }
 
 /// Whether a batch is durable.
@@ -138,8 +138,8 @@ where
             node.end_inputs(now);
         }
     }
-    if let Some(part) = node.poll_image(storage.has_image_room()) {
-        storage.write_image(part);
+    if let Some(part) = node.poll_checkpoint(storage.has_checkpoint_room()) {
+        storage.write_snapshot(part);
     }
     if node.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
         node.handle_log_read(Ok(log::Chunk::default()));
@@ -168,7 +168,7 @@ where
             Action::SetShards => transport.set_shards(node.members_of_shards()),
             Action::SaveFormat(format) => storage.save_format(format),
             Action::SaveIncarnation => storage.save_incarnation(node.incarnation()),
-            Action::SaveMap => storage.save_map(node.map()),
+            Action::SaveConfiguration => storage.save_configuration(node.configuration()),
         }
     }
 }

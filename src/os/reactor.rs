@@ -354,7 +354,7 @@ impl Reactor {
         let Some(seeds) = &self.seeds else { return };
         seeds.set_wanted(self.node.misses_members());
         while let Some(((member, address), map)) = seeds.poll() {
-            self.node.handle_map(now, map);
+            self.node.handle_configuration(now, map);
             self.node.handle_address(now, member, &address);
         }
     }

@@ -1,6 +1,6 @@
 //! The votes of one election or pre-vote.
 
-use crate::{entry::Mark, local::Local, message::Vote, voters::Tally};
+use crate::{entry::DataLoss, local::Local, message::Vote, voters::Tally};
 use base::{
     members::Votes,
     probe::{Mutant, planted},
@@ -33,12 +33,12 @@ impl Candidate {
         candidate
     }
 
-    /// Counts this member's own vote, with its current `Mark`.
+    /// Counts this member's own vote, with its current `DataLoss`.
     pub(crate) fn count_own(&mut self, local: &Local) {
-        let mark = local.promise.mark;
+        let data_loss = local.promise.data_loss;
         self.on_vote(
             local.me,
-            Vote { is_pre_vote: false, is_granted: true, is_up_to_date: true, mark },
+            Vote { is_pre_vote: false, is_granted: true, is_up_to_date: true, data_loss },
         );
     }
 
@@ -52,14 +52,14 @@ impl Candidate {
         if !vote.is_granted {
             return;
         }
-        self.granted.add(from, vote.mark);
+        self.granted.add(from, vote.data_loss);
         if vote.is_up_to_date || planted(Mutant::DisasterTakesAnyLog) {
             self.up_to_date.add(from);
         }
-        if vote.mark <= Mark::Tail {
+        if vote.data_loss <= DataLoss::Tail {
             self.lost_only_tail.add(from);
         }
-        if vote.mark == Mark::Accepted {
+        if vote.data_loss == DataLoss::Accepted {
             self.accepts_loss.add(from);
         }
     }

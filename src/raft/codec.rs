@@ -12,11 +12,11 @@
 //! ```
 
 use crate::{
-    entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot, Term},
+    entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot, Term},
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Vote},
 };
 use base::{
-    members::Map,
+    members::Configuration,
     record::fields::{Body as Out, Fields},
 };
 
@@ -29,12 +29,12 @@ impl Record {
         match self {
             Self::Commit(at) => put_position(out.u8(1), *at),
             Self::Entry { previous, entry } => put_entry(put_position(out.u8(2), *previous), entry),
-            Self::Promise(Promise { term, vote, mark }) => {
-                let out = out.u8(3).u64(term.0).u8(*mark as u8).flag(vote.is_some());
+            Self::Promise(Promise { term, vote, data_loss }) => {
+                let out = out.u8(3).u64(term.0).u8(*data_loss as u8).flag(vote.is_some());
                 vote.iter().fold(out, |out, vote| out.node(*vote))
             }
-            Self::Snapshot(Snapshot { last, map }) => {
-                put_position(out.u8(4), *last).rest(&map.encode())
+            Self::Snapshot(Snapshot { last, configuration }) => {
+                put_position(out.u8(4), *last).rest(&configuration.encode())
             }
         };
     }
@@ -47,13 +47,13 @@ impl Record {
             1 => Self::Commit(position(fields)?),
             2 => Self::Entry { previous: position(fields)?, entry: entry(fields)? },
             3 => {
-                let (term, mark) = (term(fields)?, mark(fields)?);
+                let (term, data_loss) = (term(fields)?, data_loss(fields)?);
                 let vote = if fields.flag()? { Some(fields.node()?) } else { None };
-                Self::Promise(Promise { term, vote, mark })
+                Self::Promise(Promise { term, vote, data_loss })
             }
             4 => Self::Snapshot(Snapshot {
                 last: position(fields)?,
-                map: Map::decode(fields.rest()?)?.into(),
+                configuration: Configuration::decode(fields.rest()?)?.into(),
             }),
             _ => return None,
         };
@@ -65,13 +65,13 @@ impl Message {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let out = Out::of(out).u64(self.term.0).u64(self.incarnation);
         match &self.body {
-            Body::Ack(Ack { durable, rejected, round, mark, fitness }) => {
+            Body::Ack(Ack { durable, rejected, round, data_loss, fitness }) => {
                 let rejected = rejected.map(|(index, hint)| (index.0, hint.0));
                 out.u8(1)
                     .u64(durable.0)
                     .maybe_pair(rejected)
                     .u64(round.0)
-                    .u8(*mark as u8)
+                    .u8(*data_loss as u8)
                     .u8(*fitness as u8)
             }
             Body::Append(Append { previous, entries, commit, shared, round, is_urgent }) => {
@@ -79,7 +79,7 @@ impl Message {
                 let out = entries.iter().fold(out, put_entry);
                 out.u64(commit.0).u64(shared.0).u64(round.0).flag(*is_urgent)
             }
-            Body::Ask { number, mark } => out.u8(3).u64(*number).u8(*mark as u8),
+            Body::Ask { number, data_loss } => out.u8(3).u64(*number).u8(*data_loss as u8),
             Body::Campaign(Campaign { is_pre_vote, is_disaster, last }) => {
                 put_position(out.u8(4).flag(*is_pre_vote).flag(*is_disaster), *last)
             }
@@ -88,9 +88,12 @@ impl Message {
                 out.u8(6).u64(*incarnation).u64(*number).u64(index.0)
             }
             Body::Stand => out.u8(7),
-            Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }) => {
-                out.u8(8).flag(*is_pre_vote).flag(*is_granted).flag(*is_up_to_date).u8(*mark as u8)
-            }
+            Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, data_loss }) => out
+                .u8(8)
+                .flag(*is_pre_vote)
+                .flag(*is_granted)
+                .flag(*is_up_to_date)
+                .u8(*data_loss as u8),
         };
     }
 
@@ -108,11 +111,11 @@ impl Message {
                     None
                 },
                 round: Round(fields.u64()?),
-                mark: mark(fields)?,
+                data_loss: data_loss(fields)?,
                 fitness: one_of(fields, [Fitness::Fit, Fitness::Reluctant, Fitness::Void])?,
             }),
             2 => Body::Append(append(fields, term)?),
-            3 => Body::Ask { number: fields.u64()?, mark: mark(fields)? },
+            3 => Body::Ask { number: fields.u64()?, data_loss: data_loss(fields)? },
             4 => Body::Campaign(Campaign {
                 is_pre_vote: fields.flag()?,
                 is_disaster: fields.flag()?,
@@ -129,7 +132,7 @@ impl Message {
                 is_pre_vote: fields.flag()?,
                 is_granted: fields.flag()?,
                 is_up_to_date: fields.flag()?,
-                mark: mark(fields)?,
+                data_loss: data_loss(fields)?,
             }),
             _ => return None,
         };
@@ -157,7 +160,7 @@ fn put_entry<'v>(out: Out<'v>, entry: &Entry) -> Out<'v> {
         Payload::Empty => out.u8(0).long(&[]),
         Payload::Data(bytes) => out.u8(1).long(bytes.own()),
         Payload::Piece(bytes) => out.u8(4).long(bytes.own()),
-        Payload::Map(map) => out.u8(2).long(&map.encode()),
+        Payload::Configuration(configuration) => out.u8(2).long(&configuration.encode()),
         Payload::Name { member, incarnation } => out.u8(3).u32(10).node(*member).u64(*incarnation),
     }
 }
@@ -168,7 +171,7 @@ fn entry(fields: &mut Fields<'_>) -> Option<Entry> {
         0 => Payload::Empty,
         1 => Payload::Data(body.rest()?.to_vec().into()),
         4 => Payload::Piece(body.rest()?.to_vec().into()),
-        2 => Payload::Map(Map::decode(body.rest()?)?.into()),
+        2 => Payload::Configuration(Configuration::decode(body.rest()?)?.into()),
         3 => Payload::Name { member: body.node()?, incarnation: body.u64()? },
         _ => return None,
     };
@@ -187,8 +190,8 @@ fn index(fields: &mut Fields<'_>) -> Option<Index> {
     fields.u64().filter(|index| *index <= NUMBER_MAX).map(Index)
 }
 
-fn mark(fields: &mut Fields<'_>) -> Option<Mark> {
-    one_of(fields, [Mark::None, Mark::Tail, Mark::Lost, Mark::Accepted])
+fn data_loss(fields: &mut Fields<'_>) -> Option<DataLoss> {
+    one_of(fields, [DataLoss::None, DataLoss::Tail, DataLoss::Lost, DataLoss::Accepted])
 }
 
 fn one_of<T: Copy, const N: usize>(fields: &mut Fields<'_>, all: [T; N]) -> Option<T> {

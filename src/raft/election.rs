@@ -5,7 +5,7 @@
 
 use crate::{
     candidate::{Candidate, Win},
-    entry::{Mark, Position, Promise, Term},
+    entry::{DataLoss, Position, Promise, Term},
     follower::Follower,
     leader::Leader,
     local::{Config, Local, Timer},
@@ -48,7 +48,7 @@ impl Raft {
     ) {
         let Local { me, config, connected, voters, fitness, .. } = &self.local;
         let is_before = |id: &NodeId| id < me && connected.contains(*id) && Some(*id) != led;
-        let rank = voters.map().voters().filter(is_before).count() as u64;
+        let rank = voters.configuration().voters().filter(is_before).count() as u64;
         let is_eager =
             (*fitness == Fitness::Fit && voters.keeps(*me)) || self.local.is_sole_voter();
         let delay = rank * config.stagger.0 + if is_eager { 0 } else { config.silence.0 };
@@ -66,8 +66,9 @@ impl Raft {
     /// committed.
     pub(crate) fn may_campaign(&self) -> bool {
         let local = &self.local;
-        let map = local.committed_map();
-        let voted_before = || map.voters().chain(map.candidates()).any(|id| id == local.me);
+        let configuration = local.committed_configuration();
+        let voted_before =
+            || configuration.voters().chain(configuration.candidates()).any(|id| id == local.me);
         local.fitness != Fitness::Void
             && (local.voters.has(local.me) || voted_before() || self.is_needed)
     }
@@ -98,7 +99,7 @@ impl Raft {
         self.local.promise.vote = Some(candidate);
         if is_disaster && self.local.is_recovering() {
             // If this disaster recovery start is interrupted, the next one needs no operator.
-            self.local.promise.mark = Mark::Accepted;
+            self.local.promise.data_loss = DataLoss::Accepted;
         }
     }
 
@@ -145,15 +146,16 @@ impl Raft {
             self.election_deadline =
                 self.election_deadline.map(|at| Timer(at.0.max(now + stagger)));
         }
-        let mark = self.local.promise.mark;
-        self.local.send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }));
+        let data_loss = self.local.promise.data_loss;
+        self.local
+            .send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, data_loss }));
     }
 
     /// Whether this member votes for the log that ends at `last` because its own log is damaged. A disaster recovery
     /// start can't use a damaged log, so it takes the next best one (L12). An empty log does not qualify: it is not
     /// worth giving up what is left of the damaged one.
     fn defers_to(&self, last: Position) -> bool {
-        self.is_damaged && self.local.promise.mark == Mark::Accepted && last.index.0 > 0
+        self.is_damaged && self.local.promise.data_loss == DataLoss::Accepted && last.index.0 > 0
     }
 
     pub(crate) fn on_vote(&mut self, now: Instant, from: NodeId, vote: Vote, rng: &mut Rng) {

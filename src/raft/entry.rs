@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use crate::bytes::{Bytes, join};
-use base::{members::Map, record::NodeId};
+use base::{members::Configuration, record::NodeId};
 
 /// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,8 +55,9 @@ pub enum Payload {
     /// The no-op entry with which a leader starts its term. Committing it also commits all entries of earlier terms.
     Empty,
     /// A new configuration. It takes effect when it is appended, whether or not it is committed.
-    Map(Arc<Map>),
-    /// Ends the recovery of this incarnation of a member: its [`Mark`] is removed once this entry is committed (L10).
+    Configuration(Arc<Configuration>),
+    /// Ends the recovery of this incarnation of a member: its [`DataLoss`] is removed once this entry is committed
+    /// (L10).
     Name { member: NodeId, incarnation: u64 },
 }
 
@@ -72,7 +73,7 @@ impl Entry {
         const OVERHEAD: u64 = 96;
         match &self.payload {
             Payload::Data(bytes) | Payload::Piece(bytes) => OVERHEAD + bytes.own().len() as u64,
-            Payload::Empty | Payload::Map(_) | Payload::Name { .. } => OVERHEAD,
+            Payload::Empty | Payload::Configuration(_) | Payload::Name { .. } => OVERHEAD,
         }
     }
 }
@@ -83,7 +84,7 @@ impl Entry {
 /// `Payload::Name` entry for it (L10), except in a set of two voters (L11). If too many members are recovering for
 /// that, all members together can elect the one with the most up-to-date log: a *disaster recovery start* (L12).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Mark {
+pub enum DataLoss {
     #[default]
     None,
     /// The member has lost at most what it had not synced. Such members need no operator for a disaster recovery start.
@@ -100,7 +101,7 @@ pub struct Promise {
     pub term: Term,
     /// The candidate for which this member has voted in `term`.
     pub vote: Option<NodeId>,
-    pub mark: Mark,
+    pub data_loss: DataLoss,
 }
 
 /// The metadata that Raft needs about the entries that a snapshot replaces.
@@ -108,7 +109,7 @@ pub struct Promise {
 pub struct Snapshot {
     pub last: Position,
     /// The configuration in force at `last`.
-    pub map: Arc<Map>,
+    pub configuration: Arc<Configuration>,
 }
 
 /// A record on the disk. At startup the records are replayed in the order in which they were written.

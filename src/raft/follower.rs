@@ -1,7 +1,7 @@
 //! The follower role: it accepts the entries of one leader, and acknowledges those that are durable.
 
 use crate::{
-    entry::{Index, Mark, Payload, Position},
+    entry::{DataLoss, Index, Payload, Position},
     local::{Local, Timer},
     message::{Ack, Append, Body, Fitness, Round},
 };
@@ -139,11 +139,11 @@ impl Follower {
         let durable = self.matched.min(on_disk);
         if std::mem::take(&mut self.owes_ack) || durable > self.acked {
             self.acked = durable;
-            let (rejected, mark, fitness) =
-                (self.rejected.take(), local.promise.mark, local.fitness);
+            let (rejected, data_loss, fitness) =
+                (self.rejected.take(), local.promise.data_loss, local.fitness);
             local.send(
                 leader,
-                Body::Ack(Ack { durable, rejected, round: self.round, mark, fitness }),
+                Body::Ack(Ack { durable, rejected, round: self.round, data_loss, fitness }),
             );
         }
     }
@@ -159,7 +159,7 @@ pub(crate) fn has_recovered(local: &Local, recovery_entry: Index) -> bool {
 /// Ends this member's recovery. It may have voted in this term and forgotten it, so it votes only from the next term
 /// on.
 pub(crate) const fn end_recovery(local: &mut Local) {
-    local.promise.mark = Mark::None;
+    local.promise.data_loss = DataLoss::None;
     if local.promise.vote.is_none() {
         local.promise.vote = Some(local.me);
     }

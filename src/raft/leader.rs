@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
-    entry::{Index, Mark, Payload},
+    entry::{DataLoss, Index, Payload},
     follower::{end_recovery, has_recovered},
     local::{Local, Timer},
     message::{Ack, Append, Body, Fitness, Round},
@@ -11,7 +11,7 @@ use crate::{
     voters::{Tally, Voters},
 };
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     probe::{Mutant, planted},
     record::NodeId,
     time::{Earliest, Instant, Millis},
@@ -53,7 +53,7 @@ struct PendingRead {
     id: NodeId,
     incarnation: u64,
     number: u64,
-    mark: Mark,
+    data_loss: DataLoss,
     /// The first confirmation round that starts after the request arrived.
     round: Round,
 }
@@ -81,9 +81,10 @@ impl Leader {
         let last = local.log.last().index;
         let peers = local.peers().map(|id| Progress::new(now, id, last)).collect();
         // After a rescue the configuration in force is in no member's log, so it becomes the first entry.
-        let (_, logged) = local.log.map_at(last);
-        let map = Some(Arc::clone(local.voters.map())).filter(|map| map != logged);
-        let first = local.append(map.map_or(Payload::Empty, Payload::Map));
+        let (_, logged) = local.log.configuration_at(last);
+        let configuration = Some(Arc::clone(local.voters.configuration()))
+            .filter(|configuration| configuration != logged);
+        let first = local.append(configuration.map_or(Payload::Empty, Payload::Configuration));
         Self {
             peers,
             first,
@@ -145,16 +146,23 @@ impl Leader {
         self.peers.iter().filter_map(|peer| peer.pinned).chain(behind).min()
     }
 
-    pub(crate) fn propose_map(&mut self, local: &mut Local, map: &Map) -> Result<Index, Refused> {
-        let next = Voters::of(Arc::new(map.clone()));
+    pub(crate) fn propose_configuration(
+        &mut self,
+        local: &mut Local,
+        configuration: &Configuration,
+    ) -> Result<Index, Refused> {
+        let next = Voters::of(Arc::new(configuration.clone()));
         let is_safe = local.voters.may_precede(&next) || planted(Mutant::SkipsJointMap);
-        if map.epoch != local.voters.map().epoch + 1 || !is_safe {
+        if configuration.epoch != local.voters.configuration().epoch + 1 || !is_safe {
             return Err(Refused::NotNext);
         }
-        if !self.has_committed(local) || !local.is_map_committed() || self.is_transferring() {
+        if !self.has_committed(local)
+            || !local.is_configuration_committed()
+            || self.is_transferring()
+        {
             return Err(Refused::Busy);
         }
-        Ok(self.append_for_all(local, Payload::Map(Arc::clone(next.map()))))
+        Ok(self.append_for_all(local, Payload::Configuration(Arc::clone(next.configuration()))))
     }
 
     /// Starts a leadership transfer to a voter, which takes over once it has the whole log. Returns false if that voter
@@ -196,14 +204,14 @@ impl Leader {
         id: NodeId,
         incarnation: u64,
         number: u64,
-        mark: Mark,
+        data_loss: DataLoss,
     ) {
         if self.pending_reads.len() < PENDING_READS_MAX && self.peer(id).is_some() {
             self.pending_reads.push_back(PendingRead {
                 id,
                 incarnation,
                 number,
-                mark,
+                data_loss,
                 round: Round(self.round.0 + 1),
             });
         }
@@ -252,7 +260,7 @@ impl Leader {
     }
 
     pub(crate) fn end_turn(&mut self, now: Instant, local: &mut Local) {
-        self.follow_map(now, local);
+        self.follow_configuration(now, local);
         self.advance(local);
         self.append_recovery_entries(now, local);
         self.answer_pending_reads(local);
@@ -299,7 +307,7 @@ impl Leader {
         self.run_transfer(now, local);
     }
 
-    fn follow_map(&mut self, now: Instant, local: &Local) {
+    fn follow_configuration(&mut self, now: Instant, local: &Local) {
         if !local.peers().eq(self.peers.iter().map(|peer| peer.id)) {
             let known = |id| self.peer(id).cloned();
             let new = |id| Progress::new(now, id, local.log.last().index);
@@ -346,9 +354,9 @@ impl Leader {
             return;
         }
         let mut pending_reads = std::mem::take(&mut self.pending_reads);
-        pending_reads.retain(|&PendingRead { id, incarnation, number, mark, round }| {
+        pending_reads.retain(|&PendingRead { id, incarnation, number, data_loss, round }| {
             let mut tally = self.tally(local, true, |peer| peer.round >= round);
-            tally.add(id, mark);
+            tally.add(id, data_loss);
             let is_confirmed =
                 self.is_quorum(local, tally) || planted(Mutant::ReadIndexUnconfirmed);
             if is_confirmed {
@@ -368,7 +376,8 @@ impl Leader {
                 local.connected.without(chosen).contains(id) && local.voters.all().contains(id)
             };
             let left = self.peers.iter().filter(|peer| is_left(peer.id));
-            let Some(next) = left.max_by_key(|peer| (peer.mark == Mark::None, peer.round)) else {
+            let Some(next) = left.max_by_key(|peer| (peer.data_loss == DataLoss::None, peer.round))
+            else {
                 break;
             };
             chosen.add(next.id);
@@ -412,9 +421,9 @@ impl Leader {
         self.peers
             .iter()
             .filter(|peer| says_yes(peer))
-            .for_each(|peer| tally.add(peer.id, peer.mark));
+            .for_each(|peer| tally.add(peer.id, peer.data_loss));
         if with_own {
-            tally.add(local.me, local.promise.mark);
+            tally.add(local.me, local.promise.data_loss);
         }
         tally
     }
@@ -428,7 +437,7 @@ impl Leader {
 
 /// Whether a follower could lead, and would have the whole log soon.
 fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
-    (peer.mark, peer.fitness) == (Mark::None, Fitness::Fit)
+    (peer.data_loss, peer.fitness) == (DataLoss::None, Fitness::Fit)
         && peer.is_replicating()
         && !peer.lacks_dropped(&local.log)
         && local.connected.contains(peer.id)

@@ -7,13 +7,13 @@ use std::{
 };
 
 use crate::{
-    entry::{Entry, Index, Mark, Payload, Position, Promise, Record, Snapshot},
+    entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot},
     log::Log,
     message::{Body, Fitness, Message},
     voters::Voters,
 };
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
@@ -61,7 +61,7 @@ pub(crate) struct Local {
     /// The configuration by which quorums are counted: the newest among `known` and those in the log.
     pub(crate) voters: Voters,
     /// The newest configuration that the application knows to be in force.
-    known: Arc<Map>,
+    known: Arc<Configuration>,
     /// The term, vote and mark that were last handed to the disk. `synced` has those that were last synced.
     writing: Promise,
     synced: Promise,
@@ -72,17 +72,20 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    pub(crate) fn new(me: NodeId, map: Arc<Map>, config: Config) -> Self {
+    pub(crate) fn new(me: NodeId, configuration: Arc<Configuration>, config: Config) -> Self {
         Self {
             me,
             incarnation: 0,
             config,
             promise: Promise::default(),
-            log: Log::new(Snapshot { last: Position::default(), map: Arc::clone(&map) }),
+            log: Log::new(Snapshot {
+                last: Position::default(),
+                configuration: Arc::clone(&configuration),
+            }),
             fitness: Fitness::Fit,
             connected: Votes::default(),
-            voters: Voters::of(Arc::clone(&map)),
-            known: map,
+            voters: Voters::of(Arc::clone(&configuration)),
+            known: configuration,
             writing: Promise::default(),
             synced: Promise::default(),
             written_commit: Index(0),
@@ -92,12 +95,12 @@ impl Local {
     }
 
     pub(crate) fn is_recovering(&self) -> bool {
-        self.promise.mark != Mark::None
+        self.promise.data_loss != DataLoss::None
     }
 
     /// Returns the other members, including learners.
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
-        self.voters.map().those(|member| member.id != self.me)
+        self.voters.configuration().those(|member| member.id != self.me)
     }
 
     /// Whether this member is the only voter, so that its own disk is a quorum.
@@ -105,35 +108,35 @@ impl Local {
         self.voters.all() == Votes::from_iter([self.me])
     }
 
-    pub(crate) fn learn(&mut self, map: &Map) {
-        if map.epoch > self.known.epoch {
-            self.known = Arc::new(map.clone());
+    pub(crate) fn learn(&mut self, configuration: &Configuration) {
+        if configuration.epoch > self.known.epoch {
+            self.known = Arc::new(configuration.clone());
             self.update_voters();
         }
     }
 
     /// Updates `voters` to the newest configuration. Must be called after the log has changed.
     pub(crate) fn update_voters(&mut self) {
-        let (_, logged) = self.log.map_at(self.log.last().index);
+        let (_, logged) = self.log.configuration_at(self.log.last().index);
         let newest = if logged.epoch > self.known.epoch { logged } else { &self.known };
-        if !Arc::ptr_eq(newest, self.voters.map()) {
+        if !Arc::ptr_eq(newest, self.voters.configuration()) {
             self.voters = Voters::of(Arc::clone(newest));
         }
     }
 
     /// Returns the newest configuration that is known to be committed.
-    pub(crate) fn committed_map(&self) -> &Arc<Map> {
-        let (_, logged) = self.log.map_at(self.log.commit());
+    pub(crate) fn committed_configuration(&self) -> &Arc<Configuration> {
+        let (_, logged) = self.log.configuration_at(self.log.commit());
         if logged.epoch > self.known.epoch { logged } else { &self.known }
     }
 
-    pub(crate) fn is_map_committed(&self) -> bool {
-        self.committed_map().epoch == self.voters.map().epoch
+    pub(crate) fn is_configuration_committed(&self) -> bool {
+        self.committed_configuration().epoch == self.voters.configuration().epoch
     }
 
     /// Appends an entry of this member's term.
     pub(crate) fn append(&mut self, payload: Payload) -> Index {
-        let is_map = matches!(payload, Payload::Map(_));
+        let is_map = matches!(payload, Payload::Configuration(_));
         let index = self.log.push(Entry { term: self.promise.term, payload });
         if is_map {
             self.update_voters();
@@ -221,7 +224,7 @@ impl Local {
             && self.log.size(first, last.index.next()) <= room
         {
             // A member that forgot a configuration could begin a disaster recovery start among long-replaced voters.
-            must_sync |= matches!(entry.payload, Payload::Map(_));
+            must_sync |= matches!(entry.payload, Payload::Configuration(_));
             emit(&Record::Entry { previous: last, entry: entry.clone() });
             last = Position { term: entry.term, index: last.index.next() };
         }

@@ -15,7 +15,7 @@ use crate::{
     terms::Terms,
 };
 use base::{
-    members::Map,
+    members::Configuration,
     probe::{Mutant, planted},
 };
 
@@ -29,7 +29,7 @@ pub(crate) struct Log {
     /// The cumulative size of the entries up to `base`.
     dropped: u64,
     /// The configurations in `entries` with their indexes, oldest first.
-    maps: Vec<(Index, Arc<Map>)>,
+    configurations: Vec<(Index, Arc<Configuration>)>,
     /// The index of the last piece that was appended. It may have been removed since.
     last_piece: Index,
     commit: Index,
@@ -45,7 +45,7 @@ impl Log {
             base,
             entries: VecDeque::new(),
             dropped: 0,
-            maps: Vec::new(),
+            configurations: Vec::new(),
             last_piece: Index(0),
             commit: at,
             written: at,
@@ -129,9 +129,11 @@ impl Log {
     }
 
     /// Returns the index and the contents of the newest configuration at or before `index`.
-    pub(crate) fn map_at(&self, index: Index) -> (Index, &Arc<Map>) {
-        let newest = self.maps.iter().rev().find(|(at, _)| *at <= index);
-        newest.map_or((self.base.last.index, &self.base.map), |(at, map)| (*at, map))
+    pub(crate) fn configuration_at(&self, index: Index) -> (Index, &Arc<Configuration>) {
+        let newest = self.configurations.iter().rev().find(|(at, _)| *at <= index);
+        newest.map_or((self.base.last.index, &self.base.configuration), |(at, configuration)| {
+            (*at, configuration)
+        })
     }
 
     pub(crate) const fn last_piece(&self) -> Index {
@@ -156,8 +158,8 @@ impl Log {
         } else if index.previous() <= self.last_piece {
             entry.join_pieces(self.entries.iter_mut().rev().map(|(entry, _)| entry));
         }
-        if let Payload::Map(map) = &entry.payload {
-            self.maps.push((index, Arc::clone(map)));
+        if let Payload::Configuration(configuration) = &entry.payload {
+            self.configurations.push((index, Arc::clone(configuration)));
         }
         let sum = self.entries.back().map_or(self.dropped, |(_, sum)| *sum) + entry.size();
         self.entries.push_back((entry, sum));
@@ -168,7 +170,7 @@ impl Log {
     pub(crate) fn truncate(&mut self, kept: Index) {
         assert!(kept >= self.commit, "a committed entry stays");
         self.entries.truncate((kept.0 - self.base.last.index.0) as usize);
-        self.maps.retain(|(at, _)| *at <= kept);
+        self.configurations.retain(|(at, _)| *at <= kept);
         (self.written, self.durable) = (self.written.min(kept), self.durable.min(kept));
     }
 
@@ -196,9 +198,9 @@ impl Log {
         debug_assert!(self.base.last.index <= self.commit.min(self.durable));
         self.terms.push(self.base.last, terms_kept);
         self.dropped = sum;
-        if let Payload::Map(map) = entry.payload {
-            self.base.map = map;
-            self.maps.remove(0);
+        if let Payload::Configuration(configuration) = entry.payload {
+            self.base.configuration = configuration;
+            self.configurations.remove(0);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{fmt, mem::discriminant};
 
-use crate::entry::{Entry, Index, Mark, Position, Term};
+use crate::entry::{DataLoss, Entry, Index, Position, Term};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
@@ -20,7 +20,7 @@ pub enum Body {
     /// A follower asks for a read index (L5).
     Ask {
         number: u64,
-        mark: Mark,
+        data_loss: DataLoss,
     },
     Campaign(Campaign),
     /// The reply to a message of an earlier term. It tells the sender the current term.
@@ -81,7 +81,7 @@ pub struct Ack {
     /// which the logs may match.
     pub rejected: Option<(Index, Index)>,
     pub round: Round,
-    pub mark: Mark,
+    pub data_loss: DataLoss,
     pub fitness: Fitness,
 }
 
@@ -119,7 +119,7 @@ pub struct Vote {
     /// Whether the candidate's log is at least as up to date as the voter's. A recovering voter grants its vote even if
     /// not (L11).
     pub is_up_to_date: bool,
-    pub mark: Mark,
+    pub data_loss: DataLoss,
 }
 
 /// The error for a record or message that no correct member produces.

@@ -1,7 +1,7 @@
 //! What a leader knows about one follower, and which entries it sends to that follower next.
 
 use crate::{
-    entry::{Entry, Index, Mark, Position},
+    entry::{DataLoss, Entry, Index, Position},
     local::Timer,
     log::Log,
     message::{Ack, Fitness, Round},
@@ -17,7 +17,7 @@ pub(crate) struct Progress {
     pub(crate) id: NodeId,
     /// The follower's newest incarnation that has answered; 0 before the first answer.
     pub(crate) incarnation: u64,
-    pub(crate) mark: Mark,
+    pub(crate) data_loss: DataLoss,
     pub(crate) fitness: Fitness,
     /// The index up to which the follower is known to have the leader's log on disk.
     pub(crate) matched: Index,
@@ -59,7 +59,7 @@ impl Progress {
         Self {
             id,
             incarnation: 0,
-            mark: Mark::None,
+            data_loss: DataLoss::None,
             fitness: Fitness::Fit,
             matched: Index(0),
             round: Round(0),
@@ -111,7 +111,9 @@ impl Progress {
         let is_spent = |(index, at): (Index, Timer)| {
             index <= commit.min(self.matched) && at.0 + timeout <= self.last_received.0
         };
-        self.mark != Mark::None && self.is_replicating() && self.recovery_entry.is_none_or(is_spent)
+        self.data_loss != DataLoss::None
+            && self.is_replicating()
+            && self.recovery_entry.is_none_or(is_spent)
     }
 
     /// Returns the index of the snapshot that the follower is being sent.
@@ -146,15 +148,15 @@ impl Progress {
         if incarnation < self.incarnation && !planted(Mutant::OldAcksCount) {
             return;
         }
-        let has_lost = ack.mark != Mark::None && self.mark == Mark::None;
+        let has_lost = ack.data_loss != DataLoss::None && self.data_loss == DataLoss::None;
         if self.incarnation != 0 && (incarnation > self.incarnation || has_lost) {
             // The follower may have lost what it acknowledged before (L10).
             (self.matched, self.round, self.recovery_entry) = (Index(0), Round(0), None);
             self.probe();
         }
         self.incarnation = self.incarnation.max(incarnation);
-        (self.mark, self.fitness, self.last_received) =
-            (ack.mark, ack.fitness, Timer(now.max(self.last_received.0)));
+        (self.data_loss, self.fitness, self.last_received) =
+            (ack.data_loss, ack.fitness, Timer(now.max(self.last_received.0)));
         self.round = self.round.max(ack.round);
         self.matched = self.matched.max(ack.durable);
         match (self.flow, ack.rejected) {

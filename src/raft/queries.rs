@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    entry::{Entry, Index, Mark, Position, Promise, Snapshot, Term},
+    entry::{DataLoss, Entry, Index, Position, Promise, Snapshot, Term},
     leader::Leader,
     message::Round,
     raft::{Raft, Role},
@@ -11,7 +11,7 @@ use crate::{
     voters::Tally,
 };
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     record::NodeId,
 };
 
@@ -137,18 +137,21 @@ impl Raft {
     #[must_use]
     pub fn snapshot(&self, index: Index) -> Option<Snapshot> {
         let log = &self.local.log;
-        Some(Snapshot { last: log.position(index)?, map: Arc::clone(log.map_at(index).1) })
+        Some(Snapshot {
+            last: log.position(index)?,
+            configuration: Arc::clone(log.configuration_at(index).1),
+        })
     }
 
     /// Returns the configuration by which this member counts quorums. It may be uncommitted.
     #[must_use]
-    pub fn map(&self) -> &Map {
-        self.local.voters.map()
+    pub fn configuration(&self) -> &Configuration {
+        self.local.voters.configuration()
     }
 
     #[must_use]
-    pub fn committed_map(&self) -> &Map {
-        self.local.committed_map()
+    pub fn committed_configuration(&self) -> &Configuration {
+        self.local.committed_configuration()
     }
 
     /// Whether this member and those that it is connected to could form a quorum.
@@ -173,11 +176,11 @@ impl Raft {
         self.read_requests.readable()
     }
 
-    /// In a leader: returns each follower's id, the index up to which it has the log on disk, and its `Mark`.
-    pub fn followers(&self) -> impl Iterator<Item = (NodeId, Index, Mark)> {
+    /// In a leader: returns each follower's id, the index up to which it has the log on disk, and its `DataLoss`.
+    pub fn followers(&self) -> impl Iterator<Item = (NodeId, Index, DataLoss)> {
         self.as_leader()
             .into_iter()
             .flat_map(|leader| &leader.peers)
-            .map(|peer| (peer.id, peer.matched, peer.mark))
+            .map(|peer| (peer.id, peer.matched, peer.data_loss))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     bytes::Bytes,
     candidate::Candidate,
-    entry::{Index, Mark, Payload, Position, Record, Snapshot, Term},
+    entry::{DataLoss, Index, Payload, Position, Record, Snapshot, Term},
     follower::Follower,
     leader::{Leader, Refused},
     local::{Config, Local, Timer},
@@ -14,7 +14,7 @@ use crate::{
     read_requests::{Question, ReadRequests},
 };
 use base::{
-    members::Map,
+    members::Configuration,
     probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
@@ -50,11 +50,11 @@ pub(crate) enum Role {
 
 /// Startup.
 impl Raft {
-    /// Creates a member with an empty log. `map` is the newest configuration that is known to be in force.
+    /// Creates a member with an empty log. `configuration` is the newest configuration that is known to be in force.
     #[must_use]
-    pub fn new(me: NodeId, map: &Map, config: Config) -> Self {
+    pub fn new(me: NodeId, configuration: &Configuration, config: Config) -> Self {
         Self {
-            local: Local::new(me, Arc::new(map.clone()), config),
+            local: Local::new(me, Arc::new(configuration.clone()), config),
             role: Role::Follower(Follower::default()),
             pre_vote: None,
             election_deadline: None,
@@ -102,17 +102,17 @@ impl Raft {
     }
 
     /// Marks this member as recovering: it may have lost entries that it acknowledged, or votes that it cast.
-    pub fn set_mark(&mut self, now: Instant, mark: Mark, rng: &mut Rng) {
-        if mark > self.local.promise.mark {
-            self.local.promise.mark = mark;
+    pub fn set_data_loss(&mut self, now: Instant, data_loss: DataLoss, rng: &mut Rng) {
+        if data_loss > self.local.promise.data_loss {
+            self.local.promise.data_loss = data_loss;
             self.follow(now, self.local.promise.term, rng);
         }
     }
 
     /// Reports a configuration that the application knows to be in force: it is committed, or an operator has rescued
     /// the cluster with it.
-    pub fn learn_map(&mut self, map: &Map) {
-        self.local.learn(map);
+    pub fn learn_configuration(&mut self, configuration: &Configuration) {
+        self.local.learn(configuration);
     }
 
     /// Reports that the disk lacks a part of the snapshot that the log starts from, so this member can never lead with
@@ -226,8 +226,8 @@ impl Raft {
             }
             (Body::Append(_), Role::Leader(_)) => return Err(Unfit("two leaders in one term")),
             (Body::Append(append), _) => return self.on_append(now, from, append, rng),
-            (Body::Ask { number, mark }, Role::Leader(leader)) => {
-                leader.on_read_request(from, incarnation, number, mark)
+            (Body::Ask { number, data_loss }, Role::Leader(leader)) => {
+                leader.on_read_request(from, incarnation, number, data_loss)
             }
             (Body::Campaign(campaign), _) => self.on_campaign(now, from, campaign, rng),
             (Body::ReadIndex { incarnation, number, index }, Role::Follower(follower)) => {
@@ -287,13 +287,16 @@ impl Raft {
                     follower.leader.filter(|leader| self.local.connected.contains(*leader))
                     && let Some(Question(number)) = self.read_requests.poll()
                 {
-                    self.local.send(leader, Body::Ask { number, mark: self.local.promise.mark });
+                    self.local.send(
+                        leader,
+                        Body::Ask { number, data_loss: self.local.promise.data_loss },
+                    );
                 }
             }
             Role::Leader(leader) => {
                 leader.end_turn(now, &mut self.local);
                 let is_removed = !self.local.voters.has(self.local.me)
-                    && self.local.is_map_committed()
+                    && self.local.is_configuration_committed()
                     && leader.has_committed(&self.local);
                 if is_removed || !leader.has_quorum(now, &self.local) {
                     self.follow(now, self.local.promise.term, rng);
@@ -365,9 +368,12 @@ impl Raft {
     ///
     /// # Errors
     /// If this member can't append it now.
-    pub fn propose_map(&mut self, map: &Map) -> Result<Index, Refused> {
+    pub fn propose_configuration(
+        &mut self,
+        configuration: &Configuration,
+    ) -> Result<Index, Refused> {
         let Role::Leader(leader) = &mut self.role else { return Err(Refused::NotLeader) };
-        leader.propose_map(&mut self.local, map)
+        leader.propose_configuration(&mut self.local, configuration)
     }
 
     /// In a leader: requests a confirmation round, and returns its number. Once that round is

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::entry::Mark;
+use crate::entry::DataLoss;
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     probe::{Mutant, planted},
     record::NodeId,
 };
@@ -12,7 +12,7 @@ use base::{
 /// A configuration with its old and new sets of voters. The two sets differ only in a joint configuration.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Voters {
-    map: Arc<Map>,
+    configuration: Arc<Configuration>,
     sets: [Votes; 2],
 }
 
@@ -24,8 +24,8 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    pub(crate) fn add(&mut self, member: NodeId, mark: Mark) {
-        let counts = mark == Mark::None || planted(Mutant::MarkedCounts);
+    pub(crate) fn add(&mut self, member: NodeId, data_loss: DataLoss) {
+        let counts = data_loss == DataLoss::None || planted(Mutant::MarkedCounts);
         if counts { &mut self.intact } else { &mut self.recovering }.add(member);
     }
 
@@ -36,12 +36,15 @@ impl Tally {
 }
 
 impl Voters {
-    pub(crate) fn of(map: Arc<Map>) -> Self {
-        Self { sets: [map.voters().collect(), map.candidates().collect()], map }
+    pub(crate) fn of(configuration: Arc<Configuration>) -> Self {
+        Self {
+            sets: [configuration.voters().collect(), configuration.candidates().collect()],
+            configuration,
+        }
     }
 
-    pub(crate) const fn map(&self) -> &Arc<Map> {
-        &self.map
+    pub(crate) const fn configuration(&self) -> &Arc<Configuration> {
+        &self.configuration
     }
 
     pub(crate) const fn all(&self) -> Votes {
@@ -49,12 +52,12 @@ impl Voters {
     }
 
     pub(crate) fn has(&self, member: NodeId) -> bool {
-        self.all().contains(member) && self.map.get(member).is_some()
+        self.all().contains(member) && self.configuration.get(member).is_some()
     }
 
     /// Whether a member is a voter that is not being removed.
     pub(crate) fn keeps(&self, member: NodeId) -> bool {
-        self.has(member) && self.map.get(member).is_some_and(|member| member.stays())
+        self.has(member) && self.configuration.get(member).is_some_and(|member| member.stays())
     }
 
     /// Whether the tally is a quorum: the members that are not recovering must be a majority of each set (L10). In a
@@ -89,13 +92,13 @@ mod tests {
     /// a member that has lost nothing.
     #[test]
     fn any_two_quorums_share_an_unmarked_member() {
-        let map = Arc::new(base::members::Members::single(1).map().clone());
+        let configuration = Arc::new(base::members::Members::single(1).configuration().clone());
         let sets = subsets().skip(1).flat_map(|old| subsets().skip(1).map(move |new| [old, new]));
         let mut pairs = 0;
         for (sets, recovering) in
             sets.flat_map(|sets| subsets().map(move |recovering| (sets, recovering)))
         {
-            let voters = Voters { map: Arc::clone(&map), sets };
+            let voters = Voters { configuration: Arc::clone(&configuration), sets };
             let earlier = subsets().filter(|yes| {
                 voters.is_quorum(Tally { intact: *yes, recovering: Votes::default() })
             });

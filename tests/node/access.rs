@@ -12,7 +12,7 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use node::{
-    Access, Addresses, Append, Connected, ImagePart, LinkId, Node, NodeConfig, Origin, Proof,
+    Access, Addresses, Append, CheckpointPart, Connected, LinkId, Node, NodeConfig, Origin, Proof,
     conn::Connection,
     turn::{Appended, Storage, Transport, finish_turn},
 };
@@ -56,23 +56,23 @@ impl Storage for NoDisk {
         Appended::Durable
     }
 
-    fn has_image_room(&self) -> bool {
+    fn has_checkpoint_room(&self) -> bool {
         false
     }
 
-    fn write_image(&mut self, _part: ImagePart<'_>) {}
+    fn write_snapshot(&mut self, _part: CheckpointPart<'_>) {}
 
     fn set_recovered(&mut self) {}
 }
 
-struct Bench {
+struct Fixture {
     node: Node,
     wires: Wires,
     now: Now,
     links: u32,
 }
 
-impl Bench {
+impl Fixture {
     fn new(access: Access, password: Option<&[u8]>) -> Self {
         let now = Now { mono: Instant::ZERO, wall_ms: 1_700_000_000_000 };
         let config = NodeConfig {
@@ -124,36 +124,36 @@ impl Bench {
 /// With `--tls-clients required` the default user need not have a password.
 #[test]
 fn a_certificate_does_not_lead_to_the_default_user() {
-    let mut bench = Bench::new(Access::default(), None);
-    let operator = bench.open(HERE, None);
+    let mut fixture = Fixture::new(Access::default(), None);
+    let operator = fixture.open(HERE, None);
     let users = b"ACL SETUSER joe on +acl|whoami\nACL SETUSER ann on >pw +@all\nACL SETUSER off\n";
-    assert_eq!(bench.ask(operator, users), "OK\nOK\nOK\n");
-    let joe = bench.open(ELSEWHERE, Some(&Proof::User("joe".into())));
-    assert_eq!(bench.ask(joe, b"RESET\nACL WHOAMI\n"), "RESET\njoe\n");
+    assert_eq!(fixture.ask(operator, users), "OK\nOK\nOK\n");
+    let joe = fixture.open(ELSEWHERE, Some(&Proof::User("joe".into())));
+    assert_eq!(fixture.ask(joe, b"RESET\nACL WHOAMI\n"), "RESET\njoe\n");
     for request in [&b"AUTH default x\n"[..], b"HELLO 2 AUTH default x\n"] {
-        assert_eq!(bench.ask(joe, request), "");
-        (0..2).for_each(|_| bench.advance(Millis(250)));
-        let found = bench.ask(joe, b"ACL WHOAMI\n");
+        assert_eq!(fixture.ask(joe, request), "");
+        (0..2).for_each(|_| fixture.advance(Millis(250)));
+        let found = fixture.ask(joe, b"ACL WHOAMI\n");
         assert!(found.starts_with("WRONGPASS") && found.ends_with("\njoe\n"), "{found}");
     }
-    assert_eq!(bench.ask(joe, b"AUTH ann pw\nACL WHOAMI\n"), "OK\nann\n");
+    assert_eq!(fixture.ask(joe, b"AUTH ann pw\nACL WHOAMI\n"), "OK\nann\n");
     for name in ["off", "unknown"] {
-        let link = bench.open(HERE, Some(&Proof::User(name.into())));
-        assert!(bench.ask(link, b"RESET\nPING\n").starts_with("RESET\nNOAUTH"), "{name}");
+        let link = fixture.open(HERE, Some(&Proof::User(name.into())));
+        assert!(fixture.ask(link, b"RESET\nPING\n").starts_with("RESET\nNOAUTH"), "{name}");
     }
 }
 
 #[test]
 fn refused_requests_show_no_passwords() {
-    let mut bench = Bench::new(Access::default(), None);
-    let link = bench.open(HERE, None);
-    let mut shown = bench.ask(
+    let mut fixture = Fixture::new(Access::default(), None);
+    let link = fixture.open(HERE, None);
+    let mut shown = fixture.ask(
         link,
         b"CONFIG SET slowlog-log-slower-than 0\nCONFIG SET masterauth sesame\nCOMMAND GETKEYS AUTH sesame\n\
           ACL SETUSER x (>sesame)\nACL SETUSER x (>sesame\nACL SETUSER x '#sesame'\nSLOWLOG GET\n",
     );
-    (0..10).for_each(|_| bench.advance(Millis(1)));
-    shown += &bench.ask(link, b"PING\n");
+    (0..10).for_each(|_| fixture.advance(Millis(1)));
+    shown += &fixture.ask(link, b"PING\n");
     assert!(shown.contains("GETKEYS") && !shown.contains("sesame"), "{shown}");
 }
 
@@ -168,24 +168,24 @@ fn an_open_node_serves_only_its_own_machine() {
         (ELSEWHERE, None, Access { trusts_network: true, ..closed }, "PONG"),
     ];
     for (from, proof, access, reply) in cases {
-        let mut bench = Bench::new(access, None);
-        let link = bench.open(from, proof.as_ref());
-        let found = bench.ask(link, b"PING\n");
+        let mut fixture = Fixture::new(access, None);
+        let link = fixture.open(from, proof.as_ref());
+        let found = fixture.ask(link, b"PING\n");
         assert!(found.starts_with(reply), "{from} {proof:?} {access:?}: {found}");
     }
-    let mut bench = Bench::new(closed, Some(PASSWORD));
-    let link = bench.open(ELSEWHERE, None);
-    assert!(bench.ask(link, b"GET a\n").starts_with("NOAUTH"));
-    assert_eq!(bench.ask(link, b"AUTH secret\nPING\n"), "OK\nPONG\n");
+    let mut fixture = Fixture::new(closed, Some(PASSWORD));
+    let link = fixture.open(ELSEWHERE, None);
+    assert!(fixture.ask(link, b"GET a\n").starts_with("NOAUTH"));
+    assert_eq!(fixture.ask(link, b"AUTH secret\nPING\n"), "OK\nPONG\n");
 }
 
 #[test]
 fn a_client_of_another_machine_that_came_while_the_log_was_read_is_refused_too() {
-    let mut bench = Bench::new(Access::default(), None);
+    let mut fixture = Fixture::new(Access::default(), None);
     let addresses = Addresses { from: (ELSEWHERE, 5000).into(), to: (HERE, 9000).into() };
     let links = vec![(LinkId(0), addresses, Some(Box::new(Connection::new())))];
-    bench.node.handle_connected(bench.now, Connected { links, count: 1 });
-    let found = bench.ask(0, b"PING\n");
+    fixture.node.handle_connected(fixture.now, Connected { links, count: 1 });
+    let found = fixture.ask(0, b"PING\n");
     assert!(found.starts_with("-DENIED"), "{found}");
 }
 
@@ -194,9 +194,9 @@ fn an_administrator_needs_no_password_where_clients_have_certificates() {
     for (asks_certificates, reply) in
         [(true, "OK\nOK\n"), (false, "OK\nERR this would leave no user")]
     {
-        let mut bench = Bench::new(Access { asks_certificates, ..Access::default() }, None);
-        let link = bench.open(HERE, None);
-        let found = bench.ask(link, b"ACL SETUSER joe on +@all\nACL SETUSER default off\n");
+        let mut fixture = Fixture::new(Access { asks_certificates, ..Access::default() }, None);
+        let link = fixture.open(HERE, None);
+        let found = fixture.ask(link, b"ACL SETUSER joe on +@all\nACL SETUSER default off\n");
         assert!(found.starts_with(reply), "{found}");
     }
 }
@@ -207,44 +207,44 @@ fn only_a_proved_link_may_speak_as_a_member() {
     for (proof, accepted) in
         [(None, false), (Some(Proof::User("default".into())), false), (Some(Proof::Member), true)]
     {
-        let mut bench = Bench::new(access, None);
-        let link = bench.open(HERE, proof.as_ref());
-        bench.ask(link, &[0]);
-        assert_eq!(bench.node.takes_for_member(LinkId(link)), accepted, "{proof:?}");
-        assert_eq!(bench.wires.closed.is_empty(), accepted, "{proof:?}");
+        let mut fixture = Fixture::new(access, None);
+        let link = fixture.open(HERE, proof.as_ref());
+        fixture.ask(link, &[0]);
+        assert_eq!(fixture.node.takes_for_member(LinkId(link)), accepted, "{proof:?}");
+        assert_eq!(fixture.wires.closed.is_empty(), accepted, "{proof:?}");
     }
 }
 
 #[test]
 fn strangers_have_little_time_and_leave_room() {
-    let mut bench = Bench::new(Access::default(), Some(PASSWORD));
-    let friend = bench.open(ELSEWHERE, None);
-    assert_eq!(bench.ask(friend, b"AUTH secret\n"), "OK\n");
-    let first = bench.open(ELSEWHERE, None);
+    let mut fixture = Fixture::new(Access::default(), Some(PASSWORD));
+    let friend = fixture.open(ELSEWHERE, None);
+    assert_eq!(fixture.ask(friend, b"AUTH secret\n"), "OK\n");
+    let first = fixture.open(ELSEWHERE, None);
     (1..STRANGERS).for_each(|_| {
-        bench.open(ELSEWHERE, None);
+        fixture.open(ELSEWHERE, None);
     });
-    assert_eq!(bench.wires.closed, [0; 0]);
-    let last = bench.open(ELSEWHERE, None);
-    assert_eq!(bench.wires.closed, [first], "the oldest makes room");
-    bench.advance(Millis(59_999));
-    assert_eq!(bench.ask(last, b"AUTH secret\n"), "OK\n");
-    assert_eq!(bench.wires.closed.len(), 1);
-    bench.advance(Millis(1));
-    assert_eq!(bench.wires.closed.len(), STRANGERS as usize, "all others");
-    assert_eq!(bench.ask(friend, b"PING\n") + &bench.ask(last, b"PING\n"), "PONG\nPONG\n");
+    assert_eq!(fixture.wires.closed, [0; 0]);
+    let last = fixture.open(ELSEWHERE, None);
+    assert_eq!(fixture.wires.closed, [first], "the oldest makes room");
+    fixture.advance(Millis(59_999));
+    assert_eq!(fixture.ask(last, b"AUTH secret\n"), "OK\n");
+    assert_eq!(fixture.wires.closed.len(), 1);
+    fixture.advance(Millis(1));
+    assert_eq!(fixture.wires.closed.len(), STRANGERS as usize, "all others");
+    assert_eq!(fixture.ask(friend, b"PING\n") + &fixture.ask(last, b"PING\n"), "PONG\nPONG\n");
 }
 
 #[test]
 fn an_operator_always_gets_in() {
-    let mut bench = Bench::new(Access::default(), Some(PASSWORD));
-    let operator = bench.open(HERE, None);
-    assert_eq!(bench.ask(operator, b"AUTH secret\nCONFIG SET maxclients 100\n"), "OK\nOK\n");
-    let served = |bench: &mut Bench, from| {
-        let link = bench.open(from, None);
-        bench.ask(link, b"AUTH secret\n") == "OK\n"
+    let mut fixture = Fixture::new(Access::default(), Some(PASSWORD));
+    let operator = fixture.open(HERE, None);
+    assert_eq!(fixture.ask(operator, b"AUTH secret\nCONFIG SET maxclients 100\n"), "OK\nOK\n");
+    let served = |fixture: &mut Fixture, from| {
+        let link = fixture.open(from, None);
+        fixture.ask(link, b"AUTH secret\n") == "OK\n"
     };
-    let from_elsewhere = (0..200).take_while(|_| served(&mut bench, ELSEWHERE)).count();
+    let from_elsewhere = (0..200).take_while(|_| served(&mut fixture, ELSEWHERE)).count();
     assert!((80..95).contains(&from_elsewhere), "{from_elsewhere}");
-    assert!(served(&mut bench, HERE), "some connections are for this machine");
+    assert!(served(&mut fixture, HERE), "some connections are for this machine");
 }

@@ -11,7 +11,7 @@ use base::{
 };
 use log::Batch;
 use node::{
-    Access, Addresses, Append, ImagePart, LinkId, Node, NodeConfig, Origin,
+    Access, Addresses, Append, CheckpointPart, LinkId, Node, NodeConfig, Origin,
     turn::{Appended, Storage, Transport, finish_turn},
 };
 
@@ -56,22 +56,22 @@ impl Storage for SlowDisk {
         Appended::UnderWay
     }
 
-    fn has_image_room(&self) -> bool {
+    fn has_checkpoint_room(&self) -> bool {
         false
     }
 
-    fn write_image(&mut self, _part: ImagePart<'_>) {}
+    fn write_snapshot(&mut self, _part: CheckpointPart<'_>) {}
 
     fn set_recovered(&mut self) {}
 }
 
-struct Bench {
+struct Fixture {
     node: Node,
     wires: Wires,
     disk: SlowDisk,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let limits = Limits { output_pause: 50, log_gathered_max: GATHERED_MAX, ..Limits::DEFAULT };
         let (members, timing) = (Members::single(9000), Timing::DEFAULT);
@@ -86,11 +86,11 @@ impl Bench {
             seed: 1,
         };
         let node = Node::new(config, NOW);
-        let mut bench = Self { node, wires: Wires::default(), disk: SlowDisk::default() };
+        let mut fixture = Self { node, wires: Wires::default(), disk: SlowDisk::default() };
         for client in 0..=CLIENTS {
-            bench.node.handle_open(NOW, LinkId(client), Origin::Accepted(Addresses::UNKNOWN));
+            fixture.node.handle_open(NOW, LinkId(client), Origin::Accepted(Addresses::UNKNOWN));
         }
-        bench
+        fixture
     }
 
     fn send(&mut self, client: u32, request: &str) {
@@ -127,27 +127,27 @@ impl Bench {
 #[test]
 fn waiting_clients_continue_only_as_fast_as_the_disk() {
     let value = "v".repeat(VALUE);
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     for client in 0..=CLIENTS {
-        bench.send(client, "SELECT 2\n");
+        fixture.send(client, "SELECT 2\n");
     }
-    bench.send(CLIENTS, &format!("SET large {value}\n"));
-    bench.work();
-    bench.send(CLIENTS, "SET first 1\n");
+    fixture.send(CLIENTS, &format!("SET large {value}\n"));
+    fixture.work();
+    fixture.send(CLIENTS, "SET first 1\n");
     // Each client reads more than it is sent at a time, so it could always send its next write.
     for client in 0..CLIENTS {
-        bench.send(client, &format!("GET large\nSET k{client} {value}\n"));
+        fixture.send(client, &format!("GET large\nSET k{client} {value}\n"));
     }
-    bench.send(CLIENTS, &format!("SET filler {}\n", "f".repeat(GATHERED_MAX)));
-    bench.settle();
-    assert!(!bench.node.wants_read(LinkId(CLIENTS)), "the log is full");
-    while !bench.disk.is_idle() {
-        bench.work();
-        bench.settle();
+    fixture.send(CLIENTS, &format!("SET filler {}\n", "f".repeat(GATHERED_MAX)));
+    fixture.settle();
+    assert!(!fixture.node.wants_read(LinkId(CLIENTS)), "the log is full");
+    while !fixture.disk.is_idle() {
+        fixture.work();
+        fixture.settle();
     }
-    let (sizes, most) = (&bench.disk.sizes, GATHERED_MAX + RECORD_MAX);
+    let (sizes, most) = (&fixture.disk.sizes, GATHERED_MAX + RECORD_MAX);
     assert!(sizes.iter().all(|size| *size < most), "batches of {sizes:?} bytes");
     for client in 0..CLIENTS {
-        assert!(bench.wires.0[&client].ends_with(b"\nOK\n"), "client {client} has no answer");
+        assert!(fixture.wires.0[&client].ends_with(b"\nOK\n"), "client {client} has no answer");
     }
 }

@@ -55,7 +55,7 @@ fn the_clients_of_a_removed_shard_add_no_data_to_the_only_one() {
     let mut stage = Stage::balanced(2, 1);
     assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");
     stage.run(1000);
-    assert!(stage.layout(0).is_some_and(|own| !own.is_sharded()));
+    assert!(stage.shard_state(0).is_some_and(|own| !own.is_sharded()));
     assert_eq!(stage.ask(0, "CONFIG SET maxmemory 1"), "+OK");
     assert_eq!(stage.ask(1, "SET K2 new;GET K2"), "-OOM old");
 }
@@ -74,7 +74,7 @@ fn slots_that_were_released_to_it_arrive_without_a_pause() {
     stage.cluster.stall(0, 1);
     stage.until_released(0, 2);
     stage.cluster.heal();
-    assert!(stage.run_until(100, |stage| stage.layout(1).is_some_and(|own| own.serves(2))));
+    assert!(stage.run_until(100, |stage| stage.shard_state(1).is_some_and(|own| own.serves(2))));
     assert_eq!(stage.ask(0, "GET K2"), "new");
 }
 
@@ -101,7 +101,7 @@ fn it_takes_no_other_slots_until_it_has_room() {
     stage.until_owned(1, 2);
     assert_eq!(stage.ask(0, "SHARDS STOP"), "+OK");
     stage.run(100);
-    let has_slot = |stage: &Stage| stage.layout(1).is_some_and(|own| own.serves(3));
+    let has_slot = |stage: &Stage| stage.shard_state(1).is_some_and(|own| own.serves(3));
     assert!(!has_slot(&stage));
     assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
     assert_eq!(stage.ask(0, "SHARDS BALANCE"), "+OK");

@@ -76,7 +76,7 @@ fn large_values_move_with_their_slot_also_if_they_are_written_meanwhile() {
     stage.until_copied(1, 2);
     [(0, 1), (1, 0)].into_iter().for_each(|(from, to)| stage.cluster.stall(from, to));
     write(&mut stage, 0, "during");
-    assert!(stage.layout(0).is_some_and(|layout| layout.serves(2)));
+    assert!(stage.shard_state(0).is_some_and(|shard_state| shard_state.serves(2)));
     stage.cluster.heal();
     stage.until_owned(1, 2);
     assert!(has(&mut stage, 1, "before") && has(&mut stage, 1, "during"));
@@ -95,7 +95,7 @@ fn a_slot_is_served_while_a_large_value_is_on_its_way() {
     stage.cluster.stall_disk(0, false);
     assert_eq!(stage.heard(writer), "+OK");
     stage.run(50);
-    assert!(stage.layout(0).is_some_and(|layout| layout.serves(2)));
+    assert!(stage.shard_state(0).is_some_and(|shard_state| shard_state.serves(2)));
     stage.cluster.heal();
     stage.until_owned(1, 2);
     assert_eq!(stage.ask(1, "GET K2late"), text("late"));

@@ -14,7 +14,7 @@ use crate::{shards::Shards, stage::Stage};
 const KEY: &str = "{a}";
 
 fn levels(cluster: &Cluster, node: usize) -> Option<&Levels> {
-    Some(&cluster.node(node)?.layout()?.holding.levels)
+    Some(&cluster.node(node)?.shard_state()?.holding.levels)
 }
 
 /// The second shard has joined, and has no slot yet. Both databases have a key, and have had another one.
@@ -93,7 +93,9 @@ fn afterwards() -> Shards {
     shards.0.crash(away);
     shards.begin_move();
     shards.0.advance(Millis(50));
-    assert!(shards.0.node(shards.leader(1)).expect("a node").layout().expect("a layout").serves(1));
+    assert!(
+        shards.0.node(shards.leader(1)).expect("a node").shard_state().expect("a layout").serves(1)
+    );
     shards.0.restart(away);
     shards.0.advance(Millis(900));
     shards
@@ -354,7 +356,9 @@ fn a_write_for_a_slot_that_returns_outlasts_the_removal_of_the_last_other_shard(
     stage.run(20);
     stage.cluster.heal();
     stage.cluster.stall(follower, taker);
-    assert!(stage.run_until(200, |it| it.layout(follower).is_some_and(|own| !own.is_sharded())));
+    assert!(
+        stage.run_until(200, |it| it.shard_state(follower).is_some_and(|own| !own.is_sharded()))
+    );
     stage.run(5);
     stage.cluster.heal();
     assert_eq!(stage.heard(client), "+OK");
@@ -387,7 +391,7 @@ fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
         assert_eq!(stage.heard(client), "+OK");
         stage.send(0, if is_back { "SHARDS REMOVE 1" } else { "SHARDS ADD localhost:9001" });
         let has_logged = |it: &Stage| {
-            let logged = it.cluster.node(0).and_then(|node| node.store().strong.layout());
+            let logged = it.cluster.node(0).and_then(|node| node.store().strong.shard_state());
             logged.is_some_and(|own| own.holding.levels.moving.is_some())
         };
         assert!(stage.run_until(2000, has_logged));

@@ -12,7 +12,7 @@ use base::{rng::Rng, time::Millis};
 use data::{
     check::{
         Budget, History, Operation, Verdict,
-        cell::{self, Action, Cell, Told},
+        cell::{self, Action, Cell, Observed},
         search,
     },
     command::op::{Answer, Condition, SetReply},
@@ -327,7 +327,7 @@ fn is_register(history: &[Done]) -> bool {
             start: done.begun,
             end: (done.ended < u64::MAX).then_some(done.ended),
             op: cell::Asked::new(b"k", action),
-            outcome: told.map(Told),
+            outcome: told.map(Observed),
             client: None,
         });
     }

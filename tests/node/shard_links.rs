@@ -1,4 +1,4 @@
-//! How nodes find the leaders of other shards, and the plan (`docs/protocol.md#links-between-shards`).
+//! How nodes find the leaders of other shards, and the assignment (`docs/protocol.md#links-between-shards`).
 
 use crate::stage::Stage;
 use base::shards::ShardId;
@@ -6,14 +6,14 @@ use base::shards::ShardId;
 #[test]
 fn a_shard_that_is_added_again_under_another_address_keeps_its_links() {
     let mut stage = Stage::balanced(2, 3);
-    let ([guest, _], host) = (stage.followers(0), stage.leader(1));
+    let ([origin, _], host) = (stage.followers(0), stage.leader(1));
     let wires = |stage: &Stage| {
-        Vec::from_iter(stage.cluster.wires().filter(|(_, from, to)| (*from, *to) == (guest, host)))
+        Vec::from_iter(stage.cluster.wires().filter(|(_, from, to)| (*from, *to) == (origin, host)))
     };
     let before = wires(&stage);
     stage.send(0, &format!("SHARDS ADD 127.0.0.2:{}", 9000 + host));
     stage.run(100);
-    let refusal = &stage.layout(guest).unwrap().plan.refusal;
+    let refusal = &stage.shard_state(origin).unwrap().assignment.refusal;
     assert!(refusal.ends_with("it is shard 1 already"), "{refusal}");
     assert_eq!(wires(&stage), before);
 }
@@ -21,8 +21,8 @@ fn a_shard_that_is_added_again_under_another_address_keeps_its_links() {
 #[test]
 fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
     let mut stage = Stage::new(2, 3);
-    let ([guest, _], [absent, _]) = (stage.followers(0), stage.followers(1));
-    (3..6).for_each(|member| stage.cluster.stall(guest, member));
+    let ([origin, _], [absent, _]) = (stage.followers(0), stage.followers(1));
+    (3..6).for_each(|member| stage.cluster.stall(origin, member));
     // The cluster joins only when this member is back.
     stage.cluster.crash(absent);
     stage.send(0, &format!("SHARDS ADD localhost:{}", 9000 + stage.leader(1)));
@@ -32,7 +32,7 @@ fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
     stage.cluster.restart(absent);
     stage.cluster.wake(absent);
     stage.until_owned(stage.leader(1), 2);
-    let reader = stage.send(guest, "GET K2");
+    let reader = stage.send(origin, "GET K2");
     let is_prompt = stage.run_until(50, |stage| stage.cluster.peek_received(reader) > 0);
     assert_eq!(format!("{is_prompt} {}", stage.heard(reader)), "true old");
 }
@@ -40,7 +40,7 @@ fn a_node_that_learns_the_members_of_a_new_shard_dials_them_at_once() {
 #[test]
 fn a_shard_that_misses_a_plan_gets_it_from_the_one_that_gives_it_slots() {
     let mut stage = Stage::balanced(3, 1);
-    let epoch = |stage: &Stage| stage.layout(1).unwrap().holding.owners.of(3).epoch;
+    let epoch = |stage: &Stage| stage.shard_state(1).unwrap().holding.owners.of(3).epoch;
     let before = epoch(&stage);
     stage.cluster.stall(0, 1);
     assert_eq!(stage.ask(0, "SHARDS REMOVE 2"), "+OK");
@@ -88,8 +88,8 @@ fn a_cluster_that_agrees_too_late_can_be_added_again() {
         }
         (3..6).for_each(|node| stage.cluster.stall_disk(node, false));
         stage.run(3000);
-        assert_eq!(stage.layout(0).unwrap().plan.shards.len(), 1);
-        assert_eq!(stage.layout(3).unwrap().me, ShardId(1));
+        assert_eq!(stage.shard_state(0).unwrap().assignment.shards.len(), 1);
+        assert_eq!(stage.shard_state(3).unwrap().me, ShardId(1));
 
         assert_eq!(stage.ask(0, "SHARDS ADD localhost:9003"), ":2");
         stage.until_owned(4, 3);
@@ -104,7 +104,7 @@ fn a_cluster_that_agrees_too_late_can_be_added_again() {
         stage.run(12_000);
         assert_eq!(stage.ask(0, "SHARDS ADD localhost:9003"), ":3");
         stage.run(300);
-        let refusal = &stage.layout(0).unwrap().plan.refusal;
+        let refusal = &stage.shard_state(0).unwrap().assignment.refusal;
         assert!(refusal.contains("was a shard"), "{refusal}");
     }
 }

@@ -272,12 +272,12 @@ fn a_node_that_has_missed_a_whole_shard_closes_its_subscribers() {
     shards.0.stall(leader, node);
     shards.0.send(operator, b"SHARDS ADD localhost:9004\r\n");
     let owns = |shards: &Shards, node: usize| {
-        shards.0.node(node).and_then(|at| at.layout()).is_some_and(|own| own.serves(15))
+        shards.0.node(node).and_then(|at| at.shard_state()).is_some_and(|own| own.serves(15))
     };
     step_until(&mut shards, |shards| owns(shards, shards.leader(1)));
     assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a\r\nSHARDS REMOVE 1")), ":0 +OK");
     step_until(&mut shards, |shards| {
-        shards.0.node(leader).and_then(|at| at.layout()).is_some_and(|own| !own.is_sharded())
+        shards.0.node(leader).and_then(|at| at.shard_state()).is_some_and(|own| !own.is_sharded())
     });
     shards.0.heal();
     assert!(shards.heard(client, 3000).is_empty());
@@ -452,7 +452,8 @@ fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vain() {
     shards.0.advance(Millis(500));
     shards.0.restart(absent);
     let first = shards.leader(0);
-    let count = |shards: &Shards, node| Some(shards.0.node(node)?.layout()?.plan.shards.len());
+    let count =
+        |shards: &Shards, node| Some(shards.0.node(node)?.shard_state()?.assignment.shards.len());
     step_until(&mut shards, |shards| count(shards, first) == Some(1));
     shards.0.stall(first, leader);
     shards.0.advance(Millis(200));

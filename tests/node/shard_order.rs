@@ -3,7 +3,7 @@
 use crate::stage::Stage;
 use base::{
     limits::Timing,
-    shards::{Layout, ShardId},
+    shards::{ShardId, ShardState},
     time::Millis,
 };
 use harness::cluster::Setup;
@@ -72,7 +72,7 @@ fn a_flush_of_database_1_or_2_does_not_come_back_to_a_shard() {
 }
 
 fn refusal(stage: &Stage) -> String {
-    stage.layout(0).map(|first| first.plan.refusal.clone()).unwrap_or_default()
+    stage.shard_state(0).map(|first| first.assignment.refusal.clone()).unwrap_or_default()
 }
 
 #[test]
@@ -121,12 +121,15 @@ fn a_cluster_that_takes_a_write_while_it_agrees_is_refused_and_keeps_it() {
     stage.heard(writer);
     [leader, other].into_iter().for_each(|from| stage.cluster.stall(from, late));
     stage.add(1);
-    assert!(stage.run_until(300, |stage| stage.layout(leader).is_some_and(Layout::is_joining)));
+    assert!(
+        stage.run_until(300, |stage| stage.shard_state(leader).is_some_and(ShardState::is_joining))
+    );
     stage.send_more(writer, "SET K0 new");
     let written = stage.heard(writer);
     stage.cluster.heal();
     stage.run(2000);
-    let is_listed = stage.layout(0).is_some_and(|first| first.plan.get(ShardId(1)).is_some());
+    let is_listed =
+        stage.shard_state(0).is_some_and(|first| first.assignment.get(ShardId(1)).is_some());
     assert_eq!(is_listed, !refusal(&stage).contains("has taken writes while it was being added"));
     let kept =
         stage.cluster.node(leader).map_or(0, |node| node.store().live(base::record::Db::EVENTUAL));

@@ -4,7 +4,7 @@ use crate::stage::Stage;
 use base::{
     limits::Limits,
     probe::{Mutant, plant},
-    shards::{Layout, Phase, ShardId},
+    shards::{Phase, ShardId, ShardState},
 };
 
 #[track_caller]
@@ -82,7 +82,8 @@ fn a_plan_that_is_lost_was_told_to_nobody() {
     stage.send(a, "SHARDS REMOVE 1");
     stage.run(20);
     stage.kill(a);
-    let phase = |shard| Some(stage.layout(stage.leader(shard))?.plan.get(ShardId(1))?.phase);
+    let phase =
+        |shard| Some(stage.shard_state(stage.leader(shard))?.assignment.get(ShardId(1))?.phase);
     assert_eq!(
         [0, 1].map(|shard| phase(shard).map_or("removed", Phase::name)).join(" "),
         "active active"
@@ -104,15 +105,15 @@ fn a_shard_stays_while_another_one_may_give_it_slots() {
     stage.add(1);
     stage.run(300);
     stage.add(2);
-    let is_to_move = |own: &Layout| own.plan.targets.of(3).shard == ShardId(2);
-    assert!(stage.run_until(2000, |stage| stage.layout(1).is_some_and(is_to_move)));
+    let is_to_move = |own: &ShardState| own.assignment.targets.of(3).shard == ShardId(2);
+    assert!(stage.run_until(2000, |stage| stage.shard_state(1).is_some_and(is_to_move)));
     [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(from, to)| stage.cluster.stall(from, to));
     assert_eq!(stage.ask(0, "SHARDS REMOVE 2"), "+OK");
     stage.run(20);
     stage.cluster.heal();
     [1, 2].into_iter().for_each(|unaware| stage.cluster.stall(0, unaware));
     stage.until_released(1, 3);
-    if stage.layout(0).is_some_and(|first| first.plan.get(ShardId(2)).is_none()) {
+    if stage.shard_state(0).is_some_and(|first| first.assignment.get(ShardId(2)).is_none()) {
         stage.cluster.crash(2);
     }
     stage.cluster.heal();
@@ -137,7 +138,7 @@ fn a_shard_stays_while_another_one_waits_for_its_word() {
     stage.run(1300);
     stage.cluster.heal();
     stage.run(1000);
-    let listed = stage.layout(0).map_or(0, |first| first.plan.shards.len());
+    let listed = stage.shard_state(0).map_or(0, |first| first.assignment.shards.len());
     assert_eq!(format!("{listed} {}", stage.ask(0, "FLUSHDB")), "2 +OK");
 }
 
@@ -296,7 +297,7 @@ fn a_release_that_is_lost_gives_no_slot_away() {
         stage.run(20);
         stage.kill(a);
         // It raises its versions when it finds that it has served a slot of the other shard (S11).
-        let has_served_beside = stage.layout(stage.leader(0)).is_some_and(|own| own.lift > 0);
+        let has_served_beside = stage.shard_state(stage.leader(0)).is_some_and(|own| own.lift > 0);
         let replies = [stage.ask(b, "SET K2 new"), stage.ask(stage.leader(0), "GET K2")];
         format!("{} {has_served_beside}", replies.join(" "))
     };
@@ -370,7 +371,7 @@ fn no_power_failure_takes_a_move_back() {
         stage.cluster.restart(victim);
         stage.cluster.wake(victim);
         stage.run(1000);
-        assert_eq!(stage.layout(victim).unwrap().serves(3), serves);
+        assert_eq!(stage.shard_state(victim).unwrap().serves(3), serves);
     }
 }
 
@@ -396,7 +397,7 @@ fn a_higher_rate_ends_the_pause_of_a_lower_one() {
     stage.ask(0, "SHARDS BALANCE 1");
     stage.add(1);
     stage.until_owned(1, 2);
-    assert!(!stage.run_until(1000, |stage| stage.layout(1).is_some_and(|own| own.serves(3))));
+    assert!(!stage.run_until(1000, |stage| stage.shard_state(1).is_some_and(|own| own.serves(3))));
     stage.ask(0, "SHARDS BALANCE 1000000");
     stage.until_owned(1, 3);
 }

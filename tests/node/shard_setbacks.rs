@@ -1,7 +1,7 @@
 //! Shards whose members all go back to older disks (S11).
 
 use crate::stage::Stage;
-use base::shards::Layout;
+use base::shards::ShardState;
 use harness::cluster::Setup;
 use serde_json::Value;
 use std::ops::Range;
@@ -116,7 +116,7 @@ fn a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_pla
         let mut stage = after_move(nodes);
         stage.go_back(0, false);
         stage.run(3000);
-        let is_stopped = stage.layout(0).is_some_and(|own| own.plan.is_stopped);
+        let is_stopped = stage.shard_state(0).is_some_and(|own| own.assignment.is_stopped);
         let keys = stage.json(0, "SHARDS JSON")["shards"][0]["keys"].clone();
         assert_eq!(
             format!("{} {keys} {is_stopped} {}", stage.read(0, "K2"), stage.behind(0, 0)),
@@ -198,8 +198,8 @@ fn a_move_of_database_2_that_is_given_up_after_it_has_ended_stays_ended() {
     let mut stage = Stage::new(2, 1);
     stage.write(0, "K2 old");
     stage.add(1);
-    let is_moving = |own: &Layout| own.holding.levels.moving.is_some();
-    assert!(stage.run_until(2000, |stage| stage.layout(0).is_some_and(is_moving)));
+    let is_moving = |own: &ShardState| own.holding.levels.moving.is_some();
+    assert!(stage.run_until(2000, |stage| stage.shard_state(0).is_some_and(is_moving)));
     stage.copy_disks(0);
     stage.run(500);
     stage.write(0, "K2 new");

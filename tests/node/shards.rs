@@ -37,22 +37,22 @@ impl Shards {
         self.balance();
     }
 
-    /// Waits until no shard joins or leaves, and each slot is where the plan wants it.
+    /// Waits until no shard joins or leaves, and each slot is where the assignment wants it.
     #[track_caller]
     pub(crate) fn balance(&mut self) {
         let is_done = |cluster: &Cluster| {
-            let layout = |shard: ShardId| {
-                cluster.node(cluster.leader_beside(usize::from(shard.0) * NODES)?)?.layout()
+            let shard_state = |shard: ShardId| {
+                cluster.node(cluster.leader_beside(usize::from(shard.0) * NODES)?)?.shard_state()
             };
-            layout(ShardId::FIRST).is_some_and(|first| {
-                first.plan.shards.iter().all(|shard| {
+            shard_state(ShardId::FIRST).is_some_and(|first| {
+                first.assignment.shards.iter().all(|shard| {
                     let served = || {
-                        layout(shard.id)
+                        shard_state(shard.id)
                             .filter(|own| own.holding.released.is_none())
                             .map(|own| own.served().among(&own.holding.levels.served(own.me)))
                     };
                     shard.phase == Phase::Active
-                        && served() == Some(first.plan.targets.slots_of(shard.id))
+                        && served() == Some(first.assignment.targets.slots_of(shard.id))
                 })
             })
         };
@@ -66,14 +66,14 @@ impl Shards {
 
     /// A key whose slot this shard is to have.
     pub(crate) fn key_of(&self, shard: usize) -> String {
-        let plan = &self
+        let assignment = &self
             .0
             .node(self.leader(0))
-            .and_then(|node| node.layout())
+            .and_then(|node| node.shard_state())
             .expect("there are shards")
-            .plan;
+            .assignment;
         let is_there = |key: &String| {
-            usize::from(plan.targets.of(Slot::of(key.as_bytes(), SLOTS).0).shard.0) == shard
+            usize::from(assignment.targets.of(Slot::of(key.as_bytes(), SLOTS).0).shard.0) == shard
         };
         (0..1000).map(|number| format!("k{number}")).find(is_there).expect("it has a slot")
     }

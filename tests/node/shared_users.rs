@@ -180,8 +180,8 @@ fn a_shard_gets_no_slots_while_a_member_lacks_the_users() {
     shards.0.crash(away);
     shards.0.heal();
     shards.0.advance(Millis(12_000));
-    let layout = shards.0.node(shards.leader(1)).and_then(|node| node.layout());
-    let has_slots = !layout.expect("it has agreed").served().is_empty();
+    let shard_state = shards.0.node(shards.leader(1)).and_then(|node| node.shard_state());
+    let has_slots = !shard_state.expect("it has agreed").served().is_empty();
     let report = shards.ask(0, "AUTH w\r\nSHARDS");
     assert!(has_slots || report.contains("until all its members have the users"), "{report}");
     shards.0.restart(away);

@@ -4,7 +4,7 @@
 
 use base::{
     limits::Limits,
-    shards::Layout,
+    shards::ShardState,
     slot::Slot,
     time::{Instant, Millis},
 };
@@ -63,8 +63,8 @@ impl Stage {
     }
 
     /// What a node has committed.
-    pub(crate) fn layout(&self, node: usize) -> Option<&Layout> {
-        self.cluster.node(node)?.layout()
+    pub(crate) fn shard_state(&self, node: usize) -> Option<&ShardState> {
+        self.cluster.node(node)?.shard_state()
     }
 
     /// Takes one step after the other until it is `done`, for at most so long.
@@ -105,13 +105,15 @@ impl Stage {
 
     pub(crate) fn until_released(&mut self, node: usize, slot: u32) {
         assert!(self.run_until(2000, |stage| {
-            stage.layout(node).is_some_and(|own| own.holding.has_released(slot))
+            stage.shard_state(node).is_some_and(|own| own.holding.has_released(slot))
         }));
     }
 
     pub(crate) fn until_owned(&mut self, node: usize, slot: u32) {
         assert!(
-            self.run_until(2000, |stage| stage.layout(node).is_some_and(|own| own.serves(slot)))
+            self.run_until(2000, |stage| stage
+                .shard_state(node)
+                .is_some_and(|own| own.serves(slot)))
         );
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Cluster, endpoints::Endpoint};
 use base::{
-    members::{Map, MemberAddress, Members},
+    members::{Configuration, MemberAddress, Members},
     time::Now,
 };
 
@@ -28,9 +28,9 @@ impl Cluster {
     }
 
     /// Starts the replacement from `retire` with an empty disk, and with a configuration that lists its address.
-    pub fn join(&mut self, node: usize, map: Map, address: &MemberAddress) {
+    pub fn join(&mut self, node: usize, configuration: Configuration, address: &MemberAddress) {
         self.hosts[node].endpoint.joined =
-            Some(Members::joining(map, address).expect("it is listed"));
+            Some(Members::joining(configuration, address).expect("it is listed"));
         self.start(node);
     }
 

@@ -59,7 +59,7 @@ impl Cluster {
         }
         for (number, host) in self.hosts.iter().enumerate() {
             let Some(node) = &host.node else { continue };
-            if !(host.disk.stalled || (host.disk.is_idle() && host.disk.has_image_room())) {
+            if !(host.disk.stalled || (host.disk.is_idle() && host.disk.has_checkpoint_room())) {
                 steps.push(Step::Disk(number));
             }
             if node.poll_timeout().is_some_and(|due| due <= host.clocks.read(self.mono).mono) {

@@ -21,7 +21,8 @@ impl Wires<'_> {
     /// does.
     pub(super) fn take_dials(self, members: &Members) -> Vec<(NodeId, usize)> {
         let find = |(peer, route): (NodeId, Option<u16>)| {
-            let port = route.or_else(|| members.map().get(peer).map(|it| it.address.port()));
+            let port =
+                route.or_else(|| members.configuration().get(peer).map(|it| it.address.port()));
             (peer, port.and_then(|port| self.cluster.listener_at(port)).unwrap_or(usize::MAX))
         };
         self.dials.into_iter().map(find).collect()

@@ -57,7 +57,7 @@ fn home() -> Home {
         cluster: 7,
         node: NodeId(0),
         slots: 8,
-        map: None,
+        configuration: None,
         members: vec!["localhost:9000".to_owned()],
     }
 }

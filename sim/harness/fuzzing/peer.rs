@@ -4,7 +4,7 @@
 use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
-    members::{Map, Members},
+    members::{Configuration, Members},
     record::NodeId,
     time::{Instant, Now},
 };
@@ -72,8 +72,8 @@ fn list_round_trip(frame: Frame<'_>) {
             keys
         }
         Frame::Watermark(Watermark { row, .. }) => {
-            let read = wire::marks(row).flatten();
-            read.for_each(|(incarnation, hlc)| wire::push_mark(out, incarnation, hlc));
+            let read = wire::applied_clocks(row).flatten();
+            read.for_each(|(incarnation, hlc)| wire::push_applied_clock(out, incarnation, hlc));
             row
         }
         Frame::DisasterStart { directory_ids, .. } | Frame::Formation { directory_ids } => {
@@ -91,9 +91,9 @@ fn list_round_trip(frame: Frame<'_>) {
             read.for_each(|(version, key)| wire::push_offer(out, version, key));
             entries
         }
-        Frame::Map { map } | Frame::Joined { map, .. } => {
-            out.extend(Map::decode(map).iter().flat_map(Map::encode));
-            map
+        Frame::Configuration { configuration } | Frame::Joined { configuration, .. } => {
+            out.extend(Configuration::decode(configuration).iter().flat_map(Configuration::encode));
+            configuration
         }
         _ => &[],
     };

@@ -4,7 +4,7 @@
 //! The models share no code with the server. They assume that each epoch has exactly one configuration, which Raft
 //! guarantees (`sim/raft`).
 
-mod map;
+mod configuration;
 mod protocol;
 mod quorum;
 mod scenarios;
@@ -62,11 +62,11 @@ fn without(wanted: Option<&str>) -> Vec<(Scenario, Option<Rule>)> {
 
 /// Runs a scenario and prints the outcome. Returns whether it is the expected one.
 fn report(scenario: Scenario, without: Option<Rule>) -> bool {
-    let Scenario { model, maps, budget, search, .. } = scenario;
+    let Scenario { model, configurations, budget, search, .. } = scenario;
     let Outcome { explored, changed, counterexample } = scenario.run(without);
     let unit = if let Search::Exhaustive = search { "states" } else { "walks" };
     let rules = without.map(|rule| format!(" without {rule:?}")).unwrap_or_default();
-    print!("{model:?}{rules} [{maps}] [{budget}]: {explored} {unit}, ");
+    print!("{model:?}{rules} [{configurations}] [{budget}]: {explored} {unit}, ");
     let Some(counterexample) = counterexample else {
         println!("{changed} with the last map: holds");
         return without.is_none() && changed > 0;

@@ -3,7 +3,7 @@
 use std::{fmt::Debug, hash::Hash};
 
 use crate::{
-    map::{ByNode, Epoch, Map, Node, Set},
+    configuration::{ByNode, Configuration, Epoch, Node, Set},
     setup::{Budget, Setup},
 };
 
@@ -70,11 +70,12 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Returns each chosen configuration that can still reach a quorum, with the members that would respond under it.
-    pub(crate) fn electorates(&self, setup: &Setup) -> impl Iterator<Item = (Map, Set)> {
+    pub(crate) fn electorates(&self, setup: &Setup) -> impl Iterator<Item = (Configuration, Set)> {
         (0..=self.chosen).filter_map(|epoch| {
-            let map = setup.map(epoch);
-            let members = (map.listed - self.recovering).filter(|node| self.epochs[node] <= epoch);
-            map.is_quorum(members).then_some((map, members))
+            let configuration = setup.configuration(epoch);
+            let members =
+                (configuration.listed - self.recovering).filter(|node| self.epochs[node] <= epoch);
+            configuration.is_quorum(members).then_some((configuration, members))
         })
     }
 }
@@ -94,8 +95,8 @@ impl At<'_> {
     }
 
     #[inline]
-    pub(crate) fn map(self) -> Map {
-        self.setup.map(self.epoch())
+    pub(crate) fn configuration(self) -> Configuration {
+        self.setup.configuration(self.epoch())
     }
 
     #[inline]
@@ -106,7 +107,7 @@ impl At<'_> {
     /// Whether these members and this node are a quorum.
     #[inline]
     pub(crate) fn has_quorum(self, others: Set) -> bool {
-        self.map().is_quorum(others | Set::only(self.me))
+        self.configuration().is_quorum(others | Set::only(self.me))
     }
 
     /// Whether the last step of a membership change is waiting for repair reports under this node's configuration.

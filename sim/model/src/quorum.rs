@@ -5,7 +5,7 @@
 //! lost.
 
 use crate::{
-    map::{ByNode, Node, Set},
+    configuration::{ByNode, Node, Set},
     protocol::{At, Cluster, Protocol, Sender, Verdict},
     setup::{Budget, Rule, Setup},
 };
@@ -107,7 +107,7 @@ impl Protocol for Quorum {
         if idle && left.reads > 0 {
             offer(Action::Read);
         }
-        if at.map().leaving.has(at.me) && at.setup.obeys(Rule::M7NoWrites) {
+        if at.configuration().leaving.has(at.me) && at.setup.obeys(Rule::M7NoWrites) {
             return;
         }
         if idle && left.writes > 0 {
@@ -125,7 +125,8 @@ impl Protocol for Quorum {
             Action::WriteLocally => {
                 left.local_writes -= 1;
                 self.tables[at.me].local |= 1 << left.local_writes;
-                if (0..=at.setup.last()).all(|epoch| !at.setup.map(epoch).dead.has(at.me)) {
+                if (0..=at.setup.last()).all(|epoch| !at.setup.configuration(epoch).dead.has(at.me))
+                {
                     self.acknowledged |= 1 << left.local_writes;
                 }
                 return;
@@ -234,10 +235,11 @@ impl Protocol for Quorum {
         if !setup.is_before_last_step(cluster.chosen) {
             return true;
         }
-        let map = setup.map(cluster.chosen);
-        let awaited = if setup.obeys(Rule::M7Learners) { map.listed } else { map.voters };
-        let leavers = (map.leaving & awaited) - map.dead;
-        let ready = (map.is_quorum(self.reported) || !setup.obeys(Rule::M7Quorum))
+        let configuration = setup.configuration(cluster.chosen);
+        let awaited =
+            if setup.obeys(Rule::M7Learners) { configuration.listed } else { configuration.voters };
+        let leavers = (configuration.leaving & awaited) - configuration.dead;
+        let ready = (configuration.is_quorum(self.reported) || !setup.obeys(Rule::M7Quorum))
             && (self.reported.has_all(leavers) || !setup.obeys(Rule::M7Leavers));
         if ready {
             (self.reported, self.passes) = (Set::NONE, ByNode::default());
@@ -247,10 +249,13 @@ impl Protocol for Quorum {
 
     fn check(&self, setup: &Setup, cluster: &Cluster) -> Verdict {
         let stale = Set::ALL.filter(|node| self.tables[node].version < self.shown);
-        if cluster.electorates(setup).any(|(map, members)| map.is_quorum(members & stale)) {
+        if cluster
+            .electorates(setup)
+            .any(|(configuration, members)| configuration.is_quorum(members & stale))
+        {
             return Err("I15: a quorum lacks a version that was shown");
         }
-        let members = setup.map(cluster.chosen).listed;
+        let members = setup.configuration(cluster.chosen).listed;
         let held = members.iter().fold(0, |held, node| held | self.tables[node].local);
         // A node that has lost its disk has forgotten that it is leaving, and nothing can remind it.
         let excused = cluster.lost.iter().fold(0, |held, node| held | self.tables[node].local);

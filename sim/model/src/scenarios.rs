@@ -17,7 +17,7 @@ pub(crate) enum Model {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scenario {
     pub(crate) model: Model,
-    pub(crate) maps: &'static str,
+    pub(crate) configurations: &'static str,
     pub(crate) budget: &'static str,
     pub(crate) search: Search,
     /// The rules that this scenario depends on. Without any one of them the search finds a counterexample.
@@ -26,7 +26,7 @@ pub(crate) struct Scenario {
 
 impl Scenario {
     pub(crate) fn run(self, without: Option<Rule>) -> Outcome {
-        let setup = Setup::new(self.maps, self.budget, without);
+        let setup = Setup::new(self.configurations, self.budget, without);
         match self.model {
             Model::Quorum => self.search.run::<Quorum>(&setup),
             Model::Watermark => self.search.run::<Watermark>(&setup),
@@ -42,8 +42,8 @@ impl Scenario {
     }
 }
 
-const fn scenario(model: Model, maps: &'static str, budget: &'static str) -> Scenario {
-    Scenario { model, maps, budget, search: Search::Exhaustive, needs: &[] }
+const fn scenario(model: Model, configurations: &'static str, budget: &'static str) -> Scenario {
+    Scenario { model, configurations, budget, search: Search::Exhaustive, needs: &[] }
 }
 
 const JOIN_AND_REPLACE: &str = "ABC ABC+D ABC>ABD ABD";
@@ -114,8 +114,9 @@ const FAULTS: [(Model, &str); 2] = [
 
 /// Returns a scenario for each combination of model and membership change.
 pub(crate) fn large(walks: u64) -> impl Iterator<Item = Scenario> {
-    let through =
-        move |(model, budget)| CHANGES.map(|maps| scenario(model, maps, budget).walks(walks));
+    let through = move |(model, budget)| {
+        CHANGES.map(|configurations| scenario(model, configurations, budget).walks(walks))
+    };
     FAULTS.into_iter().flat_map(through)
 }
 

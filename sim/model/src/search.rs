@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    map::Set,
+    configuration::Set,
     protocol::Protocol,
     setup::Setup,
     world::{Delay, Step, StepOf, World},

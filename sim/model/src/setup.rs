@@ -1,6 +1,6 @@
 //! The fixed parameters of a search: the configurations, the bounds, and the rule that is disabled.
 
-use crate::map::{Epoch, Map, Set};
+use crate::configuration::{Configuration, Epoch, Set};
 
 /// A clause of a rule of `docs/reconfiguration.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,18 +88,21 @@ impl Budget {
 
 pub(crate) struct Setup {
     /// The configurations in order. All members of the first one start with it, and are caught up.
-    maps: Vec<Map>,
+    configurations: Vec<Configuration>,
     pub(crate) budget: Budget,
     without: Option<Rule>,
 }
 
 impl Setup {
-    pub(crate) fn new(maps: &str, budget: &str, without: Option<Rule>) -> Self {
-        let mut maps: Vec<Map> = maps.split_whitespace().map(Map::parse).collect();
+    pub(crate) fn new(configurations: &str, budget: &str, without: Option<Rule>) -> Self {
+        let mut configurations: Vec<Configuration> =
+            configurations.split_whitespace().map(Configuration::parse).collect();
         if without == Some(Rule::M4Joint) {
-            maps.iter_mut().for_each(|map| map.staying = map.voters);
+            configurations
+                .iter_mut()
+                .for_each(|configuration| configuration.staying = configuration.voters);
         }
-        Self { maps, budget: Budget::parse(budget), without }
+        Self { configurations, budget: Budget::parse(budget), without }
     }
 
     pub(crate) fn obeys(&self, rule: Rule) -> bool {
@@ -107,23 +110,24 @@ impl Setup {
     }
 
     #[inline]
-    pub(crate) fn map(&self, epoch: Epoch) -> Map {
-        self.maps[usize::from(epoch)]
+    pub(crate) fn configuration(&self, epoch: Epoch) -> Configuration {
+        self.configurations[usize::from(epoch)]
     }
 
     pub(crate) fn last(&self) -> Epoch {
-        (self.maps.len() - 1) as Epoch
+        (self.configurations.len() - 1) as Epoch
     }
 
     /// Whether the next configuration has different voters or fewer members, and so has to wait for M7.
     pub(crate) fn is_before_last_step(&self, epoch: Epoch) -> bool {
-        let (map, next) = (self.map(epoch), self.map(self.last().min(epoch + 1)));
-        map.voters != next.voters || !next.listed.has_all(map.listed)
+        let (configuration, next) =
+            (self.configuration(epoch), self.configuration(self.last().min(epoch + 1)));
+        configuration.voters != next.voters || !next.listed.has_all(configuration.listed)
     }
 
     /// Returns the members of this configuration and of all earlier ones.
     #[inline]
     pub(crate) fn ever_listed(&self, epoch: Epoch) -> Set {
-        (0..=epoch).fold(Set::NONE, |all, epoch| all | self.map(epoch).listed)
+        (0..=epoch).fold(Set::NONE, |all, epoch| all | self.configuration(epoch).listed)
     }
 }

@@ -5,7 +5,7 @@
 //! writers that it covers.
 
 use crate::{
-    map::{ByNode, Node, Set},
+    configuration::{ByNode, Node, Set},
     protocol::{At, Cluster, Protocol, Sender, Verdict},
     setup::{Budget, Rule, Setup},
 };
@@ -81,7 +81,11 @@ impl Watermark {
 
 /// Returns the other nodes whose marks this node needs.
 fn awaited(at: At<'_>) -> Set {
-    let all = if at.setup.obeys(Rule::M9Learners) { at.map().listed } else { at.map().voters };
+    let all = if at.setup.obeys(Rule::M9Learners) {
+        at.configuration().listed
+    } else {
+        at.configuration().voters
+    };
     all - Set::only(at.me)
 }
 
@@ -92,7 +96,7 @@ impl Protocol for Watermark {
     type Disk = Replica;
 
     fn new(setup: &Setup) -> Self {
-        let members = setup.map(0).listed;
+        let members = setup.configuration(0).listed;
         let passed = |node| if members.has(node) { members } else { Set::NONE };
         let marks = ByNode::new(|node| Marks { passed: passed(node), ..Marks::default() });
         Self { marks, ..Self::default() }
@@ -221,7 +225,9 @@ impl Protocol for Watermark {
 
     fn restart_recovery(&mut self, at: At<'_>) {
         if at.setup.obeys(Rule::M8DropGone) {
-            self.replicas[at.me].record.take_if(|record| !at.map().listed.has(record.writer));
+            self.replicas[at.me]
+                .record
+                .take_if(|record| !at.configuration().listed.has(record.writer));
         }
         if at.setup.obeys(Rule::M8NewDonor) {
             self.has_donor = self.has_donor - Set::only(at.me);
@@ -232,11 +238,12 @@ impl Protocol for Watermark {
     fn chooses_next(&mut self, setup: &Setup, cluster: &Cluster) -> bool {
         let informed =
             (Set::ALL - cluster.recovering).filter(|node| cluster.epochs[node] == cluster.chosen);
-        !setup.is_before_last_step(cluster.chosen) || setup.map(cluster.chosen).is_quorum(informed)
+        !setup.is_before_last_step(cluster.chosen)
+            || setup.configuration(cluster.chosen).is_quorum(informed)
     }
 
     fn check(&self, setup: &Setup, cluster: &Cluster) -> Verdict {
-        let members = setup.map(cluster.chosen).listed - cluster.recovering;
+        let members = setup.configuration(cluster.chosen).listed - cluster.recovering;
         let mut records = members.iter().filter_map(|node| self.replicas[node].record);
         let Some(value) = records.find(|record| !record.deleted) else { return Ok(()) };
         if self.collected {

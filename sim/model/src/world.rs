@@ -5,7 +5,7 @@
 //! chosen configuration at any time.
 
 use crate::{
-    map::{ByNode, Epoch, Map, Node, Set},
+    configuration::{ByNode, Configuration, Epoch, Node, Set},
     protocol::{At, Cluster, Protocol, Sender, Verdict},
     setup::{Budget, Rule, Setup},
 };
@@ -70,7 +70,7 @@ pub(crate) struct World<P: Protocol> {
 
 impl<P: Protocol> World<P> {
     pub(crate) fn new(setup: &Setup) -> Self {
-        let members = setup.map(0).listed;
+        let members = setup.configuration(0).listed;
         let mut world = Self {
             protocol: P::new(setup),
             cluster: Cluster { recovering: Set::ALL - members, ..Cluster::default() },
@@ -97,7 +97,7 @@ impl<P: Protocol> World<P> {
             let at = self.at(setup, me);
             let newer = at.epoch() + 1..=self.cluster.chosen;
             // A node that learns of its own removal just goes silent, which any node may do anyway.
-            let newer = newer.filter(|epoch| setup.map(*epoch).listed.has(me));
+            let newer = newer.filter(|epoch| setup.configuration(*epoch).listed.has(me));
             steps.extend(newer.map(|epoch| Step::Learn(me, epoch)));
             if !peers(at).has(me) {
                 continue;
@@ -271,7 +271,7 @@ impl<P: Protocol> World<P> {
         self.protocol.copy(at, disk);
         self.sources[at.me].add(source);
         let rest = Set::ALL - self.sources[at.me];
-        let Map { voters, staying, .. } = at.map();
+        let Configuration { voters, staying, .. } = at.configuration();
         let waits = |rule, members| at.setup.obeys(rule) && rest.is_majority_of(members);
         if !waits(Rule::M8Voters, voters) && !waits(Rule::M8Staying, staying) {
             self.sources[at.me] = Set::NONE;
@@ -283,7 +283,7 @@ impl<P: Protocol> World<P> {
 /// Returns the nodes that this node talks to. If it is not in the set itself, it talks to nobody.
 fn peers(at: At<'_>) -> Set {
     if at.setup.obeys(Rule::M11Unlisted) {
-        at.map().listed
+        at.configuration().listed
     } else {
         at.setup.ever_listed(at.epoch())
     }

@@ -6,7 +6,7 @@ use base::{
     probe::{Mutant, plant},
     record::NodeId,
 };
-use raft::Mark;
+use raft::DataLoss;
 use raft_sim::{
     noise,
     random::{self, Totals},
@@ -173,9 +173,9 @@ fn seeds_pass_and_reach_everything() {
     for seed in 0..800 {
         assert_eq!(random::run(seed, &mut totals), Ok(()), "seed {seed}");
     }
-    let Totals { commits, elections, lost_disks, snapshots, maps, disasters } = totals;
+    let Totals { commits, elections, lost_disks, snapshots, configurations, disasters } = totals;
     assert!(
-        [commits, elections, lost_disks, snapshots, maps, disasters]
+        [commits, elections, lost_disks, snapshots, configurations, disasters]
             .iter()
             .all(|count| *count > 500),
         "{totals:?}"
@@ -205,7 +205,7 @@ const SEARCHES: &[(Setup<'_>, Mutant)] = &[
     (
         Setup {
             script: "3/3 stand:0 hold:02 hold:10 write:0",
-            events: &[(1, Event::Wipe(Mark::Lost)), (2, Event::Stand)],
+            events: &[(1, Event::Wipe(DataLoss::Lost)), (2, Event::Stand)],
             slow: &[],
         },
         Mutant::MarkedCounts,

@@ -72,7 +72,7 @@ impl World<'_> {
         let mut majority_evidence = std::mem::take(&mut self.majority_evidence);
         let mut stores = self.stores(Node::votes);
         stores.retain(|(id, _)| self.membership.is_member(*id));
-        let voters = Voters::under(self.membership.maps.newest(), &stores);
+        let voters = Voters::under(self.membership.configurations.newest(), &stores);
         let mut claims = claims.into_iter();
         let judged = claims.try_for_each(|claim| majority_evidence.on_claim(id, claim, voters));
         let voting = || if begins_to_vote { majority_evidence.on_voting(voters) } else { Ok(()) };
@@ -120,7 +120,7 @@ impl World<'_> {
         acknowledged.try_for_each(|acknowledged| self.acknowledged(id, *acknowledged))?;
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
         heard.claims.iter().try_for_each(|claim| match claim.says {
-            Says::Told => audit::check_shown_to_client(id, claim, is_under_way(node, claim)),
+            Says::Replied => audit::check_shown_to_client(id, claim, is_under_way(node, claim)),
             _ => Ok(()),
         })
     }
@@ -164,7 +164,8 @@ impl World<'_> {
                 .map(|node| node.claims().knows_to_be_outlived(member, incarnation));
             host.has_lost() || knows != Some(false)
         };
-        let sides = [hosts(node.map().voters()), hosts(node.map().candidates())];
+        let sides =
+            [hosts(node.configuration().voters()), hosts(node.configuration().candidates())];
         let judged = sides.iter().try_for_each(|side| {
             let others = || side.iter().filter(|other| **other != id);
             let know = others().filter(|other| self.hosts.get(**other).is_some_and(knows)).count();

@@ -197,7 +197,7 @@ impl Drive {
     }
 
     /// Writes the next part of a checkpoint. Returns whether the checkpoint is complete.
-    pub(super) fn work_image(&mut self) -> Result<bool, DiskError> {
+    pub(super) fn work_on_checkpoint(&mut self) -> Result<bool, DiskError> {
         let worked = self.work_part();
         if worked.is_err() {
             self.parts.clear();
@@ -227,7 +227,9 @@ impl Drive {
             Some(Part::ReadLog(read)) => {
                 self.read = Some(log::read_chunk(&mut self.medium, read.from, read.size));
             }
-            Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,
+            Some(Part::Configuration(configuration)) => {
+                log::save_configuration(&mut self.medium, configuration)?
+            }
             None => {}
         }
         Ok(false)
@@ -255,7 +257,7 @@ impl Drive {
         } else if chance.percent(50) {
             let _ = self.work(0);
         }
-        while chance.percent(50) && !self.parts.is_empty() && self.work_image().is_ok() {}
+        while chance.percent(50) && !self.parts.is_empty() && self.work_on_checkpoint().is_ok() {}
         self.medium.set_fault(None);
         self.medium.misdirect(None);
         (self.job, self.appender, self.writer, self.segment) = (None, None, None, None);
@@ -269,7 +271,7 @@ impl Drive {
     pub(super) fn close(&mut self, now_us: u64) -> Result<(), DiskError> {
         self.work(now_us)?;
         while !self.parts.is_empty() {
-            self.work_image()?;
+            self.work_on_checkpoint()?;
         }
         if let Some(appender) = &mut self.appender {
             let last = appender.last();
@@ -559,11 +561,11 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn image_worked(&mut self, id: usize, incarnation: u64) {
+    pub(super) fn checkpoint_worked(&mut self, id: usize, incarnation: u64) {
         if !self.is_running(id, incarnation) {
             return;
         }
-        match self.hosts[id].drive.work_image() {
+        match self.hosts[id].drive.work_on_checkpoint() {
             Ok(saved) => {
                 let now = self.now(id);
                 let Host { node: Some(node), drive, .. } = &mut self.hosts[id] else { return };

@@ -10,7 +10,7 @@ use crate::{
 };
 use base::record::{Db, Version};
 use node::Node;
-use raft::Mark;
+use raft::DataLoss;
 
 /// The interval at which replicas are compared in the final phase.
 pub(super) const COMPARE_MS: u64 = 100;
@@ -297,10 +297,10 @@ impl World<'_> {
         let state = |(id, node): (usize, &Node)| {
             let (raft, votes) = (node.raft(), if node.votes() { "votes" } else { "does not vote" });
             let leader = raft.leader().map_or_else(|| "nobody".to_owned(), |id| id.to_string());
-            let (term, last, commit, mark) =
-                (raft.term().0, raft.last(), raft.commit().0, raft.promise().mark);
+            let (term, last, commit, data_loss) =
+                (raft.term().0, raft.last(), raft.commit().0, raft.promise().data_loss);
             format!(
-                "; n{id} {votes}, follows {leader} in term {term}, has {last}, commit {commit}, mark {mark:?}"
+                "; n{id} {votes}, follows {leader} in term {term}, has {last}, commit {commit}, mark {data_loss:?}"
             )
         };
         self.members().map(state).collect()
@@ -444,7 +444,7 @@ impl World<'_> {
 /// Whether a node votes in the strong database as well as in the others. After a disaster recovery start that takes a
 /// little longer for the strong database: until the leader has cleared the members' recovering marks (L12).
 pub(super) fn votes_everywhere(node: &Node) -> bool {
-    node.votes() && node.raft().promise().mark != Mark::Accepted
+    node.votes() && node.raft().promise().data_loss != DataLoss::Accepted
 }
 
 fn is_served(entry: &Entry) -> bool {

@@ -113,7 +113,8 @@ pub(super) struct MemoryLimit {
 
 impl Routes {
     fn address(&self, peer: NodeId) -> Option<&MemberAddress> {
-        let members = self.members.as_ref().filter(|members| members.map().get(peer).is_some());
+        let members =
+            self.members.as_ref().filter(|members| members.configuration().get(peer).is_some());
         members.map(|members| members.address(peer)).or_else(|| self.shards.get(&peer))
     }
 }
@@ -528,7 +529,7 @@ impl World<'_> {
         self.follow_queue_clients(id);
         self.check_revoked(id);
 
-        self.follow_map(id, has_sent_to_peer);
+        self.follow_configuration(id, has_sent_to_peer);
         if looked {
             self.check_removed(id);
         }

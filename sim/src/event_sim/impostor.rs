@@ -3,7 +3,7 @@
 //!
 //! The impostor is a real node on the simulated network, but has no `Host`: no client talks to it, and no oracle looks
 //! at its data. The oracles look at the members, which must accept no data from it. Once the members have had time to
-//! tell it, the impostor must know that it is fenced (`displacement`).
+//! tell it, the impostor must know that it is fenced (`fence_reason`).
 
 use base::{
     members::{ClusterIdentity, Members},
@@ -104,7 +104,7 @@ impl World<'_> {
 
     /// Checks that a member is fenced only if it has met another cluster and reaches no majority of its own.
     pub(super) fn check_fenced(&mut self, id: usize, node: &Node) {
-        let Some(why) = node.displacement() else { return };
+        let Some(why) = node.fence_reason() else { return };
         // Check both directions, since a link may lead to a process that has ended.
         let is_reached_by = |peer: NodeId| {
             self.node(peer.index()).is_some_and(|other| other.claims().reaches(NodeId(id as u16)))
@@ -160,7 +160,7 @@ impl World<'_> {
         self.judge_impostor();
         let Some(impostor) = &mut self.impostor else { return };
         impostor.is_undisturbed = false;
-        if !impostor.is_foreign && impostor.node.displacement().is_none() {
+        if !impostor.is_foreign && impostor.node.fence_reason().is_none() {
             self.end_impostor();
         }
     }
@@ -198,7 +198,7 @@ impl World<'_> {
         let is_overdue =
             impostor.since_us + self.case.config.fencing_ms() * 1000 <= self.net.now_us;
         let is_met = self.members().count() + usize::from(impostor.is_foreign) == self.hosts.len();
-        if is_overdue && is_met && impostor.is_undisturbed && impostor.node.displacement().is_none()
+        if is_overdue && is_met && impostor.is_undisturbed && impostor.node.fence_reason().is_none()
         {
             let detail = format!("a process that is not n{} serves as that member", impostor.host);
             self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));
@@ -296,7 +296,7 @@ impl World<'_> {
         while drive.is_busy() != (false, false) {
             let durable = drive.work(now_us).expect("a healthy disk");
             durable.into_iter().for_each(|batch| node.handle_durable(now, batch));
-            if drive.work_image().expect("a healthy disk") {
+            if drive.work_on_checkpoint().expect("a healthy disk") {
                 node.handle_saved(now);
             }
             finish_turn(node, now, &mut wires, drive);

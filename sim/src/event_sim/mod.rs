@@ -358,7 +358,7 @@ impl<'c> World<'c> {
             Event::Command(index) => self.run_command(index),
             Event::Free(node) => self.handle_waiting(node),
             Event::GiveUp(client, token) => self.time_out(client, token),
-            Event::Image(node, incarnation) => self.image_worked(node, incarnation),
+            Event::Image(node, incarnation) => self.checkpoint_worked(node, incarnation),
             Event::Impostor(fault, input) => self.impostor_input(fault, input),
             Event::Keepalive(node, fault) => self.send_busy_frames(node, fault),
             Event::PubSub(connection) => self.wake_pubsub_client(connection),

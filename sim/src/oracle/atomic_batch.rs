@@ -40,9 +40,9 @@ pub fn check(observed: &Observed) -> Result<Histories, Failure> {
             Verdict::Violation(violation) => {
                 let last = violation.operations.first();
                 let last = last.and_then(|index| history.operations().get(*index));
-                let told = last.map_or_else(String::new, ToString::to_string);
+                let replies = last.map_or_else(String::new, ToString::to_string);
                 let detail =
-                    format!("no order of the requests on both keys explains this one: {told}");
+                    format!("no order of the requests on both keys explains this one: {replies}");
                 return Err(Failure::of_key(ORACLE, 0, opening.as_bytes(), detail));
             }
         }
@@ -118,7 +118,7 @@ fn push(entry: &Entry, operations: &mut Vec<Operation<Two>>) {
         }
         (Op::Del { key }, Outcome::Count(count)) => {
             let delete = Did::Run(vec![Step::Delete(place(key))]);
-            add(delete, Some(Saw::Told(vec![Some(Text::spelling(*count))])));
+            add(delete, Some(Saw::Replies(vec![Some(Text::spelling(*count))])));
         }
         (Op::Del { key }, _) => add(Did::Clear(place(key)), None),
         (Op::FlushDb, _) => add(Did::ClearBoth, Some(Saw::Done)),
@@ -127,7 +127,7 @@ fn push(entry: &Entry, operations: &mut Vec<Operation<Two>>) {
                 Outcome::Value(value) => Some(Text::of(value)),
                 _ => None,
             };
-            add(Did::Run(vec![Step::Read(place(key))]), Some(Saw::Told(vec![found])));
+            add(Did::Run(vec![Step::Read(place(key))]), Some(Saw::Replies(vec![found])));
         }
         (Op::GetBoth { keys }, Outcome::List(values)) => {
             let mut held = [None; 2];
@@ -183,16 +183,16 @@ fn transact(
     let keys = entry.op.keys();
     let reads: Vec<Step> = keys.iter().map(|key| Step::Read(place(key))).collect();
     let steps: Vec<Step> = parts.iter().map(Step::of).collect();
-    let told = |value: &Option<Vec<u8>>| value.as_deref().map(Text::of);
+    let replies = |value: &Option<Vec<u8>>| value.as_deref().map(Text::of);
     match outcome {
         Outcome::List(values) if watched && values.len() == keys.len() => {
             for (read, value) in reads.into_iter().zip(values) {
-                add(Did::Run(vec![read]), Some(Saw::Told(vec![told(value)])));
+                add(Did::Run(vec![read]), Some(Saw::Replies(vec![replies(value)])));
             }
         }
         Outcome::List(values) => {
             let all = if watched { [reads, steps].concat() } else { steps };
-            add(Did::Run(all), Some(Saw::Told(values.iter().map(told).collect())));
+            add(Did::Run(all), Some(Saw::Replies(values.iter().map(replies).collect())));
         }
         Outcome::Done => add(Did::Run(steps), None),
         _ if entry.op.is_read() => {}
@@ -206,23 +206,23 @@ fn transact(
 fn forget_unseen(operations: &mut Vec<Operation<Two>>) {
     let seen = operations.iter().flat_map(|operation| match &operation.outcome {
         Some(Saw::Both(held)) => &held[..],
-        Some(Saw::Told(told)) => told,
+        Some(Saw::Replies(replies)) => replies,
         _ => &[],
     });
     let seen: BTreeSet<Text> = seen.flatten().copied().collect();
-    let told = |operation: &Operation<Two>| match &operation.op {
+    let replies = |operation: &Operation<Two>| match &operation.op {
         Did::Run(steps) => steps.iter().any(|step| matches!(step, Step::Delete(_))),
         Did::SetFree(_) => true,
         _ => false,
     };
-    let told = operations.iter().any(told);
+    let replies = operations.iter().any(replies);
     let unseen = |operation: &Operation<Two>| match operation.op {
         Did::Set(_, value) | Did::SetBoth(value) => {
             operation.end.is_none() && !seen.contains(&value)
         }
         _ => false,
     };
-    operations.retain(|operation| told || !unseen(operation));
+    operations.retain(|operation| replies || !unseen(operation));
     for operation in operations.iter_mut().filter(|operation| unseen(operation)) {
         if let Did::Set(_, value) | Did::SetBoth(value) = &mut operation.op {
             *value = Text::UNSEEN;
@@ -298,7 +298,7 @@ enum Saw {
     Done,
     Moved(bool),
     /// The reply to each command of a transaction.
-    Told(Vec<Option<Text>>),
+    Replies(Vec<Option<Text>>),
     /// Whether a conditional command took effect.
     Was(bool),
 }
@@ -344,8 +344,8 @@ impl Model for Two {
             }
             Did::Read => (next, Saw::Both(next)),
             Did::Run(ref steps) => {
-                let told = steps.iter().map(|step| step.take(&mut next)).collect();
-                (next, Saw::Told(told))
+                let replies = steps.iter().map(|step| step.take(&mut next)).collect();
+                (next, Saw::Replies(replies))
             }
             Did::Set(place, value) => {
                 next[place] = Some(value);
@@ -385,7 +385,7 @@ impl fmt::Display for Saw {
             Self::Done => f.write_str("done"),
             Self::Moved(true) => f.write_str("renamed"),
             Self::Moved(false) => f.write_str("nothing to rename"),
-            Self::Told(_) => f.write_str("its replies"),
+            Self::Replies(_) => f.write_str("its replies"),
             Self::Was(true) => f.write_str("done"),
             Self::Was(false) => f.write_str("not done"),
         }

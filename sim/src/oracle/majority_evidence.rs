@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use base::{
-    members::Map,
+    members::Configuration,
     probe::claims::{Claim, Says},
     record::Db,
 };
@@ -40,9 +40,9 @@ pub struct Voters<'a> {
 }
 
 impl<'a> Voters<'a> {
-    pub fn under(map: &Map, stores: &'a [(usize, &'a Store)]) -> Self {
-        let counted = map.voters().fold(0, |counted, id| counted | 1 << id.bit());
-        Self { stores, counted, lacking_max: (map.voters().count() - 1) / 2 }
+    pub fn under(configuration: &Configuration, stores: &'a [(usize, &'a Store)]) -> Self {
+        let counted = configuration.voters().fold(0, |counted, id| counted | 1 << id.bit());
+        Self { stores, counted, lacking_max: (configuration.voters().count() - 1) / 2 }
     }
 }
 
@@ -61,7 +61,7 @@ impl MajorityEvidence {
     ) -> Result<(), Failure> {
         let Claim { db, key, version, says } = claim;
         let name = (db, key);
-        if says == Says::Told {
+        if says == Says::Observed {
             return Ok(());
         }
         if says == Says::TakenOut {

@@ -90,7 +90,7 @@ impl RaftLog {
             before.is_none_or(|(_, version, led)| (version, led) != (tables.version(), leads));
         if is_new && tables.version() != Version::NONE {
             let digest = tables.digest();
-            let lift = tables.layout().map_or(0, |layout| layout.lift);
+            let lift = tables.shard_state().map_or(0, |shard_state| shard_state.lift);
             if *self.digests.entry((tables.version(), lift)).or_insert(digest) != digest {
                 return Err(failure(&format!(
                     "n{id} has other keys than were seen at version {}",

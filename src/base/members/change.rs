@@ -3,7 +3,7 @@
 
 use super::{
     address::{MEMBERS_MAX, MemberAddress, MembersError},
-    map::{IDS_MAX, Intent, Map, Member, Stage},
+    configuration::{Configuration, IDS_MAX, Intent, Member, Stage},
 };
 use crate::record::NodeId;
 
@@ -58,14 +58,18 @@ impl Change {
         })
     }
 
-    /// Returns the configuration that follows `map`, or `None` if `map` already is as requested. `answers` tells
-    /// whether a member is reachable.
+    /// Returns the configuration that follows `configuration`, or `None` if `configuration` already is as requested.
+    /// `answers` tells whether a member is reachable.
     pub fn apply(
         &self,
-        map: &Map,
+        configuration: &Configuration,
         answers: impl Fn(NodeId) -> bool,
-    ) -> Result<Option<Map>, String> {
-        let mut next = Map { epoch: map.epoch + 1, stage: Stage::Steady, ..map.clone() };
+    ) -> Result<Option<Configuration>, String> {
+        let mut next = Configuration {
+            epoch: configuration.epoch + 1,
+            stage: Stage::Steady,
+            ..configuration.clone()
+        };
         match self {
             Self::Add(address) => add(&mut next, address)?,
             Self::Remove { id, is_dead, successor } => {
@@ -88,20 +92,20 @@ impl Change {
             }
             Self::Rescue { dead, .. } => rescue(&mut next, dead, &answers)?,
         }
-        Ok((next.members != map.members).then_some(next))
+        Ok((next.members != configuration.members).then_some(next))
     }
 }
 
 /// Returns the member with this id, or `None` if it was removed. Fails if the id was never assigned.
-fn find(map: &mut Map, id: NodeId) -> Result<Option<&mut Member>, String> {
-    if id.0 >= map.next_id {
+fn find(configuration: &mut Configuration, id: NodeId) -> Result<Option<&mut Member>, String> {
+    if id.0 >= configuration.next_id {
         return Err(format!("there is no member {}; see the list of members", id.0));
     }
-    Ok(map.members.iter_mut().find(|member| member.id == id))
+    Ok(configuration.members.iter_mut().find(|member| member.id == id))
 }
 
-fn add(map: &mut Map, address: &MemberAddress) -> Result<(), String> {
-    match map.at(address) {
+fn add(configuration: &mut Configuration, address: &MemberAddress) -> Result<(), String> {
+    match configuration.at(address) {
         Some(member) if member.stays() => return Ok(()),
         Some(_) => {
             return Err(format!(
@@ -110,8 +114,10 @@ fn add(map: &mut Map, address: &MemberAddress) -> Result<(), String> {
         }
         None => {}
     }
-    if let Some(other) =
-        map.members.iter().find(|other| other.address.is_loopback() != address.is_loopback())
+    if let Some(other) = configuration
+        .members
+        .iter()
+        .find(|other| other.address.is_loopback() != address.is_loopback())
     {
         let near = if address.is_loopback() { address } else { &other.address };
         return Err(format!(
@@ -120,39 +126,44 @@ fn add(map: &mut Map, address: &MemberAddress) -> Result<(), String> {
             other.name
         ));
     }
-    if map.members.len() == MEMBERS_MAX {
+    if configuration.members.len() == MEMBERS_MAX {
         return Err(MembersError::TooMany { count: MEMBERS_MAX + 1 }.to_string());
     }
-    let is_free = |id: &NodeId| map.members.iter().all(|member| member.id.bit() != id.bit());
-    let id = (map.next_id..IDS_MAX as u16).map(NodeId).find(is_free);
+    let is_free =
+        |id: &NodeId| configuration.members.iter().all(|member| member.id.bit() != id.bit());
+    let id = (configuration.next_id..IDS_MAX as u16).map(NodeId).find(is_free);
     let id = id.ok_or_else(|| {
         format!("all {IDS_MAX} ids are used up; restore a backup into a new cluster")
     })?;
-    map.next_id = id.0 + 1;
-    map.members.push(Member::new(id, address.clone(), false));
+    configuration.next_id = id.0 + 1;
+    configuration.members.push(Member::new(id, address.clone(), false));
     Ok(())
 }
 
-fn succeed(map: &mut Map, old: NodeId, address: &MemberAddress) -> Result<(), String> {
-    match map.at(address) {
+fn succeed(
+    configuration: &mut Configuration,
+    old: NodeId,
+    address: &MemberAddress,
+) -> Result<(), String> {
+    match configuration.at(address) {
         Some(new) if new.id == old => Err(format!(
             "a new machine at the same address needs no change: start {address} with --join and an empty directory"
         )),
-        Some(new) if new.is_voter && map.get(old).is_some() => Err(format!(
+        Some(new) if new.is_voter && configuration.get(old).is_some() => Err(format!(
             "{address} is a member already; to go on with one node less: members remove {}",
             old.0
         )),
-        _ => add(map, address),
+        _ => add(configuration, address),
     }
 }
 
 fn remove(
-    map: &mut Map,
+    configuration: &mut Configuration,
     id: NodeId,
     is_dead: bool,
     answers: impl Fn(NodeId) -> bool,
 ) -> Result<(), String> {
-    let Some(Member { name, intent, .. }) = find(map, id)? else { return Ok(()) };
+    let Some(Member { name, intent, .. }) = find(configuration, id)? else { return Ok(()) };
     *intent = match (*intent, is_dead, answers(id)) {
         (Intent::Dead, ..) | (Intent::Leaves, false, _) => return Ok(()),
         (_, true, true) => {
@@ -167,7 +178,7 @@ fn remove(
         (_, true, false) => Intent::Dead,
         (_, false, true) => Intent::Leaves,
     };
-    let staying = || map.members.iter().filter(|member| member.stays());
+    let staying = || configuration.members.iter().filter(|member| member.stays());
     let away = staying().filter(|member| member.is_voter && !answers(member.id));
     let away: Vec<&str> = away.map(|member| &member.name[..]).collect();
     match staying().count() {
@@ -181,12 +192,16 @@ fn remove(
     }
 }
 
-fn rescue(map: &mut Map, dead: &[NodeId], answers: impl Fn(NodeId) -> bool) -> Result<(), String> {
-    dead.iter().try_for_each(|id| find(map, *id).map(drop))?;
-    if dead.iter().all(|id| map.get(*id).is_none()) {
+fn rescue(
+    configuration: &mut Configuration,
+    dead: &[NodeId],
+    answers: impl Fn(NodeId) -> bool,
+) -> Result<(), String> {
+    dead.iter().try_for_each(|id| find(configuration, *id).map(drop))?;
+    if dead.iter().all(|id| configuration.get(*id).is_none()) {
         return Ok(());
     }
-    for Member { id, name, .. } in &map.members {
+    for Member { id, name, .. } in &configuration.members {
         match (dead.contains(id), answers(*id)) {
             (true, true) => {
                 return Err(format!("{name} answers, so it is not dead; leave out {}", id.0));
@@ -200,11 +215,13 @@ fn rescue(map: &mut Map, dead: &[NodeId], answers: impl Fn(NodeId) -> bool) -> R
             _ => {}
         }
     }
-    map.members.retain(|member| !dead.contains(&member.id));
-    map.members
+    configuration.members.retain(|member| !dead.contains(&member.id));
+    configuration
+        .members
         .iter_mut()
         .for_each(|member| (member.is_voter, member.intent) = (true, Intent::Stays));
-    (map.epoch, map.stage) = (map.epoch + RESCUE_EPOCHS, Stage::Rescued);
+    (configuration.epoch, configuration.stage) =
+        (configuration.epoch + RESCUE_EPOCHS, Stage::Rescued);
     Ok(())
 }
 
@@ -212,19 +229,23 @@ fn rescue(map: &mut Map, dead: &[NodeId], answers: impl Fn(NodeId) -> bool) -> R
 mod tests {
     use super::*;
 
-    fn three() -> Map {
-        Map::first(
+    fn three() -> Configuration {
+        Configuration::first(
             ["a:1", "b:1", "c:1"].map(|name| MemberAddress::parse(name).expect("valid")).into(),
         )
     }
 
-    fn ask(map: &Map, words: &str, away: &[u16]) -> Result<Option<Map>, String> {
+    fn ask(
+        configuration: &Configuration,
+        words: &str,
+        away: &[u16],
+    ) -> Result<Option<Configuration>, String> {
         let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
-        Change::parse(&words)?.apply(map, |id| !away.contains(&id.0))
+        Change::parse(&words)?.apply(configuration, |id| !away.contains(&id.0))
     }
 
-    fn changed(map: &Map, words: &str, away: &[u16]) -> Map {
-        ask(map, words, away).expect("allowed").expect("new")
+    fn changed(configuration: &Configuration, words: &str, away: &[u16]) -> Configuration {
+        ask(configuration, words, away).expect("allowed").expect("new")
     }
 
     #[test]
@@ -236,13 +257,16 @@ mod tests {
             ("replace 0 d:1 dead", &[0], "b:1 c:1 d:1"),
             ("rescue 0,1", &[0, 1], "c:1"),
         ] {
-            let mut map = changed(&three(), words, away);
+            let mut configuration = changed(&three(), words, away);
             for _ in 0..3 {
-                assert_eq!(ask(&map, words, away), Ok(None), "{words}");
-                assert_eq!(Map::decode(&map.encode()).as_ref(), Some(&map));
-                map = map.advanced();
+                assert_eq!(ask(&configuration, words, away), Ok(None), "{words}");
+                assert_eq!(
+                    Configuration::decode(&configuration.encode()).as_ref(),
+                    Some(&configuration)
+                );
+                configuration = configuration.advanced();
             }
-            assert_eq!(map.names().join(" "), names);
+            assert_eq!(configuration.names().join(" "), names);
         }
     }
 
@@ -279,11 +303,13 @@ mod tests {
 
     #[test]
     fn no_id_comes_twice_and_no_two_members_share_a_bit() {
-        let mut map = three();
+        let mut configuration = three();
         for port in 1..200 {
-            let old = map.members[2].id;
-            map = changed(&map, &format!("replace {old} d:{port}"), &[]).advanced().advanced();
-            assert!(map.members[2].id > old && map.members[2].id.bit() > 1);
+            let old = configuration.members[2].id;
+            configuration = changed(&configuration, &format!("replace {old} d:{port}"), &[])
+                .advanced()
+                .advanced();
+            assert!(configuration.members[2].id > old && configuration.members[2].id.bit() > 1);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The members of a cluster, and which of them is this node.
 //!
 //! The founders are all given the same list and sort it, and so agree on each [`NodeId`] and on the
-//! cluster's id. The list may contain the node itself. Each later [`Map`] comes from a [`Change`].
+//! cluster's id. The list may contain the node itself. Each later [`Configuration`] comes from a [`Change`].
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,20 +10,20 @@ use crate::record::NodeId;
 
 mod address;
 mod change;
+mod configuration;
 mod identity;
-mod map;
 mod votes;
 
 pub use address::{MEMBERS_MAX, MemberAddress, MembersError, NAME_SIZE_MAX};
 pub use change::Change;
+pub use configuration::{CONFIGURATION_SIZE_MAX, Configuration, IDS_MAX, Intent, Member, Stage};
 pub use identity::{ClusterIdentity, Provenance};
-pub use map::{IDS_MAX, Intent, MAP_SIZE_MAX, Map, Member, Stage};
 pub use votes::{Ids, Quorums, Votes};
 
 /// A configuration, together with which of its members is this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Members {
-    map: Map,
+    configuration: Configuration,
     me: NodeId,
     /// The current address of each member. The configuration lags behind when a member has moved.
     addresses: BTreeMap<NodeId, MemberAddress>,
@@ -51,31 +51,34 @@ impl Members {
         if all.len() > MEMBERS_MAX {
             return Err(MembersError::TooMany { count: all.len() });
         }
-        Ok(Self::joining(Map::first(all), &own).expect("our own address was put first"))
+        Ok(Self::joining(Configuration::first(all), &own).expect("our own address was put first"))
     }
 
     /// Returns the cluster of a single node that listens on `port`.
     pub fn single(port: u16) -> Self {
         let own = MemberAddress::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
-        Self::joining(Map::first(vec![own.clone()]), &own).expect("it is the one member")
+        Self::joining(Configuration::first(vec![own.clone()]), &own).expect("it is the one member")
     }
 
     /// Returns the view of the member at this address, if the configuration lists one.
-    pub fn joining(map: Map, address: &MemberAddress) -> Option<Self> {
-        let me = map.at(address)?.id;
-        Self::of(map, me)
+    pub fn joining(configuration: Configuration, address: &MemberAddress) -> Option<Self> {
+        let me = configuration.at(address)?.id;
+        Self::of(configuration, me)
     }
 
     /// Returns the view of member `me`, if the configuration lists it.
-    pub fn of(map: Map, me: NodeId) -> Option<Self> {
-        let addresses =
-            map.members.iter().map(|member| (member.id, member.address.clone())).collect();
-        map.get(me).is_some().then_some(Self { map, me, addresses })
+    pub fn of(configuration: Configuration, me: NodeId) -> Option<Self> {
+        let addresses = configuration
+            .members
+            .iter()
+            .map(|member| (member.id, member.address.clone()))
+            .collect();
+        configuration.get(me).is_some().then_some(Self { configuration, me, addresses })
     }
 
     /// Returns this node's view of a later configuration, if that still lists this node.
-    pub fn under(&self, map: Map) -> Option<Self> {
-        let mut next = Self::of(map, self.me)?;
+    pub fn under(&self, configuration: Configuration) -> Option<Self> {
+        let mut next = Self::of(configuration, self.me)?;
         for (id, address) in &self.addresses {
             if *id == self.me || next.name(*id) == self.name(*id) {
                 next.set_address(*id, address);
@@ -90,8 +93,8 @@ impl Members {
         known.map(|known| known.clone_from(address)).is_some()
     }
 
-    pub const fn map(&self) -> &Map {
-        &self.map
+    pub const fn configuration(&self) -> &Configuration {
+        &self.configuration
     }
 
     pub const fn me(&self) -> NodeId {
@@ -100,16 +103,16 @@ impl Members {
 
     /// Returns this node's entry in the configuration.
     pub fn own(&self) -> &Member {
-        self.map.get(self.me).expect("a view is that of a member")
+        self.configuration.get(self.me).expect("a view is that of a member")
     }
 
     /// All names (`host:port`), in the order of the ids.
     pub fn names(&self) -> Vec<String> {
-        self.map.names()
+        self.configuration.names()
     }
 
     pub fn name(&self, node: NodeId) -> &str {
-        self.map.get(node).map_or("a former member", |member| &member.name)
+        self.configuration.get(node).map_or("a former member", |member| &member.name)
     }
 
     /// Returns the address at which others reach a member.
@@ -125,7 +128,7 @@ impl Members {
     }
 
     pub const fn len(&self) -> usize {
-        self.map.members.len()
+        self.configuration.members.len()
     }
 
     /// Returns the maximum number of links with other members: one in each direction, plus the old links that these
@@ -136,17 +139,17 @@ impl Members {
 
     /// Always false, because this node is a member.
     pub const fn is_empty(&self) -> bool {
-        self.map.members.is_empty()
+        self.configuration.members.is_empty()
     }
 
     /// Returns the size of a majority of the voters.
     pub fn quorum(&self) -> usize {
-        self.map.voters().count() / 2 + 1
+        self.configuration.voters().count() / 2 + 1
     }
 
     /// Returns the ids of all members, in ascending order.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
-        self.map.members.iter().map(|member| member.id)
+        self.configuration.members.iter().map(|member| member.id)
     }
 
     /// Returns the ids of all members except this node.
@@ -156,7 +159,7 @@ impl Members {
 
     /// Returns the hash of the founders' names, so clusters with different founders have different ids.
     pub const fn cluster_id(&self) -> u64 {
-        self.map.cluster
+        self.configuration.cluster
     }
 }
 

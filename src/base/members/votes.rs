@@ -1,6 +1,6 @@
 //! Sets of members, and which of them are quorums.
 
-use super::{address::MEMBERS_MAX, map::Map};
+use super::{address::MEMBERS_MAX, configuration::Configuration};
 use crate::record::NodeId;
 
 /// A set of members, such as those that have voted, with one bit per member.
@@ -88,8 +88,9 @@ impl Ids {
 pub struct Quorums([(Votes, usize); 2]);
 
 impl Quorums {
-    pub fn of(map: &Map) -> Self {
-        let sets: [Votes; 2] = [map.voters().collect(), map.candidates().collect()];
+    pub fn of(configuration: &Configuration) -> Self {
+        let sets: [Votes; 2] =
+            [configuration.voters().collect(), configuration.candidates().collect()];
         Self(sets.map(|set| (set, set.count() / 2 + 1)))
     }
 

@@ -23,7 +23,7 @@ pub enum Says {
     /// The node removes this version.
     TakenOut,
     /// A client is told that the key exists.
-    Told,
+    Replied,
 }
 
 /// A member has acknowledged a position of a stream.
@@ -111,8 +111,8 @@ impl Found {
         }
     }
 
-    pub fn told(&self) {
-        self.0.iter().for_each(|(db, key, version)| claim(Says::Told, *db, key, *version));
+    pub fn replied(&self) {
+        self.0.iter().for_each(|(db, key, version)| claim(Says::Replied, *db, key, *version));
     }
 }
 

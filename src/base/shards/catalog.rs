@@ -15,7 +15,8 @@ const ENTRY_COST: usize = 25;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Catalog {
-    /// The number of the plan that this catalog came with, so it rises with each change. 0 before the first catalog.
+    /// The number of the target assignment that this catalog came with, so it rises with each change. 0 before the
+    /// first catalog.
     pub number: u64,
     /// The ACL rules of the default user while it has no entry. They come from the password file of the first shard's
     /// leader.

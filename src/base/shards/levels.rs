@@ -1,5 +1,5 @@
-//! Which shard owns the keys of databases 1 and 2. These keys follow the same plan as those of the strong databases,
-//! but move separately: their moves need every member of both shards, and must not hold up the other moves.
+//! Which shard owns the keys of databases 1 and 2. These keys follow the same target assignment as those of the strong
+//! databases, but move separately: their moves need every member of both shards, and must not hold up the other moves.
 
 use super::{
     owners::{Owner, Owners, ShardId},

@@ -6,21 +6,23 @@
 //! |---|---|
 //! | `slots` | sets of slots |
 //! | `owners` | the owner and the epoch of each slot |
-//! | `plan` | the list of shards, and the target assignment of slots to shards |
+//! | `assignment` | the list of shards, and the target assignment of slots to shards |
 //! | `catalog` | the users of the whole cluster |
 //! | `levels` | which shard owns the keys of databases 1 and 2 |
-//! | `layout` | the shard state: everything that the log of one shard records about sharding |
+//! | `shard_state` | the shard state: everything that the log of one shard records about sharding |
 
+mod assignment;
 mod catalog;
-mod layout;
 mod levels;
 mod owners;
-mod plan;
+mod shard_state;
 mod slots;
 
+pub use assignment::{
+    IDS_MAX, Phase, SHARDS_MAX, Shard, TargetAssignment, decode_addresses, encode_addresses,
+};
 pub use catalog::{CATALOG_SIZE_MAX, Catalog, CatalogEntry};
-pub use layout::{Holding, Layout, Release};
 pub use levels::{Levels, Move};
 pub use owners::{Owner, Owners, ShardId};
-pub use plan::{IDS_MAX, Phase, Plan, SHARDS_MAX, Shard, decode_addresses, encode_addresses};
+pub use shard_state::{Holding, Release, ShardState};
 pub use slots::{SlotSet, Slots, decode_slots, encode_slots};

@@ -16,7 +16,7 @@ const EPOCH_MAX: u32 = u32::MAX / 2;
 pub struct ShardId(pub u16);
 
 impl ShardId {
-    /// The original cluster, to which the other shards were added. Its log holds the plan (S3).
+    /// The original cluster, to which the other shards were added. Its log holds the target assignment (S3).
     pub const FIRST: Self = Self(0);
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use base::{
     record::{Db, Record, Version},
-    shards::Layout,
+    shards::ShardState,
 };
 use data::store::strong::StrongDb;
 use log::{
@@ -155,7 +155,7 @@ pub(crate) struct Header {
     /// When the backup began, in Unix milliseconds. `None` in format 1.
     pub(crate) begun_ms: Option<u64>,
     /// The shard's state, if this is the backup of one of several shards.
-    layout: Option<Layout>,
+    shard_state: Option<ShardState>,
 }
 
 impl BackupFile {
@@ -180,7 +180,7 @@ impl BackupFile {
     /// Returns the part of a sharded cluster that the backup covers. `None` if it covers a whole cluster, or if its
     /// format is too old to record that.
     pub(crate) fn part(&self) -> Option<ShardPart<'_>> {
-        self.header.layout.as_ref().map(ShardPart)
+        self.header.shard_state.as_ref().map(ShardPart)
     }
 
     /// Calls `visit` with every entry, except the parts of aborted snapshots. Calls `progress` periodically with the
@@ -208,7 +208,7 @@ fn read(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Header, Failure> {
     if input.start == CHECKPOINT_MAGIC {
-        let header = Header { format: 1, begun_ms: None, layout: None };
+        let header = Header { format: 1, begun_ms: None, shard_state: None };
         return Checkpoint(input).walk(visit, progress).map(|()| header);
     }
     let failed = |error| input.failure(&error);
@@ -218,9 +218,9 @@ fn read(
         progress(reader.offset);
     }
     let unreadable = || failed(invalid("it does not say which part of a cluster it has"));
-    let layout =
-        reader.part.map(|part| Layout::decode(&part).ok_or_else(unreadable)).transpose()?;
-    Ok(Header { format: reader.format, begun_ms: Some(reader.begun_ms), layout })
+    let shard_state =
+        reader.part.map(|part| ShardState::decode(&part).ok_or_else(unreadable)).transpose()?;
+    Ok(Header { format: reader.format, begun_ms: Some(reader.begun_ms), shard_state })
 }
 
 /// Presents a backup in format 1 as a read-only [`Disk`], for the code that reads data directories.

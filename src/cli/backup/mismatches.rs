@@ -55,7 +55,7 @@ impl MismatchCounter {
             Change::Swap { db, other, .. } => {
                 self.databases.swap(db.number().into(), other.number().into());
             }
-            Change::Layout { .. } | Change::Note(_) => {}
+            Change::ShardState { .. } | Change::Note(_) => {}
         }
         Some(())
     }

@@ -146,7 +146,7 @@ impl<'a> Replayer<'a> {
             | Entry::Horizon { .. }
             | Entry::Formed { .. }
             | Entry::Known { .. }
-            | Entry::Map { .. }
+            | Entry::Configuration { .. }
             | Entry::Cluster { .. }
             | Entry::PeerLog { .. }
             | Entry::Protocol { .. }

@@ -7,20 +7,20 @@ use std::{fmt, sync::Arc};
 
 use base::{
     record::Db,
-    shards::{Holding, Layout, Release, SlotSet},
+    shards::{Holding, Release, ShardState, SlotSet},
     slot::Slot,
 };
 use serde_json::{Value as Json, json};
 
 /// The slots of one shard, according to the last shard state that its directory knows to be committed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ShardPart<'a>(pub(crate) &'a Layout);
+pub(crate) struct ShardPart<'a>(pub(crate) &'a ShardState);
 
 impl ShardPart<'_> {
     /// Returns whether a key belongs to this shard. Slots that are being moved count, because this may be their only
     /// complete copy.
     pub(crate) fn has(self, db: Db, key: &[u8]) -> bool {
-        let Layout { me, holding: Holding { owners, levels, .. }, .. } = self.0;
+        let ShardState { me, holding: Holding { owners, levels, .. }, .. } = self.0;
         let slot = Slot::of(key, owners.slots()).0;
         if db == Db::STRONG {
             owners.of(slot).shard == *me
@@ -31,13 +31,13 @@ impl ShardPart<'_> {
 
     /// Encodes the shard state for the header of a backup. The users are left out, because a backup has none.
     pub(crate) fn encode(self) -> Vec<u8> {
-        let mut layout = self.0.clone();
-        layout.plan.catalog = Arc::default();
-        layout.encode()
+        let mut shard_state = self.0.clone();
+        shard_state.assignment.catalog = Arc::default();
+        shard_state.encode()
     }
 
     pub(crate) fn json(self) -> Json {
-        let Layout { me, holding, .. } = self.0;
+        let ShardState { me, holding, .. } = self.0;
         let [owned, of_levels] =
             [&holding.owners, &holding.levels.owners].map(|all| all.slots_of(*me));
         let ranges = |slots: &SlotSet| {
@@ -55,7 +55,7 @@ impl ShardPart<'_> {
 
 impl fmt::Display for ShardPart<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Layout { me, holding, .. } = self.0;
+        let ShardState { me, holding, .. } = self.0;
         let (owned, all) = (holding.owners.slots_of(*me).len(), holding.owners.slots());
         write!(f, "shard {me}, which owns {owned} of {all} slots")?;
         let of_levels = holding.levels.owners.slots_of(*me).len();

@@ -1,10 +1,10 @@
 //! `quorate backup --from` with several shards: combines the shards' snapshots into one snapshot of the strong
 //! databases.
 //!
-//! Each shard's snapshot comes with the shard's state (`Layout`) at the same moment. It is used only for the slots that
-//! the shard served then and that the backup still lacks. So no slot is included twice, and neither are the keys that a
-//! slot move has left behind. A slot that was being moved, or has moved to a shard that was already copied, is fetched
-//! in another round.
+//! Each shard's snapshot comes with the shard's state (`ShardState`) at the same moment. It is used only for the slots
+//! that the shard served then and that the backup still lacks. So no slot is included twice, and neither are the keys
+//! that a slot move has left behind. A slot that was being moved, or has moved to a shard that was already copied, is
+//! fetched in another round.
 
 use std::{
     collections::BTreeSet,
@@ -15,7 +15,7 @@ use std::{
 use base::{
     members::MemberAddress,
     record::Version,
-    shards::{Layout, Owners, Phase, Plan, ShardId, SlotSet, Slots},
+    shards::{Owners, Phase, ShardId, ShardState, SlotSet, Slots, TargetAssignment},
     slot::Slot,
 };
 use data::store::strong::Change;
@@ -42,7 +42,7 @@ const VERSION_MARGIN: u128 = 1 << 33;
 pub(super) struct Shards<'a> {
     options: &'a ConnectOptions,
     /// The newest list of shards that any node has sent.
-    plan: Plan,
+    assignment: TargetAssignment,
     /// Nodes that have failed. They are tried last.
     failed: BTreeSet<MemberAddress>,
 }
@@ -59,7 +59,7 @@ struct Snapshot {
     connection: Connection,
     request: [String; 3],
     reader: BackupReader,
-    layout: Layout,
+    shard_state: ShardState,
     version: Version,
 }
 
@@ -67,12 +67,15 @@ impl<'a> Shards<'a> {
     /// Asks a node of any shard for the list of all.
     pub(super) fn find(target: &Target, options: &'a ConnectOptions) -> Result<Self, Failure> {
         let snapshot = Snapshot::open(target, options, &(0..1));
-        let plan = snapshot.map_err(|error| no_backup(format!("{target}: {error}")))?.layout.plan;
-        Ok(Self { options, plan, failed: BTreeSet::new() })
+        let assignment = snapshot
+            .map_err(|error| no_backup(format!("{target}: {error}")))?
+            .shard_state
+            .assignment;
+        Ok(Self { options, assignment, failed: BTreeSet::new() })
     }
 
     pub(super) const fn count(&self) -> usize {
-        self.plan.shards.len()
+        self.assignment.shards.len()
     }
 
     /// Returns a member of the shard that can provide a snapshot.
@@ -82,7 +85,7 @@ impl<'a> Shards<'a> {
     }
 
     pub(super) fn slots(&self) -> u32 {
-        self.plan.targets.slots()
+        self.assignment.targets.slots()
     }
 
     /// Returns a member of the shard that can provide a snapshot, and the owner of each slot in databases 1 and 2,
@@ -90,7 +93,7 @@ impl<'a> Shards<'a> {
     pub(super) fn owners_of_levels(&mut self, shard: ShardId) -> Result<(Target, Owners), String> {
         let (address, snapshot) = self.open(shard, &(0..1))?;
         let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
-        Ok((target, snapshot.layout.holding.levels.owners))
+        Ok((target, snapshot.shard_state.holding.levels.owners))
     }
 
     /// Writes one snapshot with all slots. If an attempt fails, the next one supersedes what it wrote.
@@ -119,7 +122,7 @@ impl<'a> Shards<'a> {
         let version = self.version().map_err(|why| AttemptError::Backup(no_backup(why)))?;
         let mut writer = BackupWriter::begin(version, |part| write(sink, part))?;
         let (mut missing, mut found_at) =
-            (SlotSet::of(0..self.plan.targets.slots()), Instant::now());
+            (SlotSet::of(0..self.assignment.targets.slots()), Instant::now());
         sink.copied = 0;
         while !missing.is_empty() {
             let (mut last, mut reasons, before) = (None, Vec::new(), missing.len());
@@ -127,7 +130,7 @@ impl<'a> Shards<'a> {
                 last = Some(shard);
                 let opened = self.open(shard, &slots).map_err(|why| reasons.push(why));
                 let Ok((address, mut snapshot)) = opened else { continue };
-                let taken = snapshot.layout.served().among(&missing);
+                let taken = snapshot.shard_state.served().among(&missing);
                 if snapshot.version > version {
                     return Err(AttemptError::Snapshot(format!(
                         "the version of shard {shard} has passed that of the backup"
@@ -160,7 +163,9 @@ impl<'a> Shards<'a> {
             match self.open(shard, &(0..1)) {
                 Ok((_, snapshot)) => highest = highest.max(snapshot.version),
                 // Fail early, before the other shards are copied. A leaving shard may have no slots left.
-                Err(why) if self.plan.those(Phase::Active).any(|active| active.id == shard) => {
+                Err(why)
+                    if self.assignment.those(Phase::Active).any(|active| active.id == shard) =>
+                {
                     return Err(why);
                 }
                 Err(_) => {}
@@ -173,13 +178,13 @@ impl<'a> Shards<'a> {
     /// Returns the shard after `last`, or the first one for `None`, skipping joining shards. The list of shards may
     /// change between two calls.
     pub(super) fn shard_after(&self, last: Option<ShardId>) -> Option<ShardId> {
-        let listed = self.plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
+        let listed = self.assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         listed.map(|shard| shard.id).find(|id| Some(*id) > last)
     }
 
     /// Starts a snapshot of `slots` at the first member of the shard that provides one.
     fn open(&mut self, shard: ShardId, slots: &Slots) -> Result<(MemberAddress, Snapshot), String> {
-        let mut members = self.plan.get(shard).map_or_else(Vec::new, |of| of.members.clone());
+        let mut members = self.assignment.get(shard).map_or_else(Vec::new, |of| of.members.clone());
         members.sort_by_key(|address| self.failed.contains(address));
         let mut reasons = Vec::new();
         let count = members.len();
@@ -187,11 +192,11 @@ impl<'a> Shards<'a> {
             let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
             match Snapshot::open(&target, &self.options.required(at + 1 == count), slots) {
                 Ok(snapshot)
-                    if (snapshot.layout.plan.cluster, snapshot.layout.me)
-                        == (self.plan.cluster, shard) =>
+                    if (snapshot.shard_state.assignment.cluster, snapshot.shard_state.me)
+                        == (self.assignment.cluster, shard) =>
                 {
-                    if snapshot.layout.plan.number > self.plan.number {
-                        self.plan.clone_from(&snapshot.layout.plan);
+                    if snapshot.shard_state.assignment.number > self.assignment.number {
+                        self.assignment.clone_from(&snapshot.shard_state.assignment);
                     }
                     return Ok((address, snapshot));
                 }
@@ -208,13 +213,14 @@ impl Snapshot {
     fn open(target: &Target, options: &ConnectOptions, slots: &Slots) -> io::Result<Self> {
         let mut connection = Connection::connect(target, options, BUSY_TIMEOUT)?;
         let request = ["SNAPSHOT".to_owned(), slots.start.to_string(), (slots.end - 1).to_string()];
-        let layout = Layout::decode(&next_part(&mut connection, &request)?);
-        let layout = layout.ok_or_else(|| io::Error::other("it is not a member of a shard"))?;
+        let shard_state = ShardState::decode(&next_part(&mut connection, &request)?);
+        let shard_state =
+            shard_state.ok_or_else(|| io::Error::other("it is not a member of a shard"))?;
         let (mut reader, first) = (BackupReader::default(), next_part(&mut connection, &request)?);
         let Piece::Begin(version) = reader.take(&first).map_err(io::Error::other)? else {
             return Err(unexpected_reply());
         };
-        Ok(Self { connection, request, reader, layout, version })
+        Ok(Self { connection, request, reader, shard_state, version })
     }
 
     /// Copies the snapshot's keys in `slots` to the backup. The inner error is a failure of the node, the outer one a
@@ -225,7 +231,7 @@ impl Snapshot {
         writer: &mut BackupWriter,
         sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
     ) -> Result<io::Result<()>, AttemptError> {
-        let all = self.layout.holding.owners.slots();
+        let all = self.shard_state.holding.owners.slots();
         let is_taken = |change: &Change<'_>| {
             change.key().is_some_and(|(_, key)| slots.contains(Slot::of(key, all).0))
         };

@@ -120,8 +120,8 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         let (incarnation, first) = (verified.incarnation, verified.directory_id);
         line("incarnation", &format_args!("{incarnation}; the first was {first}"));
     }
-    if let Some(layout) = strong.sharded() {
-        line("part", &ShardPart(layout));
+    if let Some(shard_state) = strong.sharded() {
+        line("part", &ShardPart(shard_state));
     }
     if verified.lost {
         line("lost", &"data is missing; at its next start the node recovers it from its peers");

@@ -9,7 +9,7 @@ use std::{
 use base::rng::Rng;
 use data::{
     check::{
-        cell::{Action, Told},
+        cell::{Action, Observed},
         keys::{Event, Fate, Request},
     },
     command::op::{Answer, SetReply},
@@ -83,7 +83,7 @@ impl<'k> Client<'k> {
             Err(error) => Fate::Unknown(format!("no answer: {error}")),
         };
         let end = self.now();
-        if let Fate::Ok(Told(Answer::Bulk(value))) = &fate {
+        if let Fate::Ok(Observed(Answer::Bulk(value))) = &fate {
             self.workload.on_read(index, value);
         }
         let process = self.process;
@@ -157,8 +157,8 @@ fn fate(reply: Value, conditional: bool) -> io::Result<Fate> {
     Ok(match reply {
         Value::Error(text) if text.starts_with("INDOUBT") => Fate::Unknown(text),
         Value::Error(text) if !is_result(&text) => Fate::Failed(text),
-        Value::Null if conditional => Fate::Ok(Told(Answer::NotSet)),
-        reply => Fate::Ok(Told(answer(reply)?)),
+        Value::Null if conditional => Fate::Ok(Observed(Answer::NotSet)),
+        reply => Fate::Ok(Observed(answer(reply)?)),
     })
 }
 
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn replies_become_fates() {
-        let ok = |answer| Some(Fate::Ok(Told(answer)));
+        let ok = |answer| Some(Fate::Ok(Observed(answer)));
         let integer = "ERR value is not an integer or out of range";
         for (bytes, conditional, fate) in [
             ("+OK\r\n", false, ok(Answer::Ok)),

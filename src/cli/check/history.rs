@@ -51,7 +51,7 @@ pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use data::{
-        check::cell::{Action, Asked, Told},
+        check::cell::{Action, Asked, Observed},
         command::op::{Answer, Condition, SetReply},
     };
 
@@ -62,7 +62,7 @@ mod tests {
         let (value, condition) = (&b"a\"\\\n\x01"[..], Condition::Absent);
         let action = Action::Set { value, condition, reply: SetReply::Outcome };
         let asked = Request::Key(Asked::new(b"k", action));
-        let fate = Fate::Ok(Told(Answer::Ok));
+        let fate = Fate::Ok(Observed(Answer::Ok));
         let event = Event { process: 7, asked, start: 1, end: 2, fate };
         let mut line = Vec::new();
         write(&event, &mut line).expect("writing to memory");

@@ -286,7 +286,7 @@ fn verdict(events: &[Event], judgement: &CheckReport) -> Result<(), Failure> {
 mod tests {
     use data::{
         check::{
-            cell::{Action, Asked, Told},
+            cell::{Action, Asked, Observed},
             keys::{Request, judge},
         },
         command::op::Answer,
@@ -301,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_violation_is_a_failure_and_so_is_no_answer() {
-        let report = |answer| Fate::Ok(Told(answer));
+        let report = |answer| Fate::Ok(Observed(answer));
         for (fates, word) in [
             (vec![report(Answer::Nil)], None),
             (vec![report(Answer::Bulk(b"x"[..].into()))], Some("NOT linearizable")),

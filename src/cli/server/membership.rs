@@ -44,12 +44,13 @@ pub(super) fn listed_by_peers(
         let mut ask =
             |peer| send_join_request(from_flags.address(peer), own, false, tls.as_mut()).ok();
         let members = from_flags.peers().find_map(|peer| match ask(peer)? {
-            JoinResponse::Map { map, .. }
-                if !map.is_first() && map.cluster != from_flags.cluster_id() =>
+            JoinResponse::Configuration { configuration, .. }
+                if !configuration.is_first()
+                    && configuration.cluster != from_flags.cluster_id() =>
             {
-                Members::joining(map, own)
+                Members::joining(configuration, own)
             }
-            JoinResponse::Map { .. } | JoinResponse::Refused(_) => None,
+            JoinResponse::Configuration { .. } | JoinResponse::Refused(_) => None,
         });
         // The receiver is gone if this took too long.
         let _ = sender.send(members);
@@ -83,7 +84,11 @@ impl MembershipOptions<'_> {
                 .is_ok_and(|mut directory| Home::has_unknown_format(&mut directory))
         };
         match home {
-            Some(home) if home.map.is_some() || !self.join.is_empty() || self.has_moved(&home) => {
+            Some(home)
+                if home.configuration.is_some()
+                    || !self.join.is_empty()
+                    || self.has_moved(&home) =>
+            {
                 self.resume(&home)
             }
             None if !self.join.is_empty() && !is_of_other_release() => self.join(),
@@ -113,7 +118,10 @@ impl MembershipOptions<'_> {
 
     fn resume(&self, home: &Home) -> Result<Members, Failure> {
         let (id, name, own) = (home.node.0, home.name(), self.own());
-        let Some(mut members) = home.last_map().and_then(|map| Members::of(map, home.node)) else {
+        let Some(mut members) = home
+            .last_configuration()
+            .and_then(|configuration| Members::of(configuration, home.node))
+        else {
             return Err(self.refuse(format_args!(
                 "member {id} was removed from its cluster; to add this node again, start it with --join and another, \
                  empty directory. If it was removed as dead or by a rescue, this one may hold the only copy of \
@@ -134,18 +142,21 @@ impl MembershipOptions<'_> {
         }
         let mut tls = self.tls()?;
         for member in self.join.iter().filter(|member| *member != own) {
-            let Ok(JoinResponse::Map { map, from, .. }) =
+            let Ok(JoinResponse::Configuration { configuration, from, .. }) =
                 send_join_request(member, own, false, tls.as_mut())
             else {
                 continue;
             };
-            if map.cluster != home.cluster {
+            if configuration.cluster != home.cluster {
                 return Err(self.refuse(format_args!(
                     "it has the data of another cluster than {member}; keep it, and join with another, empty directory"
                 )));
             }
             // The node must learn a later configuration from its peers, but may need these addresses to reach them.
-            let later = map.members.iter().filter(|_| map.epoch > members.map().epoch);
+            let later = configuration
+                .members
+                .iter()
+                .filter(|_| configuration.epoch > members.configuration().epoch);
             let known: Vec<_> =
                 later.map(|member| (member.id, member.address.clone())).chain([from]).collect();
             for (id, address) in known.iter().filter(|(id, _)| *id != home.node) {
@@ -186,8 +197,10 @@ impl MembershipOptions<'_> {
             .take_while(|_| Instant::now() < until)
         {
             why = match send_join_request(member, own, true, tls.as_mut()) {
-                Ok(JoinResponse::Map { map, delay, .. }) if delay.is_empty() => {
-                    match Members::joining(map, own) {
+                Ok(JoinResponse::Configuration { configuration, delay, .. })
+                    if delay.is_empty() =>
+                {
+                    match Members::joining(configuration, own) {
                         Some(members) => {
                             let id = members.me().0;
                             print(format_args!(
@@ -198,7 +211,7 @@ impl MembershipOptions<'_> {
                         None => format!("{member} is adding this node"),
                     }
                 }
-                Ok(JoinResponse::Map { delay, .. }) => format!("{member} says: {delay}"),
+                Ok(JoinResponse::Configuration { delay, .. }) => format!("{member} says: {delay}"),
                 Ok(JoinResponse::Refused(why)) => {
                     return Err(Failure::Refused(format!("can't join {member}: {why}")));
                 }

@@ -145,7 +145,7 @@ fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
         members.peers().map(|peer| format!("{peer} {}", members.name(peer))).collect();
     let peers = if peers.is_empty() { "none".to_owned() } else { peers.join(", ") };
     let (me, name) = (members.me(), members.name(members.me()));
-    let majority = match (members.map().voters().count(), members.quorum()) {
+    let majority = match (members.configuration().voters().count(), members.quorum()) {
         _ if !members.own().is_voter => "it votes once it has all data".to_owned(),
         (1, _) => "it is a majority by itself".to_owned(),
         (2, _) => {

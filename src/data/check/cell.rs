@@ -35,7 +35,7 @@ pub struct Asked {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told(pub Answer<'static>);
+pub struct Observed(pub Answer<'static>);
 
 impl<'a> Action<'a> {
     /// Returns this action with its byte strings replaced by `other`, which is called with index 0 for the value and 1
@@ -126,7 +126,7 @@ impl Asked {
 impl Model for Cell {
     type State = Option<Vec<u8>>;
     type Op = Asked;
-    type Outcome = Told;
+    type Outcome = Observed;
 
     fn initial() -> Self::State {
         None
@@ -160,7 +160,7 @@ impl Model for Cell {
             }
             Action::Strlen => (state.clone(), Answer::Integer(old.len() as i64)),
         };
-        (after, Told(answer))
+        (after, Observed(answer))
     }
 }
 
@@ -180,7 +180,7 @@ impl Display for Asked {
     }
 }
 
-impl Display for Told {
+impl Display for Observed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Answer::Bulk(value) | Answer::Written(value) => value.escape_ascii().fmt(f),

@@ -6,7 +6,7 @@
 
 use std::fmt::{self, Display};
 
-use super::{cell::Told, model::Model};
+use super::{cell::Observed, model::Model};
 use crate::command::op::Answer;
 
 /// Number of keys in a group.
@@ -113,7 +113,7 @@ const fn letter(key: usize) -> char {
 impl Model for Group {
     type State = Values;
     type Op = Transaction;
-    type Outcome = Told;
+    type Outcome = Observed;
 
     fn initial() -> Self::State {
         [None; SIZE]
@@ -125,7 +125,7 @@ impl Model for Group {
             [command] => command.apply(&mut values),
             all => Answer::List(all.iter().map(|command| command.apply(&mut values)).collect()),
         };
-        (values, Told(answer))
+        (values, Observed(answer))
     }
 }
 
@@ -159,7 +159,7 @@ mod tests {
     /// Returns an MGET of the first two keys that returned `values`.
     fn read(start: u64, values: [Option<i64>; 2]) -> Event {
         let answer = Read(vec![0, 1]).apply(&mut [values[0], values[1], None]);
-        event((start, start + 1), &[Read(vec![0, 1])], Fate::Ok(Told(answer)))
+        event((start, start + 1), &[Read(vec![0, 1])], Fate::Ok(Observed(answer)))
     }
 
     fn passes(events: &[Event]) -> bool {
@@ -185,14 +185,14 @@ mod tests {
             all.to_string(),
             "MSETNX a 5 b 5; MSETNX b 6 c 6; INCRBY b -2; COPY c a REPLACE; COPY b c REPLACE; DEL a; MGET a c; MSET a 9"
         );
-        let (values, told) = Group::step(&Group::initial(), &all);
+        let (values, observed) = Group::step(&Group::initial(), &all);
         assert_eq!(values, [Some(9), Some(3), Some(3)]);
-        assert_eq!(told.to_string(), "[1][0][3][0][1][1][[nothing][3]][OK]");
+        assert_eq!(observed.to_string(), "[1][0][3][0][1][1][[nothing][3]][OK]");
     }
 
     #[test]
     fn half_of_a_write_under_way_is_a_violation() {
-        let write = event((0, 10), &[Write(vec![0, 1], 7)], Fate::Ok(Told(Answer::Ok)));
+        let write = event((0, 10), &[Write(vec![0, 1], 7)], Fate::Ok(Observed(Answer::Ok)));
         assert!(passes(&[write.clone(), read(2, [None, None]), read(4, [Some(7), Some(7)])]));
         assert!(!passes(&[write.clone(), read(2, [Some(7), None])]));
         assert!(!passes(&[write, read(11, [None, None])]), "it was acknowledged");
@@ -210,8 +210,9 @@ mod tests {
     #[test]
     fn two_transactions_that_each_miss_the_write_of_the_other_are_a_violation() {
         let skewed = |own: usize| {
-            let told = Told(Answer::List(vec![Answer::List(vec![Answer::Nil]), Answer::Ok]));
-            event((0, 10), &[Read(vec![1 - own]), Write(vec![own], 1)], Fate::Ok(told))
+            let observed =
+                Observed(Answer::List(vec![Answer::List(vec![Answer::Nil]), Answer::Ok]));
+            event((0, 10), &[Read(vec![1 - own]), Write(vec![own], 1)], Fate::Ok(observed))
         };
         assert!(passes(&[skewed(0)]) && passes(&[skewed(1)]));
         assert!(!passes(&[skewed(0), skewed(1)]));

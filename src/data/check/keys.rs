@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    cell::{Asked, Cell, Told},
+    cell::{Asked, Cell, Observed},
     group::{self, Group, Transaction},
     history::{History, Operation},
     model::Model,
@@ -15,7 +15,7 @@ use super::{
 pub enum Fate {
     /// The operation certainly had no effect. The string is the reason.
     Failed(String),
-    Ok(Told),
+    Ok(Observed),
     /// The operation may have taken effect, or may still do so. The string is the reason.
     Unknown(String),
 }
@@ -69,7 +69,7 @@ pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -
 /// Histories by the name of their key or group.
 type Histories<M> = BTreeMap<Vec<u8>, History<M>>;
 
-fn record<M: Model<Outcome = Told>>(
+fn record<M: Model<Outcome = Observed>>(
     all: &mut Histories<M>,
     name: &[u8],
     op: &M::Op,
@@ -77,7 +77,7 @@ fn record<M: Model<Outcome = Told>>(
 ) {
     let (end, outcome) = match &event.fate {
         Fate::Failed(_) => return,
-        Fate::Ok(told) => (Some(event.end), Some(told.clone())),
+        Fate::Ok(observed) => (Some(event.end), Some(observed.clone())),
         Fate::Unknown(_) => (None, None),
     };
     let operation = Operation { start: event.start, end, op: op.clone(), outcome, client: None };
@@ -113,11 +113,11 @@ mod tests {
     fn each_key_is_judged_by_itself_and_failures_count_as_nothing() {
         let write =
             Action::Set { value: b"v", condition: Condition::Always, reply: SetReply::Outcome };
-        let seen = |value: &'static [u8]| Fate::Ok(Told(Answer::Bulk(value.into())));
+        let seen = |value: &'static [u8]| Fate::Ok(Observed(Answer::Bulk(value.into())));
         let refused = || Fate::Failed("NOREPLICAS".to_owned());
         let doubt = || Fate::Unknown("INDOUBT".to_owned());
         let events = [
-            event(b"good", 0, write, Fate::Ok(Told(Answer::Ok))),
+            event(b"good", 0, write, Fate::Ok(Observed(Answer::Ok))),
             event(b"good", 2, Action::Get, seen(b"v")),
             event(b"doubt", 0, write, doubt()),
             event(b"doubt", 2, Action::Get, seen(b"v")),

@@ -13,7 +13,7 @@ use std::mem::discriminant;
 
 use super::{
     History, Model, Operation,
-    cell::{Asked, Cell, Told},
+    cell::{Asked, Cell, Observed},
 };
 use crate::{
     check::cell::Action,
@@ -136,7 +136,7 @@ fn perturb(rng: &mut Rng, operations: &mut [Operation<Cell>]) {
                 }
             }
             _ => {
-                if let Some(Told(answer)) = &mut operations[a].outcome {
+                if let Some(Observed(answer)) = &mut operations[a].outcome {
                     lie(rng, answer);
                 }
             }

@@ -1,4 +1,4 @@
-//! SHARDS. The subcommands that change the plan (the list of shards and the target assignment of slots) run on the
+//! SHARDS. The subcommands that change the assignment (the list of shards and the assignment of slots) run on the
 //! leader of the first shard and go through its log. They are all safe to repeat. The client's node answers the other
 //! subcommands.
 
@@ -14,7 +14,7 @@ use crate::tx::Tx;
 use base::{
     members::MemberAddress,
     proto::{Args, integer, reply::ReplyWriter},
-    shards::{Layout, Plan, ShardId},
+    shards::{ShardId, ShardState, TargetAssignment},
 };
 
 pub(super) const ROWS: &[Spec] = &specs! {
@@ -47,15 +47,15 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let accepts = ends_with(args, 3, "yes")?;
-    let add = |plan: &mut Plan, address| {
-        if !plan.has_several() {
-            plan.accepts_cross_slot = accepts;
+    let add = |assignment: &mut TargetAssignment, address| {
+        if !assignment.has_several() {
+            assignment.accepts_cross_slot = accepts;
         }
-        plan.add(address)
+        assignment.add(address)
     };
     let added = MemberAddress::parse(&String::from_utf8_lossy(word(args, 2)))
         .map_err(|error| format!("ERR {error}"))
-        .and_then(|address| change(tx, |plan| add(plan, address)));
+        .and_then(|address| change(tx, |assignment| add(assignment, address)));
     match added {
         Ok(id) => reply.integer(id.0.into()),
         Err(error) => reply.error(error),
@@ -66,7 +66,7 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
 fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let id = integer(word(args, 2)).and_then(|id| u16::try_from(id).ok());
     let id = id.ok_or(Fixed("ERR a shard is named by its number; SHARDS lists them"))?;
-    answer(change(tx, |plan| plan.remove(ShardId(id))), reply)
+    answer(change(tx, |assignment| assignment.remove(ShardId(id))), reply)
 }
 
 fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
@@ -84,8 +84,8 @@ fn balance<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> 
 }
 
 fn set_pace(tx: &mut Tx<'_>, is_stopped: bool, rate: Option<u64>) -> Result<(), String> {
-    change(tx, |plan| {
-        (plan.is_stopped, plan.rate) = (is_stopped, rate.unwrap_or(plan.rate));
+    change(tx, |assignment| {
+        (assignment.is_stopped, assignment.rate) = (is_stopped, rate.unwrap_or(assignment.rate));
         Ok(())
     })
 }
@@ -98,19 +98,20 @@ fn answer<'a>(outcome: Result<(), String>, reply: &mut ReplyWriter<'_>) -> Done<
     Ok(())
 }
 
-/// Applies `edit` to the plan, and logs the result if it differs.
+/// Applies `edit` to the assignment, and logs the result if it differs.
 fn change<T>(
     tx: &mut Tx<'_>,
-    edit: impl FnOnce(&mut Plan) -> Result<T, &'static str>,
+    edit: impl FnOnce(&mut TargetAssignment) -> Result<T, &'static str>,
 ) -> Result<T, String> {
-    let (held, slots) = (tx.tables().layout().cloned(), tx.tables().slots());
-    let mut layout =
-        held.unwrap_or_else(|| Layout::new(ShardId::FIRST, 0, Plan::first(tx.rng.bits(), slots)));
-    let before = layout.plan.clone();
-    let outcome = edit(&mut layout.plan).map_err(|why| format!("ERR {why}"))?;
-    if layout.plan != before {
-        layout.plan.number += 1;
-        tx.set_layout(&layout);
+    let (held, slots) = (tx.tables().shard_state().cloned(), tx.tables().slots());
+    let mut shard_state = held.unwrap_or_else(|| {
+        ShardState::new(ShardId::FIRST, 0, TargetAssignment::first(tx.rng.bits(), slots))
+    });
+    let before = shard_state.assignment.clone();
+    let outcome = edit(&mut shard_state.assignment).map_err(|why| format!("ERR {why}"))?;
+    if shard_state.assignment != before {
+        shard_state.assignment.number += 1;
+        tx.set_shard_state(&shard_state);
     }
     Ok(outcome)
 }

@@ -99,7 +99,7 @@ fn beside(version: Version, exact: bool) -> Version {
 type Row = (Db, Vec<u8>, Version, Option<Vec<u8>>);
 
 /// Returns everything that replicas compare and users read, sorted.
-fn image(store: &Store) -> Vec<Row> {
+fn snapshot(store: &Store) -> Vec<Row> {
     let mut all = Vec::new();
     for db in Db::ALL {
         let records = store.records(db);
@@ -129,7 +129,7 @@ proptest! {
         shuffled.iter().for_each(|step| apply(&mut other, step));
         other.check();
 
-        prop_assert_eq!(image(&straight), image(&other));
+        prop_assert_eq!(snapshot(&straight), snapshot(&other));
         for db in Db::ALL {
             prop_assert_eq!(straight.digest(db, 0, SLOTS), other.digest(db, 0, SLOTS));
         }
@@ -142,7 +142,7 @@ proptest! {
             a.flush(db, b.flushed(db));
             b.records(db).for_each(|record| { a.merge(&record); });
         }
-        prop_assert_eq!(image(&straight), image(&a));
+        prop_assert_eq!(snapshot(&straight), snapshot(&a));
     }
 
     #[test]
@@ -183,7 +183,7 @@ proptest! {
             let held = map.keys().filter(|(of, _)| *of == db).count();
             prop_assert_eq!(lengths.sum::<usize>(), held);
         }
-        prop_assert_eq!(image(&store).len(), map.len());
+        prop_assert_eq!(snapshot(&store).len(), map.len());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::{
         CommandError,
         time_limit::{OVERDUE, TimeLimit},
     },
-    store::strong::{ImageId, Tables},
+    store::strong::{SnapshotId, Tables},
 };
 use base::{buffer::OutBuf, proto::reply::ReplyWriter, time::Deadline};
 
@@ -19,7 +19,7 @@ const SLICE_SIZE: usize = 256 * 1024;
 
 #[derive(Clone, Debug)]
 pub struct Listing {
-    pub image: ImageId,
+    pub snapshot: SnapshotId,
     wall_ms: u64,
     /// Hashes of the keys listed so far, because a snapshot may emit a key twice.
     seen: HashTable<u128>,
@@ -33,10 +33,10 @@ impl std::hash::Hash for Listing {
 }
 
 impl Listing {
-    /// The caller is responsible for ending the snapshot `image`.
+    /// The caller is responsible for ending the snapshot `snapshot`.
     #[must_use]
-    pub const fn new(image: ImageId, wall_ms: u64) -> Self {
-        Self { image, wall_ms, seen: HashTable::new(), found: OutBuf::new() }
+    pub const fn new(snapshot: SnapshotId, wall_ms: u64) -> Self {
+        Self { snapshot, wall_ms, seen: HashTable::new(), found: OutBuf::new() }
     }
 
     /// Does one slice of the work for the first of `requests`. Returns whether its reply was added. The request fails
@@ -50,7 +50,7 @@ impl Listing {
     ) -> bool {
         let mut limit = TimeLimit::new(deadline);
         let (context, pattern) = (&requests.context, requests.args(0).get(1).unwrap_or_default());
-        let is_done = tables.list_image(self.image, SLICE_SIZE, |db, record| {
+        let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
             let is_shown = db == context.db
                 && record.visible(self.wall_ms).is_some()
                 && limit.matches(pattern, record.key)

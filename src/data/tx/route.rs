@@ -11,7 +11,7 @@ use crate::{
 };
 use base::{
     proto::Args,
-    shards::{Layout, ShardId, Slots},
+    shards::{ShardId, ShardState, Slots},
     slot::Slot,
 };
 
@@ -27,7 +27,7 @@ pub enum Route {
     CrossSlot,
     /// The request applies to all keys. Each shard does its part.
     Every,
-    /// The request changes the target assignment of slots to shards, so it goes to the first shard.
+    /// The request changes the assignment of slots to shards, so it goes to the first shard.
     First,
     Slot(Slot),
     /// The request does the same to keys of several slots. It is split, and is atomic within each shard.
@@ -126,19 +126,19 @@ impl Requests {
     /// Decides what a shard that is one of several does with request `at`.
     #[inline]
     #[must_use]
-    pub fn verdict(&self, at: usize, layout: &Layout) -> Verdict {
-        let slots = layout.holding.owners.slots();
+    pub fn verdict(&self, at: usize, shard_state: &ShardState) -> Verdict {
+        let slots = shard_state.holding.owners.slots();
         let is_here = match self.route(at, slots) {
             _ if !self.called(at).is_plain && self.is_unannounced(at) => return Verdict::CrossSlot,
-            Route::Anywhere => !self.needs_audience(at) || has_audience(layout),
+            Route::Anywhere => !self.needs_audience(at) || has_audience(shard_state),
             Route::CrossSlot => return Verdict::CrossSlot,
-            Route::Every => self.is_whole_here(at, layout),
-            Route::First => layout.me == ShardId::FIRST,
-            Route::Slot(slot) if layout.serves(slot.0) => return Verdict::Here(Some(slot)),
+            Route::Every => self.is_whole_here(at, shard_state),
+            Route::First => shard_state.me == ShardId::FIRST,
+            Route::Slot(slot) if shard_state.serves(slot.0) => return Verdict::Here(Some(slot)),
             Route::Slot(_) => false,
             Route::Split => {
                 let keys = self.called(at).keys_of(self.args(at));
-                keys.iter().all(|(key, _)| layout.serves(Slot::of(key, slots).0))
+                keys.iter().all(|(key, _)| shard_state.serves(Slot::of(key, slots).0))
             }
         };
         if is_here { Verdict::Here(None) } else { Verdict::Elsewhere }
@@ -159,20 +159,20 @@ impl Requests {
         first.is_some_and(|wish| wish.names.get(0).and_then(Place::decode).is_none())
     }
 
-    fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {
+    fn is_whole_here(&self, at: usize, shard_state: &ShardState) -> bool {
         // A flush would also remove the keys of released slots, which the next owner may still need.
-        let is_held_up = self.may_write(at) && layout.holding.released.is_some();
+        let is_held_up = self.may_write(at) && shard_state.holding.released.is_some();
         match &self.context.extent {
             Extent::Cluster => false,
             Extent::Shard => !is_held_up,
-            Extent::Slots(asked) => !is_held_up && layout.served().covers(asked),
+            Extent::Slots(asked) => !is_held_up && shard_state.served().covers(asked),
         }
     }
 }
 
 /// Whether subscribers receive this shard's messages. They don't if it has not joined or was removed. A shard may learn
 /// of that late, but it has no slots then, so the check goes by its slots.
-fn has_audience(Layout { me, holding, .. }: &Layout) -> bool {
+fn has_audience(ShardState { me, holding, .. }: &ShardState) -> bool {
     let is_released = |run: &Slots| holding.released.as_ref().is_some_and(|of| of.slots == *run);
     *me == ShardId::FIRST
         || holding.owners.runs().any(|(run, owner)| owner.shard == *me && !is_released(&run))

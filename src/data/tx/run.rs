@@ -171,8 +171,8 @@ impl Requests {
     /// outside it. Returns false if it has answered the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
-        let layout = tx.layout().filter(|_| tx.scope.is_sharded);
-        match layout.map_or(Verdict::Here(None), |layout| self.verdict(at, layout)) {
+        let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);
+        match shard_state.map_or(Verdict::Here(None), |shard_state| self.verdict(at, shard_state)) {
             Verdict::CrossSlot => {
                 let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
                 reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);

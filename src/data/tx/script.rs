@@ -98,9 +98,9 @@ impl Commands for Caller<'_, '_> {
                 ));
             }
         };
-        if let Some(layout) = self.tx.layout().filter(|_| self.tx.scope.is_sharded) {
+        if let Some(shard_state) = self.tx.shard_state().filter(|_| self.tx.scope.is_sharded) {
             let named = self.tx.scope.slot.map_or(Route::Anywhere, Route::Slot);
-            if named.with_keys((called, request), layout.holding.owners.slots()) != named {
+            if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
                 return Err(OTHER_SLOT.to_owned());
             }
         }

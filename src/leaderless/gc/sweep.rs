@@ -1,8 +1,9 @@
 //! Removes tombstones and expired values of databases 1 and 2 (`docs/protocol.md#gc-watermark`).
 //!
-//! With each heartbeat this node sends a peer its [watermark](crate::replica::watermark), its row of marks (how far it has
-//! applied each member's versions), and the clock reading up to which it will assign no more versions. By then the peer
-//! has applied everything before that frame: the stream is sent first, and a repair pass has covered anything older.
+//! With each heartbeat this node sends a peer its [watermark](crate::replica::watermark), its row of marks (how far it
+//! has applied each member's versions), and the clock reading up to which it will assign no more versions. By then the
+//! peer has applied everything before that frame: the stream is sent first, and a repair pass has covered anything
+//! older.
 //!
 //! The memory of an expired value is freed once it has expired by the slowest clock that is known to be right. Its
 //! version and expiry time remain. They count as a tombstone once the value has expired by every clock that may be
@@ -15,7 +16,7 @@ use crate::{
     PeerError, Refused, Replica,
     replica::{
         self, SWEPT,
-        watermark::{Effect, Mark, PeerWatermark, Watermark},
+        watermark::{AppliedClock, Effect, PeerWatermark, Watermark},
     },
 };
 use base::{
@@ -109,7 +110,7 @@ impl Sweeper {
     ) -> Result<(), PeerError> {
         let wire::Watermark { begins, sound, clock, promised, hlc, incarnations, row } = *watermark;
         let incarnations: Option<Vec<u64>> = wire::incarnations(incarnations).collect();
-        let row: Option<Vec<(u64, u64)>> = wire::marks(row).collect();
+        let row: Option<Vec<(u64, u64)>> = wire::applied_clocks(row).collect();
         let (Some(incarnations), Some(row)) = (incarnations, row) else {
             return Err(PeerError::Unexpected);
         };
@@ -138,17 +139,19 @@ impl Sweeper {
             Effect::None => {}
         }
         // Marks are valid only within one configuration (M10).
-        if epoch != replica.streams.members.map().epoch {
+        if epoch != replica.streams.members.configuration().epoch {
             return Ok(());
         }
         if !row.is_empty() {
-            let marks =
-                row.into_iter().map(|(incarnation, hlc)| Mark { incarnation, hlc }).collect();
-            replica.watermarks.on_row(from, incarnation, marks);
+            let applied_clocks = row
+                .into_iter()
+                .map(|(incarnation, hlc)| AppliedClock { incarnation, hlc })
+                .collect();
+            replica.watermarks.on_row(from, incarnation, applied_clocks);
         }
         if promised > 0 {
             let wait = replica.group_commit.wait_for_all();
-            replica.watermarks.on_mark(from, Mark { incarnation, hlc: promised }, wait);
+            replica.watermarks.on_applied(from, AppliedClock { incarnation, hlc: promised }, wait);
         }
         Ok(())
     }
@@ -187,9 +190,9 @@ impl Sweeper {
         if replica.watermarks.is_whole() {
             let (incarnation, hlc) = (replica.incarnation(), replica.promise());
             let wait = replica.group_commit.wait_for_all();
-            replica.watermarks.on_mark(
+            replica.watermarks.on_applied(
                 replica.streams.members.me(),
-                Mark { incarnation, hlc },
+                AppliedClock { incarnation, hlc },
                 wait,
             );
         }

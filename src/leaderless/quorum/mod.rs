@@ -129,7 +129,7 @@ pub struct Quorum<T> {
 
 impl<T: Requester> Quorum<T> {
     pub fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
-        let (me, quorums) = (members.me(), Quorums::of(members.map()));
+        let (me, quorums) = (members.me(), Quorums::of(members.configuration()));
         Self {
             me,
             quorums,
@@ -210,7 +210,7 @@ impl<T: Requester> Quorum<T> {
 
     /// Switches to the quorums of a new configuration, and repeats the queries of all undecided tasks (M3).
     pub fn set_members(&mut self, now: Now, replica: &mut Replica, members: &Members) {
-        self.quorums = Quorums::of(members.map());
+        self.quorums = Quorums::of(members.configuration());
         self.is_learner = !members.own().is_voter;
         self.own.clear();
         self.voided = members.peers().collect();

@@ -203,8 +203,8 @@ impl Replica {
         let mut row = Vec::with_capacity(incarnations.len() * 2);
         // A node that is behind the horizon lacks deletions, so other nodes must not rely on what it has applied.
         let is_behind = self.horizon.is_behind();
-        for mark in self.watermarks.row().iter().filter(|_| !is_behind) {
-            wire::push_mark(&mut row, mark.incarnation, mark.hlc);
+        for applied in self.watermarks.row().iter().filter(|_| !is_behind) {
+            wire::push_applied_clock(&mut row, applied.incarnation, applied.hlc);
         }
         let clock = if begins { self.clock() } else { 0 };
         let (incarnations, row) = (&incarnations[..], &row[..]);

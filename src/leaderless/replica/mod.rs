@@ -107,11 +107,13 @@ impl Replica {
     /// Applies a new configuration.
     pub fn set_members(&mut self, now: Now, members: &Members) {
         self.wall_clock.set_quorum(members.quorum());
-        for gone in self.streams.members.peers().filter(|id| members.map().get(*id).is_none()) {
+        for gone in
+            self.streams.members.peers().filter(|id| members.configuration().get(*id).is_none())
+        {
             self.wall_clock.forget(now.mono, gone);
         }
         self.streams.set_members(members, &self.limits, now);
-        self.watermarks.set_members(members.ids().collect(), members.map().next_id);
+        self.watermarks.set_members(members.ids().collect(), members.configuration().next_id);
     }
 
     /// Sets, for each member that has lost data, the incarnation before which its acknowledgements don't count.
@@ -201,7 +203,7 @@ impl Replica {
             Entry::Copied { .. }
             | Entry::Formed { .. }
             | Entry::Known { .. }
-            | Entry::Map { .. }
+            | Entry::Configuration { .. }
             | Entry::Cluster { .. }
             | Entry::PeerLog { .. }
             | Entry::Protocol { .. }

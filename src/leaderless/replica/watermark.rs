@@ -41,7 +41,7 @@ impl Watermark {
 /// States that a member has applied all versions up to `hlc` that an origin node has assigned in `incarnation` or
 /// earlier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Mark {
+pub(crate) struct AppliedClock {
     /// The incarnation of the origin that has promised to assign no more versions up to `hlc`.
     pub(crate) incarnation: u64,
     pub(crate) hlc: u64,
@@ -78,13 +78,13 @@ pub struct Watermarks {
     watermark: Watermark,
     /// The members, in the order of rows, marks and `passes`.
     ids: Vec<NodeId>,
-    /// See [`base::members::Map::next_id`].
+    /// See [`base::members::Configuration::next_id`].
     next_id: u16,
     rows: Vec<AppliedByMember>,
     passes: Vec<Passes>,
     /// Marks that take effect once their batch is durable, with their origin. There is at most one per origin and
     /// batch.
-    pending: VecDeque<(Batch, NodeId, Mark)>,
+    pending: VecDeque<(Batch, NodeId, AppliedClock)>,
 }
 
 /// Only the stage is hashed, because the exhaustive search (`sim/explore`) has no tombstones that a watermark could
@@ -126,7 +126,7 @@ impl Donor {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct AppliedByMember {
     incarnation: u64,
-    marks: Vec<Mark>,
+    applied_clocks: Vec<AppliedClock>,
 }
 
 /// The state of a member's repair passes towards this node.
@@ -145,7 +145,10 @@ struct Passes {
 impl Watermarks {
     /// Creates the state of a bare node, which has no watermark.
     pub(crate) fn new(me: NodeId, members: usize) -> Self {
-        let row = || AppliedByMember { incarnation: 0, marks: vec![Mark::default(); members] };
+        let row = || AppliedByMember {
+            incarnation: 0,
+            applied_clocks: vec![AppliedClock::default(); members],
+        };
         Self {
             me,
             stage: WatermarkState::Bare(None),
@@ -163,7 +166,7 @@ impl Watermarks {
         let before = || ids.iter().map(|id| place(&self.ids, *id));
         let row = |at: usize| AppliedByMember {
             incarnation: self.rows.get(at).map_or(0, |row| row.incarnation),
-            marks: vec![Mark::default(); ids.len()],
+            applied_clocks: vec![AppliedClock::default(); ids.len()],
         };
         self.rows = before().map(row).collect();
         self.passes = before().map(|at| self.passes.get(at).copied().unwrap_or_default()).collect();
@@ -192,7 +195,7 @@ impl Watermarks {
             .for_each(|passes| *passes = Passes { sound: passes.sound, ..Passes::default() });
         self.pending.clear();
         if let Some(row) = self.rows.get_mut(place(&self.ids, self.me)) {
-            row.marks.fill(Mark::default());
+            row.applied_clocks.fill(AppliedClock::default());
         }
         if !self.is_sound() {
             self.lose();
@@ -286,7 +289,7 @@ impl Watermarks {
     fn begin(&mut self, member: NodeId, incarnation: u64) {
         if let Some(row) = self.rows.get_mut(place(&self.ids, member)) {
             row.incarnation = incarnation;
-            row.marks.fill(Mark::default());
+            row.applied_clocks.fill(AppliedClock::default());
         }
     }
 
@@ -381,65 +384,78 @@ impl Watermarks {
         }
     }
 
-    /// Records that this node has applied all versions of `origin` up to `mark`. If `wait` is set, the mark takes
+    /// Records that this node has applied all versions of `origin` up to `applied`. If `wait` is set, the mark takes
     /// effect once that batch is durable.
-    pub(crate) fn on_mark(&mut self, origin: NodeId, mark: Mark, wait: Option<Batch>) {
+    pub(crate) fn on_applied(
+        &mut self,
+        origin: NodeId,
+        applied: AppliedClock,
+        wait: Option<Batch>,
+    ) {
         let shown = self.passes.get(place(&self.ids, origin)).is_some_and(|passes| passes.complete);
         if !shown && origin != self.me {
             return;
         }
         match wait {
-            None => self.set(origin, mark),
+            None => self.set(origin, applied),
             Some(batch) => {
                 self.pending.retain(|(other, of, _)| (*other, *of) != (batch, origin));
-                self.pending.push_back((batch, origin, mark));
+                self.pending.push_back((batch, origin, applied));
             }
         }
     }
 
     /// Applies the pending marks of all batches up to `durable`.
     pub fn on_durable(&mut self, durable: Batch) {
-        while let Some((_, origin, mark)) =
+        while let Some((_, origin, applied)) =
             self.pending.pop_front_if(|(batch, ..)| *batch <= durable)
         {
-            self.set(origin, mark);
+            self.set(origin, applied);
         }
     }
 
-    fn set(&mut self, origin: NodeId, mark: Mark) {
+    fn set(&mut self, origin: NodeId, applied: AppliedClock) {
         let row = self.rows.get_mut(place(&self.ids, self.me));
-        if let Some(held) = row.and_then(|row| row.marks.get_mut(place(&self.ids, origin))) {
-            *held = (*held).max_of(mark);
+        if let Some(held) = row.and_then(|row| row.applied_clocks.get_mut(place(&self.ids, origin)))
+        {
+            *held = (*held).max_of(applied);
         }
     }
 
     /// Returns this node's marks, one per origin, or none while it is bare.
-    pub(crate) fn row(&self) -> &[Mark] {
+    pub(crate) fn row(&self) -> &[AppliedClock] {
         let row = self.rows.get(place(&self.ids, self.me)).filter(|_| self.is_sound());
-        row.map_or(&[], |row| &row.marks)
+        row.map_or(&[], |row| &row.applied_clocks)
     }
 
     /// Stores the marks that a member has sent.
-    pub(crate) fn on_row(&mut self, from: NodeId, incarnation: u64, marks: Vec<Mark>) {
+    pub(crate) fn on_row(
+        &mut self,
+        from: NodeId,
+        incarnation: u64,
+        applied_clocks: Vec<AppliedClock>,
+    ) {
         let members = self.rows.len();
         let row = self.rows.get_mut(place(&self.ids, from));
         if let Some(row) =
-            row.filter(|row| row.incarnation <= incarnation && marks.len() == members)
+            row.filter(|row| row.incarnation <= incarnation && applied_clocks.len() == members)
         {
-            *row = AppliedByMember { incarnation, marks };
+            *row = AppliedByMember { incarnation, applied_clocks };
         }
     }
 
     /// Returns the highest watermark that the marks allow. `is_over` tells whether an incarnation of a member has ended
     /// with a possible data loss.
     pub(crate) fn reach(&self, is_over: impl Fn(NodeId, u64) -> bool) -> Watermark {
-        let nobody = Mark::default();
-        let of_origin =
-            |row: &AppliedByMember, origin: usize| row.marks.get(origin).copied().unwrap_or(nobody);
+        let nobody = AppliedClock::default();
+        let of_origin = |row: &AppliedByMember, origin: usize| {
+            row.applied_clocks.get(origin).copied().unwrap_or(nobody)
+        };
         if self.reported_incarnations().any(|(member, incarnation)| is_over(member, incarnation)) {
             return Watermark::default();
         }
-        let least = self.rows.iter().map(|row| row.marks.iter().map(|mark| mark.hlc).min());
+        let least =
+            self.rows.iter().map(|row| row.applied_clocks.iter().map(|applied| applied.hlc).min());
         let least = least.map(Option::unwrap_or_default);
         let least = least.skip(usize::from(planted(Mutant::WatermarkMajority)));
         let incarnation =
@@ -464,9 +480,9 @@ impl Watermarks {
     /// `None` if all are equal.
     pub fn slowest(&self) -> Option<NodeId> {
         let of_member = |(index, row): (usize, &AppliedByMember)| {
-            let promised = self.rows.iter().filter_map(|row| row.marks.get(index));
-            let promised = promised.map(|mark| mark.hlc).max().unwrap_or(0);
-            let applied = row.marks.iter().map(|mark| mark.hlc).max().unwrap_or(0);
+            let promised = self.rows.iter().filter_map(|row| row.applied_clocks.get(index));
+            let promised = promised.map(|applied| applied.hlc).max().unwrap_or(0);
+            let applied = row.applied_clocks.iter().map(|applied| applied.hlc).max().unwrap_or(0);
             promised.min(applied)
         };
         let all: Vec<u64> = self.rows.iter().enumerate().map(of_member).collect();
@@ -490,7 +506,7 @@ fn place(ids: &[NodeId], member: NodeId) -> usize {
     ids.binary_search(&member).unwrap_or(ids.len())
 }
 
-impl Mark {
+impl AppliedClock {
     /// Returns the later of two marks. A later incarnation's promise also covers earlier incarnations, and the promises
     /// of one incarnation only rise.
     fn max_of(self, other: Self) -> Self {

@@ -76,7 +76,7 @@ impl Streams {
             all: members.peers().map(|id| Stream::new(id, limits, now)).collect(),
             members: members.clone(),
             ids: Ids::of(members.ids()),
-            quorums: Quorums::of(members.map()),
+            quorums: Quorums::of(members.configuration()),
             links: Connectivity::default(),
             outputs: VecDeque::new(),
         }

@@ -71,8 +71,9 @@ fn heartbeats_and_strong_messages_overtake_versions_but_not_a_configuration() {
     let (mut links, delay) = (accepted(), Millis(50));
     links.set_side(ID, MEMBER);
     let strong = Frame::Strong { is_last: true, part: b"entries" };
-    let (copy, map) = (Frame::Copy { record: b"version" }, Frame::Map { map: b"map" });
-    [copy, PING, copy, strong, map, PING].iter().for_each(|frame| links.send(ID, frame));
+    let (copy, configuration) =
+        (Frame::Copy { record: b"version" }, Frame::Configuration { configuration: b"map" });
+    [copy, PING, copy, strong, configuration, PING].iter().for_each(|frame| links.send(ID, frame));
     let open = links.peer_mut(ID).unwrap();
     assert_eq!(open.poll_urgent(at(0), delay), b"");
 
@@ -81,7 +82,7 @@ fn heartbeats_and_strong_messages_overtake_versions_but_not_a_configuration() {
     open.link.handle_written(3);
     assert_eq!(open.poll_urgent(at(50), delay), &ahead[3..]);
     open.link.handle_written(ahead.len() - 3);
-    assert_eq!(open.link.poll_output(), encoded(&[copy, copy, map, PING]));
+    assert_eq!(open.link.poll_output(), encoded(&[copy, copy, configuration, PING]));
 }
 
 #[test]

@@ -47,9 +47,9 @@ frames! {
         /// Instead of a hello: a starting node asks for the configuration and, if `add` is set, to be added to it.
         58 Join { add: bool, address: &'a [u8] as Rest },
         /// Instead of a hello: a node wants to talk to the receiver's shard. `origin_id` is the sender's random id, and
-        /// `plan` the number of its plan (the target assignment of slots). Everything that follows on the link is a
+        /// `assignment` the number of its plan (the assignment of slots). Everything that follows on the link is a
         /// message between shards.
-        90 Shard { origin_id: u64, cluster: u64, shard: u16, plan: u64, address: &'a [u8] as Rest },
+        90 Shard { origin_id: u64, cluster: u64, shard: u16, assignment: u64, address: &'a [u8] as Rest },
         /// Instead of a hello, and also as the answer: the connection carries only `Busy` frames from now on.
         91 Keepalive,
         /// Only after a `Keepalive`: the sender is alive, but in a long turn. The last three fields identify the
@@ -58,7 +58,7 @@ frames! {
             cluster: u64, member: NodeId, incarnation: u64, origin_id: u64, forwarder: NodeId, origin: u64, number: u64
         },
         /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
-        59 Joined { from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, map: &'a [u8] as Rest },
+        59 Joined { from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, configuration: &'a [u8] as Rest },
     }
 
     /// The dialer's stream. `pos` is the byte position in the stream at which the frame starts.
@@ -140,11 +140,11 @@ frames! {
         84 Health { condition: u8, unreached: u64 },
     }
 
-    /// Membership changes. Either side can send `Map`.
+    /// Membership changes. Either side can send `Configuration`.
     membership {
         /// The sender's configuration. Precedes everything that it sends under that configuration, even a `Welcome` or
         /// `Refuse`.
-        57 Map { map: &'a [u8] as Rest },
+        57 Configuration { configuration: &'a [u8] as Rest },
         /// Answers a `Ping` during a membership change: whether the sender has completed its repair passes of databases
         /// 1 and 2, and the size of its data.
         64 Report { epoch: u32, shown: bool, bytes: u64 },
@@ -258,7 +258,7 @@ crate::messages! {
         /// [`incarnations`](super::incarnations).
         pub incarnations: &'a [u8] as Short,
         /// How far the sender has applied each member's stream: one entry for each member, or empty. See
-        /// [`marks`](super::marks).
+        /// [`applied_clocks`](super::marks).
         pub row: &'a [u8] as Rest,
     }
 }

@@ -12,7 +12,7 @@
 //! u16, and the configuration.
 
 use base::{
-    members::{ClusterIdentity, Map, MemberAddress, Members, Provenance},
+    members::{ClusterIdentity, Configuration, MemberAddress, Members, Provenance},
     record::fields::Fields,
 };
 
@@ -24,7 +24,7 @@ pub const PROTOCOL_PREVIOUS: u16 = 18;
 pub const PROTOCOL_NEWEST: u16 = 19;
 /// The versions of the two releases before Raft. Their hellos are decoded only to explain the refusal.
 pub const PROTOCOL_OLDEST: u16 = 9;
-const PROTOCOL_WITH_MAPS: u16 = 10;
+const PROTOCOL_WITH_CONFIGURATIONS: u16 = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Greeting {
@@ -35,7 +35,7 @@ pub struct Greeting {
     /// The names of the members of the dialer's cluster, for error messages.
     pub names: Vec<String>,
     /// The dialer's configuration; `None` in epoch 1.
-    pub map: Option<Map>,
+    pub configuration: Option<Configuration>,
     pub provenance: Provenance,
 }
 
@@ -49,24 +49,25 @@ impl Greeting {
             .collect();
         let (names, numbers, address) =
             (members.names().join("\n"), numbers.join(" "), members.address(members.me()));
-        if members.map().is_first() {
+        if members.configuration().is_first() {
             return format!("{names}\n#{numbers}\n\n{PROTOCOL_NEWEST} {address}").into();
         }
-        [format!("\n\n{PROTOCOL_NEWEST} {address}\0").into(), members.map().encode()].concat()
+        [format!("\n\n{PROTOCOL_NEWEST} {address}\0").into(), members.configuration().encode()]
+            .concat()
     }
 
     pub fn decode(version: u16, bytes: &[u8]) -> Option<Self> {
-        if version == PROTOCOL_WITH_MAPS {
+        if version == PROTOCOL_WITH_CONFIGURATIONS {
             let mut fields = Fields::of(bytes);
-            return Self::with_map(fields.u16()?, fields.sized()?, fields.rest()?);
+            return Self::with_configuration(fields.u16()?, fields.sized()?, fields.rest()?);
         }
         let mut parts = bytes.splitn(2, |byte| *byte == 0);
         let text = String::from_utf8_lossy(parts.next()?);
         let (names, more) = text.split_once("\n\n").unwrap_or((&text, ""));
         let (newest, address) = more.split_once(' ').unwrap_or_default();
         let newest = newest.parse().unwrap_or(version);
-        if let Some(map) = parts.next() {
-            return Self::with_map(newest, address.as_bytes(), map);
+        if let Some(configuration) = parts.next() {
+            return Self::with_configuration(newest, address.as_bytes(), configuration);
         }
         let (names, numbers) = names.split_once("\n#").unwrap_or((names, "0"));
         let mut numbers = numbers.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
@@ -76,21 +77,21 @@ impl Greeting {
             newest,
             address: MemberAddress::decode(address.as_bytes()),
             names: names.split('\n').map(str::to_owned).collect(),
-            map: None,
+            configuration: None,
         })
     }
 
-    fn with_map(newest: u16, address: &[u8], map: &[u8]) -> Option<Self> {
-        let map = Map::decode(map)?;
+    fn with_configuration(newest: u16, address: &[u8], configuration: &[u8]) -> Option<Self> {
+        let configuration = Configuration::decode(configuration)?;
         let provenance = Provenance {
-            identity: ClusterIdentity::from_bits(map.formed),
+            identity: ClusterIdentity::from_bits(configuration.formed),
             directory_ids: Vec::new(),
         };
         Some(Self {
             newest,
             address: MemberAddress::decode(address),
-            names: map.names(),
-            map: Some(map),
+            names: configuration.names(),
+            configuration: Some(configuration),
             provenance,
         })
     }

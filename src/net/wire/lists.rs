@@ -39,15 +39,15 @@ pub fn incarnations(incarnations: &[u8]) -> impl Iterator<Item = Option<u64>> {
     list(incarnations, Fields::u64)
 }
 
-/// Appends one entry of [`marks`].
+/// Appends one entry of [`applied_clocks`].
 #[inline]
-pub fn push_mark(marks: &mut Vec<u8>, incarnation: u64, hlc: u64) {
-    Body::of(marks).pair((incarnation, hlc));
+pub fn push_applied_clock(applied_clocks: &mut Vec<u8>, incarnation: u64, hlc: u64) {
+    Body::of(applied_clocks).pair((incarnation, hlc));
 }
 
 /// Decodes an incarnation and a clock reading for each member, in the order of the members.
-pub fn marks(marks: &[u8]) -> impl Iterator<Item = Option<(u64, u64)>> {
-    list(marks, Fields::pair)
+pub fn applied_clocks(applied_clocks: &[u8]) -> impl Iterator<Item = Option<(u64, u64)>> {
+    list(applied_clocks, Fields::pair)
 }
 
 /// Appends one entry of [`offers`].

@@ -13,7 +13,7 @@
 #![deny(clippy::indexing_slicing)]
 
 use base::{
-    members::MAP_SIZE_MAX,
+    members::CONFIGURATION_SIZE_MAX,
     record::{KEY_SIZE_MAX, RECORD_SIZE_MAX},
 };
 
@@ -30,8 +30,9 @@ pub use crate::frame_error::FrameError;
 pub use frames::FrameStep;
 pub use greeting::{Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_PREVIOUS};
 pub use lists::{
-    bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,
-    push_key, push_mark, push_offer, push_record, push_state, records, set_bit, states,
+    applied_clocks, bit, directory_ids, incarnations, keys, offers, push_applied_clock,
+    push_directory_id, push_incarnation, push_key, push_offer, push_record, push_state, records,
+    set_bit, states,
 };
 
 /// The first bytes of a hello's body.
@@ -43,7 +44,7 @@ pub const FRAME_HEAD: usize = 5;
 /// Maximum size of a frame. The longest contains one record or offer with a long key.
 pub const FRAME_SIZE_MAX: usize = RECORD_SIZE_MAX + 2 * KEY_SIZE_MAX + 1024;
 /// Maximum size of a frame before the other side is identified: a hello with its list of members.
-pub const HELLO_SIZE_MAX: usize = MAP_SIZE_MAX + 2048;
+pub const HELLO_SIZE_MAX: usize = CONFIGURATION_SIZE_MAX + 2048;
 
 /// Bytes of a [`Frame::Record`] besides the record. Also the bytes of any other stream frame up to and including `pos`.
 pub const STREAM_OVERHEAD: usize = FRAME_HEAD + 8;

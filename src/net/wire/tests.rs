@@ -82,8 +82,8 @@ proptest! {
         prop_assert!(directory_ids(&list).eq(rows().map(|(a, ..)| Some(a))));
         let list = with(&|list, a, _, _| push_incarnation(list, a));
         prop_assert!(incarnations(&list).eq(rows().map(|(a, ..)| Some(a))));
-        let list = with(&|list, a, b, _| push_mark(list, a, u64::from(b)));
-        prop_assert!(marks(&list).eq(rows().map(|(a, b, _)| Some((a, u64::from(b))))));
+        let list = with(&|list, a, b, _| push_applied_clock(list, a, u64::from(b)));
+        prop_assert!(applied_clocks(&list).eq(rows().map(|(a, b, _)| Some((a, u64::from(b))))));
         let list = with(&|list, _, _, bytes| push_key(list, bytes));
         prop_assert!(keys(&list).eq(rows().map(|(.., bytes)| Some(bytes))));
         let list = with(&|list, a, _, bytes| push_offer(list, version(a), bytes));
@@ -100,7 +100,7 @@ proptest! {
         fn ends<T>(mut list: impl Iterator<Item = Option<T>>) -> bool {
             !list.any(|entry| entry.is_none()) || list.next().is_none()
         }
-        prop_assert!(ends(directory_ids(&bytes)) && ends(incarnations(&bytes)) && ends(marks(&bytes)));
+        prop_assert!(ends(directory_ids(&bytes)) && ends(incarnations(&bytes)) && ends(applied_clocks(&bytes)));
         prop_assert!(ends(keys(&bytes)) && ends(offers(&bytes)));
         prop_assert!(ends(records(&bytes)) && ends(states(&bytes)));
     }

@@ -214,13 +214,13 @@ mod tests {
         *,
     };
 
-    const PATIENCE: Millis = Millis(1000);
+    const TIMEOUT: Millis = Millis(1000);
     const WAITING: Stage = Stage::Waiting { until: Some(Instant::from_micros(1_000_000)) };
 
     /// Returns the stage after the first `look`, and the stage after the timeout.
     fn stages(data: Data, peers: [PeerUsers; 2]) -> [Stage; 2] {
-        let mut admission = Admission::new(true, PATIENCE);
-        [Instant::ZERO, Instant::ZERO + PATIENCE].map(|now| {
+        let mut admission = Admission::new(true, TIMEOUT);
+        [Instant::ZERO, Instant::ZERO + TIMEOUT].map(|now| {
             admission.look(now, data, &peers);
             admission.stage()
         })

@@ -13,10 +13,11 @@ use crate::{
 };
 use base::time::Now;
 
-/// Returns the current problems of this node. `node.displacement()` is the reason why it serves no data, if it is fenced.
+/// Returns the current problems of this node. `node.fence_reason()` is the reason why it serves no data, if it is
+/// fenced.
 pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
-    let displaced = node.displacement().map(|text| (Kind::Displaced, text.to_owned()));
-    let stuck = displaced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
+    let fenced = node.fence_reason().map(|text| (Kind::Fenced, text.to_owned()));
+    let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
     let clock = node.replica.wall_clock.is_wrong().then(|| {
         let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
         (Kind::ClockWrong, format!("{}; {until}", node.replica.wall_clock.error()))

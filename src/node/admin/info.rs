@@ -321,8 +321,11 @@ fn strong(node: &Node, asker: Asker<'_>, text: &mut String) {
         line(text, format_args!("obstacle:{obstacle}"));
     }
     line(text, format_args!("majority_reached:{}", u8::from(voters >= needed)));
-    line(text, format_args!("members_epoch:{}", members.map().epoch));
-    line(text, format_args!("members_changing:{}", u8::from(members.map().is_changing())));
+    line(text, format_args!("members_epoch:{}", members.configuration().epoch));
+    line(
+        text,
+        format_args!("members_changing:{}", u8::from(members.configuration().is_changing())),
+    );
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
     log(node, asker, text);
@@ -349,8 +352,8 @@ fn log(node: &Node, _: Asker<'_>, text: &mut String) {
     let replica = &node.replica;
     let which = numbering::name(strong.all_are_strong());
     line(text, format_args!("strong_databases:{which}"));
-    if let Some(layout) = replica.store.strong.sharded() {
-        line(text, format_args!("shard_id:{}", layout.me));
+    if let Some(shard_state) = replica.store.strong.sharded() {
+        line(text, format_args!("shard_id:{}", shard_state.me));
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {

@@ -20,6 +20,8 @@ pub(super) fn slots_vacant(node: &Node) -> u32 {
 }
 
 fn own_slots(node: &Node) -> u32 {
-    let layout = node.strong.committed_layout();
-    layout.map_or(node.setup.slots, |layout| layout.holding.owners.slots_of(layout.me).len())
+    let shard_state = node.strong.committed_shard_state();
+    shard_state.map_or(node.setup.slots, |shard_state| {
+        shard_state.holding.owners.slots_of(shard_state.me).len()
+    })
 }

@@ -149,7 +149,7 @@ fn cluster_metrics(node: &Node, out: &mut Metrics) {
     out.begin("slots_without_leader", "The same if it knows no leader.").is(slots_vacant(node));
     out.begin("elections_total", "Elections that it has begun.").is(elections);
     out.begin("shard_id", "The number of this node's shard.")
-        .is(node.strong.committed_layout().map_or(0, |layout| layout.me.0));
+        .is(node.strong.committed_shard_state().map_or(0, |shard_state| shard_state.me.0));
     shard_figures(node).into_iter().for_each(|(name, help, value)| out.begin(name, help).is(value));
     out.begin("cross_slot_requests_total", "Requests that a second shard would refuse.")
         .is(cross_slot_requests(node));

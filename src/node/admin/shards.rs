@@ -1,7 +1,7 @@
 //! What STATUS, INFO and the metrics report about shards.
 
 use crate::{Node, monitoring::problems::Kind, shards::Report};
-use base::shards::{Layout, Phase, Plan, ShardId};
+use base::shards::{Phase, ShardId, ShardState, TargetAssignment};
 use base::time::Now;
 use strong::Rollback;
 
@@ -20,17 +20,21 @@ pub(super) fn shard_problems(node: &Node, now: Now) -> Vec<(Kind, String)> {
 
 /// Returns the name, description and value of each figure about shards, according to the log of this node's shard.
 pub(super) fn shard_figures(node: &Node) -> [(&'static str, &'static str, u64); 5] {
-    let alone = Layout::new(ShardId::FIRST, 0, Plan::first(0, node.setup.slots));
-    let Layout { me, holding, plan, .. } =
-        node.strong.committed_layout().map_or(&alone, |layout| &**layout);
-    let (own, share) = (holding.owners.slots_of(*me), plan.targets.slots_of(*me));
-    let count = plan.shards.len() - plan.those(Phase::Joining).count();
+    let alone = ShardState::new(ShardId::FIRST, 0, TargetAssignment::first(0, node.setup.slots));
+    let ShardState { me, holding, assignment, .. } =
+        node.strong.committed_shard_state().map_or(&alone, |shard_state| &**shard_state);
+    let (own, share) = (holding.owners.slots_of(*me), assignment.targets.slots_of(*me));
+    let count = assignment.shards.len() - assignment.those(Phase::Joining).count();
     [
         ("shards", "Shards of the cluster.", count as u64),
         ("shard_slots", "Slots that this node's shard owns.", own.len().into()),
         ("slots_leaving", "Slots that it has yet to give away.", own.without(&share).len().into()),
         ("slots_arriving", "Slots that it has yet to get.", share.without(&own).len().into()),
-        ("moves_stopped", "Whether an operator has stopped the moves.", plan.is_stopped.into()),
+        (
+            "moves_stopped",
+            "Whether an operator has stopped the moves.",
+            assignment.is_stopped.into(),
+        ),
     ]
 }
 

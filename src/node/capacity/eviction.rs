@@ -157,7 +157,11 @@ impl Eviction {
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
         // The keys of a moving slot can't be evicted. If they were sampled, they would be chosen again at once.
         let moves = match db {
-            Db::STRONG => cache.store.strong.layout().is_some_and(|layout| !layout.serves(slot)),
+            Db::STRONG => cache
+                .store
+                .strong
+                .shard_state()
+                .is_some_and(|shard_state| !shard_state.serves(slot)),
             _ => cache.moving.is_some_and(|slots| slots.contains(&slot)),
         };
         let is_ours = self.may_evict(db, cache) && !moves;

@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 
 use base::{
     proto::{Args, Stored},
-    shards::Layout,
+    shards::ShardState,
     slot::Slot,
 };
 use data::{
@@ -168,7 +168,7 @@ pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
 /// Whether other shards own all keys of the request, in every database. Those shards then decide whether they have
 /// room.
 fn is_for_other_shards(store: &Store, called: &Spec, args: Args<'_>) -> bool {
-    let Some(Layout { me, holding, .. }) = store.strong.sharded() else { return false };
+    let Some(ShardState { me, holding, .. }) = store.strong.sharded() else { return false };
     let (keys, all_owners) = (called.keys_of(args), [&holding.owners, &holding.levels.owners]);
     let is_own =
         |key| all_owners.iter().any(|all| all.of(Slot::of(key, all.slots()).0).shard == *me);

@@ -18,7 +18,7 @@ use base::{
 };
 
 /// How long members have to answer.
-const PATIENCE: Millis = Millis(500);
+const TIMEOUT: Millis = Millis(500);
 /// A multiple of this is added to the ID of another member's client, so that CLIENT KILL with that ID matches no client
 /// of this node.
 const IDS_PER_MEMBER: u64 = 1_000_000_000_000;
@@ -50,7 +50,7 @@ impl ClientLists {
             missing.add(peer.id);
         }
         self.open
-            .insert(id, PendingList { caller, until: copies.now.mono + PATIENCE, missing, lines });
+            .insert(id, PendingList { caller, until: copies.now.mono + TIMEOUT, missing, lines });
     }
 
     pub(crate) fn on_answer(&mut self, from: NodeId, id: u64, lines: &[u8]) {
@@ -76,7 +76,7 @@ impl ClientLists {
 
     /// Restarts the timeout of all requests, because a member has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        self.open.values_mut().for_each(|open| open.until = now + PATIENCE);
+        self.open.values_mut().for_each(|open| open.until = now + TIMEOUT);
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {

@@ -18,7 +18,7 @@ use leaderless::Replica;
 use log::Batch;
 
 /// How long members have to answer.
-const PATIENCE: Millis = Millis(1000);
+const TIMEOUT: Millis = Millis(1000);
 
 /// REPLICAS requests in progress. Each counts among its connection's open requests.
 #[derive(Clone, Debug, Default, Hash)]
@@ -62,7 +62,7 @@ impl Locates {
         }
         let wait = copies.replica.group_commit.wait_for_key(db, key);
         let (until, held) =
-            (copies.now.mono + PATIENCE, BTreeMap::from([(copies.members.me(), own)]));
+            (copies.now.mono + TIMEOUT, BTreeMap::from([(copies.members.me(), own)]));
         self.open.insert(id, Locate { caller, db, until, wait, missing, held });
     }
 
@@ -91,7 +91,7 @@ impl Locates {
 
     /// Restarts the timeout of all requests, because a member has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        self.open.values_mut().for_each(|locate| locate.until = now + PATIENCE);
+        self.open.values_mut().for_each(|locate| locate.until = now + TIMEOUT);
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {

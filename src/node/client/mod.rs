@@ -189,10 +189,10 @@ impl Clients {
     pub(crate) fn send_client_list(
         &self,
         asker: (NodeId, u64),
-        feed: &Monitors,
+        monitors: &Monitors,
         copies: &mut Copies<'_>,
     ) {
-        let lines = self.lines(None, (feed, copies), |_, client| !client.name().is_empty());
+        let lines = self.lines(None, (monitors, copies), |_, client| !client.name().is_empty());
         client_lists::answer(asker, &lines, copies);
     }
 
@@ -201,11 +201,11 @@ impl Clients {
     pub(crate) fn lines(
         &self,
         asker: Option<LinkId>,
-        (feed, copies): (&Monitors, &Copies<'_>),
+        (monitors, copies): (&Monitors, &Copies<'_>),
         wanted: impl Fn(LinkId, &Connection) -> bool,
     ) -> String {
         let state = |at| match at {
-            _ if feed.is_monitor(at) => list::State::Monitor,
+            _ if monitors.is_monitor(at) => list::State::Monitor,
             _ if copies.strong.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
             _ => list::State::Usual,
         };

@@ -270,8 +270,8 @@ fn is_carried_out(reply: &[u8], batch: &Batch) -> bool {
 /// Handles the reply to WATCH: the connection stores the state that it reports for each key, and the client gets OK.
 fn give_watch(connection: &mut Connection, limits: &Limits, batch: &Batch, mut reply: &[u8]) {
     let answer = tx::parse_reply(&mut reply).unwrap_or(Answer::Nil);
-    let watched = |(key, said): (&[u8], &Answer<'_>)| {
-        let Answer::Bulk(watch) = said else { return None };
+    let watched = |(key, answer): (&[u8], &Answer<'_>)| {
+        let Answer::Bulk(watch) = answer else { return None };
         Some(Watched {
             db: batch.requests.context.db,
             key: key.into(),

@@ -184,10 +184,11 @@ impl Waiting {
 
     /// Returns how many other members hold each write, and whether that number can still rise.
     fn count(&self, replica: &Replica, strong: &Engine, quorum: usize) -> (u64, bool) {
-        let has = |mark: &&StreamEnd| {
-            replica.stream(mark.peer).is_some_and(|stream| {
-                let later = stream.generation() > mark.generation;
-                let acked = stream.outbox().acked() >= mark.end || planted(Mutant::WaitCountsSent);
+        let has = |awaited: &&StreamEnd| {
+            replica.stream(awaited.peer).is_some_and(|stream| {
+                let later = stream.generation() > awaited.generation;
+                let acked =
+                    stream.outbox().acked() >= awaited.end || planted(Mutant::WaitCountsSent);
                 stream.is_whole() && (later || acked || !self.wrote.alone)
             })
         };
@@ -306,10 +307,10 @@ impl Waits {
     }
 
     fn answer_replicated(&mut self, copies: &Copies<'_>, table: &mut Connections) {
-        let lacks = |mark: &StreamEnd| {
-            let is_live = copies.peers.in_reach().contains(mark.peer);
-            copies.replica.stream(mark.peer).filter(|_| is_live).is_some_and(|stream| {
-                stream.generation() == mark.generation && stream.outbox().acked() < mark.end
+        let lacks = |awaited: &StreamEnd| {
+            let is_live = copies.peers.in_reach().contains(awaited.peer);
+            copies.replica.stream(awaited.peer).filter(|_| is_live).is_some_and(|stream| {
+                stream.generation() == awaited.generation && stream.outbox().acked() < awaited.end
             })
         };
         let over =

@@ -219,14 +219,14 @@ impl Call<'_> {
     /// Shows a request to the clients that run MONITOR.
     #[inline]
     pub(super) fn show_to_monitors(&mut self, called: &'static Spec, args: Args<'_>) {
-        let feed = &mut self.node.monitoring.observer.feed;
-        if feed.is_on() {
+        let monitors = &mut self.node.monitoring.observer.monitors;
+        if monitors.is_on() {
             if called.name == "reset" {
-                feed.forget(self.link);
+                monitors.forget(self.link);
             }
             let client = self.node.clients.table.current();
             let address = client.client_info.addresses.from.to_string();
-            feed.note(self.now, (client.connection.db_number(), &address), called, args);
+            monitors.note(self.now, (client.connection.db_number(), &address), called, args);
         }
     }
 

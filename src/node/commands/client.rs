@@ -338,8 +338,8 @@ impl<'a> KillFilter<'a> {
 
 /// Returns the CLIENT LIST lines of the wanted connections to this node.
 fn lines(call: &mut Call<'_>, wanted: impl Fn(LinkId, &Connection) -> bool) -> String {
-    let (clients, feed, copies) = &call.node.copies(call.now);
-    clients.lines(Some(call.link), (feed, copies), wanted)
+    let (clients, monitors, copies) = &call.node.copies(call.now);
+    clients.lines(Some(call.link), (monitors, copies), wanted)
 }
 
 fn is_on<'a>(word: &[u8]) -> Result<bool, CommandError<'a>> {

@@ -40,7 +40,7 @@ impl Server for Call<'_> {
         &mut self,
         requests: &mut Peekable<impl Iterator<Item = (Args<'a>, usize)> + Clone>,
     ) -> usize {
-        let is_observed = self.node.monitoring.observer.feed.is_on();
+        let is_observed = self.node.monitoring.observer.monitors.is_on();
         let is_refused = access::refusal(self).is_some();
         let connection = self.connection();
         let takes_runs = connection.is_ordinary() && connection.db() == Db::STRONG;

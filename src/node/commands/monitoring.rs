@@ -71,7 +71,7 @@ pub(super) fn memory_stats<'a>(
 }
 
 pub(super) fn monitor<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    call.node.monitoring.observer.feed.add(call.link, reply);
+    call.node.monitoring.observer.monitors.add(call.link, reply);
     Ok(())
 }
 

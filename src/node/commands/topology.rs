@@ -1,5 +1,5 @@
 //! MEMBERS, SHARDS and FAILOVER, which show and change the nodes of the cluster and its leader. The subcommands of
-//! SHARDS that change the plan run at the leader of the first shard, like the commands on keys.
+//! SHARDS that change the assignment run at the leader of the first shard, like the commands on keys.
 
 use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::failover::Target;

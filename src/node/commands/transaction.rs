@@ -251,7 +251,7 @@ fn awaits_shards(call: &mut Call<'_>, style: Style) -> bool {
 
 /// Shows the requests that EXEC is about to execute to the clients that run MONITOR.
 fn show_queued(call: &mut Call<'_>) {
-    let is_observed = call.node.monitoring.observer.feed.is_on();
+    let is_observed = call.node.monitoring.observer.monitors.is_on();
     let queued = call.connection().multi.requests().filter(|_| is_observed).cloned();
     for args in queued.iter().flat_map(Stored::iter) {
         if let Ok(called) = Spec::of(args) {

@@ -23,7 +23,7 @@ impl Connections {
     /// Sends the pending MONITOR lines to their clients.
     #[inline]
     pub(crate) fn feed_monitors(&mut self, Monitoring { observer, stats }: &mut Monitoring) {
-        observer.feed.take_lines(|link, lines| {
+        observer.monitors.take_lines(|link, lines| {
             self.write(link, |client| client.connection.push_message(lines));
             stats.stalled += u64::from(self.close_above_limit(link, Output::Monitor));
         });

@@ -59,7 +59,7 @@ impl Node {
                 peer.stream(&self.replica).cursor().incarnation == busy.incarnation
             });
         if is_member {
-            self.be_patient(now.mono, Votes::from_iter([busy.member]));
+            self.extend_silence_timeout(now.mono, Votes::from_iter([busy.member]));
             self.with_strong(now, |strong, turn| {
                 strong.handle_busy(turn, busy.member, busy.request)
             });
@@ -79,7 +79,7 @@ impl Node {
     pub fn handle_long_turn(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         let until = self.with_strong(now, Engine::handle_long_turn);
-        self.be_patient(until, self.members.peers().collect());
+        self.extend_silence_timeout(until, self.members.peers().collect());
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);
         }

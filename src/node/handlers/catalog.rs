@@ -7,7 +7,7 @@ use crate::{
     connections::state::Caller,
 };
 use base::{
-    shards::{Catalog, Layout, ShardId},
+    shards::{Catalog, ShardId, ShardState},
     time::Now,
 };
 use std::sync::Arc;
@@ -50,40 +50,43 @@ impl Node {
     }
 
     /// On the leader of the first shard, makes the requested changes and logs the resulting users as a new catalog.
-    /// Must run before the turn of the strong databases, and before any other change to the plan.
+    /// Must run before the turn of the strong databases, and before any other change to the assignment.
     pub(crate) fn log_users(&mut self, now: Now) {
         self.read_changed_users(now);
-        let logged = self.replica.store.strong.logged_layout().map(|(_, layout)| layout);
+        let logged =
+            self.replica.store.strong.logged_shard_state().map(|(_, shard_state)| shard_state);
         let leads =
-            |it: &&Arc<Layout>| it.me == ShardId::FIRST && self.strong.serving_term().is_some();
-        let layout = logged.filter(leads).cloned();
+            |it: &&Arc<ShardState>| it.me == ShardId::FIRST && self.strong.serving_term().is_some();
+        let shard_state = logged.filter(leads).cloned();
         let Some(shards) = &mut self.shards else { return };
-        if let Some(layout) = &layout {
-            if !shards.is_catalog_due(layout, &catalog_writer!(self, now)) {
+        if let Some(shard_state) = &shard_state {
+            if !shards.is_catalog_due(shard_state, &catalog_writer!(self, now)) {
                 return;
             }
-            if layout.is_sharded() {
-                catalog_writer!(self, now).redo(&layout.plan.catalog);
+            if shard_state.is_sharded() {
+                catalog_writer!(self, now).redo(&shard_state.assignment.catalog);
                 self.read_changed_users(now);
             }
         }
         let Some(shards) = &mut self.shards else { return };
         let Some(catalog) =
-            shards.serve_catalog_queries(layout.as_deref(), &mut catalog_writer!(self, now))
+            shards.serve_catalog_queries(shard_state.as_deref(), &mut catalog_writer!(self, now))
         else {
             return;
         };
         self.with_strong(now, |strong, turn| {
-            strong.change_layout(turn, |last| {
-                let mut next = last.filter(|last| last.plan.number + 1 == catalog.number)?.clone();
-                (next.plan.number, next.plan.catalog) = (catalog.number, Arc::new(catalog));
+            strong.change_shard_state(turn, |last| {
+                let mut next =
+                    last.filter(|last| last.assignment.number + 1 == catalog.number)?.clone();
+                (next.assignment.number, next.assignment.catalog) =
+                    (catalog.number, Arc::new(catalog));
                 Some(next)
             });
         });
     }
 
     /// Adopts a newer catalog, and answers the changes that are complete. Must run after the turn of the strong
-    /// databases, which may have brought a new layout, and before any reply is sent.
+    /// databases, which may have brought a new shard state, and before any reply is sent.
     pub(crate) fn share_users(&mut self, now: Now) {
         let Some(shards) = &self.shards else { return };
         let has_tried_first = shards.has_tried_first();
@@ -126,7 +129,7 @@ impl Node {
     fn follow_catalog(&mut self, now: Now, catalog: &Arc<Catalog>) {
         catalog_writer!(self, now).follow(catalog, &mut self.clients.table);
         self.read_numbering();
-        self.clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.feed);
+        self.clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.monitors);
         self.forget_closed();
     }
 }

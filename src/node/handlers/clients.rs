@@ -293,7 +293,7 @@ impl Node {
         self.strong.forget(link, &mut self.replica.store.strong);
         self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
         self.levels.iter_mut().for_each(|levels| levels.forget(link));
-        self.monitoring.observer.feed.forget(link);
+        self.monitoring.observer.monitors.forget(link);
         self.cluster_port.iter_mut().for_each(|port| port.forget(link));
     }
 
@@ -314,8 +314,8 @@ impl Node {
     }
 
     pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {
-        let (clients, feed, copies) = &mut self.copies(now);
-        clients.send_client_list((from, id), feed, copies);
+        let (clients, monitors, copies) = &mut self.copies(now);
+        clients.send_client_list((from, id), monitors, copies);
     }
 
     pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
@@ -354,6 +354,6 @@ impl Node {
         let (timing, stops) = (&self.setup.timing, self.stopping.draining.is_some());
         let Self { clients, monitoring, members, replica, peers, strong, .. } = self;
         let copies = Copies { now, members, replica, peers, strong, timing, votes, synced, stops };
-        (clients, &mut monitoring.observer.feed, copies)
+        (clients, &mut monitoring.observer.monitors, copies)
     }
 }

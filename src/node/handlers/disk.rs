@@ -3,19 +3,19 @@
 
 use crate::{
     Action, Append, Found, LinkId, LogRead, Node, capacity::disk::entries_size,
-    checkpoint::ImagePart,
+    checkpoint::CheckpointPart,
 };
 use base::{
     probe::{Hook, reached},
-    shards::Layout,
+    shards::ShardState,
     time::Now,
 };
 use cluster::Startup;
 use leaderless::Replica;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
-use raft::Mark;
+use raft::DataLoss;
 
-const MAY_HAVE_LOST_LAYOUT: &str = "this node is the only member of a shard and has lost a part of its log, which may \
+const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, which may \
     have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with --cold-start: it \
     then compares its slots with the other shards, and deletes the keys of those that they own";
 const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
@@ -31,11 +31,11 @@ impl Node {
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
     /// own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
-        let layout = self.replica.store.strong.layout();
-        let is_shard = layout
-            .map_or_else(|| report.format.is_some_and(Format::has_shards), Layout::is_sharded);
+        let shard_state = self.replica.store.strong.shard_state();
+        let is_shard = shard_state
+            .map_or_else(|| report.format.is_some_and(Format::has_shards), ShardState::is_sharded);
         (is_shard && self.members.len() == 1 && report.loss == Loss::More)
-            .then_some(MAY_HAVE_LOST_LAYOUT)
+            .then_some(MAY_HAVE_LOST_SHARD_STATE)
     }
 
     fn recover_strong(&mut self, part: &[u8]) {
@@ -50,13 +50,13 @@ impl Node {
     /// Resumes the strong databases after the log is replayed. The only member of a cluster accepts a backup or a data
     /// loss at once, as it has nobody to consult.
     fn resume_strong(&mut self, now: Now, found: &Found) {
-        self.strong.learn_map(&self.map().clone());
+        self.strong.learn_configuration(&self.configuration().clone());
         self.replica.old.look_again();
         if self.members.len() == 1 {
             self.strong.adopt_backup(&self.replica.store.strong);
             if found.loss != Loss::None {
                 self.strong.handle_disaster_recovery(found.loss == Loss::Tail && !found.disaster);
-                self.mark_strong(now, Mark::Accepted);
+                self.set_data_loss(now, DataLoss::Accepted);
             }
         }
     }
@@ -78,7 +78,7 @@ impl Node {
     pub fn recovered(&mut self, now: Now, found: Found) {
         self.replica.begin_incarnation(found.incarnation);
         self.replica.group_commit.begin_at(found.next);
-        self.resume_map(now);
+        self.resume_configuration(now);
         let lost = found.loss != Loss::None;
         self.resume_strong(now, &found);
         if self.replica.store.strong.sharded().is_some() {
@@ -203,7 +203,7 @@ impl Node {
         let tables = &self.replica.store.strong;
         let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
         self.peers.need_keepalive |= has_pieces;
-        let format = Some(match (tables.has_had_layout(), tables.has_had_collections()) {
+        let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
             (has_shards, _) if has_pieces => Format::Pieces { has_shards },
             (true, _) => Format::Shards,
             (false, true) => Format::Collections,
@@ -216,8 +216,8 @@ impl Node {
     }
 
     /// Returns the next part of a checkpoint. `room` is whether the disk can take one now.
-    pub fn poll_image(&mut self, room: bool) -> Option<ImagePart<'_>> {
-        self.image_room = room;
+    pub fn poll_checkpoint(&mut self, room: bool) -> Option<CheckpointPart<'_>> {
+        self.checkpoint_room = room;
         if !room || !self.checkpoint.has_part() {
             return None;
         }
@@ -230,7 +230,7 @@ impl Node {
             )
         {
             self.checkpoint.on_entries(self.slice.len());
-            return Some(ImagePart::Entries(&self.slice));
+            return Some(CheckpointPart::Entries(&self.slice));
         }
         let bound = self.replica.group_commit.latest_bound();
         let unlogged = self.replica.group_commit.wait_for_all();
@@ -245,8 +245,8 @@ impl Node {
     }
 
     /// Whether a part of a checkpoint can be written now.
-    pub(crate) const fn can_write_image(&self) -> bool {
-        self.image_room && self.checkpoint.has_part()
+    pub(crate) const fn can_write_checkpoint(&self) -> bool {
+        self.checkpoint_room && self.checkpoint.has_part()
     }
 
     /// Notifies the components that wait for the log that it is durable up to `batch`.

@@ -23,7 +23,7 @@ use data::command::{
     parameters::Settings,
 };
 use leaderless::{OldTableMerged, Outcome, Stream};
-use raft::Mark;
+use raft::DataLoss;
 use strong::{Engine, Turn, protocol18};
 
 /// Maximum number of slots of the old (pre-Raft) table that one turn drops.
@@ -51,7 +51,8 @@ impl Node {
         self.peers.logs.note(now, &mut self.replica.group_commit, false);
     }
 
-    /// Decides what this node may do in this turn: whether its disk has room, whether it votes, and who the members are.
+    /// Decides what this node may do in this turn: whether its disk has room, whether it votes, and who the members
+    /// are.
     fn update_status(&mut self, now: Now) {
         self.monitoring.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
@@ -103,7 +104,7 @@ impl Node {
     fn watch_state(&mut self, now: Now) {
         let Self { monitoring, cluster, peers, replica, strong, .. } = self;
         monitoring.watch_leader(now.mono, strong, peers);
-        monitoring.watch_copy(cluster.is_lost(), cluster.votes(), peers, replica, strong);
+        monitoring.watch_replica(cluster.is_lost(), cluster.votes(), peers, replica, strong);
         self.gc.sweeper.expect_expiry(now.mono, &self.replica.store);
     }
 
@@ -189,8 +190,8 @@ impl Node {
         );
         let is_stopping = self.stopping.draining.is_some();
         if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
-            let patience = self.setup.timing.silence;
-            self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, patience);
+            let timeout = self.setup.timing.silence;
+            self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, timeout);
         }
         self.with_leaderless(|replica, quorum, gc, _| {
             gc.run(now, replica, quorum, is_stopping);
@@ -296,13 +297,13 @@ impl Node {
                 self.read_catalog(now);
             }
             self.read_numbering();
-            self.clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.feed);
+            self.clients.enforce_rules(now, &mut self.strong, &self.monitoring.observer.monitors);
             self.forget_closed();
         }
     }
 
     pub(crate) fn run_admission(&mut self, now: Now) {
-        let (votes, is_first) = (self.votes(), self.map().is_first());
+        let (votes, is_first) = (self.votes(), self.configuration().is_first());
         let Clients { accounts, table, .. } = &mut self.clients;
         let data = accounts.own_data(votes, &self.cluster, is_first);
         if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
@@ -314,9 +315,9 @@ impl Node {
 
 /// The strong databases.
 impl Node {
-    /// See [`Engine::set_mark`].
-    pub(crate) fn mark_strong(&mut self, now: Now, mark: Mark) {
-        self.with_strong(now, |strong, turn| strong.set_mark(turn, mark));
+    /// See [`Engine::set_data_loss`].
+    pub(crate) fn set_data_loss(&mut self, now: Now, data_loss: DataLoss) {
+        self.with_strong(now, |strong, turn| strong.set_data_loss(turn, data_loss));
     }
 
     /// Starts the strong databases, once the cluster is bootstrapped and this node knows whether it has lost data.
@@ -339,7 +340,7 @@ impl Node {
         }
         self.note_links();
         if self.strong.imports() && self.votes() {
-            self.run_founding();
+            self.run_import();
         }
         self.capacity.usage.take_unsent(|keys| self.strong.send_used_keys(keys));
         self.run_strong(now);
@@ -382,9 +383,9 @@ impl Node {
         {
             self.checkpoint.want();
         }
-        if self.strong.raft().committed_map().epoch > self.map().epoch {
+        if self.strong.raft().committed_configuration().epoch > self.configuration().epoch {
             reached(Hook::MapChosen);
-            self.adopt(now, self.strong.raft().committed_map().clone());
+            self.adopt(now, self.strong.raft().committed_configuration().clone());
         }
     }
 
@@ -397,7 +398,7 @@ impl Node {
 
     /// On a leader, imports the old (pre-Raft) table into the log. It first merges the tables of at least one member of
     /// every majority, so that the result has every acknowledged write.
-    fn run_founding(&mut self) {
+    fn run_import(&mut self) {
         let heard = self.strong.acknowledging_followers().among(self.peers.voting());
         let shown = self
             .replica
@@ -478,7 +479,7 @@ impl Node {
     }
 
     /// Restarts the silence timeout of the links with these members, counting from `until`.
-    pub(crate) fn be_patient(&mut self, until: Instant, members: Votes) {
+    pub(crate) fn extend_silence_timeout(&mut self, until: Instant, members: Votes) {
         let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
         for link in peers.flat_map(|peer| [peer.links.accepted(), peer.links.dialed()]).flatten() {
             if let Some(open) = self.links.peer_mut(link) {

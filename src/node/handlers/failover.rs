@@ -41,7 +41,7 @@ impl Node {
 
     pub(crate) fn situation(&self, now: Now) -> Situation {
         let (leader, me) = (self.raft().leader(), self.members.me());
-        let staying: Votes = self.members.map().candidates().collect();
+        let staying: Votes = self.members.configuration().candidates().collect();
         let voting =
             self.peers.voting().without((!self.votes()).then_some(me).into_iter().collect());
         Situation {

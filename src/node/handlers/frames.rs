@@ -13,7 +13,7 @@ use crate::{
     },
 };
 use base::{
-    members::{Map, MemberAddress, Votes},
+    members::{Configuration, MemberAddress, Votes},
     probe::{Hook, reached},
     record::{Db, NodeId, Record},
     time::Now,
@@ -130,18 +130,19 @@ impl Node {
 
     fn on_membership(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
         match (side, frame) {
-            (_, Frame::Map { map }) => {
-                let map = Map::decode(map).ok_or(Hangup::Unexpected)?;
-                if self.cluster.is_foreign(&map) {
+            (_, Frame::Configuration { configuration }) => {
+                let configuration =
+                    Configuration::decode(configuration).ok_or(Hangup::Unexpected)?;
+                if self.cluster.is_foreign(&configuration) {
                     return Err(Hangup::Foreign);
                 }
                 if let Side::Accepted { from, .. } = side {
                     let from = from
                         .filter(|from| self.peers.get(*from).is_some())
                         .ok_or(Hangup::Unexpected)?;
-                    self.replica.with_stream(from, |stream| stream.set_epoch(map.epoch));
+                    self.replica.with_stream(from, |stream| stream.set_epoch(configuration.epoch));
                 }
-                self.adopt(now, map);
+                self.adopt(now, configuration);
             }
             (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes }) => {
                 self.cluster.handle_report(to, epoch, Report { is_synced: shown, bytes });
@@ -221,7 +222,7 @@ impl Node {
         let heard = self.with_strong(now, |strong, turn| strong.handle_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
             Notification::Busy(span) => {
-                self.be_patient(now.mono + span, Votes::from_iter([from.0]))
+                self.extend_silence_timeout(now.mono + span, Votes::from_iter([from.0]))
             }
             Notification::Limit(limit, policy) => {
                 if self.capacity.lowest.on_heard(

@@ -8,11 +8,11 @@ use crate::{
     peers::{Service, relays::Relay},
     refusal::Refusal,
     reply_to::ReplyTo,
-    shards::levels::{Levels, LevelsContext, Whole},
+    shards::levels::{KeyspaceRequest, Levels, LevelsContext},
 };
 use base::{
     record::{Db, NodeId},
-    shards::Layout,
+    shards::ShardState,
     time::Now,
 };
 use data::command::op::{Answer, Op};
@@ -150,7 +150,8 @@ impl Node {
             let client = self.clients.table.get(caller.0);
             let is_direct = client.is_some_and(|client| client.connection.speaks_cluster());
             for db in [Db::QUORUM, Db::EVENTUAL] {
-                let flush = Whole::flush(levels.extent(is_direct, self.setup.slots), is_direct);
+                let flush =
+                    KeyspaceRequest::flush(levels.extent(is_direct, self.setup.slots), is_direct);
                 levels.submit_keyspace_request(now.mono, (caller.0, part(db)), db, flush);
             }
             return;
@@ -167,8 +168,8 @@ impl Node {
 /// Client operations on database 2 that first fetch the key's record from another member.
 impl Node {
     pub(crate) fn run_relays(&mut self, now: Now) {
-        let patience = self.setup.timing.request;
-        let is_late = |since| since + patience <= now.mono;
+        let timeout = self.setup.timing.request;
+        let is_late = |since| since + timeout <= now.mono;
         while self.peers.relays.oldest().is_some_and(is_late) {
             self.give_up_relay(now);
         }
@@ -202,30 +203,31 @@ impl Node {
 
 /// Databases 1 and 2 with several shards.
 impl Node {
-    /// Called when this node's disk or a peer shows that the cluster has shards. The node may not have the layout yet.
+    /// Called when this node's disk or a peer shows that the cluster has shards. The node may not have the shard state
+    /// yet.
     pub(crate) fn expect_shards(&mut self) {
         self.ensure_shards();
         self.levels.iter_mut().for_each(|levels| levels.warn());
     }
 
-    /// Runs the shard logic of databases 1 and 2 before the databases do their work of this turn. Logs the layout
+    /// Runs the shard logic of databases 1 and 2 before the databases do their work of this turn. Logs the shard state
     /// change that it asks for, if any.
     pub(crate) fn begin_turn_of_levels(&mut self, now: Now) {
         if self.shards.as_mut().is_some_and(|shards| shards.take_held_up()) {
             self.postpone_for_any_node(now);
         }
         let Some(next) = self.with_levels(now, Levels::begin_turn).flatten() else { return };
-        let Some(committed) = self.strong.committed_layout().cloned() else { return };
+        let Some(committed) = self.strong.committed_shard_state().cloned() else { return };
         self.with_strong(now, |strong, turn| {
-            strong.change_layout(turn, |layout| {
-                // The change was decided from `committed`, and may be wrong under a later plan (S3).
-                let is_current = |layout: &&Layout| {
-                    layout.holding.levels == committed.holding.levels
-                        && layout.plan.number == committed.plan.number
+            strong.change_shard_state(turn, |shard_state| {
+                // The change was decided from `committed`, and may be wrong under a later assignment (S3).
+                let is_current = |shard_state: &&ShardState| {
+                    shard_state.holding.levels == committed.holding.levels
+                        && shard_state.assignment.number == committed.assignment.number
                 };
-                let mut layout = layout.filter(is_current)?.clone();
-                layout.holding.levels = next;
-                Some(layout)
+                let mut shard_state = shard_state.filter(is_current)?.clone();
+                shard_state.holding.levels = next;
+                Some(shard_state)
             });
         });
     }
@@ -257,7 +259,7 @@ impl Node {
         let is_busy =
             self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;
         let levels = self.levels.as_deref_mut()?;
-        levels.follow(self.strong.committed_layout(), is_fit, self.strong.is_held());
+        levels.follow(self.strong.committed_shard_state(), is_fit, self.strong.is_held());
         self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
         let context = &mut LevelsContext {
             now,

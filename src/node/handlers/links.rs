@@ -44,13 +44,16 @@ impl Node {
             self.refuse_caller(link, 0, &reason);
             return Ok(());
         }
-        if let Some(map) = &greeting.map {
-            self.adopt(now, map.clone());
+        if let Some(configuration) = &greeting.configuration {
+            self.adopt(now, configuration.clone());
         } else if let Some(identity) = greeting.provenance.identity {
             self.with_cluster(now, |cluster, _, _| cluster.handle_identity(identity.to_bits()))?;
         }
-        if !self.map().is_first() {
-            self.links.send(link, &Frame::Map { map: &self.map().encode() });
+        if !self.configuration().is_first() {
+            self.links.send(
+                link,
+                &Frame::Configuration { configuration: &self.configuration().encode() },
+            );
         }
         // A caller that meant to reach another member has found this node at that member's address. It may be unable to
         // find the member, so this node dials it instead.
@@ -152,7 +155,7 @@ impl Node {
         let incarnation = self.replica.incarnation();
         self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
         self.capacity.eviction.current.retract(from);
-        let epoch = greeting.map.as_ref().map_or(1, |map| map.epoch);
+        let epoch = greeting.configuration.as_ref().map_or(1, |configuration| configuration.epoch);
         self.replica.with_stream(from, |stream| stream.set_epoch(epoch));
     }
 
@@ -354,9 +357,9 @@ impl Node {
 impl Node {
     /// Responds to a ping. The pong serves as a heartbeat for the dialer, and carries this node's wall clock.
     pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
-        if self.members.map().is_changing() {
+        if self.members.configuration().is_changing() {
             let (Report { is_synced, bytes }, epoch) =
-                (self.own_report(), self.members.map().epoch);
+                (self.own_report(), self.members.configuration().epoch);
             if let Some(peer) = self.peers.get_mut(from) {
                 peer.say(&Frame::Report { epoch, shown: is_synced, bytes });
             }

@@ -1,8 +1,8 @@
 //! A node's part in membership changes (`docs/reconfiguration.md`). The crate `cluster` decides their steps.
 //!
-//! The node that receives a command keeps suggesting the next configuration (a `Map`) to the leader. The leader appends
-//! it to the log, and every node adopts it once it is committed. Members then report their progress, until the leader
-//! can propose the next step.
+//! The node that receives a command keeps suggesting the next configuration (a `Configuration`) to the leader. The
+//! leader appends it to the log, and every node adopts it once it is committed. Members then report their progress,
+//! until the leader can propose the next step.
 
 use crate::{
     Action, LinkId, Node, capacity,
@@ -12,7 +12,7 @@ use crate::{
     peers::{Peer, Service},
 };
 use base::{
-    members::{Change, Map, Member, MemberAddress, Members, Stage, Votes},
+    members::{Change, Configuration, Member, MemberAddress, Members, Stage, Votes},
     probe::{Hook, reached},
     record::{Ballot, Db, NodeId, Record},
     time::Now,
@@ -20,7 +20,7 @@ use base::{
 use cluster::{NotVoting, Objection, Pending, Report};
 use log::{Batch, Entry};
 use net::wire::{Frame, PROTOCOL_NEWEST};
-use raft::Mark;
+use raft::DataLoss;
 use serde_json::{Value, json};
 
 const IN_DOUBT: &str =
@@ -58,7 +58,7 @@ impl Node {
             .take_if(|batch| self.replica.group_commit.is_durable(*batch))
             .is_some()
         {
-            self.actions.push_back(Action::SaveMap);
+            self.actions.push_back(Action::SaveConfiguration);
         }
     }
 
@@ -81,10 +81,16 @@ impl Node {
             }
         };
         let from = self.members.me();
-        let (address, map) = (self.members.address(from).to_string(), &self.members.map().encode());
+        let (address, configuration) =
+            (self.members.address(from).to_string(), &self.members.configuration().encode());
         self.links.send_last(
             link,
-            &Frame::Joined { from, address: address.as_bytes(), delay: delay.as_bytes(), map },
+            &Frame::Joined {
+                from,
+                address: address.as_bytes(),
+                delay: delay.as_bytes(),
+                configuration,
+            },
         );
     }
 
@@ -101,10 +107,12 @@ impl Node {
                 return Some(Err(format!("NOREPLICAS {why}")));
             }
             // A rescue needs no majority.
-            Ok(Some(map)) if map.stage == Stage::Rescued => self.adopt(now, map),
-            Ok(Some(map)) => {
+            Ok(Some(configuration)) if configuration.stage == Stage::Rescued => {
+                self.adopt(now, configuration)
+            }
+            Ok(Some(configuration)) => {
                 request.is_suggested = true;
-                self.strong.suggest(&map);
+                self.strong.suggest(&configuration);
             }
             Ok(None) | Err(_) => {}
         }
@@ -118,8 +126,8 @@ impl Node {
             self.membership.since = now.mono;
         }
         if is_listed && !self.cluster.is_settled() {
-            if let Some(map) = self.cluster.next_map(&progress) {
-                self.strong.suggest(&map);
+            if let Some(configuration) = self.cluster.next_configuration(&progress) {
+                self.strong.suggest(&configuration);
             }
         } else if self.membership.requests.is_empty() && self.membership.unsaved.is_none() {
             self.membership.due_at = None;
@@ -130,9 +138,9 @@ impl Node {
 /// Adopting a chosen configuration (M2, M3, M10, M11).
 impl Node {
     /// Handles a configuration that the driver has obtained from a member that it discovered.
-    pub fn handle_map(&mut self, now: Now, map: Map) {
-        if self.misses_members() && !self.cluster.is_foreign(&map) {
-            self.adopt(now, map);
+    pub fn handle_configuration(&mut self, now: Now, configuration: Configuration) {
+        if self.misses_members() && !self.cluster.is_foreign(&configuration) {
+            self.adopt(now, configuration);
         }
     }
 
@@ -144,15 +152,17 @@ impl Node {
     }
 
     /// At startup, switches to the newest configuration in the data directory.
-    pub(crate) fn resume_map(&mut self, now: Now) {
-        if self.map().epoch > self.members.map().epoch {
+    pub(crate) fn resume_configuration(&mut self, now: Now) {
+        if self.configuration().epoch > self.members.configuration().epoch {
             self.membership.unsaved = Some(Batch::default());
         }
         if self.cluster.has_proposal() {
             self.membership.due_at = Some(now.mono);
         }
-        if let Some(members) =
-            self.members.under(self.map().clone()).filter(|members| !members.map().is_first())
+        if let Some(members) = self
+            .members
+            .under(self.configuration().clone())
+            .filter(|members| !members.configuration().is_first())
         {
             self.set_members(now, members);
         }
@@ -161,22 +171,22 @@ impl Node {
     }
 
     /// Adopts a chosen configuration, unless this node already has it or a newer one.
-    pub(crate) fn adopt(&mut self, now: Now, map: Map) {
-        if map.epoch <= self.map().epoch {
+    pub(crate) fn adopt(&mut self, now: Now, configuration: Configuration) {
+        if configuration.epoch <= self.configuration().epoch {
             return;
         }
-        self.strong.learn_map(&map);
-        self.announce_map(now, &map);
-        let Some(members) = self.peers.members_under(&self.members, &map) else {
-            return self.leave(now, map);
+        self.strong.learn_configuration(&configuration);
+        self.announce_configuration(now, &configuration);
+        let Some(members) = self.peers.members_under(&self.members, &configuration) else {
+            return self.leave(now, configuration);
         };
         let removed: Vec<NodeId> =
-            self.members.peers().filter(|id| map.get(*id).is_none()).collect();
-        if self.cluster.distrusts_removed(&map) {
+            self.members.peers().filter(|id| configuration.get(*id).is_none()).collect();
+        if self.cluster.distrusts_removed(&configuration) {
             self.drop_records_of(&removed);
         }
         removed.into_iter().for_each(|id| self.part_from(now, id));
-        let merges = map.stage == Stage::Rescued && self.cluster.is_bootstrapped();
+        let merges = configuration.stage == Stage::Rescued && self.cluster.is_bootstrapped();
         if merges {
             self.stop_voting(now, NotVoting::Requested);
         }
@@ -193,25 +203,26 @@ impl Node {
     }
 
     /// Logs a newer configuration, and sends it to all peers. Nothing is sent until it is synced (M2).
-    fn announce_map(&mut self, now: Now, map: &Map) {
-        let all = map
+    fn announce_configuration(&mut self, now: Now, configuration: &Configuration) {
+        let all = configuration
             .members
             .iter()
             .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
-        tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
+        tracing::info!(epoch = configuration.epoch, stage = ?configuration.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
         reached(Hook::MapAdopted);
-        match map.stage {
+        match configuration.stage {
             Stage::Joint => reached(Hook::MapJoint),
             Stage::Rescued => reached(Hook::MapRescued),
             Stage::Steady => {}
         }
-        let bytes = map.encode();
-        self.replica
-            .group_commit
-            .log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
+        let bytes = configuration.encode();
+        self.replica.group_commit.log_before_talking(&Entry::Configuration {
+            ballot: Ballot::NONE,
+            configuration: &bytes,
+        });
         self.membership.unsaved = Some(self.replica.group_commit.gathering());
         self.send_frames(now);
-        self.peers.send_to_all(&mut self.links, &Frame::Map { map: &bytes });
+        self.peers.send_to_all(&mut self.links, &Frame::Configuration { configuration: &bytes });
     }
 
     /// Drops the records written by removed members, if this node may have copied from them (M11). The current members
@@ -245,9 +256,9 @@ impl Node {
     }
 
     /// Adopts a configuration that does not list this node.
-    fn leave(&mut self, now: Now, map: Map) {
+    fn leave(&mut self, now: Now, configuration: Configuration) {
         self.quorum.stop_voting();
-        self.with_cluster(now, |cluster, _, _| cluster.handle_removed(map));
+        self.with_cluster(now, |cluster, _, _| cluster.handle_removed(configuration));
         Vec::from_iter(self.members.peers()).into_iter().for_each(|id| self.part_from(now, id));
         self.membership.due_at = Some(now.mono);
         self.update_service();
@@ -275,7 +286,7 @@ impl Node {
         };
         let holders: Votes =
             self.peers.iter().filter(has_all).map(|peer| peer.id).chain([own.id]).collect();
-        let joining = self.members.map().those(Member::joins).collect();
+        let joining = self.members.configuration().those(Member::joins).collect();
         let is_replicated = self.peers.quorums.is_met(holders) && holders.includes(joining);
         // The others refuse some records of a node that is behind the horizon, and it has yet to save those to a file.
         let is_complete =
@@ -291,7 +302,7 @@ impl Node {
         let lagging = self
             .raft()
             .followers()
-            .filter(|(_, matched, mark)| *mark != Mark::None || matched.0 == 0);
+            .filter(|(_, matched, data_loss)| *data_loss != DataLoss::None || matched.0 == 0);
         cluster::Progress {
             is_synced: self.own_report().is_synced,
             is_leader: self.raft().leads().is_some(),
@@ -306,17 +317,22 @@ impl Node {
     /// The reply to MEMBERS.
     #[must_use]
     pub fn list_members(&self, now: Now) -> String {
-        let map = self.members.map();
-        let width =
-            map.members.iter().map(|member| member.name.len()).fold("address".len(), usize::max);
+        let configuration = self.members.configuration();
+        let width = configuration
+            .members
+            .iter()
+            .map(|member| member.name.len())
+            .fold("address".len(), usize::max);
         let row = |[id, name, state, votes, link, protocol]: [&str; 6]| {
             format!("{id:<4} {name:<width$}  {state:<7}  {votes:<5}  {link:<11}  {protocol}\n")
         };
         let (reached, count, needed) = self.peers.tally(self.votes());
-        let mut text =
-            format!("epoch {}: {reached} of {count} nodes vote, {needed} needed\n", map.epoch);
+        let mut text = format!(
+            "epoch {}: {reached} of {count} nodes vote, {needed} needed\n",
+            configuration.epoch
+        );
         text += &row(["id", "address", "state", "votes", "link", "protocol"]);
-        for member in &map.members {
+        for member in &configuration.members {
             let votes = if self.has_vote(member) { "yes" } else { "no" };
             let protocol = self
                 .protocol_of(member.id)
@@ -337,8 +353,8 @@ impl Node {
     }
 
     pub(crate) fn list_members_json(&self, now: Now) -> String {
-        let map = self.members.map();
-        let members = map.members.iter().map(|member| {
+        let configuration = self.members.configuration();
+        let members = configuration.members.iter().map(|member| {
             json!({
                 "id": member.id.0,
                 "address": member.name,
@@ -349,14 +365,14 @@ impl Node {
             })
         });
         let change = self.progress(now).map(|Progress { text, percent, seconds_left }| {
-            let joint = map.stage == Stage::Joint;
+            let joint = configuration.stage == Stage::Joint;
             json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
         });
         let (members, coordinator) =
             (members.collect::<Value>(), self.raft().leader().map(|id| id.0));
         format!(
             "{}\n",
-            json!({ "epoch": map.epoch, "coordinator": coordinator, "members": members, "change": change })
+            json!({ "epoch": configuration.epoch, "coordinator": coordinator, "members": members, "change": change })
         )
     }
 
@@ -386,12 +402,12 @@ impl Node {
     }
 
     pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
-        let map = self.members.map();
+        let configuration = self.members.configuration();
         let text = match self.cluster.pending(&self.change_progress()) {
-            _ if map.stage == Stage::Rescued => {
+            _ if configuration.stage == Stage::Rescued => {
                 "merging the disks of the rescued members".to_owned()
             }
-            _ if !map.is_changing() => return None,
+            _ if !configuration.is_changing() => return None,
             Some(Pending::Copying(learners)) => return Some(self.copy_progress(now, learners)),
             Some(Pending::Away(members)) => {
                 format!(

@@ -107,7 +107,7 @@ impl Node {
     pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
         let is_empty = self.replica.store.strong.keys_and_bytes().0 == 0
             && !self.has_keys_of_weaker_levels()
-            && self.strong.committed_layout().is_none();
+            && self.strong.committed_shard_state().is_none();
         if is_empty
             && self.numbering.accepts(proposal)
             && self.numbering.all_are_strong() != proposal.all_are_strong

@@ -12,7 +12,7 @@ use crate::{
     ports::{
         cluster::{Asked, ClusterPort, Report, Topology},
         directory::{ClientPort, Mode},
-        sentinel::{Outlook, Sentinel},
+        sentinel::{LocalStatus, Sentinel},
     },
 };
 use base::{
@@ -44,9 +44,9 @@ impl Node {
     }
 
     pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let (outlook, situation) = (self.outlook(now), self.situation(now));
+        let (local_status, situation) = (self.local_status(now), self.situation(now));
         let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
+        sentinel.look(now.mono, local_status, (&self.members, &self.directory));
         let (accounts, mut guard) = (&self.clients.accounts, sentinel.guard);
         sentinel.on_bytes(
             link,
@@ -67,9 +67,9 @@ impl Node {
     /// Publishes the sentinel events of this turn. A node that is cut off disconnects clients, so that they query a
     /// sentinel again.
     pub(crate) fn run_sentinel(&mut self, now: Now) {
-        let outlook = self.outlook(now);
+        let local_status = self.local_status(now);
         let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, outlook, (&self.members, &self.directory));
+        sentinel.look(now.mono, local_status, (&self.members, &self.directory));
         if sentinel.poll_cut_off(now.mono) {
             self.clients.close_those_of_leader(|_| true);
         }
@@ -87,9 +87,9 @@ impl Node {
     /// Answers pending topology queries. A node that is cut off disconnects the clients of the cluster port, so that
     /// they query another node.
     pub(crate) fn run_cluster_port(&mut self, now: Now) {
-        let (outlook, is_elected) = (self.outlook(now), self.raft().leads().is_some());
+        let (local_status, is_elected) = (self.local_status(now), self.raft().leads().is_some());
         let Some(port) = &mut self.cluster_port else { return };
-        let is_cut_off = port.look(now.mono, outlook, &self.members);
+        let is_cut_off = port.look(now.mono, local_status, &self.members);
         if port.poll_replica_ended(is_elected, &self.members, &self.directory) {
             self.clients.table.stop_replica_reads();
         }
@@ -120,7 +120,7 @@ impl Node {
 
 /// The view of the cluster that both ports use.
 impl Node {
-    fn outlook(&self, now: Now) -> Outlook {
+    fn local_status(&self, now: Now) -> LocalStatus {
         let (raft, me, in_reach) = (self.raft(), self.members.me(), self.peers.in_reach());
         let is_fit = self.peers.service == Service::Full
             && self.stopping.draining.is_none()
@@ -138,6 +138,6 @@ impl Node {
         let heard = || self.peers.iter().filter(is_heard).map(|peer| peer.id).chain([me]).collect();
         let can_serve =
             leader.is_none() && is_fit && self.votes() && self.peers.quorums.is_met(heard());
-        Outlook { leader, can_serve, in_reach, term: raft.term().0 }
+        LocalStatus { leader, can_serve, in_reach, term: raft.term().0 }
     }
 }

@@ -5,13 +5,13 @@ use crate::{
     capacity::{memory, tracks_usage},
     driver::target_of,
     numbering::Proposal,
-    shards::{Outlook, Shards},
+    shards::{LocalStatus, Shards},
     wire::Frame,
 };
 use base::{
     members::MemberAddress,
     record::{Db, NodeId},
-    shards::{Layout, ShardId},
+    shards::{ShardId, ShardState},
     time::Now,
 };
 use data::{crossings::Crossings, store::strong::Tables};
@@ -21,10 +21,10 @@ use strong::{Engine, OriginId};
 const NOT_THE_LEADER: &str =
     "ERR this node does not lead its shard; send SHARDS RECOVER to the one that does";
 
-macro_rules! outlook {
+macro_rules! local_status {
     ($node:ident) => {{
         let store = &$node.replica.store;
-        Outlook {
+        LocalStatus {
             members: &$node.members,
             is_synced: $node.monitoring.observer.settings.synced,
             directory: &$node.directory,
@@ -55,7 +55,7 @@ impl Node {
         self.shards.as_ref()?.address(shard)
     }
 
-    /// Returns the addresses of the members of all shards in the newest plan.
+    /// Returns the addresses of the members of all shards in the newest assignment.
     pub(crate) fn members_of_shards(&self) -> Vec<MemberAddress> {
         self.shards.iter().flat_map(|shards| shards.members()).cloned().collect()
     }
@@ -70,8 +70,8 @@ impl Node {
     /// Returns the sharding state that this node's shard has committed, or `None` if no shard was ever added to the
     /// cluster.
     #[must_use]
-    pub fn layout(&self) -> Option<&Layout> {
-        self.strong.committed_layout().map(|layout| &**layout)
+    pub fn shard_state(&self) -> Option<&ShardState> {
+        self.strong.committed_shard_state().map(|shard_state| &**shard_state)
     }
 }
 
@@ -125,7 +125,7 @@ impl Node {
             self.begin_turn_of_shards(now);
         }
         self.with_strong(now, Engine::end_turn);
-        if self.strong.committed_layout().is_some() || self.strong.has_routed() {
+        if self.strong.committed_shard_state().is_some() || self.strong.has_routed() {
             self.ensure_shards();
         }
         if let Some(shards) = &mut self.shards {
@@ -133,7 +133,12 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
-            shards.end_turn(now.mono, (outlook!(self), &reached), &mut self.strong, &mut self.rng);
+            shards.end_turn(
+                now.mono,
+                (local_status!(self), &reached),
+                &mut self.strong,
+                &mut self.rng,
+            );
         }
         if self.shards.is_some() {
             self.share_users(now);
@@ -150,21 +155,21 @@ impl Node {
         self.strong.set_shortage(shortage);
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());
-        let (address, layout) =
-            (self.members.address(self.members.me()), self.replica.store.strong.layout());
-        self.strong.set_forgotten(shards.is_reminded(now.mono, address, layout.is_some()));
+        let (address, shard_state) =
+            (self.members.address(self.members.me()), self.replica.store.strong.shard_state());
+        self.strong.set_forgotten(shards.is_reminded(now.mono, address, shard_state.is_some()));
         if shards.is_review_due(&self.strong) {
-            let own = outlook!(self).own_state(&self.strong);
+            let own = local_status!(self).own_state(&self.strong);
             self.with_strong(now, |strong, turn| shards.review(&own, strong, turn));
         }
         if shards.take_inputs(now.mono, &mut self.strong, &self.replica.store.strong) {
-            let own = outlook!(self).own_state(&self.strong);
+            let own = local_status!(self).own_state(&self.strong);
             let numbering = Proposal {
                 all_are_strong: self.numbering.all_are_strong(),
                 is_stored: self.numbering.is_stored(),
             };
             self.with_strong(now, |strong, turn| {
-                shards.update_layout(&own, numbering, strong, turn)
+                shards.update_shard_state(&own, numbering, strong, turn)
             });
         }
         let proposed = shards.proposed_numbering.take();
@@ -194,7 +199,7 @@ impl Node {
         let unused = Shards::new(0, self.setup.slots, self.setup.limits, self.setup.timing);
         self.shards.as_deref().unwrap_or(&unused).report(
             now.mono,
-            (outlook!(self), &self.strong),
+            (local_status!(self), &self.strong),
             as_json,
         )
     }

@@ -13,7 +13,7 @@ use cluster::{Cluster, NotVoting, Output};
 use leaderless::Stream;
 use log::{Batch, Entry, Seq};
 use net::wire::{Frame, PROTOCOL_NEWEST};
-use raft::Mark;
+use raft::DataLoss;
 
 /// The cluster's inputs and outputs.
 impl Node {
@@ -143,7 +143,7 @@ impl Node {
         }
         self.with_quorum(|quorum, replica| quorum.start_voting(now, replica));
         self.with_cluster(now, |cluster, _, _| cluster.announce_vote());
-        if self.members.map().is_changing() {
+        if self.members.configuration().is_changing() {
             // Earlier repair passes lacked the data that this node has recovered (M7).
             self.replica.restart_repairs(now);
         }
@@ -178,7 +178,7 @@ impl Node {
     /// Starts fetching from the other members what this node may have lost. It does not vote until that is done.
     pub(crate) fn begin_recovery(&mut self, now: Now) {
         tracing::info!("this node recovers its data from the other members before it votes");
-        self.mark_strong(now, Mark::Lost);
+        self.set_data_loss(now, DataLoss::Lost);
         self.start_strong(now);
         self.with_cluster(now, |cluster, _, rng| cluster.begin_recovery(rng));
     }
@@ -237,7 +237,7 @@ impl Node {
         // All members have agreed to continue from the most up-to-date log.
         if !self.strong.has_recovered() {
             self.strong.handle_disaster_recovery(self.cluster.all_have_what_was_synced());
-            self.mark_strong(now, Mark::Accepted);
+            self.set_data_loss(now, DataLoss::Accepted);
         }
         self.with_cluster(now, |cluster, batch, _| cluster.handle_merged(is_bootstrap, batch));
     }

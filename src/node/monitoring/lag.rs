@@ -10,7 +10,7 @@ use raft::Index;
 use strong::Engine;
 
 /// Maximum number of samples. Beyond this, the last sample stands for all later ones.
-const MARKS_MAX: usize = 1024;
+const SAMPLES_MAX: usize = 1024;
 
 /// What a peer has not acknowledged, of the stream and the Raft log together.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ impl Behind {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lag {
     /// Samples of the end positions that the peer has not acknowledged yet, each with the time it was taken.
-    marks: VecDeque<(Ends, Instant)>,
+    samples: VecDeque<(Ends, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,18 +57,18 @@ struct Ends {
 
 impl Lag {
     pub(crate) fn look(&mut self, now: Instant, stream: &Stream, strong: &Engine) {
-        self.marks.retain(|(ends, _)| ends.are_ahead_of(stream, strong));
+        self.samples.retain(|(ends, _)| ends.are_ahead_of(stream, strong));
         let log = strong.raft().leads().map_or(Index(0), |_| strong.raft().last().index);
         let ends = Ends { stream: (stream.generation(), stream.outbox().end()), log };
-        let is_full = self.marks.len() == MARKS_MAX;
-        match self.marks.back_mut() {
+        let is_full = self.samples.len() == SAMPLES_MAX;
+        match self.samples.back_mut() {
             Some((last, _)) if *last == ends || is_full => *last = ends,
-            Some(_) | None => self.marks.push_back((ends, now)),
+            Some(_) | None => self.samples.push_back((ends, now)),
         }
     }
 
     pub(crate) fn age(&self, now: Instant, stream: &Stream, strong: &Engine) -> Millis {
-        let oldest = self.marks.iter().find(|(ends, _)| ends.are_ahead_of(stream, strong));
+        let oldest = self.samples.iter().find(|(ends, _)| ends.are_ahead_of(stream, strong));
         oldest.map_or(Millis(0), |(_, at)| now.since(*at))
     }
 }

@@ -67,7 +67,7 @@ impl Monitoring {
     /// A node that comes back votes at once, and its reads of single keys at the levels strong and quorum are correct.
     /// But KEYS, SCAN, DBSIZE and the level eventual may read the local replica, so the node is not ready until that is
     /// complete.
-    pub(crate) fn watch_copy(
+    pub(crate) fn watch_replica(
         &mut self,
         is_lost: bool,
         votes: bool,

@@ -37,7 +37,7 @@ pub(crate) struct Observer {
     pub(crate) slow_log: SlowLog,
     pub(crate) acl_log: AclLog,
     pub(crate) latency: Latency,
-    pub(crate) feed: Monitors,
+    pub(crate) monitors: Monitors,
     pub(crate) reach: ReachLog,
     /// Whether this node has been away, and its replica may still lack what was written meanwhile.
     pub(crate) is_catching_up: bool,
@@ -70,7 +70,7 @@ impl Observer {
             slow_log: SlowLog::default(),
             acl_log: AclLog::default(),
             latency: Latency::default(),
-            feed: Monitors::default(),
+            monitors: Monitors::default(),
             reach: ReachLog::default(),
             is_catching_up: false,
             calls: vec![Calls::default(); Spec::COUNT],

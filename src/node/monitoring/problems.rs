@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     MemoryFull,
     CertificateExpires,
     AuthorityExpires,
-    Displaced,
+    Fenced,
     CatchingUp,
     NoLeader,
     DatabasesDiffer,
@@ -69,7 +69,7 @@ impl Kind {
         match self {
             Self::NoMajority | Self::MemberDown => None,
             Self::Stuck => Some("stuck"),
-            Self::Displaced => Some("displaced"),
+            Self::Fenced => Some("displaced"),
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
@@ -92,7 +92,7 @@ impl Kind {
         matches!(
             self,
             Self::Stuck
-                | Self::Displaced
+                | Self::Fenced
                 | Self::NoMajority
                 | Self::NoLeader
                 | Self::ClockWrong

@@ -7,7 +7,7 @@
 
 use crate::{peers::Peers, wire::Frame};
 use base::{
-    members::{Map, MemberAddress, Members},
+    members::{Configuration, MemberAddress, Members},
     record::NodeId,
     time::Now,
 };
@@ -36,8 +36,11 @@ impl Peers {
 
     /// Sends all peers the addresses of the reachable members that have moved. Called when a peer becomes reachable.
     pub(crate) fn send_addresses(&mut self, members: &Members) {
-        let reached =
-            members.map().members.iter().filter(|member| self.in_reach().contains(member.id));
+        let reached = members
+            .configuration()
+            .members
+            .iter()
+            .filter(|member| self.in_reach().contains(member.id));
         let moved = reached.filter(|member| *members.address(member.id) != member.address);
         let moved: Vec<_> =
             moved.map(|member| (member.id, members.address(member.id).to_string())).collect();
@@ -51,8 +54,12 @@ impl Peers {
     /// Returns the members under a new configuration, if it lists this node. Connected members keep their current
     /// addresses: the configuration may contain an address that a member has already left, and no hello would correct
     /// it.
-    pub(crate) fn members_under(&self, before: &Members, map: &Map) -> Option<Members> {
-        let mut members = before.under(map.clone())?;
+    pub(crate) fn members_under(
+        &self,
+        before: &Members,
+        configuration: &Configuration,
+    ) -> Option<Members> {
+        let mut members = before.under(configuration.clone())?;
         for peer in
             self.iter().filter(|peer| peer.links.is_live() || peer.links.accepted().is_some())
         {

@@ -204,7 +204,7 @@ impl Peers {
     pub(crate) fn new(members: &Members, now: Now) -> Self {
         let all = members.peers().map(|id| Peer::new(id, now)).collect();
 
-        let (ids, quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
+        let (ids, quorums) = (Ids::of(members.ids()), Quorums::of(members.configuration()));
         Self {
             all,
             me: members.me(),
@@ -229,11 +229,12 @@ impl Peers {
             self.all.drain(..).map(|peer| (peer.id, peer)).collect();
         for id in members.peers() {
             let mut peer = before.remove(&id).unwrap_or_else(|| Peer::new(id, now));
-            peer.is_candidate = members.map().candidates().any(|candidate| candidate == id);
+            peer.is_candidate =
+                members.configuration().candidates().any(|candidate| candidate == id);
 
             self.all.push(peer);
         }
-        (self.ids, self.quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
+        (self.ids, self.quorums) = (Ids::of(members.ids()), Quorums::of(members.configuration()));
         before.into_keys().for_each(|gone| self.logs.forget(gone));
     }
 

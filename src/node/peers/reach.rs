@@ -33,9 +33,9 @@ impl Reach {
             return std::mem::take(&mut self.is_logged).then_some(true);
         }
         let since = *self.lost_since.get_or_insert(now);
-        let news = !self.is_logged && since + delay <= now;
-        self.is_logged |= news;
-        news.then_some(false)
+        let is_new = !self.is_logged && since + delay <= now;
+        self.is_logged |= is_new;
+        is_new.then_some(false)
     }
 }
 
@@ -75,7 +75,7 @@ impl ReachLog {
     }
 
     fn log_members(&mut self, now: Instant, members: &Members, peers: &Peers, delay: Millis) {
-        self.members.retain(|id, _| members.map().get(*id).is_some());
+        self.members.retain(|id, _| members.configuration().get(*id).is_some());
         for peer in peers.iter() {
             let (name, reach) = (members.name(peer.id), self.members.entry(peer.id).or_default());
             match reach.on_look(now, peer.links.is_live(), delay) {

@@ -82,7 +82,7 @@ impl Directory {
     /// incarnations, and those of former members.
     pub(crate) fn on_welcomed(&mut self, from: NodeId, incarnation: u64, members: &Members) {
         self.peers.retain(|(id, _), (told_by, _)| {
-            members.map().get(*id).is_some() && (*id != from || *told_by == incarnation)
+            members.configuration().get(*id).is_some() && (*id != from || *told_by == incarnation)
         });
     }
 

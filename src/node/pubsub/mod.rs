@@ -82,9 +82,9 @@ impl Listeners {
         requests: (&Stored, Style),
         strong: &mut Engine,
     ) -> Stored {
-        let told = self.subscribers.begin_transaction(exec, strong.events().origin, requests);
+        let for_leader = self.subscribers.begin_transaction(exec, strong.events().origin, requests);
         self.on_changed(strong);
-        told
+        for_leader
     }
 
     /// Ends a client's transaction. Returns the messages that were held back for it.
@@ -191,11 +191,11 @@ impl Listeners {
         table: &mut Connections,
         mut incoming: Option<&mut IncomingStreams>,
     ) {
-        let ((news, own), mut messages) = (strong.poll_events(), Vec::<Message<'_>>::new());
+        let ((events, own), mut messages) = (strong.poll_events(), Vec::<Message<'_>>::new());
         let (mut is_flushing, mut relayed) = (false, None);
         let me = incoming.as_ref().map_or(ShardId::FIRST, |incoming| incoming.me);
         let until = deadline(now, strong, timing);
-        for item in news.items(own) {
+        for item in events.items(own) {
             if incoming.as_mut().is_some_and(|incoming| remote::merge_own(item, incoming)) {
                 continue;
             }

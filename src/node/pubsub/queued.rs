@@ -37,19 +37,19 @@ impl Queued {
         all: &Stored,
         mut change: impl FnMut(Subscribe<'_>) -> Vec<Box<[u8]>>,
     ) -> Stored {
-        let mut told = Stored::default();
+        let mut for_leader = Stored::default();
         for args in all.iter() {
             let Some(wish) = Subscribe::of(args) else {
-                told.push(args);
+                for_leader.push(args);
                 continue;
             };
             self.requests.push(args);
-            told.push_word(wish.topic.command(wish.is_on).as_bytes());
-            told.push_word(&self.name);
-            change(wish).iter().take(TOLD_MAX).for_each(|name| told.push_word(name));
-            told.end_request();
+            for_leader.push_word(wish.topic.command(wish.is_on).as_bytes());
+            for_leader.push_word(&self.name);
+            change(wish).iter().take(TOLD_MAX).for_each(|name| for_leader.push_word(name));
+            for_leader.end_request();
         }
-        told
+        for_leader
     }
 
     pub(super) const fn is_done(&self) -> bool {

@@ -111,16 +111,16 @@ impl Trackers {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        let mut unsure = BTreeSet::from_iter(strong.events_mut().take_relayed());
+        let mut unverified = BTreeSet::from_iter(strong.events_mut().take_relayed());
         for LostInvalidations { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))
         {
-            unsure.extend(clients.into_iter().chain(self.broadcasts.after(prefixes_after)));
+            unverified.extend(clients.into_iter().chain(self.broadcasts.after(prefixes_after)));
         }
         let (confirmed, warned) = self.broadcasts.run(time, || caches.confirmed(me));
         confirmed.into_iter().for_each(|caller| answer(caller, table));
-        unsure.extend(warned);
-        unsure.into_iter().for_each(|link| self.send_invalidation(link, None, strong, table));
+        unverified.extend(warned);
+        unverified.into_iter().for_each(|link| self.send_invalidation(link, None, strong, table));
     }
 }
 

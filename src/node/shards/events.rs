@@ -14,7 +14,7 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
-    shards::{Phase, Plan, ShardId},
+    shards::{Phase, ShardId, TargetAssignment},
     time::Instant,
 };
 use data::store::strong::Tables;
@@ -32,13 +32,14 @@ impl Shards {
         own: &MemberAddress,
     ) {
         let (me, shard_link) = (self.me(), self.shard_links.get_mut(&shard));
-        let Some((shard_link, plan)) = shard_link.zip(self.plan.as_ref()) else {
+        let Some((shard_link, assignment)) = shard_link.zip(self.assignment.as_ref()) else {
             return self.actions.push_back(Action::Close(link));
         };
         // A joining cluster may be a shard already. Use a temporary name, because two links to it under one name would
         // close each other.
-        let has_joined = shard_link.state.as_ref().is_some_and(|state| is_of(state, plan, shard));
-        let is_probe = joins(plan, shard) && !has_joined;
+        let has_joined =
+            shard_link.state.as_ref().is_some_and(|state| is_of(state, assignment, shard));
+        let is_probe = joins(assignment, shard) && !has_joined;
         let Some(opened) = shard_link.on_opened(now, link, is_probe, &self.timing) else {
             return self.actions.push_back(Action::Close(link));
         };
@@ -46,9 +47,9 @@ impl Shards {
         let address = own.to_string();
         let hello = Frame::Shard {
             origin_id: origin,
-            cluster: plan.cluster,
+            cluster: assignment.cluster,
             shard: me.0,
-            plan: plan.number,
+            assignment: assignment.number,
             address: address.as_bytes(),
         };
         opened.send_bytes(&[PEER_BYTE]);
@@ -77,17 +78,17 @@ impl Shards {
         (link, hello): (LinkId, Frame<'_>),
         (strong, tables): (&mut Engine, &Tables),
     ) {
-        let Frame::Shard { origin_id: origin, cluster, shard, plan, address } = hello else {
+        let Frame::Shard { origin_id: origin, cluster, shard, assignment, address } = hello else {
             return;
         };
         self.close_origin(OriginId(origin), (strong, tables));
         if !self.origins.has_room() {
             return self.actions.push_back(Action::Close(link));
         }
-        self.origins.insert(now, (OriginId(origin), link), (cluster, plan));
+        self.origins.insert(now, (OriginId(origin), link), (cluster, assignment));
         self.links.insert(link, End::Accepted(OriginId(origin)));
         if let Some(shard_link) = self.shard_links.get_mut(&ShardId(shard))
-            && self.plan.as_ref().is_some_and(|own| own.cluster == cluster)
+            && self.assignment.as_ref().is_some_and(|own| own.cluster == cluster)
         {
             shard_link.search.caller = MemberAddress::decode(address);
         }
@@ -220,7 +221,8 @@ impl Shards {
         (strong, tables): (&mut Engine, &Tables),
     ) -> Option<()> {
         let cluster = self.origins.get(origin)?.cluster;
-        let is_own = strong.committed_layout().is_some_and(|own| own.plan.cluster == cluster);
+        let is_own =
+            strong.committed_shard_state().is_some_and(|own| own.assignment.cluster == cluster);
         // An origin reveals its protocol version only once it knows that this node belongs to the intended shard.
         if is_own
             && !matches!(
@@ -233,11 +235,11 @@ impl Shards {
         match question {
             Question::Keepalive => self.origins.send(origin, &Answer::Keepalive),
             Question::Ping => self.origins.on_ping(origin),
-            Question::Invite { id: ShardId::FIRST, plan } => {
-                self.on_reminder(now, plan, tables.layout())
+            Question::Invite { id: ShardId::FIRST, assignment } => {
+                self.on_reminder(now, assignment, tables.shard_state())
             }
-            Question::Invite { id, plan } => {
-                (self.invited, self.needs_update) = (Some((id, plan)), true)
+            Question::Invite { id, assignment } => {
+                (self.invited, self.needs_update) = (Some((id, assignment)), true)
             }
             Question::Numbering(proposal) => self.proposed_numbering = Some(proposal),
             _ if !is_own => return None,
@@ -295,18 +297,18 @@ impl Shards {
             _ => false,
         };
         let Some(shard_link) = self.shard_links.get_mut(&shard) else { return };
-        let Some(plan) = &self.plan else { return };
+        let Some(assignment) = &self.assignment else { return };
         self.is_dirty = true;
         match answer {
             Answer::State(state) => {
-                let is_known = is_of(&state, plan, shard);
+                let is_known = is_of(&state, assignment, shard);
                 self.has_held_up_shard |= is_known && state.role.is_held_up;
                 // Limit how often `needs_update` is set: handling it costs work for each shard, and each shard answers
                 // pings.
                 if !shard_link.is_repeated(&state) || self.review_at <= now {
                     (self.needs_update, self.review_at) = (true, now + self.timing.heartbeat);
                 }
-                shard_link.on_state(now, state, (is_known, joins(plan, shard)), &self.timing);
+                shard_link.on_state(now, state, (is_known, joins(assignment, shard)), &self.timing);
                 self.survey.is_owed |= shard == ShardId::FIRST;
                 if reminds {
                     self.remind(now, shard);
@@ -342,11 +344,11 @@ impl Shards {
                 }
                 self.mail.push(Mail::Answer(shard, answer));
             }
-            Answer::Plan(plan) => self.on_plan(now, &plan),
-            Answer::Said(attempt, Response::Moved(progress)) => {
+            Answer::TargetAssignment(assignment) => self.on_assignment(now, &assignment),
+            Answer::Response(attempt, Response::Moved(progress)) => {
                 strong.handle_move_progress(now, (shard, attempt), progress)
             }
-            Answer::Said(number, said) => shard_link.on_response(number, said),
+            Answer::Response(number, response) => shard_link.on_response(number, response),
         }
     }
 
@@ -359,19 +361,21 @@ impl Shards {
         }
     }
 
-    pub(super) fn on_plan(&mut self, now: Instant, plan: &Plan) {
+    pub(super) fn on_assignment(&mut self, now: Instant, assignment: &TargetAssignment) {
         let is_newer = self
-            .plan
+            .assignment
             .as_ref()
-            .is_none_or(|own| own.cluster == plan.cluster && own.number < plan.number);
-        if is_newer && plan.targets.slots() == self.owners.slots() {
-            let differs =
-                |own: &Plan| own.targets != plan.targets || own.rate != plan.rate || own.is_stopped;
-            self.pace.take_if(|_| self.plan.as_ref().is_some_and(differs));
-            if self.plan.as_ref().is_none_or(|own| own.shards != plan.shards) {
+            .is_none_or(|own| own.cluster == assignment.cluster && own.number < assignment.number);
+        if is_newer && assignment.targets.slots() == self.owners.slots() {
+            let differs = |own: &TargetAssignment| {
+                own.targets != assignment.targets || own.rate != assignment.rate || own.is_stopped
+            };
+            self.pace.take_if(|_| self.assignment.as_ref().is_some_and(differs));
+            if self.assignment.as_ref().is_none_or(|own| own.shards != assignment.shards) {
                 self.actions.push_back(Action::SetShards);
             }
-            (self.plan, self.needs_update, self.is_dirty) = (Some(plan.clone()), true, true);
+            (self.assignment, self.needs_update, self.is_dirty) =
+                (Some(assignment.clone()), true, true);
             self.review.is_due = true;
             self.update_pace(now);
         }
@@ -379,19 +383,20 @@ impl Shards {
 
     fn update_pace(&mut self, now: Instant) {
         let left = self
-            .plan
+            .assignment
             .as_ref()
-            .map_or(0, |plan| slots_left(plan, [&self.owners, &self.level_owners]));
+            .map_or(0, |assignment| slots_left(assignment, [&self.owners, &self.level_owners]));
         self.pace = (left > 0).then(|| Pace::after(self.pace, now, left));
     }
 }
 
-fn joins(plan: &Plan, shard: ShardId) -> bool {
-    plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining)
+fn joins(assignment: &TargetAssignment, shard: ShardId) -> bool {
+    assignment.get(shard).is_some_and(|listed| listed.phase == Phase::Joining)
 }
 
-/// Whether the sender of a state belongs to the shard that the plan lists, or once listed, under this ID.
-fn is_of(State { role, .. }: &State, plan: &Plan, shard: ShardId) -> bool {
-    let has_token = joins(plan, shard) || plan.get(shard).is_none_or(|it| it.token == role.token);
-    (role.cluster, role.shard) == (plan.cluster, shard) && has_token
+/// Whether the sender of a state belongs to the shard that the assignment lists, or once listed, under this ID.
+fn is_of(State { role, .. }: &State, assignment: &TargetAssignment, shard: ShardId) -> bool {
+    let has_token =
+        joins(assignment, shard) || assignment.get(shard).is_none_or(|it| it.token == role.token);
+    (role.cluster, role.shard) == (assignment.cluster, shard) && has_token
 }

@@ -8,7 +8,7 @@ use base::{
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Search {
-    /// The shard's members according to the plan, and according to one of those members.
+    /// The shard's members according to the assignment, and according to one of those members.
     pub(super) listed: Vec<MemberAddress>,
     pub(super) reported: Vec<MemberAddress>,
     /// A member that has dialed this node. It is a candidate because all others may have been replaced while this node

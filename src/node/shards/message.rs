@@ -12,7 +12,7 @@ use crate::numbering::Proposal;
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
-    shards::{Holding, Plan, ShardId},
+    shards::{Holding, ShardId, TargetAssignment},
     time::Millis,
 };
 use net::encoding::{Omitted, Plain, Rest, Trailing};
@@ -44,8 +44,8 @@ net::messages! {
         /// was committed.
         3 Inquire { term: Term, number: u64, since: Index },
         /// The first shard asks an empty cluster to become the shard with this ID. With the ID of the first shard, the
-        /// message is a [reminder](super::rollback) of the plan instead.
-        7 Invite { id: ShardId, plan: Plan },
+        /// message is a [reminder](super::rollback) of the assignment instead.
+        7 Invite { id: ShardId, assignment: TargetAssignment },
         20..=29 PubSub(request: PubSubRequest<'a>),
         /// About databases 1 and 2. Any member accepts it.
         40 Levels(question: levels::Question),
@@ -66,18 +66,18 @@ net::messages! {
         /// To [`Question::Keepalive`]: the serving node speaks protocol 19 too.
         9 Keepalive,
         30..=39 Catalog(reply: Reply),
-        /// The number of the plan that the serving node's shard uses, and its committed slot ownership.
-        2 Holding(plan: u64, holding: Holding),
+        /// The number of the assignment that the serving node's shard uses, and its committed slot ownership.
+        2 Holding(assignment: u64, holding: Holding),
         20..=29 PubSub(response: PubSubResponse),
         40 Levels(answer: levels::Answer),
-        /// The plan, sent by a member of the first shard.
-        3 Plan(plan: Plan),
+        /// The assignment, sent by a member of the first shard.
+        3 TargetAssignment(assignment: TargetAssignment),
         /// The response to the batch of requests, or to the attempt to move slots, with this number.
-        Said(number: u64, response: Response) = {
-            5 (number, replies as ReplyList) => Answer::Said(number, Response::Replies(replies)),
-            6 (number) => Answer::Said(number, Response::Unknown),
-            7 (number, state as Rest) => Answer::Said(number, Response::Blocked(state)),
-            8 (number, progress) => Answer::Said(number, Response::Moved(progress)),
+        Response(number: u64, response: Response) = {
+            5 (number, replies as ReplyList) => Answer::Response(number, Response::Replies(replies)),
+            6 (number) => Answer::Response(number, Response::Unknown),
+            7 (number, state as Rest) => Answer::Response(number, Response::Blocked(state)),
+            8 (number, progress) => Answer::Response(number, Response::Moved(progress)),
         },
         /// Sent when the link opens, with each change of the leader, and in answer to each ping.
         1 State(state: State as Protocol18),
@@ -104,7 +104,7 @@ net::messages! {
     /// The part of a state whose changes are sent to origins immediately.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
     pub(super) struct Role {
-        /// The cluster ID from the plan; 0 if the node knows of no shards.
+        /// The cluster ID from the assignment; 0 if the node knows of no shards.
         pub(super) cluster: u64,
         pub(super) shard: ShardId,
         pub(super) token: u64,
@@ -121,7 +121,7 @@ net::messages! {
         /// cluster has agreed to join: whether some member is unreachable, and may be accepting writes (S8).
         pub(super) lacks_users: bool,
         /// The kind of rollback that the shard is in, if any. See [`Protocol18`].
-        pub(super) setback: Option<Rollback> as Omitted,
+        pub(super) rollback: Option<Rollback> as Omitted,
         /// The members that the node can't reach. Only for origins of protocol 19: see [`Protocol18`].
         pub(super) reach: Reach as Omitted,
     }
@@ -163,7 +163,7 @@ struct Reserved;
 net::encodings! {
     State as Protocol18:
         |state, out| {
-            let obstacle = match state.role.setback {
+            let obstacle = match state.role.rollback {
                 Some(Rollback::Orphans) => Some((state.role.shard, Obstacle::Misfit)),
                 Some(Rollback::Unverified) => Some((state.role.shard, Obstacle::Incomplete)),
                 Some(Rollback::Forgotten) | None => state.obstacle,
@@ -177,7 +177,7 @@ net::encodings! {
             state.obstacle = Plain::read(fields)?;
             state.role.reach = Option::unwrap_or_default(Trailing::read(fields)?);
             let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
-            state.role.setback = own.map(|(_, obstacle)| match obstacle {
+            state.role.rollback = own.map(|(_, obstacle)| match obstacle {
                 Obstacle::Misfit => Rollback::Orphans,
                 Obstacle::Disturbed | Obstacle::Full | Obstacle::Incomplete => Rollback::Unverified,
             });
@@ -201,7 +201,7 @@ net::codec! {
 mod tests {
     use super::*;
     use crate::{shards::pubsub::message::Chunk, wire::Contact};
-    use base::{record::NodeId, shards::Layout};
+    use base::{record::NodeId, shards::ShardState};
     use data::{
         crossings::Crossings,
         tx::{Lookups, Replies},
@@ -225,7 +225,7 @@ mod tests {
             Question::Gone { number },
             Question::Keepalive,
             Question::Transfer { term, transfer },
-            Question::Invite { id: ShardId(1), plan: Plan::first(2, 16) },
+            Question::Invite { id: ShardId(1), assignment: TargetAssignment::first(2, 16) },
             Question::Numbering(Proposal { all_are_strong: true, is_stored: false }),
             listen(None),
             listen(Some(Index(3))),
@@ -249,13 +249,16 @@ mod tests {
             Chunk { after: Index(1), last: Index(2), confirmed: 3, notes: b"notes".to_vec() };
         let samples = [
             Answer::State(State::default()),
-            Answer::Holding(1, Layout::new(ShardId::FIRST, 2, Plan::first(3, 16)).holding),
-            Answer::Plan(Plan::first(1, 16)),
+            Answer::Holding(
+                1,
+                ShardState::new(ShardId::FIRST, 2, TargetAssignment::first(3, 16)).holding,
+            ),
+            Answer::TargetAssignment(TargetAssignment::first(1, 16)),
             Answer::Busy(Millis(1)),
-            Answer::Said(1, Response::Replies(replies)),
-            Answer::Said(1, Response::Unknown),
-            Answer::Said(1, Response::Blocked(b"state".to_vec())),
-            Answer::Said(1, Response::Moved(progress)),
+            Answer::Response(1, Response::Replies(replies)),
+            Answer::Response(1, Response::Unknown),
+            Answer::Response(1, Response::Blocked(b"state".to_vec())),
+            Answer::Response(1, Response::Moved(progress)),
             Answer::Keepalive,
             Answer::PubSub(PubSubResponse::Chunk(chunk)),
             Answer::PubSub(PubSubResponse::Reached(ShardId(1))),
@@ -283,7 +286,7 @@ mod tests {
             is_held_up: true,
             spread: Replication { others: 6, is_synced: false },
             lacks_users: true,
-            setback: None,
+            rollback: None,
             reach: Reach::default(),
         };
         let state = |role, obstacle| State {
@@ -308,8 +311,8 @@ mod tests {
         [
             state(role.clone(), None),
             state(Role { reach, ..role.clone() }, Some((ShardId(16), Obstacle::Full))),
-            state(Role { setback: Some(Rollback::Orphans), ..role.clone() }, None),
-            state(Role { setback: Some(Rollback::Unverified), ..role }, None),
+            state(Role { rollback: Some(Rollback::Orphans), ..role.clone() }, None),
+            state(Role { rollback: Some(Rollback::Unverified), ..role }, None),
         ]
     }
 }

@@ -17,8 +17,8 @@
 //! | `catalog`, `catalog_turn` | the users and scripts of the whole cluster; their part of a turn |
 //! | `survey` | the members' counts of requests that would fail with a second shard |
 //! | `levels` | all that concerns databases 1 and 2 |
-//! | `planner` | the changes of the plan that follow from what the shards report |
-//! | `rollback_check` | the comparison of a leader's layout with what the other shards report |
+//! | `planner` | the changes of the assignment that follow from what the shards report |
+//! | `rollback_check` | the comparison of a leader's shard state with what the other shards report |
 //! | `rollback_state`, `rollback` | what is known of shards that were rolled back, and what is done about them |
 //! | `report` | the status shown to operators |
 //! | `state` | all of these together |
@@ -55,4 +55,4 @@ pub(crate) use pubsub::{
     tracking::{Caches, LostInvalidations},
 };
 pub(crate) use report::Report;
-pub(crate) use state::{OtherShards, Outlook, Shards};
+pub(crate) use state::{LocalStatus, OtherShards, Shards};

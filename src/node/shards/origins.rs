@@ -5,7 +5,7 @@ use crate::LinkId;
 use base::{
     limits::Timing,
     members::MEMBERS_MAX,
-    shards::{Layout, SHARDS_MAX, ShardId},
+    shards::{SHARDS_MAX, ShardId, ShardState},
     time::{Instant, Millis},
 };
 use net::Link;
@@ -26,9 +26,9 @@ pub(super) struct Origins {
     all: BTreeMap<OriginId, AcceptedLink>,
     /// Origins that must be sent this node's state.
     pinged: Vec<OriginId>,
-    /// The role and the layout that were last sent to all origins.
+    /// The role and the shard state that were last sent to all origins.
     role: Role,
-    layout: Option<Arc<Layout>>,
+    shard_state: Option<Arc<ShardState>>,
     /// Links that have new output since this list was last drained.
     pub(super) written: Vec<LinkId>,
     /// Origins that run protocol 18.
@@ -41,10 +41,10 @@ pub(super) struct Origins {
 pub(super) struct AcceptedLink {
     pub(super) id: LinkId,
     pub(super) link: Link,
-    /// The cluster ID in the origin's plan.
+    /// The cluster ID in the origin's assignment.
     pub(super) cluster: u64,
-    /// The number of the newest plan that the origin has.
-    plan: u64,
+    /// The number of the newest assignment that the origin has.
+    assignment: u64,
     has_holding: bool,
     /// Whether the origin has sent [`Question::Keepalive`](super::message::Question::Keepalive).
     has_keepalive: bool,
@@ -72,7 +72,7 @@ impl Origins {
         &mut self,
         now: Instant,
         (origin, link): (OriginId, LinkId),
-        (cluster, plan): (u64, u64),
+        (cluster, assignment): (u64, u64),
     ) {
         self.all.insert(
             origin,
@@ -80,7 +80,7 @@ impl Origins {
                 id: link,
                 link: Link::new(now),
                 cluster,
-                plan,
+                assignment,
                 has_holding: false,
                 has_keepalive: false,
             },
@@ -142,19 +142,19 @@ impl Origins {
             .for_each(|origin| self.send(origin, answer));
     }
 
-    /// Sends each origin the state, plan and slot ownership that it lacks. All answers caused by the committed entries
-    /// must already have been queued.
+    /// Sends each origin the state, assignment and slot ownership that it lacks. All answers caused by the committed
+    /// entries must already have been queued.
     pub(super) fn send_updates(
         &mut self,
         role: Role,
-        layout: Option<&Arc<Layout>>,
+        shard_state: Option<&Arc<ShardState>>,
         state: impl FnOnce(Role) -> State,
     ) {
-        let is_new = layout.map(Arc::as_ptr) != self.layout.as_ref().map(Arc::as_ptr);
+        let is_new = shard_state.map(Arc::as_ptr) != self.shard_state.as_ref().map(Arc::as_ptr);
         if is_new || role != self.role {
             self.all.values_mut().for_each(|accepted| accepted.has_holding &= !is_new);
             self.pinged = self.all.keys().copied().collect();
-            (self.role, self.layout) = (role.clone(), layout.cloned());
+            (self.role, self.shard_state) = (role.clone(), shard_state.cloned());
         }
         if self.pinged.is_empty() {
             return;
@@ -168,17 +168,21 @@ impl Origins {
         for origin in std::mem::take(&mut self.pinged) {
             let may_be_old = self.all.get(&origin).is_some_and(|accepted| !accepted.has_keepalive);
             self.send(origin, for_old.as_ref().filter(|_| may_be_old).unwrap_or(&state));
-            let Some((accepted, layout)) = self.all.get_mut(&origin).zip(layout) else { continue };
-            let Layout { me, holding, plan, .. } = &**layout;
-            if accepted.cluster != plan.cluster {
+            let Some((accepted, shard_state)) = self.all.get_mut(&origin).zip(shard_state) else {
+                continue;
+            };
+            let ShardState { me, holding, assignment, .. } = &**shard_state;
+            if accepted.cluster != assignment.cluster {
                 continue;
             }
-            if *me == ShardId::FIRST && accepted.plan < plan.number {
-                accepted.plan = plan.number;
-                accepted.link.send(|out| Answer::Plan(plan.clone()).encode(out));
+            if *me == ShardId::FIRST && accepted.assignment < assignment.number {
+                accepted.assignment = assignment.number;
+                accepted.link.send(|out| Answer::TargetAssignment(assignment.clone()).encode(out));
             }
             if !std::mem::replace(&mut accepted.has_holding, true) {
-                accepted.link.send(|out| Answer::Holding(plan.number, holding.clone()).encode(out));
+                accepted
+                    .link
+                    .send(|out| Answer::Holding(assignment.number, holding.clone()).encode(out));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! How the leader of the first shard updates the plan from what the shards report (S3).
+//! How the leader of the first shard updates the assignment from what the shards report (S3).
 
 use super::{
     message::State,
@@ -8,7 +8,7 @@ use super::{
 use crate::monitoring::problems::size;
 use base::{
     members::Votes,
-    shards::{Phase, Plan, Shard, ShardId},
+    shards::{Phase, Shard, ShardId, TargetAssignment},
     time::{Instant, Millis},
 };
 use std::collections::BTreeMap;
@@ -41,10 +41,10 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns the next plan, or `None` if nothing needs to change.
-    pub(super) fn next(&self, plan: &Plan) -> Option<Plan> {
-        let mut next = plan.clone();
-        for shard in &plan.shards {
+    /// Returns the next assignment, or `None` if nothing needs to change.
+    pub(super) fn next(&self, assignment: &TargetAssignment) -> Option<TargetAssignment> {
+        let mut next = assignment.clone();
+        for shard in &assignment.shards {
             let state = if shard.id == ShardId::FIRST {
                 Some(self.own)
             } else {
@@ -62,42 +62,46 @@ impl Planner<'_> {
                 }
                 Phase::Joining => {
                     let why = state.map(|_| WRITTEN_TO.to_owned());
-                    let Some(why) = why.or_else(|| self.objection(plan, shard)) else { continue };
+                    let Some(why) = why.or_else(|| self.objection(assignment, shard)) else {
+                        continue;
+                    };
                     let address =
                         shard.members.first().map(ToString::to_string).unwrap_or_default();
                     next.refusal = format!("the cluster of {address} was not added: {why}");
                     tracing::warn!("{}", next.refusal);
                     next.forget(shard.id);
                 }
-                Phase::Leaving if self.is_balanced(plan) => {
+                Phase::Leaving if self.is_balanced(assignment) => {
                     tracing::info!(shard = %shard.id, "a shard has no slots any more, and is removed");
                     next.forget(shard.id);
                 }
                 Phase::Active | Phase::Leaving => {}
             }
         }
-        next.number += u64::from(next != *plan);
-        (next.number > plan.number).then_some(next)
+        next.number += u64::from(next != *assignment);
+        (next.number > assignment.number).then_some(next)
     }
 
-    /// Returns the joining clusters that may be asked to become a shard. There are none until the plan has the
+    /// Returns the joining clusters that may be asked to become a shard. There are none until the assignment has the
     /// addresses of the first shard, which they will need.
-    pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
+    pub(super) fn invited(&self, assignment: &TargetAssignment) -> Vec<ShardId> {
         let is_suitable = |shard: &&Shard| {
             self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
                 && !self.has_other_numbering(shard.id)
-                && self.is_free(plan, shard.id)
-                && self.objection(plan, shard).is_none()
+                && self.is_free(assignment, shard.id)
+                && self.objection(assignment, shard).is_none()
         };
-        let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
-        let is_clear = self.survey.result(plan, self.in_reach) == SurveyResult::Clear;
+        let joining =
+            assignment.those(Phase::Joining).filter(|_| !assignment.shards[0].members.is_empty());
+        let is_clear = self.survey.result(assignment, self.in_reach) == SurveyResult::Clear;
         joining.filter(|_| is_clear).filter(is_suitable).map(|shard| shard.id).collect()
     }
 
     /// Returns the joining clusters that must first change `strong-databases`, which decides what databases 1 and 2
     /// are.
-    pub(super) fn to_renumber(&self, plan: &Plan) -> Vec<ShardId> {
-        plan.those(Phase::Joining)
+    pub(super) fn to_renumber(&self, assignment: &TargetAssignment) -> Vec<ShardId> {
+        assignment
+            .those(Phase::Joining)
             .map(|shard| shard.id)
             .filter(|id| self.has_other_numbering(*id))
             .collect()
@@ -122,19 +126,21 @@ impl Planner<'_> {
 
     /// Whether the joining cluster is not already a shard. It also counts as free if it agreed to be one in an attempt
     /// that was abandoned before it got slots.
-    fn is_free(&self, plan: &Plan, shard: ShardId) -> bool {
+    fn is_free(&self, assignment: &TargetAssignment, shard: ShardId) -> bool {
         let is_unused = self
             .shard_links
             .get(&shard)
             .is_some_and(|shard_link| shard_link.has_had_slots == Some(false));
         self.candidate(shard).is_some_and(|State { role, .. }| {
             role.cluster == 0
-                || (role.cluster == plan.cluster && plan.get(role.shard).is_none() && is_unused)
+                || (role.cluster == assignment.cluster
+                    && assignment.get(role.shard).is_none()
+                    && is_unused)
         })
     }
 
     /// Returns why a cluster can't become a shard, if a reason is known.
-    fn objection(&self, plan: &Plan, shard: &Shard) -> Option<String> {
+    fn objection(&self, assignment: &TargetAssignment, shard: &Shard) -> Option<String> {
         if let Some(why) = self.loopback_among_others(shard) {
             return Some(why);
         }
@@ -145,12 +151,12 @@ impl Planner<'_> {
                 shard_link.refusal.clone().filter(|_| is_late || shard_link.state.is_none());
             return refusal.or_else(|| is_late.then(|| UNREACHED.to_owned()));
         };
-        let others = plan.shards.iter().skip(1).filter(|other| other.phase != Phase::Joining);
+        let others = assignment.shards.iter().skip(1).filter(|other| other.phase != Phase::Joining);
         let bytes =
             others.filter_map(|other| Some(self.shard_links.get(&other.id)?.state.as_ref()?.bytes));
         let share = bytes.fold(self.own.bytes, u64::saturating_add)
-            / (plan.those(Phase::Active).count() as u64 + 1);
-        let cluster = if self.is_free(plan, shard.id) { 0 } else { state.role.cluster };
+            / (assignment.those(Phase::Active).count() as u64 + 1);
+        let cluster = if self.is_free(assignment, shard.id) { 0 } else { state.role.cluster };
         Some(match cluster {
             0 if state.keys > 0 => format!(
                 "it holds {} keys, which would be lost; start it with empty directories",
@@ -167,21 +173,23 @@ impl Planner<'_> {
                     "its share of the keys takes about {share}, and its max-memory is {most}; raise that"
                 )
             }
-            0 if plan.catalog.number > 0 && !plan.catalog.is_whole() => TOO_MANY_USERS.to_owned(),
-            0 => match self.survey.result(plan, self.in_reach) {
+            0 if assignment.catalog.number > 0 && !assignment.catalog.is_whole() => {
+                TOO_MANY_USERS.to_owned()
+            }
+            0 => match self.survey.result(assignment, self.in_reach) {
                 SurveyResult::Crossed(why) => why,
                 SurveyResult::Clear if is_late => UNREACHED.to_owned(),
                 SurveyResult::Incomplete if is_late => NO_COUNTS.to_owned(),
                 SurveyResult::Clear | SurveyResult::Incomplete => return None,
             },
             // The cluster has agreed to join, and the link to its leader has closed since.
-            own if own == plan.cluster && state.role.shard == shard.id => {
+            own if own == assignment.cluster && state.role.shard == shard.id => {
                 return is_late.then(|| UNREACHED.to_owned());
             }
-            own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
-                Plan::refusal_of_existing(state.role.shard)
+            own if own == assignment.cluster && assignment.get(state.role.shard).is_some() => {
+                TargetAssignment::refusal_of_existing(state.role.shard)
             }
-            own if own == plan.cluster && shard_link.has_had_slots.is_none() && !is_late => {
+            own if own == assignment.cluster && shard_link.has_had_slots.is_none() && !is_late => {
                 return None;
             }
             _ => "it is or was a shard; start it with empty directories".to_owned(),
@@ -201,17 +209,21 @@ impl Planner<'_> {
         ))
     }
 
-    /// Whether each active shard serves all its slots and uses this plan, so that none will give a slot to another. No
-    /// shard may still hold released slots either, because only the shard that took them can tell it to drop them.
-    fn is_balanced(&self, plan: &Plan) -> bool {
-        plan.those(Phase::Active).all(|shard| {
+    /// Whether each active shard serves all its slots and uses this assignment, so that none will give a slot to
+    /// another. No shard may still hold released slots either, because only the shard that took them can tell it to
+    /// drop them.
+    fn is_balanced(&self, assignment: &TargetAssignment) -> bool {
+        assignment.those(Phase::Active).all(|shard| {
             let reported =
                 self.shard_links.get(&shard.id).and_then(|shard_link| shard_link.holding.as_ref());
             reported.is_some_and(|(number, holding)| {
-                *number == plan.number
+                *number == assignment.number
                     && holding.released.is_none()
-                    && holding.served(shard.id).covers(&plan.targets.slots_of(shard.id))
-                    && holding.levels.served(shard.id).covers(&plan.targets.slots_of(shard.id))
+                    && holding.served(shard.id).covers(&assignment.targets.slots_of(shard.id))
+                    && holding
+                        .levels
+                        .served(shard.id)
+                        .covers(&assignment.targets.slots_of(shard.id))
             })
         })
     }

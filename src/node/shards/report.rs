@@ -3,7 +3,7 @@
 use super::{message::State, shard_link::ShardLink};
 use crate::monitoring::problems::{Kind, size};
 use base::{
-    shards::{Owner, Owners, Phase, Plan, Shard, ShardId, SlotSet},
+    shards::{Owner, Owners, Phase, Shard, ShardId, SlotSet, TargetAssignment},
     time::{Instant, Millis},
 };
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use strong::{Obstacle, Rollback};
 
 const PROBLEMS_MAX: usize = 16;
 /// Moves count as stalled if no slot has arrived for `STANDSTILL_S` seconds, plus the time that `STANDSTILL_SIZE` bytes
-/// take at the plan's rate.
+/// take at the assignment's rate.
 const STANDSTILL_S: u64 = 60;
 const STANDSTILL_SIZE: u64 = 32 * 1024 * 1024;
 const NO_LEADER: &str = "has no leader that this node reaches, so requests for its slots fail";
@@ -44,7 +44,7 @@ pub(crate) struct Report<'a> {
     /// How long requests wait for a leader. A shorter election is not reported as a problem.
     pub(super) timeout: Millis,
     pub(super) me: ShardId,
-    pub(super) plan: &'a Plan,
+    pub(super) assignment: &'a TargetAssignment,
     pub(super) owners: &'a Owners,
     pub(super) level_owners: &'a Owners,
     pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
@@ -53,15 +53,15 @@ pub(crate) struct Report<'a> {
     pub(super) pace: Option<Pace>,
 }
 
-/// Returns the number of slots for which some database is not on the shard that the plan wants.
-pub(super) fn slots_left(plan: &Plan, all: [&Owners; 2]) -> u32 {
+/// Returns the number of slots for which some database is not on the shard that the assignment wants.
+pub(super) fn slots_left(assignment: &TargetAssignment, all: [&Owners; 2]) -> u32 {
     let [strong, levels] = all.map(|owners| {
         let placed = |(slots, target): (_, Owner)| {
             Vec::from_iter(owners.within(&slots).filter(|(_, owner)| owner.shard == target.shard))
         };
-        SlotSet::from_iter(plan.targets.runs().flat_map(placed).map(|(run, _)| run))
+        SlotSet::from_iter(assignment.targets.runs().flat_map(placed).map(|(run, _)| run))
     });
-    plan.targets.slots() - strong.among(&levels).len()
+    assignment.targets.slots() - strong.among(&levels).len()
 }
 
 impl Report<'_> {
@@ -100,17 +100,17 @@ impl Report<'_> {
         (!down.is_empty()).then_some((Kind::ShardMemberDown, text))
     }
 
-    fn setback(&self, shard: ShardId) -> Option<Rollback> {
+    fn rollback(&self, shard: ShardId) -> Option<Rollback> {
         match self.shard_links.get(&shard) {
-            Some(shard_link) => shard_link.setback(self.now),
-            None => self.own.filter(|_| shard == self.me)?.role.setback,
+            Some(shard_link) => shard_link.rollback(self.now),
+            None => self.own.filter(|_| shard == self.me)?.role.rollback,
         }
     }
 
     /// Describes why a rolled-back shard does not serve its slots although it has a leader, and what to do.
     fn setback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
-        let setback = self.setback(id)?;
-        let (first, then) = match setback {
+        let rollback = self.rollback(id)?;
+        let (first, then) = match rollback {
             Rollback::Forgotten if id == self.me => {
                 return Some((Kind::ShardBehind, Rollback::OF_THIS_CLUSTER.to_owned()));
             }
@@ -121,7 +121,7 @@ impl Report<'_> {
             }
         };
         let text =
-            format!("{}; {first}, or `quorate shards recover {id}` {then}", setback.cause(id));
+            format!("{}; {first}, or `quorate shards recover {id}` {then}", rollback.cause(id));
         Some((Kind::ShardBehind, text))
     }
 
@@ -139,7 +139,7 @@ impl Report<'_> {
         let Some((at, all)) = began.filter(|(_, all)| *all > left) else { return (0, None) };
         let seconds =
             (self.now.since(at).0 * u64::from(left) / u64::from(all - left)).div_ceil(1000);
-        ((all - left) * 100 / all, Some(seconds).filter(|_| !self.plan.is_stopped))
+        ((all - left) * 100 / all, Some(seconds).filter(|_| !self.assignment.is_stopped))
     }
 
     /// Describes what keeps slots from being served or from moving, which members are down, and what to do. Only with
@@ -153,12 +153,12 @@ impl Report<'_> {
                 .and_then(|shard_link| shard_link.lost_for(self.now));
             shard.phase != Phase::Joining
                 && lost_for >= Some(self.timeout)
-                && self.setback(shard.id).is_none()
+                && self.rollback(shard.id).is_none()
         };
         let behind = Vec::from_iter(
-            self.plan.shards.iter().filter_map(|shard| self.setback_problem(shard.id)),
+            self.assignment.shards.iter().filter_map(|shard| self.setback_problem(shard.id)),
         );
-        let down = self.plan.shards.iter().filter(is_down);
+        let down = self.assignment.shards.iter().filter(is_down);
         let is_unexplained = down.clone().next().is_none() && behind.is_empty();
         let down = down.filter(|shard| is_for_list || shard.id != self.me).map(|shard| {
             let (id, members) = (shard.id, self.members(shard).join(", "));
@@ -172,13 +172,14 @@ impl Report<'_> {
             };
             (Kind::ShardDown, format!("shard {id} {NO_LEADER}; {advice}"))
         });
-        let obstacles = self.plan.shards.iter().filter_map(|shard| self.obstacle(shard.id));
-        let mut stuck =
-            Vec::from_iter(obstacles.filter(|_| self.pace.is_some() && !self.plan.is_stopped));
+        let obstacles = self.assignment.shards.iter().filter_map(|shard| self.obstacle(shard.id));
+        let mut stuck = Vec::from_iter(
+            obstacles.filter(|_| self.pace.is_some() && !self.assignment.is_stopped),
+        );
         let lacks_users = |shard: &&Shard| {
             is_for_list && self.state(shard.id).is_some_and(|state| state.role.lacks_users)
         };
-        let unready = self.plan.those(Phase::Joining).filter(lacks_users);
+        let unready = self.assignment.those(Phase::Joining).filter(lacks_users);
         stuck.extend(unready.map(|shard| format!("shard {} {LACKS_USERS}", shard.id)));
         if stuck.is_empty() && is_unexplained {
             stuck.extend(self.standstill());
@@ -186,7 +187,7 @@ impl Report<'_> {
         let is_listed =
             |shard: &&Shard| is_for_list || (shard.id != self.me && shard.phase != Phase::Joining);
         let members = self
-            .plan
+            .assignment
             .shards
             .iter()
             .filter(is_listed)
@@ -212,8 +213,8 @@ impl Report<'_> {
     }
 
     fn standstill(&self) -> Option<String> {
-        let (since, _) = self.pace.filter(|_| !self.plan.is_stopped)?.last;
-        let seconds = STANDSTILL_S + STANDSTILL_SIZE.checked_div(self.plan.rate).unwrap_or(0);
+        let (since, _) = self.pace.filter(|_| !self.assignment.is_stopped)?.last;
+        let seconds = STANDSTILL_S + STANDSTILL_SIZE.checked_div(self.assignment.rate).unwrap_or(0);
         (self.now.since(since).0 / 1000 >= seconds).then(|| {
             format!("no slot has moved for {seconds} s; see STATUS and the logs at the leaders of the shards")
         })
@@ -222,9 +223,9 @@ impl Report<'_> {
     /// Describes this node's shard: its ID, phase and number of slots.
     pub(crate) fn place(&self) -> String {
         let (me, count) =
-            (self.me, self.plan.shards.len() - self.plan.those(Phase::Joining).count());
+            (self.me, self.assignment.shards.len() - self.assignment.those(Phase::Joining).count());
         let (own, all) = (self.owners.slots_of(me).len(), self.owners.slots());
-        match self.plan.get(me).map(|shard| shard.phase.name()) {
+        match self.assignment.get(me).map(|shard| shard.phase.name()) {
             Some(phase) => {
                 format!("{me}, {phase}, with {own} of {all} slots; SHARDS lists the {count} shards")
             }
@@ -236,7 +237,7 @@ impl Report<'_> {
     pub(crate) fn moves(&self) -> Option<String> {
         let (_, left) = self.pace?.last;
         Some(match self.progress(left) {
-            _ if self.plan.is_stopped => {
+            _ if self.assignment.is_stopped => {
                 format!("stopped with {left} slots left; SHARDS BALANCE goes on")
             }
             (percent, Some(seconds)) => {
@@ -251,7 +252,7 @@ impl Report<'_> {
             format!("{id:<5}  {phase:<7}  {slots:>5}  {keys:>10}  {bytes:>10}  {members}\n")
         };
         let mut text = row(["shard", "state", "slots", "keys", "bytes", "members"]);
-        for shard in &self.plan.shards {
+        for shard in &self.assignment.shards {
             let (state, leader) = (self.state(shard.id), self.leader(shard.id));
             let unreachable = self.unreachable(shard.id);
             let marked = |name: String| match name {
@@ -269,11 +270,11 @@ impl Report<'_> {
             ]);
         }
         text.extend(self.moves().map(|moves| format!("moves: {moves}\n")));
-        if self.plan.get(self.me).is_none() {
+        if self.assignment.get(self.me).is_none() {
             text += &format!("this node's shard, {}, is removed; it can be stopped\n", self.me);
         }
-        if !self.plan.refusal.is_empty() {
-            text += &format!("last refusal: {}\n", self.plan.refusal);
+        if !self.assignment.refusal.is_empty() {
+            text += &format!("last refusal: {}\n", self.assignment.refusal);
         }
         self.problems(true)
             .iter()
@@ -281,7 +282,7 @@ impl Report<'_> {
     }
 
     pub(crate) fn json(&self) -> Value {
-        let shards = self.plan.shards.iter().map(|shard| {
+        let shards = self.assignment.shards.iter().map(|shard| {
             let (state, slots) = (self.state(shard.id), self.owners.slots_of(shard.id));
             json!({
                 "id": shard.id.0,
@@ -292,23 +293,23 @@ impl Report<'_> {
                 "bytes": state.map(|state| state.bytes),
                 "max_memory": state.map(|state| state.memory_max),
                 "leader": self.leader(shard.id),
-                "behind": self.setback(shard.id).map(Rollback::name),
+                "behind": self.rollback(shard.id).map(Rollback::name),
                 "members": self.members(shard),
                 "unreachable": self.unreachable(shard.id),
             })
         });
-        let left = slots_left(self.plan, [self.owners, self.level_owners]);
+        let left = slots_left(self.assignment, [self.owners, self.level_owners]);
         let (percent, seconds_left) = self.progress(left);
         let moves = json!({ "slots_left": left, "percent": percent, "seconds_left": seconds_left });
         json!({
             "shard": self.me.0,
-            "plan": self.plan.number,
-            "next_id": self.plan.next_id().0,
-            "stopped": self.plan.is_stopped,
-            "rate": self.plan.rate,
+            "plan": self.assignment.number,
+            "next_id": self.assignment.next_id().0,
+            "stopped": self.assignment.is_stopped,
+            "rate": self.assignment.rate,
             "shards": shards.collect::<Value>(),
             "moves": (left > 0).then_some(moves),
-            "refusal": Some(&self.plan.refusal).filter(|refusal| !refusal.is_empty()),
+            "refusal": Some(&self.assignment.refusal).filter(|refusal| !refusal.is_empty()),
             "problems": self.problems(true).into_iter().map(|(_, text)| text).collect::<Value>(),
         })
     }

@@ -1,8 +1,8 @@
 //! What a node does about a shard that has been rolled back to older data, its own or another one (S11).
 //!
-//! A leader [compares](super::rollback_check) its layout whenever it receives slot owners or a plan. A node *reminds* a
-//! member that it has dialed if that lacks the plan: it sends the plan in an invitation to become the first shard,
-//! which no cluster accepts.
+//! A leader [compares](super::rollback_check) its shard state whenever it receives slot owners or an assignment. A node
+//! *reminds* a member that it has dialed if that lacks the assignment: it sends the assignment in an invitation to
+//! become the first shard, which no cluster accepts.
 
 use super::{
     message::{Question, State},
@@ -13,7 +13,7 @@ use super::{
 };
 use base::{
     members::MemberAddress,
-    shards::{Layout, Owners, Phase, Plan, Shard, ShardId},
+    shards::{Owners, Phase, Shard, ShardId, ShardState, TargetAssignment},
     time::Instant,
 };
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ impl Shards {
     /// Checks a received state for a rollback, before the shard link gets it. Returns whether to remind its sender
     /// afterwards.
     pub(super) fn check_state(&mut self, now: Instant, shard: ShardId, state: &mut State) -> bool {
-        let (me, Some(plan)) = (self.me(), &self.plan) else { return false };
-        // With an outdated plan this node might mistake a new cluster for a shard that was removed.
+        let (me, Some(assignment)) = (self.me(), &self.assignment) else { return false };
+        // With an outdated assignment this node might mistake a new cluster for a shard that was removed.
         let is_current = shard == ShardId::FIRST
             || self
                 .shard_links
@@ -34,16 +34,16 @@ impl Shards {
         let Some(shard_link) = self.shard_links.get_mut(&shard) else { return false };
         let has_forgotten = state.role.cluster == 0
             && is_current
-            && plan.get(me).is_some_and(|own| own.id != shard)
-            && plan.get(shard).is_some_and(|listed| is_listed(listed, &state.members))
+            && assignment.get(me).is_some_and(|own| own.id != shard)
+            && assignment.get(shard).is_some_and(|listed| is_listed(listed, &state.members))
             && shard_link.lost_for(now) >= Some(self.timing.request);
         if state.role.hosts.is_some() {
-            shard_link.finding.setback =
-                has_forgotten.then_some(Rollback::Forgotten).or(state.role.setback);
+            shard_link.finding.rollback =
+                has_forgotten.then_some(Rollback::Forgotten).or(state.role.rollback);
         }
         // A member without a leader may also have no peer from which it could learn of the shards (S8).
         let may_not_know =
-            state.role.leader.is_none() || shard_link.finding.setback == Some(Rollback::Forgotten);
+            state.role.leader.is_none() || shard_link.finding.rollback == Some(Rollback::Forgotten);
         if !has_forgotten || !may_not_know {
             return false;
         }
@@ -53,9 +53,11 @@ impl Shards {
     }
 
     pub(super) fn remind(&mut self, now: Instant, shard: ShardId) {
-        if let Some((shard_link, plan)) = self.shard_links.get_mut(&shard).zip(self.plan.clone()) {
+        if let Some((shard_link, assignment)) =
+            self.shard_links.get_mut(&shard).zip(self.assignment.clone())
+        {
             shard_link.finding.reminded_at = now;
-            shard_link.ask(&Question::Invite { id: ShardId::FIRST, plan });
+            shard_link.ask(&Question::Invite { id: ShardId::FIRST, assignment });
         }
     }
 
@@ -68,7 +70,8 @@ impl Shards {
         else {
             return;
         };
-        let has_old_plan = self.plan.as_ref().is_some_and(|plan| *number < plan.number);
+        let has_old_assignment =
+            self.assignment.as_ref().is_some_and(|assignment| *number < assignment.number);
         let is_ahead = |known: &Owners, reported: &Owners| {
             let mut own = known.runs().filter(|(_, owner)| owner.shard == shard);
             own.any(|(run, owner)| reported.within(&run).any(|(_, of)| of.epoch < owner.epoch))
@@ -84,13 +87,13 @@ impl Shards {
                 .shard_links
                 .values()
                 .filter_map(|shard_link| Some(&shard_link.holding.as_ref()?.1));
-            for holding in reported.chain(self.layout.as_ref().map(|own| &own.holding)) {
+            for holding in reported.chain(self.shard_state.as_ref().map(|own| &own.holding)) {
                 self.owners.merge(&holding.owners);
                 self.level_owners.merge(&holding.levels.owners);
             }
         }
-        // Two shards with different plans would move slots back and forth.
-        if has_old_plan && (shard == ShardId::FIRST || leads) {
+        // Two shards with different assignments would move slots back and forth.
+        if has_old_assignment && (shard == ShardId::FIRST || leads) {
             self.remind(now, shard);
         }
     }
@@ -98,32 +101,40 @@ impl Shards {
 
 /// On the node that accepted the link.
 impl Shards {
-    /// Handles a reminder of the plan. `own` is the last layout in this node's log.
-    pub(super) fn on_reminder(&mut self, now: Instant, plan: Plan, own: Option<&Layout>) {
+    /// Handles a reminder of the assignment. `own` is the last shard state in this node's log.
+    pub(super) fn on_reminder(
+        &mut self,
+        now: Instant,
+        assignment: TargetAssignment,
+        own: Option<&ShardState>,
+    ) {
         match own {
-            Some(own) if own.plan.cluster == plan.cluster => self.on_plan(now, &plan),
-            None if plan.targets.slots() == self.owners.slots() => {
-                self.review.reminder = Some((now, plan));
+            Some(own) if own.assignment.cluster == assignment.cluster => {
+                self.on_assignment(now, &assignment)
+            }
+            None if assignment.targets.slots() == self.owners.slots() => {
+                self.review.reminder = Some((now, assignment));
             }
             Some(_) | None => {}
         }
     }
 
-    /// Whether running shards list this node's address `own` as a member of a shard, although its log has no layout.
+    /// Whether running shards list this node's address `own` as a member of a shard, although its log has no shard
+    /// state.
     pub(crate) fn is_reminded(
         &mut self,
         now: Instant,
         own: &MemberAddress,
-        has_layout: bool,
+        has_shard_state: bool,
     ) -> bool {
-        self.review.reminder.take_if(|(at, _)| has_layout || *at + REMINDER_LIFE <= now);
-        let mut listed = self.review.reminder.iter().flat_map(|(_, plan)| &plan.shards);
+        self.review.reminder.take_if(|(at, _)| has_shard_state || *at + REMINDER_LIFE <= now);
+        let mut listed = self.review.reminder.iter().flat_map(|(_, assignment)| &assignment.shards);
         listed.any(|shard| shard.members.contains(own))
     }
 
     /// Handles SHARDS RECOVER at the leader.
-    pub(crate) fn accept(&mut self, setback: Option<Rollback>) {
-        (self.review.accepted, self.review.is_due, self.is_dirty) = (setback, true, true);
+    pub(crate) fn accept(&mut self, rollback: Option<Rollback>) {
+        (self.review.accepted, self.review.is_due, self.is_dirty) = (rollback, true, true);
     }
 
     pub(crate) fn is_review_due(&mut self, strong: &Engine) -> bool {
@@ -132,17 +143,17 @@ impl Shards {
             && (self.review.is_due || strong.rollback() == Some(Rollback::Unverified))
     }
 
-    /// On a leader, compares the layout with the other shards and logs any resulting change. `own` is the state of this
-    /// node.
+    /// On a leader, compares the shard state with the other shards and logs any resulting change. `own` is the state of
+    /// this node.
     pub(crate) fn review(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
         let (now, mut has_orphans) = (turn.now.mono, None);
-        strong.review_layout(turn, |layout, certainty| {
+        strong.review_shard_state(turn, |shard_state, certainty| {
             let accepted = self.review.accepted.take();
             self.review.is_due = false;
-            let Some(layout) = layout else {
+            let Some(shard_state) = shard_state else {
                 return self.as_reminded(own).filter(|_| accepted == Some(Rollback::Forgotten));
             };
-            let comparison = self.comparison(now, layout);
+            let comparison = self.comparison(now, shard_state);
             let orphans = comparison.with_orphans();
             has_orphans = Some(orphans.is_some());
             match certainty {
@@ -150,7 +161,7 @@ impl Shards {
                     tracing::error!(
                         "this shard has gone back to older data: others know later owners or plans"
                     );
-                    Some(unverified(layout.clone()))
+                    Some(unverified(shard_state.clone()))
                 }
                 Certainty::Verified => {
                     orphans.filter(|_| accepted == Some(Rollback::Orphans)).inspect(|_| {
@@ -159,10 +170,10 @@ impl Shards {
                         );
                     })
                 }
-                Certainty::Synced if !comparison.is_behind() => Some(layout.clone()),
+                Certainty::Synced if !comparison.is_behind() => Some(shard_state.clone()),
                 Certainty::Synced | Certainty::Unverified => {
                     let next = comparison.corrected(accepted == Some(Rollback::Unverified))?;
-                    let given_up = layout.served().without(&next.served()).len();
+                    let given_up = shard_state.served().without(&next.served()).len();
                     tracing::info!(
                         given_up,
                         "this shard has compared its slots with the others, and serves"
@@ -174,22 +185,25 @@ impl Shards {
         has_orphans.into_iter().for_each(|has_orphans| strong.set_orphans(has_orphans));
     }
 
-    /// Returns the first layout for a cluster that has forgotten that it is a shard, based on the last reminder.
-    fn as_reminded(&self, own: &State) -> Option<Layout> {
-        let (_, plan) = self.review.reminder.as_ref()?;
-        let listed = plan.shards.iter().find(|listed| is_listed(listed, &own.members))?;
-        Some(unverified(Layout::new(listed.id, listed.token, plan.clone())))
+    /// Returns the first shard state for a cluster that has forgotten that it is a shard, based on the last reminder.
+    fn as_reminded(&self, own: &State) -> Option<ShardState> {
+        let (_, assignment) = self.review.reminder.as_ref()?;
+        let listed = assignment.shards.iter().find(|listed| is_listed(listed, &own.members))?;
+        Some(unverified(ShardState::new(listed.id, listed.token, assignment.clone())))
     }
 
-    fn comparison<'a>(&'a self, now: Instant, layout: &'a Layout) -> Comparison<'a> {
-        let newer = self.plan.as_ref().filter(|received| received.number > layout.plan.number);
-        let plan = newer.unwrap_or(&layout.plan);
+    fn comparison<'a>(&'a self, now: Instant, shard_state: &'a ShardState) -> Comparison<'a> {
+        let newer = self
+            .assignment
+            .as_ref()
+            .filter(|received| received.number > shard_state.assignment.number);
+        let assignment = newer.unwrap_or(&shard_state.assignment);
         let (mut reported, mut is_complete) = (BTreeMap::new(), true);
-        for shard in plan.shards.iter().filter(|shard| shard.id != layout.me) {
+        for shard in assignment.shards.iter().filter(|shard| shard.id != shard_state.me) {
             let shard_link = self.shard_links.get(&shard.id);
             if let Some((number, holding)) = shard_link.and_then(ShardLink::reported_holding) {
                 reported.insert(shard.id, holding);
-                is_complete &= *number <= plan.number;
+                is_complete &= *number <= assignment.number;
             } else {
                 // A joining cluster that stays unreachable may never have agreed to be a shard.
                 is_complete &= shard.phase == Phase::Joining
@@ -198,8 +212,8 @@ impl Shards {
             }
         }
         Comparison {
-            layout,
-            plan,
+            shard_state,
+            assignment,
             known: [&self.owners, &self.level_owners],
             reported,
             is_complete,

@@ -1,19 +1,19 @@
-//! Compares a leader's layout with what the other shards have reported, to detect a rollback (S11). Unless a log has
-//! been rolled back, no node knows a later owner of a slot than the shard that serves it, or a later plan than the
-//! first shard.
+//! Compares a leader's shard state with what the other shards have reported, to detect a rollback (S11). Unless a log
+//! has been rolled back, no node knows a later owner of a slot than the shard that serves it, or a later assignment
+//! than the first shard.
 
-use base::shards::{Holding, Layout, Owner, Owners, Plan, ShardId, SlotSet, Slots};
+use base::shards::{Holding, Owner, Owners, ShardId, ShardState, SlotSet, Slots, TargetAssignment};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(super) struct Comparison<'a> {
-    pub(super) layout: &'a Layout,
-    /// The newest known plan, and the newest known owners for each [`DatabaseGroup`].
-    pub(super) plan: &'a Plan,
+    pub(super) shard_state: &'a ShardState,
+    /// The newest known assignment, and the newest known owners for each [`DatabaseGroup`].
+    pub(super) assignment: &'a TargetAssignment,
     pub(super) known: [&'a Owners; 2],
     /// The slot ownership that the leader of each other shard has reported.
     pub(super) reported: BTreeMap<ShardId, &'a Holding>,
-    /// Whether all shards of the plan have reported, and none uses a later plan.
+    /// Whether all shards of the assignment have reported, and none uses a later assignment.
     pub(super) is_complete: bool,
 }
 
@@ -56,23 +56,25 @@ impl DatabaseGroup {
 impl Comparison<'_> {
     /// Whether the log lacks something that this shard once committed.
     pub(super) fn is_behind(&self) -> bool {
-        let Layout { me, holding, plan, .. } = self.layout;
+        let ShardState { me, holding, assignment, .. } = self.shard_state;
         let is_served = |(slots, ..): &Overtaken| !slots.clone().all(|at| holding.has_released(at));
         let has_old_slots = self.overtaken(DatabaseGroup::Strong).iter().any(is_served)
             || !self.overtaken(DatabaseGroup::Levels).is_empty();
-        let has_old_plan = *me == ShardId::FIRST && plan.number < self.plan.number;
-        has_old_slots || has_old_plan
+        let has_old_assignment =
+            *me == ShardId::FIRST && assignment.number < self.assignment.number;
+        has_old_slots || has_old_assignment
     }
 
-    /// Returns the layout without the slots that other shards have come to own. Returns `None` while another shard may
-    /// still claim a slot, or if no shard owns a slot that this one gave away, unless an operator `accepts` that.
-    pub(super) fn corrected(&self, accepts: bool) -> Option<Layout> {
+    /// Returns the shard state without the slots that other shards have come to own. Returns `None` while another shard
+    /// may still claim a slot, or if no shard owns a slot that this one gave away, unless an operator `accepts` that.
+    pub(super) fn corrected(&self, accepts: bool) -> Option<ShardState> {
         (self.is_complete || accepts).then_some(())?;
-        let mut next = Layout { plan: self.plan.clone(), ..self.layout.clone() };
+        let mut next =
+            ShardState { assignment: self.assignment.clone(), ..self.shard_state.clone() };
         for group in DatabaseGroup::BOTH {
             for (slots, epoch, later) in self.overtaken(group) {
                 group.set(&mut next.holding, &slots, later);
-                let is_silent = self.plan.get(later.shard).is_some()
+                let is_silent = self.assignment.get(later.shard).is_some()
                     && !self.reported.contains_key(&later.shard);
                 if later.shard == next.me || is_silent {
                     continue;
@@ -87,17 +89,18 @@ impl Comparison<'_> {
         Some(next)
     }
 
-    /// Returns the layout with the orphaned slots added, or `None` if there are none. These are the slots that this
-    /// shard took and then lost in a rollback, and the slots of its share whose last known owner was removed.
-    pub(super) fn with_orphans(&self) -> Option<Layout> {
-        let (Layout { me, holding, .. }, mut next) = (self.layout, None::<Layout>);
-        let is_removed = |shard| shard < self.plan.next_id() && self.plan.get(shard).is_none();
+    /// Returns the shard state with the orphaned slots added, or `None` if there are none. These are the slots that
+    /// this shard took and then lost in a rollback, and the slots of its share whose last known owner was removed.
+    pub(super) fn with_orphans(&self) -> Option<ShardState> {
+        let (ShardState { me, holding, .. }, mut next) = (self.shard_state, None::<ShardState>);
+        let is_removed =
+            |shard| shard < self.assignment.next_id() && self.assignment.get(shard).is_none();
         for group in DatabaseGroup::BOTH {
             for (run, last) in self.known[group as usize].runs() {
                 let (slots, owner) = match last.shard {
                     shard if shard == *me => (SlotSet::of(run), last),
                     shard if self.is_complete && is_removed(shard) => {
-                        let share = self.plan.targets.slots_of(*me);
+                        let share = self.assignment.targets.slots_of(*me);
                         (share.among(&SlotSet::of(run)), after(last, *me))
                     }
                     _ => continue,
@@ -110,7 +113,7 @@ impl Comparison<'_> {
                 let lacking = lacking.without(&moving.map(|moving| moving.slots.clone()).collect());
                 for run in lacking.ranges() {
                     for orphans in self.unclaimed(group, run.clone(), 0).ranges() {
-                        let next = next.get_or_insert_with(|| self.layout.clone());
+                        let next = next.get_or_insert_with(|| self.shard_state.clone());
                         group.set(&mut next.holding, orphans, owner);
                     }
                 }
@@ -120,7 +123,7 @@ impl Comparison<'_> {
     }
 
     fn overtaken(&self, group: DatabaseGroup) -> Vec<Overtaken> {
-        let (Layout { me, holding, .. }, mut all) = (self.layout, Vec::new());
+        let (ShardState { me, holding, .. }, mut all) = (self.shard_state, Vec::new());
         for (run, own) in group.of(holding).runs().filter(|(_, own)| own.shard == *me) {
             for (slots, known) in self.known[group as usize].within(&run) {
                 if known.epoch > own.epoch {
@@ -129,7 +132,7 @@ impl Comparison<'_> {
                 }
                 // After a rollback this shard aborted a move that it had completed, so both shards own the slots in the
                 // same epoch.
-                for (slots, Owner { shard, .. }) in self.plan.targets.within(&slots) {
+                for (slots, Owner { shard, .. }) in self.assignment.targets.within(&slots) {
                     let reported =
                         self.reported.get(&shard).map(|reported| group.of(reported).within(&slots));
                     let same = reported

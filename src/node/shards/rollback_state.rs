@@ -1,7 +1,7 @@
 //! A node's state about shards that have been rolled back to older data (S11).
 
 use base::{
-    shards::Plan,
+    shards::TargetAssignment,
     time::{Instant, Millis},
 };
 use strong::Rollback;
@@ -11,26 +11,26 @@ pub(super) const REMINDER_LIFE: Millis = Millis(30_000);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Review {
-    /// Whether new owners or plans were received since this node last compared its layout.
+    /// Whether new owners or assignments were received since this node last compared its shard state.
     pub(super) is_due: bool,
     /// The rollback in spite of which an operator has told this leader to continue.
     pub(super) accepted: Option<Rollback>,
-    /// When the last reminder came from a cluster that this node's log does not know, and the plan in it.
-    pub(super) reminder: Option<(Instant, Plan)>,
+    /// When the last reminder came from a cluster that this node's log does not know, and the assignment in it.
+    pub(super) reminder: Option<(Instant, TargetAssignment)>,
 }
 
 /// What this node has found out about a rollback of the shard at the other end of a shard link.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Finding {
     /// The kind of rollback, according to the last leader that was reached.
-    pub(super) setback: Option<Rollback>,
+    pub(super) rollback: Option<Rollback>,
     pub(super) reminded_at: Instant,
 }
 
 impl Finding {
     /// Returns the kind of rollback, unless that information is outdated.
-    pub(super) fn setback(&self, now: Instant, has_leader: bool) -> Option<Rollback> {
-        self.setback.filter(|setback| match setback {
+    pub(super) fn rollback(&self, now: Instant, has_leader: bool) -> Option<Rollback> {
+        self.rollback.filter(|rollback| match rollback {
             Rollback::Forgotten => now < self.reminded_at + REMINDER_LIFE,
             Rollback::Orphans | Rollback::Unverified => has_leader,
         })

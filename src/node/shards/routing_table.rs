@@ -108,7 +108,7 @@ pub(super) fn rollback_cause(
     // The last known owner of an orphaned slot may have been removed, so check all shards then.
     let is_intended = |id: &ShardId| *id == shard || !shard_links.contains_key(&shard);
     let mut all = shard_links.iter().filter(|(id, _)| is_intended(id));
-    all.find_map(|(id, shard_link)| Some(shard_link.setback(now)?.cause(*id)))
+    all.find_map(|(id, shard_link)| Some(shard_link.rollback(now)?.cause(*id)))
 }
 
 pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {

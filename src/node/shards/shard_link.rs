@@ -35,7 +35,7 @@ pub(super) struct ShardLink {
     /// The end of the period of silence that the leader has announced.
     silent_until: Instant,
     pub(super) deadlines: Deadlines,
-    /// The state and the slot ownership last received from the shard. The number is that of the shard's plan.
+    /// The state and the slot ownership last received from the shard. The number is that of the shard's assignment.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
     /// Whether a joining cluster has owned slots under an earlier shard ID. `None` until it has reported that.
@@ -107,10 +107,10 @@ pub(super) enum LinkEvent {
     Reach(bool),
     /// The leader's answer to a batch. `None` means that the leader was lost, so a blocking command in the batch is not
     /// blocked there any more.
-    Said {
+    Response {
         client: LinkId,
         number: u64,
-        said: Option<Response>,
+        response: Option<Response>,
     },
 }
 
@@ -165,7 +165,7 @@ impl ShardLink {
     }
 
     /// Returns the sequence number of the current link, if that leads to a member of the shard.
-    pub(super) fn line(&self) -> Option<u64> {
+    pub(super) fn link_number(&self) -> Option<u64> {
         self.is_known().then_some(self.opened)
     }
 
@@ -180,13 +180,13 @@ impl ShardLink {
         self.leader.map(|(term, _)| term)
     }
 
-    /// Returns the plan number and the slot ownership last received, if the shard's leader is reachable.
+    /// Returns the assignment number and the slot ownership last received, if the shard's leader is reachable.
     pub(super) fn reported_holding(&self) -> Option<&(u64, Holding)> {
         self.holding.as_ref().filter(|_| self.leader.is_some())
     }
 
-    pub(super) fn setback(&self, now: Instant) -> Option<Rollback> {
-        self.finding.setback(now, self.leader.is_some())
+    pub(super) fn rollback(&self, now: Instant) -> Option<Rollback> {
+        self.finding.rollback(now, self.leader.is_some())
     }
 
     /// Returns the shard as shown to clients in cluster mode, or `None` if it has no cluster port.
@@ -281,8 +281,13 @@ impl ShardLink {
         self.deadlines.observe(now, false, committed.0);
         self.events.push(LinkEvent::Reach(false));
         self.pending.retain(|number, pending| {
-            let said = (!pending.may_write).then(|| Response::Replies(pending.without_effect()));
-            self.events.push(LinkEvent::Said { client: pending.client, number: *number, said });
+            let response =
+                (!pending.may_write).then(|| Response::Replies(pending.without_effect()));
+            self.events.push(LinkEvent::Response {
+                client: pending.client,
+                number: *number,
+                response,
+            });
             pending.since.get_or_insert(committed);
             pending.may_write
         });
@@ -503,8 +508,8 @@ impl ShardLink {
         }
     }
 
-    pub(super) fn on_response(&mut self, number: u64, said: Response) {
-        let pending = match said {
+    pub(super) fn on_response(&mut self, number: u64, response: Response) {
+        let pending = match response {
             // Messages may still arrive from a leader that counts as lost.
             Response::Blocked(_) => {
                 self.pending.get(&number).copied().filter(|pending| pending.since.is_none())
@@ -512,13 +517,17 @@ impl ShardLink {
             _ => self.pending.remove(&number),
         };
         let Some(pending) = pending else { return };
-        let said = match said {
+        let response = match response {
             // The next leader has found the requests in no entry.
             Response::Replies(replies) if replies.is_empty() && pending.since.is_some() => {
                 Response::Replies(pending.without_effect())
             }
             other => other,
         };
-        self.events.push(LinkEvent::Said { client: pending.client, number, said: Some(said) });
+        self.events.push(LinkEvent::Response {
+            client: pending.client,
+            number,
+            response: Some(response),
+        });
     }
 }

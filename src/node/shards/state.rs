@@ -26,7 +26,7 @@ use base::{
     limits::{Limits, Timing},
     members::{MemberAddress, Members, Votes},
     record::NodeId,
-    shards::{Layout, Owners, Phase, Plan, ShardId, SlotSet},
+    shards::{Owners, Phase, ShardId, ShardState, SlotSet, TargetAssignment},
     time::{Earliest, Instant},
 };
 use net::{Link, Table};
@@ -47,17 +47,18 @@ pub(crate) struct Shards {
     pub(super) outgoing: OutgoingStreams,
     pub(super) incoming: IncomingStreams,
     pub(super) caches: Caches,
-    /// The last committed layout of this node's shard.
-    pub(super) layout: Option<Arc<Layout>>,
-    /// The newest plan and the newest slot owners known to this node.
-    pub(super) plan: Option<Plan>,
+    /// The last committed shard state of this node's shard.
+    pub(super) shard_state: Option<Arc<ShardState>>,
+    /// The newest assignment and the newest slot owners known to this node.
+    pub(super) assignment: Option<TargetAssignment>,
     pub(super) owners: Owners,
     /// The newest known slot owners for databases 1 and 2, and the messages about these databases received in this
     /// turn.
     pub(super) level_owners: Owners,
     pub(super) mail: Vec<Mail>,
-    /// A pending invitation from the first shard for this node's cluster to become a shard: the new ID, and the plan.
-    pub(super) invited: Option<(ShardId, Plan)>,
+    /// A pending invitation from the first shard for this node's cluster to become a shard: the new ID, and the
+    /// assignment.
+    pub(super) invited: Option<(ShardId, TargetAssignment)>,
     /// The `strong-databases` setting that the first shard of another cluster has proposed in this turn.
     pub(crate) proposed_numbering: Option<Proposal>,
     pub(super) survey: Survey,
@@ -66,7 +67,8 @@ pub(crate) struct Shards {
     pub(super) pace: Option<Pace>,
     /// Dirty flag: whether a shard link may have events or output.
     pub(super) is_dirty: bool,
-    /// Whether something was received that may change the layout, and whether the list of shard links must be updated.
+    /// Whether something was received that may change the shard state, and whether the list of shard links must be
+    /// updated.
     pub(super) needs_update: bool,
     pub(super) needs_list: bool,
     /// From this time on, a received state sets `needs_update` even if only its counters have changed.
@@ -87,7 +89,7 @@ pub(super) enum End {
 
 /// The facts that the sharding code needs from the rest of the node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outlook<'a> {
+pub(crate) struct LocalStatus<'a> {
     pub(crate) members: &'a Members,
     /// Whether the log is synced before a write is acknowledged.
     pub(crate) is_synced: bool,
@@ -120,13 +122,13 @@ pub(crate) struct OtherShards<'a> {
     pub(crate) owners: &'a Owners,
 }
 
-impl Outlook<'_> {
+impl LocalStatus<'_> {
     pub(super) fn role(&self, strong: &Engine) -> Role {
-        let (layout, leader) = (strong.committed_layout(), strong.raft().leader());
+        let (shard_state, leader) = (strong.committed_shard_state(), strong.raft().leader());
         Role {
-            cluster: layout.map_or(0, |layout| layout.plan.cluster),
-            shard: layout.map_or(ShardId::FIRST, |layout| layout.me),
-            token: layout.map_or(0, |layout| layout.token),
+            cluster: shard_state.map_or(0, |shard_state| shard_state.assignment.cluster),
+            shard: shard_state.map_or(ShardId::FIRST, |shard_state| shard_state.me),
+            token: shard_state.map_or(0, |shard_state| shard_state.token),
             hosts: strong.serving_term(),
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
             is_held_up: strong.replicates_pieces() || self.has_busy_member,
@@ -134,9 +136,9 @@ impl Outlook<'_> {
                 others: self.members.quorum() as u8 - 1,
                 is_synced: self.is_synced,
             },
-            lacks_users: layout
+            lacks_users: shard_state
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
-            setback: strong.rollback(),
+            rollback: strong.rollback(),
             reach: self.reach(),
         }
     }
@@ -203,8 +205,8 @@ impl Shards {
             outgoing: OutgoingStreams::default(),
             incoming: IncomingStreams::default(),
             caches: Caches::default(),
-            layout: None,
-            plan: None,
+            shard_state: None,
+            assignment: None,
             owners: Owners::first(slots),
             level_owners: Owners::first(slots),
             mail: Vec::new(),
@@ -224,34 +226,43 @@ impl Shards {
     }
 
     pub(super) fn me(&self) -> ShardId {
-        self.layout.as_ref().map_or(ShardId::FIRST, |layout| layout.me)
+        self.shard_state.as_ref().map_or(ShardId::FIRST, |shard_state| shard_state.me)
     }
 
     /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.
     pub(crate) fn report(
         &self,
         now: Instant,
-        (outlook, strong): (Outlook<'_>, &Engine),
+        (local_status, strong): (LocalStatus<'_>, &Engine),
         as_json: bool,
     ) -> String {
-        let (own, first) = (&outlook.own_state(strong), Plan::first(0, self.owners.slots()));
-        let report = self.report_on(now, self.plan.as_ref().unwrap_or(&first), Some(own));
+        let (own, first) =
+            (&local_status.own_state(strong), TargetAssignment::first(0, self.owners.slots()));
+        let report = self.report_on(now, self.assignment.as_ref().unwrap_or(&first), Some(own));
         if as_json { format!("{}\n", report.json()) } else { report.text() }
     }
 
     /// Returns the report for the status of a node, or `None` if there is only one shard.
     pub(crate) fn overview(&self, now: Instant) -> Option<Report<'_>> {
-        let is_sharded = self.layout.as_ref()?.is_sharded();
-        self.plan.as_ref().filter(|_| is_sharded).map(|plan| self.report_on(now, plan, None))
+        let is_sharded = self.shard_state.as_ref()?.is_sharded();
+        self.assignment
+            .as_ref()
+            .filter(|_| is_sharded)
+            .map(|assignment| self.report_on(now, assignment, None))
     }
 
-    fn report_on<'a>(&'a self, now: Instant, plan: &'a Plan, own: Option<&'a State>) -> Report<'a> {
+    fn report_on<'a>(
+        &'a self,
+        now: Instant,
+        assignment: &'a TargetAssignment,
+        own: Option<&'a State>,
+    ) -> Report<'a> {
         let Self { owners, shard_links, pace, timing, .. } = self;
         Report {
             now,
             timeout: timing.request,
             me: self.me(),
-            plan,
+            assignment,
             owners,
             level_owners: &self.level_owners,
             shard_links,
@@ -268,9 +279,9 @@ impl Shards {
         let mut own = SlotSet::of(0..self.owners.slots());
         for (id, shard_link) in self.shard_links.iter().filter(|(id, _)| **id != self.me()) {
             let has_joined = self
-                .plan
+                .assignment
                 .as_ref()
-                .and_then(|plan| plan.get(*id))
+                .and_then(|assignment| assignment.get(*id))
                 .is_some_and(|of| of.phase != Phase::Joining);
             if let Some(shard) = shard_link.for_clients().filter(|_| has_joined) {
                 let slots = self.owners.slots_of(*id);
@@ -321,7 +332,10 @@ impl Shards {
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = &MemberAddress> {
-        self.plan.iter().flat_map(|plan| &plan.shards).flat_map(|shard| &shard.members)
+        self.assignment
+            .iter()
+            .flat_map(|assignment| &assignment.shards)
+            .flat_map(|shard| &shard.members)
     }
 
     /// Returns the address to dial for a shard.

@@ -4,7 +4,7 @@
 use base::{
     members::{MEMBERS_MAX, Votes},
     record::NodeId,
-    shards::{Plan, ShardId},
+    shards::{ShardId, TargetAssignment},
 };
 use data::crossings::Crossings;
 use net::encoding::Utf8;
@@ -16,11 +16,11 @@ const NAMES_SIZE_MAX: usize = 256;
 
 net::messages! {
     /// One member's count of cross-slot requests. It contains no keys, because the resulting refusal is stored in the
-    /// plan, which every user may read.
+    /// assignment, which every user may read.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(super) struct CrossSlotCount {
         member: NodeId,
-        /// Identifies the survey: the ID of the last cluster that the plan lists as joining.
+        /// Identifies the survey: the ID of the last cluster that the assignment lists as joining.
         candidate_id: ShardId,
         requests: u64,
         /// The names of the commands, separated by spaces.
@@ -43,10 +43,10 @@ pub(super) enum SurveyResult {
     Incomplete,
 }
 
-/// Returns the ID of the joining cluster if the plan needs a survey, and otherwise `None`.
-pub(super) fn candidate_id(plan: &Plan) -> Option<ShardId> {
-    let joining = plan.shards.last().map(|shard| shard.id).filter(|id| *id != ShardId::FIRST);
-    joining.filter(|_| !plan.accepts_cross_slot && !plan.has_several())
+/// Returns the ID of the joining cluster if the assignment needs a survey, and otherwise `None`.
+pub(super) fn candidate_id(assignment: &TargetAssignment) -> Option<ShardId> {
+    let joining = assignment.shards.last().map(|shard| shard.id).filter(|id| *id != ShardId::FIRST);
+    joining.filter(|_| !assignment.accepts_cross_slot && !assignment.has_several())
 }
 
 impl CrossSlotCount {
@@ -72,8 +72,8 @@ impl Survey {
     }
 
     /// Returns the result of the survey. `in_reach` are the members that must have reported.
-    pub(super) fn result(&self, plan: &Plan, in_reach: Votes) -> SurveyResult {
-        let Some(candidate_id) = candidate_id(plan) else { return SurveyResult::Clear };
+    pub(super) fn result(&self, assignment: &TargetAssignment, in_reach: Votes) -> SurveyResult {
+        let Some(candidate_id) = candidate_id(assignment) else { return SurveyResult::Clear };
         let reported = || self.reported.values().filter(|count| count.candidate_id == candidate_id);
         if !reported().map(|count| count.member).collect::<Votes>().includes(in_reach) {
             return SurveyResult::Incomplete;

@@ -7,7 +7,7 @@ use super::{
     routing_table::RoutingTable,
     scatter::Part,
     shard_link::{LinkEvent, ShardLink},
-    state::{Outlook, Shards},
+    state::{LocalStatus, Shards},
     survey::{self, CrossSlotCount},
 };
 use crate::{Action, numbering::Proposal, tracking::Trackers};
@@ -15,7 +15,7 @@ use base::{
     members::Votes,
     record::NodeId,
     rng::Rng,
-    shards::{Layout, Plan, ShardId},
+    shards::{ShardId, ShardState, TargetAssignment},
     time::Instant,
 };
 use data::{crossings::Crossings, store::strong::Tables};
@@ -38,8 +38,8 @@ macro_rules! routing {
 
 /// Before the strong databases run.
 impl Shards {
-    /// Closes silent links, and passes the shard links' events to the engine. Returns whether [`Shards::update_layout`]
-    /// is due.
+    /// Closes silent links, and passes the shard links' events to the engine. Returns whether
+    /// [`Shards::update_shard_state`] is due.
     pub(crate) fn take_inputs(
         &mut self,
         now: Instant,
@@ -60,7 +60,7 @@ impl Shards {
     pub(crate) fn send_crossings(&mut self, me: NodeId, found: impl FnOnce() -> Crossings) {
         if std::mem::take(&mut self.survey.is_owed)
             && self.me() == ShardId::FIRST
-            && let Some(candidate_id) = self.plan.as_ref().and_then(survey::candidate_id)
+            && let Some(candidate_id) = self.assignment.as_ref().and_then(survey::candidate_id)
             && let Some(shard_link) = self
                 .shard_links
                 .get_mut(&ShardId::FIRST)
@@ -71,9 +71,9 @@ impl Shards {
         }
     }
 
-    /// On a leader, logs the layout change that follows from received plans, states and invitations. `own` is the state
-    /// of this node.
-    pub(crate) fn update_layout(
+    /// On a leader, logs the shard state change that follows from received assignments, states and invitations. `own`
+    /// is the state of this node.
+    pub(crate) fn update_shard_state(
         &mut self,
         own: &State,
         numbering: Proposal,
@@ -91,30 +91,33 @@ impl Shards {
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
         let mut to_renumber = Vec::new();
-        let may_join = |(_, plan): &(ShardId, Plan)| {
+        let may_join = |(_, assignment): &(ShardId, TargetAssignment)| {
             own.keys == 0
                 && !own.role.lacks_users
-                && plan.catalog.is_whole()
-                && plan.targets.slots() == slots
+                && assignment.catalog.is_whole()
+                && assignment.targets.slots() == slots
         };
         let joined = self
             .invited
             .take()
             .filter(may_join)
-            .map(|(id, plan)| Layout::new(id, turn.rng.bits(), plan));
-        strong.change_layout(turn, |layout| {
-            let Some(layout) = layout else { return joined };
-            if let Some(again) = joined.filter(|next| may_join_again(layout, &next.plan)) {
-                return Some(Layout { lift: layout.lift, ..again });
+            .map(|(id, assignment)| ShardState::new(id, turn.rng.bits(), assignment));
+        strong.change_shard_state(turn, |shard_state| {
+            let Some(shard_state) = shard_state else { return joined };
+            if let Some(again) = joined.filter(|next| may_join_again(shard_state, &next.assignment))
+            {
+                return Some(ShardState { lift: shard_state.lift, ..again });
             }
-            let plan = if layout.me == ShardId::FIRST {
-                invited = planner.invited(&layout.plan);
-                to_renumber = planner.to_renumber(&layout.plan);
-                planner.next(&layout.plan)
+            let assignment = if shard_state.me == ShardId::FIRST {
+                invited = planner.invited(&shard_state.assignment);
+                to_renumber = planner.to_renumber(&shard_state.assignment);
+                planner.next(&shard_state.assignment)
             } else {
-                self.plan.clone().filter(|received| received.number > layout.plan.number)
+                self.assignment
+                    .clone()
+                    .filter(|received| received.number > shard_state.assignment.number)
             };
-            plan.map(|plan| Layout { plan, ..layout.clone() })
+            assignment.map(|assignment| ShardState { assignment, ..shard_state.clone() })
         });
         for id in to_renumber {
             self.shard_links
@@ -122,10 +125,12 @@ impl Shards {
                 .and_modify(|shard_link| shard_link.ask(&Question::Numbering(numbering)));
             self.is_dirty = true;
         }
-        for (id, plan) in invited.into_iter().filter_map(|id| Some((id, self.plan.clone()?))) {
+        for (id, assignment) in
+            invited.into_iter().filter_map(|id| Some((id, self.assignment.clone()?)))
+        {
             self.shard_links
                 .entry(id)
-                .and_modify(|shard_link| shard_link.ask(&Question::Invite { id, plan }));
+                .and_modify(|shard_link| shard_link.ask(&Question::Invite { id, assignment }));
             self.is_dirty = true;
         }
     }
@@ -143,9 +148,9 @@ impl Shards {
                     self.caches.on_reach(shard, is_in_reach);
                     self.router.retry_stalled();
                 }
-                LinkEvent::Said { client, number, said } => {
+                LinkEvent::Response { client, number, response } => {
                     let routing = &routing!(self, now);
-                    self.router.on_response(routing, strong, client, shard, number, said);
+                    self.router.on_response(routing, strong, client, shard, number, response);
                 }
             }
         }
@@ -158,27 +163,27 @@ impl Shards {
     pub(crate) fn end_turn(
         &mut self,
         now: Instant,
-        (outlook, reached): (Outlook<'_>, LocalAddress<'_>),
+        (local_status, reached): (LocalStatus<'_>, LocalAddress<'_>),
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
-        if let Some(layout) = strong.committed_layout()
-            && self.layout.as_ref().is_none_or(|known| !Arc::ptr_eq(known, layout))
+        if let Some(shard_state) = strong.committed_shard_state()
+            && self.shard_state.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard_state))
         {
-            self.layout = Some(Arc::clone(layout));
-            self.owners.merge(&layout.holding.owners);
-            self.level_owners.merge(&layout.holding.levels.owners);
-            self.on_plan(now, &layout.plan);
+            self.shard_state = Some(Arc::clone(shard_state));
+            self.owners.merge(&shard_state.holding.owners);
+            self.level_owners.merge(&shard_state.holding.levels.owners);
+            self.on_assignment(now, &shard_state.assignment);
             self.router.retry_stalled();
             (self.is_dirty, self.needs_update, self.review.is_due) = (true, true, true);
         }
         self.outgoing.run((now, &self.timing), strong, &mut self.origins);
         self.is_dirty |= self.incoming.is_due(now, strong.subscriptions());
-        self.is_dirty |= self.caches.is_due(outlook.trackers);
+        self.is_dirty |= self.caches.is_due(local_status.trackers);
         if !strong.events().is_wanted() {
             self.incoming.drop_messages(strong.subscriptions());
         }
-        self.answer_origins(outlook, strong);
+        self.answer_origins(local_status, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
             if let Some((term, shard_link)) = self
                 .shard_links
@@ -194,16 +199,16 @@ impl Shards {
             .flatten()
             .any(|due| due <= now);
         if std::mem::take(&mut self.is_dirty) || is_due || strong.has_routed() {
-            self.run_shard_links(now, (outlook, reached), strong, rng);
+            self.run_shard_links(now, (local_status, reached), strong, rng);
         }
     }
 
-    fn answer_origins(&mut self, outlook: Outlook<'_>, strong: &mut Engine) {
-        while let Some((origin, number, said)) = strong.poll_response() {
-            self.origins.send(origin, &Answer::Said(number, said));
+    fn answer_origins(&mut self, local_status: LocalStatus<'_>, strong: &mut Engine) {
+        while let Some((origin, number, response)) = strong.poll_response() {
+            self.origins.send(origin, &Answer::Response(number, response));
         }
-        self.origins.send_updates(outlook.role(strong), self.layout.as_ref(), |role| {
-            outlook.state(role, strong)
+        self.origins.send_updates(local_status.role(strong), self.shard_state.as_ref(), |role| {
+            local_status.state(role, strong)
         });
         if let Some(span) = strong.poll_announced_silence() {
             self.origins.send_to_all(&Answer::Busy(span));
@@ -214,7 +219,7 @@ impl Shards {
     fn run_shard_links(
         &mut self,
         now: Instant,
-        (outlook, reached): (Outlook<'_>, LocalAddress<'_>),
+        (local_status, reached): (LocalStatus<'_>, LocalAddress<'_>),
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
@@ -222,13 +227,13 @@ impl Shards {
             || self.needs_update
             || (self.shard_links.is_empty() && strong.has_routed())
         {
-            self.list_shard_links(now, outlook, strong);
+            self.list_shard_links(now, local_status, strong);
         }
         self.shard_links.run_timers(now, &self.timing);
         self.take_events(now, strong);
         self.incoming.run((now, &self.timing), &mut self.shard_links, strong.subscriptions_mut());
-        self.caches.run(self.me(), &mut self.shard_links, outlook.trackers);
-        self.run_router(now, reached, outlook.trackers, strong, rng);
+        self.caches.run(self.me(), &mut self.shard_links, local_status.trackers);
+        self.run_router(now, reached, local_status.trackers, strong, rng);
         // Run the timers again, because a shard link with pending requests pings more often.
         self.shard_links.run_timers(now, &self.timing);
         self.shard_links.end_turn(|link| self.links.mark_dirty(link));
@@ -290,24 +295,27 @@ impl Shards {
         }
     }
 
-    /// Keeps one shard link for each shard of the plan, unless the first shard is alone and nothing is left to relay.
-    fn list_shard_links(&mut self, now: Instant, outlook: Outlook<'_>, strong: &Engine) {
+    /// Keeps one shard link for each shard of the assignment, unless the first shard is alone and nothing is left to
+    /// relay.
+    fn list_shard_links(&mut self, now: Instant, local_status: LocalStatus<'_>, strong: &Engine) {
         let has_routed = strong.has_routed();
-        let (me, Some(plan)) = (self.me(), &self.plan) else { return };
-        self.incoming.list(me, (plan, &self.owners), strong.subscriptions());
-        let is_needed =
-            plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
-        for shard in plan.shards.iter().filter(|_| is_needed) {
+        let (me, Some(assignment)) = (self.me(), &self.assignment) else { return };
+        self.incoming.list(me, (assignment, &self.owners), strong.subscriptions());
+        let is_needed = assignment.shards.len() > 1
+            || me != ShardId::FIRST
+            || has_routed
+            || !self.router.is_empty();
+        for shard in assignment.shards.iter().filter(|_| is_needed) {
             let shard_link =
                 self.shard_links.entry(shard.id).or_insert_with(|| ShardLink::new(now));
             if shard.id == me {
-                shard_link.list(now, &Vec::from_iter(outlook.members.addresses().cloned()));
+                shard_link.list(now, &Vec::from_iter(local_status.members.addresses().cloned()));
             } else {
                 shard_link.list(now, &shard.members);
             }
         }
         self.shard_links.retain(|shard, shard_link| {
-            let stays = (is_needed && plan.get(*shard).is_some())
+            let stays = (is_needed && assignment.get(*shard).is_some())
                 || !shard_link.is_idle()
                 || self.incoming.needs(*shard);
             // A retired shard link is removed once its last events are taken.
@@ -318,11 +326,12 @@ impl Shards {
     }
 }
 
-/// Whether a cluster that has agreed to be a shard may accept an invitation with this plan, and take a new ID. Its old
-/// ID must not be in the plan, and must never have owned a slot, so that no other shard can be waiting for it.
-fn may_join_again(own: &Layout, plan: &Plan) -> bool {
-    plan.cluster == own.plan.cluster
-        && plan.number >= own.plan.number
-        && plan.get(own.me).is_none()
+/// Whether a cluster that has agreed to be a shard may accept an invitation with this assignment, and take a new ID.
+/// Its old ID must not be in the assignment, and must never have owned a slot, so that no other shard can be waiting
+/// for it.
+fn may_join_again(own: &ShardState, assignment: &TargetAssignment) -> bool {
+    assignment.cluster == own.assignment.cluster
+        && assignment.number >= own.assignment.number
+        && assignment.get(own.me).is_none()
         && own.holding.is_unchanged()
 }

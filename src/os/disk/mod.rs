@@ -37,13 +37,13 @@ use std::{
 use tracing::{debug, info};
 
 use super::{config::Fsync, process::stop::Stopper};
-use base::members::Map;
+use base::members::Configuration;
 use directory::Directory;
 use free_space::FreeSpace;
 use log::{Appender, CheckpointWriter, DiskError, Seq};
 use log_thread::{InlineWrite, LogJob, LogWriter, SyncTimes};
 use node::{
-    Append, ImagePart, LogRead, Measured,
+    Append, CheckpointPart, LogRead, Measured,
     turn::{Appended, Storage},
 };
 use pacing::Pacer;
@@ -90,7 +90,7 @@ enum CheckpointJob {
     /// Records a new data format.
     Format(log::Format),
     /// Saves the cluster configuration.
-    Map(Map),
+    Configuration(Configuration),
     /// Records a new incarnation number.
     Incarnation(u64),
     /// Reads a part of the log, for a follower that is far behind.
@@ -247,20 +247,20 @@ impl Storage for DiskThreads {
         Appended::UnderWay
     }
 
-    fn has_image_room(&self) -> bool {
+    fn has_checkpoint_room(&self) -> bool {
         self.parts < CHECKPOINT_PARTS_MAX && !self.has_failed
     }
 
-    fn write_image(&mut self, part: ImagePart<'_>) {
+    fn write_snapshot(&mut self, part: CheckpointPart<'_>) {
         match part {
-            ImagePart::Begin { is_urgent } => {
+            CheckpointPart::Begin { is_urgent } => {
                 let start = self.segment.expect("a checkpoint begins after its segment");
                 self.send_checkpoint_job(CheckpointJob::Begin { start, is_urgent });
             }
-            ImagePart::Entries(entries) => {
+            CheckpointPart::Entries(entries) => {
                 self.send_checkpoint_job(CheckpointJob::Entries(entries.to_vec()))
             }
-            ImagePart::End => self.send_checkpoint_job(CheckpointJob::End),
+            CheckpointPart::End => self.send_checkpoint_job(CheckpointJob::End),
         }
     }
 
@@ -279,8 +279,8 @@ impl Storage for DiskThreads {
         }
     }
 
-    fn save_map(&mut self, map: &Map) {
-        self.send_checkpoint_job(CheckpointJob::Map(map.clone()));
+    fn save_configuration(&mut self, configuration: &Configuration) {
+        self.send_checkpoint_job(CheckpointJob::Configuration(configuration.clone()));
     }
 
     fn read_log(&mut self, read: LogRead) -> bool {
@@ -331,7 +331,9 @@ fn write_checkpoints(
                 Ok(())
             }),
             CheckpointJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
-            CheckpointJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
+            CheckpointJob::Configuration(configuration) => {
+                Ok(log::save_configuration(&mut waiting_disk, configuration)?)
+            }
             CheckpointJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, format)?),
             CheckpointJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };
@@ -377,7 +379,7 @@ mod tests {
     fn open(path: &std::path::Path) -> (Directory, Opened<Directory>, u64) {
         let mut directory = Directory::own(path).expect("it is ours");
         let members = vec!["a:1".to_owned()];
-        let home = Home { cluster: 1, node: NodeId(0), slots: 8, map: None, members };
+        let home = Home { cluster: 1, node: NodeId(0), slots: 8, configuration: None, members };
         let mut found = 0;
         let mut replay =
             |entry: Entry<'_>| found += u64::from(matches!(entry, Entry::Known { .. }));

@@ -10,7 +10,7 @@ use std::{
 use super::resolver::addresses_of;
 use crate::tls::{Link, Tls};
 use base::{
-    members::{Map, MemberAddress},
+    members::{Configuration, MemberAddress},
     record::NodeId,
 };
 use node::wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE};
@@ -24,8 +24,8 @@ const NOT_A_MEMBER: &str =
 /// A member's response to a join request.
 #[derive(Clone, Debug)]
 pub enum JoinResponse {
-    Map {
-        map: Map,
+    Configuration {
+        configuration: Configuration,
         /// The id and address of the member that responded.
         from: (NodeId, MemberAddress),
         /// Why this node can't be added yet, or empty if it can.
@@ -75,8 +75,8 @@ pub fn send_join_request(
 fn read_response(frame: Frame<'_>) -> Option<JoinResponse> {
     let text = |bytes| String::from_utf8_lossy(bytes).replace(char::is_control, " ");
     Some(match frame {
-        Frame::Joined { from, address, delay, map } => JoinResponse::Map {
-            map: Map::decode(map)?,
+        Frame::Joined { from, address, delay, configuration } => JoinResponse::Configuration {
+            configuration: Configuration::decode(configuration)?,
             from: (from, MemberAddress::decode(address)?),
             delay: text(delay),
         },

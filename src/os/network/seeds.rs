@@ -21,7 +21,7 @@ use crate::{
     tls::{Tls, TlsOptions},
 };
 use base::{
-    members::{MEMBERS_MAX, Map, MemberAddress, Members},
+    members::{Configuration, MEMBERS_MAX, MemberAddress, Members},
     record::NodeId,
 };
 
@@ -29,7 +29,7 @@ use base::{
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The id and address of a member that has responded, and its cluster configuration.
-type SeedResponse = ((NodeId, MemberAddress), Map);
+type SeedResponse = ((NodeId, MemberAddress), Configuration);
 
 /// The handle to the thread that asks the seeds. The thread ends when this is dropped.
 pub(crate) struct Seeds {
@@ -103,10 +103,10 @@ impl SeedWorker {
     fn query_all(&self, tls: &mut Option<Tls>) {
         let own = self.members.address(self.members.me());
         for seed in &self.seeds {
-            if let Ok(JoinResponse::Map { map, from, .. }) =
+            if let Ok(JoinResponse::Configuration { configuration, from, .. }) =
                 send_join_request(seed, own, false, tls.as_mut())
-                && map.cluster == self.members.cluster_id()
-                && self.found.try_send((from, map)).is_ok()
+                && configuration.cluster == self.members.cluster_id()
+                && self.found.try_send((from, configuration)).is_ok()
             {
                 self.waker.wake();
             }

@@ -14,7 +14,7 @@ use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},
     record::Version,
-    shards::{Layout, Slots},
+    shards::{ShardState, Slots},
 };
 use data::{
     command::{records_cursor, snapshot_slots},
@@ -95,9 +95,12 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
             ));
         }
         Ok(Export::Snapshot { slots: Some([first, last]) }) if session.export.is_none() => {
-            let (snapshot, layout) = begin(first.into()..u32::from(last) + 1, log, tables);
+            let (snapshot, shard_state) = begin(first.into()..u32::from(last) + 1, log, tables);
             session.export = Some(snapshot);
-            reply.bulk(&layout.map_or_else(Vec::new, |layout| without_users(&layout).encode()));
+            reply.bulk(
+                &shard_state
+                    .map_or_else(Vec::new, |shard_state| without_users(&shard_state).encode()),
+            );
         }
         Ok(_) => {
             let snapshot = session.export.get_or_insert_with(|| begin(0..all, log, tables).0);
@@ -112,9 +115,9 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
 
 /// Returns the shard state without its users. A client that may read all keys is not necessarily allowed to see
 /// password hashes.
-fn without_users(layout: &Layout) -> Layout {
-    let mut shown = layout.clone();
-    shown.plan.catalog = Arc::default();
+fn without_users(shard_state: &ShardState) -> ShardState {
+    let mut shown = shard_state.clone();
+    shown.assignment.catalog = Arc::default();
     shown
 }
 
@@ -123,8 +126,8 @@ fn begin(
     slots: Slots,
     log: &mut RaftLog,
     tables: &mut Tables,
-) -> (SnapshotWriter, Option<Arc<Layout>>) {
+) -> (SnapshotWriter, Option<Arc<ShardState>>) {
     let version = log.committed_version().max(log.floor(log.committed().term));
-    let (slices, layout) = log.begin_snapshot_of(slots, tables);
-    (SnapshotWriter::for_backup(version, slices), layout)
+    let (slices, shard_state) = log.begin_snapshot_of(slots, tables);
+    (SnapshotWriter::for_backup(version, slices), shard_state)
 }

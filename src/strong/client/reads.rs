@@ -25,7 +25,7 @@ pub(crate) fn read<'s>(
 ) -> &'s Replies {
     let batch = session.batches.front_mut().expect("it has an attempt");
     if batch.class == Class::Keys && turn.tables.sharded().is_none() {
-        let listing = Listing::new(turn.tables.begin_image(), turn.now.wall_ms);
+        let listing = Listing::new(turn.tables.begin_snapshot(), turn.now.wall_ms);
         session.attempt = Attempt::Listing(Box::new(listing), None);
         return &session.replies;
     }
@@ -84,7 +84,7 @@ pub(crate) fn list_committed(
     let term = log.raft.term();
     let confirmation =
         confirms.then(|| Confirmation { term, round: log.raft.confirm(), saw: Version::NONE });
-    let snapshot = log.with_committed(turn.tables, Tables::begin_image);
+    let snapshot = log.with_committed(turn.tables, Tables::begin_snapshot);
     let listing = Listing::new(snapshot, turn.now.wall_ms);
     session.attempt = Attempt::Listing(Box::new(listing), confirmation);
 }
@@ -98,7 +98,7 @@ pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
     };
     let limits = (Deadline::after(turn.clock, turn.limits.time_max), turn.limits.reply_size_max);
     if listing.step(turn.tables, &batch.requests, &mut session.replies, limits) {
-        turn.tables.end_image(listing.image);
+        turn.tables.end_snapshot(listing.snapshot);
         session.attempt =
             confirmation.map_or(Attempt::Over(Outcome::Answered), Attempt::Confirming);
     }

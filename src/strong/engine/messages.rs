@@ -15,17 +15,17 @@ use crate::{
     request_id::{OriginId, RequestId},
     shard::{
         rollback::{Certainty, Rollback},
-        state::{Shard, log_layout},
+        state::{Shard, log_shard_state},
         transfer::{Obstacle, Progress, Transfer},
     },
     turn::Turn,
 };
 use base::{
-    members::{Map, Votes},
+    members::{Configuration, Votes},
     probe::{Hook, Mutant, planted, reached},
     record::NodeId,
     rng::Rng,
-    shards::{Layout, ShardId},
+    shards::{ShardId, ShardState},
     slot::Slot,
     time::{Instant, Millis},
 };
@@ -35,7 +35,7 @@ use data::{
     tx::{Replies, Route},
 };
 use net::LinkId;
-use raft::{Fitness, Index, Mark, Term, Unfit};
+use raft::{DataLoss, Fitness, Index, Term, Unfit};
 use std::sync::Arc;
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
@@ -156,10 +156,10 @@ impl Engine {
     }
 
     /// Asks the leader to append a configuration. It does so unless another configuration change is in progress.
-    pub fn suggest(&mut self, map: &Map) {
+    pub fn suggest(&mut self, configuration: &Configuration) {
         match self.log.other_leader() {
-            Some(leader) => self.post.send(leader, &Message::Suggest(&map.encode())),
-            None => self.log.propose_configuration(map),
+            Some(leader) => self.post.send(leader, &Message::Suggest(&configuration.encode())),
+            None => self.log.propose_configuration(configuration),
         }
     }
 
@@ -251,9 +251,9 @@ impl Engine {
             }
             Message::Holds { span, .. } => return Ok(self.on_notice(turn, from, span)),
             Message::Receiving => self.sessions.deadlines.on_progress(now),
-            Message::Suggest(map) => {
-                self.log.propose_configuration(&Map::decode(map).ok_or(MALFORMED)?)
-            }
+            Message::Suggest(configuration) => self
+                .log
+                .propose_configuration(&Configuration::decode(configuration).ok_or(MALFORMED)?),
             Message::Transfer { term, to } => self.log.begin_transfer(now, term, to),
             Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
             Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),
@@ -293,7 +293,7 @@ impl Engine {
         match self.log.raft.handle(turn.now.mono, from, message, turn.rng) {
             // A disaster recovery start has continued without entries that are committed here. This node is marked as
             // recovering, so nobody relies on those entries.
-            Err(Unfit::CONTRADICTION) if self.log.raft.promise().mark != Mark::None => {
+            Err(Unfit::CONTRADICTION) if self.log.raft.promise().data_loss != DataLoss::None => {
                 tracing::warn!(
                     "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's \
                     copy"
@@ -546,8 +546,8 @@ impl Engine {
 impl Engine {
     /// Returns the newest shard state that is known to be committed.
     #[inline]
-    pub fn committed_layout(&self) -> Option<&Arc<Layout>> {
-        self.shard.committed_layout()
+    pub fn committed_shard_state(&self) -> Option<&Arc<ShardState>> {
+        self.shard.committed_shard_state()
     }
 
     /// Whether the committed shard state is that of one shard among several.
@@ -556,41 +556,42 @@ impl Engine {
     }
 
     /// Logs the shard state that `change` returns, if this node leads and the previous one is committed.
-    pub fn change_layout(
+    pub fn change_shard_state(
         &mut self,
         turn: &mut Turn<'_>,
-        change: impl FnOnce(Option<&Layout>) -> Option<Layout>,
+        change: impl FnOnce(Option<&ShardState>) -> Option<ShardState>,
     ) {
         self.follow_log(turn);
-        if Shard::may_change_layout(&self.log, turn.tables)
-            && let Some(layout) = change(turn.tables.layout())
+        if Shard::may_change_shard_state(&self.log, turn.tables)
+            && let Some(shard_state) = change(turn.tables.shard_state())
         {
-            self.propose_layout(turn, &layout);
+            self.propose_shard_state(turn, &shard_state);
         }
     }
 
-    /// Like [`Engine::change_layout`], but also while the shard state is unverified, and `review` may change any owner.
-    pub fn review_layout(
+    /// Like [`Engine::change_shard_state`], but also while the shard state is unverified, and `review` may change any
+    /// owner.
+    pub fn review_shard_state(
         &mut self,
         turn: &mut Turn<'_>,
-        review: impl FnOnce(Option<&Layout>, Certainty) -> Option<Layout>,
+        review: impl FnOnce(Option<&ShardState>, Certainty) -> Option<ShardState>,
     ) {
         self.follow_log(turn);
-        if Shard::has_committed_layout(&self.log, turn.tables)
-            && let Some(layout) =
-                review(turn.tables.layout(), self.shard.certainty(&self.log, turn.tables))
+        if Shard::has_committed_shard_state(&self.log, turn.tables)
+            && let Some(shard_state) =
+                review(turn.tables.shard_state(), self.shard.certainty(&self.log, turn.tables))
             && let Some(leader) = &mut self.leader
         {
             leader.moves.start_over(turn.tables.slots());
-            self.propose_layout(turn, &layout);
+            self.propose_shard_state(turn, &shard_state);
         }
     }
 
-    fn propose_layout(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
-        log_layout(turn, &mut self.log, layout);
+    fn propose_shard_state(&mut self, turn: &mut Turn<'_>, shard_state: &ShardState) {
+        log_shard_state(turn, &mut self.log, shard_state);
         self.log.propose(turn.tables);
         if let Some(leader) = &mut self.leader {
-            leader.blocked.on_new_layout();
+            leader.blocked.on_new_shard_state();
         }
         self.wants_turn = true;
     }

@@ -176,7 +176,8 @@ impl Engine {
     pub fn evict(&mut self, turn: &mut Turn<'_>, db: StrongDb, key: &[u8]) -> bool {
         self.follow_log(turn);
         let key = turn.tables.key(key);
-        let is_served = turn.tables.layout().is_none_or(|layout| layout.serves(key.slot.0));
+        let is_served =
+            turn.tables.shard_state().is_none_or(|shard_state| shard_state.serves(key.slot.0));
         let (Some(leader), Some(mode), true) =
             (&mut self.leader, self.log.writing_mode(), is_served)
         else {
@@ -272,7 +273,7 @@ impl Engine {
             let own = self.subscriptions.own();
             return budget.add(count_subscribers(session, turn, own, lua, &log.limits), 0);
         }
-        if session.is_routed || turn.tables.layout().is_some() {
+        if session.is_routed || turn.tables.shard_state().is_some() {
             let is_unverified = Shard::is_unverified(log, turn.tables);
             if self.sessions.route(client, leads, is_unverified, turn.tables) {
                 return;

@@ -21,7 +21,7 @@ use crate::{
 };
 use base::{
     limits::{Limits, Timing},
-    members::{Map, Members, Quorums, Votes},
+    members::{Configuration, Members, Quorums, Votes},
     probe::{Hook, reached},
     record::{NodeId, Version},
     rng::Rng,
@@ -31,7 +31,7 @@ use data::{
     lua,
     store::{Store, strong::Tables},
 };
-use raft::{Body, Campaign, Index, Mark, Position, Question, Raft, Round, Term, Vote};
+use raft::{Body, Campaign, DataLoss, Index, Position, Question, Raft, Round, Term, Vote};
 
 /// An election counts as stuck after this many failure-detection timeouts.
 const SILENCES_UNTIL_STUCK: u64 = 4;
@@ -149,14 +149,14 @@ impl Engine {
 
     /// Tells Raft that this node may have lost data that it acknowledged (L10), or takes part in a disaster recovery
     /// start (L12).
-    pub fn set_mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
+    pub fn set_data_loss(&mut self, turn: &mut Turn<'_>, data_loss: DataLoss) {
         self.disk.drop_backup(&mut self.log, turn.tables);
-        self.log.raft.set_mark(turn.now.mono, mark, turn.rng);
+        self.log.raft.set_data_loss(turn.now.mono, data_loss, turn.rng);
     }
 
-    /// See [`Raft::learn_map`].
-    pub fn learn_map(&mut self, map: &Map) {
-        self.log.raft.learn_map(map);
+    /// See [`Raft::learn_configuration`].
+    pub fn learn_configuration(&mut self, configuration: &Configuration) {
+        self.log.raft.learn_configuration(configuration);
     }
 
     /// Sets whether the initial import is not done, and this node neither has keys nor has lost any. Its empty tables
@@ -274,7 +274,8 @@ impl Engine {
     /// Sends this node's subscription changes and, on a leader, logs those received.
     fn share_subscriptions(&mut self) {
         if self.subscriptions.has_unsent() && self.log.is_started() {
-            let members = self.log.raft.map().those(|member| self.connected.contains(member.id));
+            let members =
+                self.log.raft.configuration().those(|member| self.connected.contains(member.id));
             self.subscriptions.send(members, &mut self.post);
         }
         if self.subscriptions.has_unlogged() && self.log.writing_mode().is_some() {
@@ -293,7 +294,7 @@ impl Engine {
         }
         let in_reach = self.connected.with(Votes::from_iter([self.log.me]));
         let could_elect =
-            self.log.is_started() && Quorums::of(raft.committed_map()).is_met(in_reach);
+            self.log.is_started() && Quorums::of(raft.committed_configuration()).is_met(in_reach);
         let is_leaderless = could_elect && raft.leader().is_none();
         self.leaderless_since =
             is_leaderless.then(|| self.leaderless_since.unwrap_or(self.log.now));
@@ -399,7 +400,8 @@ impl Engine {
     pub fn poll_write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
         self.disk.write_adoption(out);
         self.write_numbering(out);
-        let cluster = self.shard.committed_layout().map(|layout| layout.plan.cluster);
+        let cluster =
+            self.shard.committed_shard_state().map(|shard_state| shard_state.assignment.cluster);
         self.disk.write_records(&mut self.log, cluster, room, out)
     }
 
@@ -552,7 +554,7 @@ impl Engine {
     /// Whether this node has all of the cluster's initial data, and counts toward a quorum.
     pub const fn has_recovered(&self) -> bool {
         self.is_started()
-            && matches!(self.log.raft.promise().mark, Mark::None)
+            && matches!(self.log.raft.promise().data_loss, DataLoss::None)
             && self.has_all_keys()
     }
 

@@ -13,7 +13,7 @@ use base::record::{
     STRONG_VALUE_SIZE_MAX,
     fields::{Body, Fields},
 };
-use data::store::strong::{Change, ImageId, LargeChange, Tables};
+use data::store::strong::{Change, LargeChange, SnapshotId, Tables};
 
 /// Maximum bytes of a change that is split into pieces. The changes of one request are limited to this size.
 pub const CHANGE_SIZE_MAX: usize = 5 * STRONG_VALUE_SIZE_MAX;
@@ -123,7 +123,7 @@ pub(crate) enum SliceKind {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Slices {
     /// The snapshot, until all its keys are written.
-    snapshot: Option<ImageId>,
+    snapshot: Option<SnapshotId>,
     /// Whether the whole snapshot has been read, except for its large changes.
     is_read: bool,
     /// The large change that is being written.
@@ -133,7 +133,7 @@ pub(crate) struct Slices {
 impl Slices {
     /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max` are split into
     /// pieces.
-    pub(crate) fn new(snapshot: ImageId, value_size_max: usize, tables: &mut Tables) -> Self {
+    pub(crate) fn new(snapshot: SnapshotId, value_size_max: usize, tables: &mut Tables) -> Self {
         tables.set_large_changes_aside(snapshot, value_size_max);
         Self { snapshot: Some(snapshot), is_read: false, large: None }
     }
@@ -165,7 +165,7 @@ impl Slices {
     /// Ends the snapshot and frees its memory.
     pub(crate) fn abandon(&mut self, tables: &mut Tables) {
         self.large = None;
-        self.snapshot.take().into_iter().for_each(|snapshot| tables.end_image(snapshot));
+        self.snapshot.take().into_iter().for_each(|snapshot| tables.end_snapshot(snapshot));
     }
 }
 
@@ -216,7 +216,7 @@ mod tests {
         for overwritten_at in [0, 1, 2, 5, 50, 150, usize::MAX] {
             let (mut tables, mut loaded) = (filled(), Tables::new(4, 2));
             loaded.reset(tables.version());
-            let mut slices = Slices::new(tables.begin_image(), VALUE_SIZE_MAX, &mut tables);
+            let mut slices = Slices::new(tables.begin_snapshot(), VALUE_SIZE_MAX, &mut tables);
             let (mut joiner, mut count) = (Joiner::default(), 0);
             while !slices.is_done() {
                 for key in [&[3][..], &[4], b"list"].into_iter().filter(|_| count == overwritten_at)

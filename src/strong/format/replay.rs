@@ -10,7 +10,7 @@ use super::{backup::MalformedPart, notes::Note, parts::Part, pieces::Joiner};
 use crate::upgrade::Import;
 use base::{
     record::{Db, Version},
-    shards::Layout,
+    shards::ShardState,
 };
 use data::store::strong::{Change, StrongDb};
 use raft::{Entry, Index, Payload, Position, Record, Term};
@@ -40,7 +40,7 @@ pub struct Replay {
     has_own_keys: bool,
     has_gap: bool,
     all_are_strong: bool,
-    layout: Option<Layout>,
+    shard_state: Option<ShardState>,
     counts: ChangeCounts,
 }
 
@@ -150,8 +150,8 @@ impl Replay {
     /// Returns the last committed shard state, if the directory belongs to one of several shards. The visited changes
     /// include those of slots that the shard does not own.
     #[must_use]
-    pub fn sharded(&self) -> Option<&Layout> {
-        self.layout.as_ref().filter(|layout| layout.is_sharded())
+    pub fn sharded(&self) -> Option<&ShardState> {
+        self.shard_state.as_ref().filter(|shard_state| shard_state.is_sharded())
     }
 
     #[must_use]
@@ -253,8 +253,8 @@ impl Replay {
                     }
                     continue;
                 }
-                Change::Layout { version, bytes } => {
-                    self.layout = Layout::decode(bytes);
+                Change::ShardState { version, bytes } => {
+                    self.shard_state = ShardState::decode(bytes);
                     self.version = self.version.max(version);
                     continue;
                 }

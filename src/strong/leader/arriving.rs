@@ -11,7 +11,7 @@ use crate::{
     replication::raft_log::RaftLog,
     request_id::OriginId,
     shard::{
-        state::{high_version, log_layout},
+        state::{high_version, log_shard_state},
         transfer::{Obstacle, Progress, Step, Transfer},
     },
     turn::Turn,
@@ -19,7 +19,7 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     record::Version,
-    shards::{Layout, Owner, Slots},
+    shards::{Owner, ShardState, Slots},
     slot::Slot,
 };
 use data::store::strong::{Change, Tables};
@@ -95,15 +95,16 @@ impl Arrival {
     /// Returns the result that ends the attempt before its next step, if there is one. `is_full` means that this node
     /// has no room for more keys.
     pub(super) fn check(&self, is_full: bool, tables: &Tables) -> Option<Progress> {
-        let Some(layout) = tables.sharded().filter(|_| self.slots.end <= tables.slots()) else {
+        let Some(shard_state) = tables.sharded().filter(|_| self.slots.end <= tables.slots())
+        else {
             return Some(Progress::Refused(Obstacle::Disturbed));
         };
-        let known = || layout.holding.owners.within(&self.slots).map(|(_, owner)| owner);
+        let known = || shard_state.holding.owners.within(&self.slots).map(|(_, owner)| owner);
         if known().any(|owner| owner.epoch >= self.epoch) {
             return Some(Progress::Owned);
         }
         // The slots may come back before this shard has learned that they had arrived at the other shard.
-        let is_own = known().any(|owner| owner.shard == layout.me && owner.epoch < self.epoch);
+        let is_own = known().any(|owner| owner.shard == shard_state.me && owner.epoch < self.epoch);
         let is_flushed = tables.rearranged() != self.rearranged;
         if is_own || is_flushed {
             return Some(Progress::Refused(Obstacle::Disturbed));
@@ -125,12 +126,12 @@ impl Arrival {
         if let Some(short) = high.checked_sub(high_version(log, turn.tables))
             && !planted(Mutant::KeepsOwnVersions)
         {
-            let layout = turn.tables.layout()?;
-            let lift = layout.lift.saturating_add(short).saturating_add(1);
-            let lifted = Layout { lift, ..layout.clone() };
+            let shard_state = turn.tables.shard_state()?;
+            let lift = shard_state.lift.saturating_add(short).saturating_add(1);
+            let lifted = ShardState { lift, ..shard_state.clone() };
             // Log the shard state twice, since only the second one gets a lifted version. Without that it would count
             // as unverified, that is, possibly rolled back (S11).
-            (0..2).for_each(|_| log_layout(turn, log, &lifted));
+            (0..2).for_each(|_| log_shard_state(turn, log, &lifted));
         }
         let fits = match step {
             Step::Changes(changes) => {
@@ -140,12 +141,12 @@ impl Arrival {
             Step::Finish(shard, released) if self.joiner.is_empty() => {
                 let at = log.next_position().index;
                 Succession { from: (shard, released), at }.encode(&mut log.entry);
-                let mut layout = turn.tables.layout()?.clone();
-                layout
+                let mut shard_state = turn.tables.shard_state()?.clone();
+                shard_state
                     .holding
                     .owners
-                    .set(&self.slots, Owner { shard: layout.me, epoch: self.epoch });
-                log_layout(turn, log, &layout);
+                    .set(&self.slots, Owner { shard: shard_state.me, epoch: self.epoch });
+                log_shard_state(turn, log, &shard_state);
                 return Some(Progress::Owned);
             }
             Step::Abandon | Step::Begin { .. } | Step::Finish(..) => false,

@@ -124,7 +124,7 @@ impl BlockedClients {
 
     /// Schedules all blocked commands to be run again, because their keys may have moved to another shard, or may no
     /// longer be allowed in one request.
-    pub(crate) fn on_new_layout(&mut self) {
+    pub(crate) fn on_new_shard_state(&mut self) {
         self.again = self.all.keys().rev().copied().collect();
     }
 
@@ -135,7 +135,7 @@ impl BlockedClients {
         let blocked = self.all.get_mut(&number)?;
         if blocked.job.as_ref()?.is_suspended {
             self.queues.touch(&blocked.wait, tables);
-            self.again.extend(tables.layout().map(|_| number));
+            self.again.extend(tables.shard_state().map(|_| number));
         }
         if let Some(until) = blocked.until {
             self.timeouts.remove(&(until, number));

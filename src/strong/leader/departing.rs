@@ -8,7 +8,7 @@ use crate::{
     pubsub::backlog::Released,
     replication::raft_log::RaftLog,
     shard::{
-        state::{Shard, high_version, log_layout},
+        state::{Shard, high_version, log_shard_state},
         transfer::{Obstacle, Progress, Step, Transfer},
     },
     turn::Turn,
@@ -16,7 +16,7 @@ use crate::{
 use base::{
     limits::Limits,
     probe::{Mutant, planted},
-    shards::{Layout, Owner, Release, ShardId, Slots},
+    shards::{Owner, Release, ShardId, ShardState, Slots},
     slot::Slot,
     time::{Earliest, Instant, Millis},
 };
@@ -170,19 +170,19 @@ impl Departures {
         throttle: &mut Throttle,
     ) -> Option<Slots> {
         self.scan_entries(log, turn.tables);
-        let (_, layout) = turn.tables.logged_layout().cloned()?;
-        let is_settled = Shard::may_change_layout(log, turn.tables);
-        let released = layout.holding.released.as_ref();
+        let (_, shard_state) = turn.tables.logged_shard_state().cloned()?;
+        let is_settled = Shard::may_change_shard_state(log, turn.tables);
+        let released = shard_state.holding.released.as_ref();
         match &self.current {
-            None if is_settled => self.begin(turn, log, shard, &layout),
+            None if is_settled => self.begin(turn, log, shard, &shard_state),
             Some(Departure { stage: MoveStage::Owned, release, .. })
                 if released == Some(release) =>
             {
-                let (mut next, slots) = (Layout::clone(&layout), release.slots.clone());
+                let (mut next, slots) = (ShardState::clone(&shard_state), release.slots.clone());
                 next.holding.owners.set(&slots, release.to);
                 next.holding.released = None;
                 self.end(shard, turn.tables);
-                log_layout(turn, log, &next);
+                log_shard_state(turn, log, &next);
                 return Some(slots);
             }
             // The other shard can't own slots that were never released, unless one of the two shards was rolled back.
@@ -191,7 +191,7 @@ impl Departures {
             }
             Some(Departure { release, .. })
                 if released.is_none()
-                    && !layout.plan.moves_to(&release.slots, release.to.shard) =>
+                    && !shard_state.assignment.moves_to(&release.slots, release.to.shard) =>
             {
                 self.fail()
             }
@@ -199,12 +199,13 @@ impl Departures {
         }
         let departure = self.current.as_mut()?;
         match departure.stage {
-            MoveStage::Copying => match departure.send_changes(turn, log, shard, throttle, &layout)
-            {
-                Sent::All if is_settled => departure.release(turn, log, shard, &layout),
-                Sent::All | Sent::Window => {}
-                Sent::Until(at) => self.wake_at(at),
-            },
+            MoveStage::Copying => {
+                match departure.send_changes(turn, log, shard, throttle, &shard_state) {
+                    Sent::All if is_settled => departure.release(turn, log, shard, &shard_state),
+                    Sent::All | Sent::Window => {}
+                    Sent::Until(at) => self.wake_at(at),
+                }
+            }
             MoveStage::Failed => self.end(shard, turn.tables),
             MoveStage::Finished | MoveStage::Owned => {}
         }
@@ -249,10 +250,10 @@ impl Departures {
         turn: &mut Turn<'_>,
         log: &mut RaftLog,
         shard: &mut Shard,
-        layout: &Layout,
+        shard_state: &ShardState,
     ) {
         let now = turn.now.mono;
-        self.refused.retain(|to, _| layout.plan.get(*to).is_some());
+        self.refused.retain(|to, _| shard_state.assignment.get(*to).is_some());
         if let Some(retry_at) =
             self.refused.values().map(|(_, at)| *at).filter(|at| *at > now).min()
         {
@@ -266,14 +267,14 @@ impl Departures {
             shard.reachable.contains(&to)
                 && matches!(self.refused.get(&to), Some((Obstacle::Full, _)))
         };
-        let release = match &layout.holding.released {
+        let release = match &shard_state.holding.released {
             Some(release) => Some(release.clone())
                 .filter(|release| can_take(release.to.shard) || is_only_full(release.to.shard)),
-            None => next_release(layout, turn.tables, can_take),
+            None => next_release(shard_state, turn.tables, can_take),
         };
         let Some(release) = release else { return };
         log.propose(turn.tables);
-        let is_released = layout.holding.released.is_some();
+        let is_released = shard_state.holding.released.is_some();
         let step =
             Step::Begin { slots: release.slots.clone(), epoch: release.to.epoch, is_released };
         shard.last_attempt += 1;
@@ -316,16 +317,16 @@ impl Departure {
         log: &RaftLog,
         shard: &mut Shard,
         throttle: &mut Throttle,
-        layout: &Layout,
+        shard_state: &ShardState,
     ) -> Sent {
         let (now, size) = (turn.now.mono, log.limits.checkpoint_slice);
         while self.sent < self.taken.unwrap_or(0) + (WINDOW * size) as u64 {
             let (mut changes, is_snapshot) = (Vec::new(), !self.snapshot.is_done());
             let kind = if is_snapshot {
-                let next_send =
-                    throttle.next_send(layout.plan.rate, self.taken.unwrap_or(0) == self.sent);
+                let next_send = throttle
+                    .next_send(shard_state.assignment.rate, self.taken.unwrap_or(0) == self.sent);
                 // Requests wait for released slots, so these are not throttled.
-                if now < next_send && layout.holding.released.is_none() {
+                if now < next_send && shard_state.holding.released.is_none() {
                     return Sent::Until(next_send);
                 }
                 let kind = self.snapshot.next_kind();
@@ -356,28 +357,28 @@ impl Departure {
         turn: &mut Turn<'_>,
         log: &mut RaftLog,
         shard: &mut Shard,
-        layout: &Layout,
+        shard_state: &ShardState,
     ) {
         if self.taken.is_none() {
             return;
         }
-        if layout.holding.released.is_none() {
+        if shard_state.holding.released.is_none() {
             // Don't release yet: requests wait for released slots, a large value takes long to send, and the other
             // shard may refuse it.
             if self.taken < self.pieces_end || self.has_large_change_ahead(log, turn.tables) {
                 return;
             }
-            let mut next = layout.clone();
+            let mut next = shard_state.clone();
             next.holding.released = Some(self.release.clone());
             Released::of(&self.release.slots).encode(&mut log.entry);
-            log_layout(turn, log, &next);
+            log_shard_state(turn, log, &next);
             if !planted(Mutant::FinishesUncommitted) {
                 return;
             }
         }
         self.stage = MoveStage::Finished;
         shard.backlog.last_release = log.committed().index;
-        let step = Step::Finish(layout.me, log.committed().index);
+        let step = Step::Finish(shard_state.me, log.committed().index);
         self.send(high_version(log, turn.tables), step, shard);
     }
 
@@ -456,19 +457,18 @@ impl Departure {
 
 /// Returns the first slots of this shard whose target is another shard which can take them.
 fn next_release(
-    layout: &Layout,
+    shard_state: &ShardState,
     tables: &Tables,
     can_take: impl Fn(ShardId) -> bool,
 ) -> Option<Release> {
-    let own = layout
-        .holding
-        .owners
-        .runs()
-        .filter(|(_, owner)| owner.shard == layout.me && !layout.plan.is_stopped);
+    let own =
+        shard_state.holding.owners.runs().filter(|(_, owner)| {
+            owner.shard == shard_state.me && !shard_state.assignment.is_stopped
+        });
     for (run, owner) in own {
-        let mut targets = layout.plan.targets.within(&run);
+        let mut targets = shard_state.assignment.targets.within(&run);
         if let Some((slots, target)) =
-            targets.find(|(_, to)| to.shard != layout.me && can_take(to.shard))
+            targets.find(|(_, to)| to.shard != shard_state.me && can_take(to.shard))
         {
             let to = Owner { shard: target.shard, epoch: owner.epoch + 1 };
             return Some(Release { slots: first_slots(slots, tables), to });

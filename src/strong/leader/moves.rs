@@ -148,8 +148,10 @@ impl Moves {
         let (now, mut budget) = (turn.now.mono, log.limits.checkpoint_slice);
         while !self.leftovers.is_empty() && self.throttle.next_clearing() <= now {
             let slot = self.leftovers.start;
-            let is_own =
-                turn.tables.layout().is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
+            let is_own = turn
+                .tables
+                .shard_state()
+                .is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
             let is_arriving = self.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));
             let is_kept = is_own || is_arriving;
             if !is_kept && !log.change_silently(turn, |tx| tx.clear_slot(slot, &mut budget)) {

@@ -54,7 +54,7 @@ impl Disk {
     /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
     /// keeps the log before the first gap, and gets the rest from a leader. A single node keeps all that it can.
     pub(crate) fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
-        let is_alone = log.raft.map().members.len() == 1;
+        let is_alone = log.raft.configuration().members.len() == 1;
         match (Part::decode(part), &mut log.content) {
             (Some(Part::Raft(record)), _) => {
                 self.drop_backup(log, tables);
@@ -154,16 +154,16 @@ impl Disk {
         room: usize,
         out: &mut Vec<u8>,
     ) -> bool {
-        let mut has_layout = false;
+        let mut has_shard_state = false;
         let first = log.raft.entry(log.raft.durable().next()).map_or(0, raft::Entry::size);
         let room = (room as u64).min(first.max(WRITE_SIZE_MAX));
         let must_sync = log.raft.poll_write(room, |record| {
             self.is_writing = true;
             // A cluster without shards skips this search. Its first shard state moves no slot, and so needs no sync.
-            has_layout |= cluster.is_some_and(|cluster| changes_layout(record, cluster));
+            has_shard_state |= cluster.is_some_and(|cluster| changes_shard_state(record, cluster));
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
         });
-        must_sync || has_layout
+        must_sync || has_shard_state
     }
 
     pub(crate) fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {
@@ -194,7 +194,7 @@ impl Disk {
     pub(crate) fn begin_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables) {
         let mut records = VecDeque::from([Record::Promise(log.raft.promise())]);
         let snapshot = if let Content::Loaded(head) = &log.content {
-            SnapshotWriter::new(head.clone(), log.slices_of(tables.begin_image(), tables))
+            SnapshotWriter::new(head.clone(), log.slices_of(tables.begin_snapshot(), tables))
         } else {
             let (snapshot, mut previous) = (log.begin_snapshot(tables), log.committed());
             while let Some(entry) = log.raft.entry(previous.index.next()).cloned() {
@@ -257,7 +257,7 @@ impl Disk {
 
 /// Describes a snapshot that ends at entry `last`, under the current configuration.
 fn snapshot_at(last: Position, log: &RaftLog) -> Snapshot {
-    Snapshot { last, map: log.raft.map().clone().into() }
+    Snapshot { last, configuration: log.raft.configuration().clone().into() }
 }
 
 /// Starts loading the snapshot of a checkpoint or a backup.
@@ -265,7 +265,7 @@ fn begin_loading(head: Head, log: &mut RaftLog, tables: &mut Tables) {
     let _ = log.raft.restore(Record::Snapshot(head.snapshot.clone()));
     let reader = SnapshotReader::begin(head, tables);
     log.applied = Applied::at(reader.head.snapshot.last, tables, reader.head.import);
-    if log.raft.map().members.len() > 1 {
+    if log.raft.configuration().members.len() > 1 {
         log.content = Content::Loading { from: (log.me, 0), size: 0, reader };
     }
 }
@@ -283,8 +283,8 @@ fn skip_gap(record: Record, log: &mut RaftLog, tables: &mut Tables) {
 
 /// Whether a record changes the shard state. Other shards act on that state, so it must survive a power failure (S5).
 #[cold]
-fn changes_layout(record: &Record, cluster: u64) -> bool {
+fn changes_shard_state(record: &Record, cluster: u64) -> bool {
     let Record::Entry { entry, .. } = record else { return false };
     let Payload::Data(changes) = &entry.payload else { return false };
-    Change::has_layout(changes.whole(), cluster)
+    Change::has_shard_state(changes.whole(), cluster)
 }

@@ -16,18 +16,18 @@ use crate::{
 };
 use base::{
     limits::{Limits, Timing},
-    members::{Map, Members, Votes},
+    members::{Configuration, Members, Votes},
     probe::{Hook, reached},
     record::{NodeId, Version},
-    shards::{Layout, Slots},
+    shards::{ShardState, Slots},
     time::{Instant, Millis},
 };
 use data::{
     messages::Message,
-    store::strong::{Change, ImageId, Tables},
+    store::strong::{Change, SnapshotId, Tables},
     tx::{Mode, Options, Tx},
 };
-use raft::{Config, Fitness, Index, Mark, Position, Raft, Term};
+use raft::{Config, DataLoss, Fitness, Index, Position, Raft, Term};
 use std::sync::Arc;
 
 /// No more requests are added to an entry once it has this many bytes.
@@ -67,7 +67,7 @@ pub(crate) struct RaftLog {
     /// Whether large entries are split into pieces, which protocol 18 can't read.
     splits_entries: bool,
 
-    /// Whether an entry could not be decoded, and Raft has not been given `Mark::Lost` for that yet.
+    /// Whether an entry could not be decoded, and Raft has not been given `DataLoss::Lost` for that yet.
     is_unreadable: bool,
     /// The durable index, and the time since which later entries, or the term and vote, have been waiting for the disk.
     unwritten_since: Option<(Index, Instant)>,
@@ -86,7 +86,7 @@ impl RaftLog {
             terms_kept: if limits.log_read_size > 0 { TERMS_KEPT } else { 0 },
         };
         Self {
-            raft: Raft::new(members.me(), members.map(), config),
+            raft: Raft::new(members.me(), members.configuration(), config),
             me: members.me(),
             incarnation: 0,
             limits,
@@ -237,7 +237,7 @@ impl RaftLog {
     /// that it has acknowledged.
     pub(crate) fn mark_if_unreadable(&mut self, turn: &mut Turn<'_>) {
         if std::mem::take(&mut self.is_unreadable) {
-            self.raft.set_mark(turn.now.mono, Mark::Lost, turn.rng);
+            self.raft.set_data_loss(turn.now.mono, DataLoss::Lost, turn.rng);
         }
     }
 
@@ -256,7 +256,7 @@ impl RaftLog {
         let snapshot =
             self.raft.snapshot(self.committed().index).expect("an entry stays until it is applied");
         let head = Head { version: self.committed_version(), import: self.import(), snapshot };
-        let id = self.with_committed(tables, Tables::begin_image);
+        let id = self.with_committed(tables, Tables::begin_snapshot);
         SnapshotWriter::new(head, self.slices_of(id, tables))
     }
 
@@ -266,17 +266,17 @@ impl RaftLog {
         &mut self,
         slots: Slots,
         tables: &mut Tables,
-    ) -> (Slices, Option<Arc<Layout>>) {
+    ) -> (Slices, Option<Arc<ShardState>>) {
         // Narrow the snapshot before the uncommitted entries are reapplied, since applying them hands it the old
         // records of their keys.
-        let (id, layout) = self.with_committed(tables, |tables| {
-            let id = tables.begin_image();
-            (id, tables.narrow_image(id, slots))
+        let (id, shard_state) = self.with_committed(tables, |tables| {
+            let id = tables.begin_snapshot();
+            (id, tables.narrow_snapshot(id, slots))
         });
-        (self.slices_of(id, tables), layout)
+        (self.slices_of(id, tables), shard_state)
     }
 
-    pub(super) fn slices_of(&self, id: ImageId, tables: &mut Tables) -> Slices {
+    pub(super) fn slices_of(&self, id: SnapshotId, tables: &mut Tables) -> Slices {
         Slices::new(id, self.limits.whole_value_max, tables)
     }
 }
@@ -370,8 +370,8 @@ impl RaftLog {
 
     /// Proposes a configuration, but only once the initial import is done, since the old tables that it merges are
     /// those of the current members.
-    pub(crate) fn propose_configuration(&mut self, map: &Map) {
-        if self.import().is_done() && self.raft.propose_map(map).is_ok() {
+    pub(crate) fn propose_configuration(&mut self, configuration: &Configuration) {
+        if self.import().is_done() && self.raft.propose_configuration(configuration).is_ok() {
             reached(Hook::MapProposed);
         }
     }

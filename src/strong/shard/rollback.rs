@@ -1,6 +1,6 @@
 //! What a node knows about whether its shard's log was rolled back to an earlier state (S11).
 
-use base::shards::{Layout, ShardId};
+use base::shards::{ShardId, ShardState};
 use raft::TERMS_SKIPPED;
 
 /// Why a shard does not serve its slots.
@@ -52,6 +52,6 @@ impl Rollback {
 }
 
 /// Returns the shard state that a leader logs to tell its members that their log was rolled back.
-pub fn unverified(layout: Layout) -> Layout {
-    Layout { lift: layout.lift.saturating_add(TERMS_SKIPPED), ..layout }
+pub fn unverified(shard_state: ShardState) -> ShardState {
+    ShardState { lift: shard_state.lift.saturating_add(TERMS_SKIPPED), ..shard_state }
 }

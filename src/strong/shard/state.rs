@@ -1,4 +1,4 @@
-//! The shard state (`Layout`) as the log has it, and whether this shard may serve by it.
+//! The shard state (`ShardState`) as the log has it, and whether this shard may serve by it.
 //!
 //! A shard whose log may have been rolled back serves nothing until it has compared its state with the other shards
 //! (S11). All members can tell this from the log itself: the state is *unverified* if the shard's versions have jumped
@@ -14,17 +14,17 @@ use crate::{pubsub::backlog::Backlog, replication::raft_log::RaftLog, turn::Turn
 use base::{
     probe::{Mutant, planted},
     record::Version,
-    shards::{Layout, ShardId},
+    shards::{ShardId, ShardState},
 };
 use data::store::strong::Tables;
-use raft::{Mark, TERMS_SKIPPED, Term};
+use raft::{DataLoss, TERMS_SKIPPED, Term};
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::Arc,
 };
 
 /// A shard state, with the version of the change that has logged it.
-type Logged = (Version, Arc<Layout>);
+type Logged = (Version, Arc<ShardState>);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Shard {
@@ -56,14 +56,14 @@ pub(crate) struct Shard {
 
 impl Shard {
     #[inline]
-    pub(crate) fn committed_layout(&self) -> Option<&Arc<Layout>> {
-        self.committed.as_ref().map(|(_, layout)| layout)
+    pub(crate) fn committed_shard_state(&self) -> Option<&Arc<ShardState>> {
+        self.committed.as_ref().map(|(_, shard_state)| shard_state)
     }
 
     /// Whether the committed state is that of one shard among several.
     #[inline]
     pub(crate) fn is_one_of_several(&self) -> bool {
-        self.committed_layout().is_some_and(|layout| layout.is_sharded())
+        self.committed_shard_state().is_some_and(|shard_state| shard_state.is_sharded())
     }
 
     /// Returns the error for writes that add data, if this leader is full. An origin node can't see that. A member can,
@@ -88,11 +88,11 @@ impl Shard {
 
     /// Whether the last shard state in the log may have been rolled back.
     pub(crate) fn is_unverified(log: &RaftLog, tables: &Tables) -> bool {
-        tables.logged_layout().is_some_and(|logged| has_jumped_since(logged, log))
+        tables.logged_shard_state().is_some_and(|logged| has_jumped_since(logged, log))
     }
 
     pub(crate) fn certainty(&self, log: &RaftLog, tables: &Tables) -> Certainty {
-        let synced = self.synced_in.zip(tables.logged_layout());
+        let synced = self.synced_in.zip(tables.logged_shard_state());
         match synced.and_then(|(term, logged)| age(logged, term, log)) {
             _ if !Self::is_unverified(log, tables) => Certainty::Verified,
             Some(..TERMS_SKIPPED) => Certainty::Synced,
@@ -101,24 +101,26 @@ impl Shard {
     }
 
     /// Whether this node leads and takes writes, and its log contains no uncommitted shard state.
-    pub(crate) fn has_committed_layout(log: &RaftLog, tables: &Tables) -> bool {
+    pub(crate) fn has_committed_shard_state(log: &RaftLog, tables: &Tables) -> bool {
         log.writing_mode().is_some()
-            && tables.logged_layout().is_none_or(|(version, _)| *version <= log.committed_version())
+            && tables
+                .logged_shard_state()
+                .is_none_or(|(version, _)| *version <= log.committed_version())
     }
 
-    pub(crate) fn may_change_layout(log: &RaftLog, tables: &Tables) -> bool {
-        Self::has_committed_layout(log, tables) && !Self::is_unverified(log, tables)
+    pub(crate) fn may_change_shard_state(log: &RaftLog, tables: &Tables) -> bool {
+        Self::has_committed_shard_state(log, tables) && !Self::is_unverified(log, tables)
     }
 
     /// Catches up with the committed entries, before Raft drops them from memory. Returns whether a new shard state is
     /// committed.
     pub(crate) fn follow(&mut self, log: &RaftLog, tables: &Tables) -> bool {
-        if tables.layout().is_none() && self.committed.is_none() && log.is_whole() {
+        if tables.shard_state().is_none() && self.committed.is_none() && log.is_whole() {
             self.backlog.pass(log.committed().index);
         } else {
             self.backlog.follow(log.now, &log.raft, log.committed().index);
         }
-        let newer = tables.logged_layout().filter(|(version, _)| {
+        let newer = tables.logged_shard_state().filter(|(version, _)| {
             // A follower's tables contain only committed changes, also while they load a snapshot.
             let is_committed = *version <= log.committed_version() || !log.is_whole();
             is_committed && self.committed.as_ref().is_none_or(|(known, _)| known != version)
@@ -127,11 +129,11 @@ impl Shard {
             self.committed = newer.cloned();
         }
         // Databases 1 and 2 use the committed shard state, so they wait for it.
-        let is_awaited = tables.layout().is_some_and(|layout| match &self.committed {
+        let is_awaited = tables.shard_state().is_some_and(|shard_state| match &self.committed {
             // This node is about to take part in the election that makes the versions jump.
-            _ if log.raft.promise().mark == Mark::Accepted => true,
+            _ if log.raft.promise().data_loss == DataLoss::Accepted => true,
             Some(committed) => has_jumped_since(committed, log),
-            None => layout.is_sharded(),
+            None => shard_state.is_sharded(),
         });
         self.was_unverified = Self::is_unverified(log, tables);
         self.is_held = self.was_unverified || is_awaited || self.is_forgotten;
@@ -140,13 +142,13 @@ impl Shard {
 }
 
 /// Adds a new shard state to a leader's next entry.
-pub(crate) fn log_layout(turn: &mut Turn<'_>, log: &mut RaftLog, layout: &Layout) {
-    log.change_silently(turn, |tx| tx.set_layout(layout));
+pub(crate) fn log_shard_state(turn: &mut Turn<'_>, log: &mut RaftLog, shard_state: &ShardState) {
+    log.change_silently(turn, |tx| tx.set_shard_state(shard_state));
 }
 
 /// Returns the high half of the versions that this leader assigns.
 pub(crate) fn high_version(log: &RaftLog, tables: &Tables) -> u64 {
-    let lift = tables.layout().map_or(0, |layout| layout.lift);
+    let lift = tables.shard_state().map_or(0, |shard_state| shard_state.lift);
     high_half(log.floor(log.raft.term())).saturating_add(lift)
 }
 
@@ -155,8 +157,8 @@ fn has_jumped_since(logged: &Logged, log: &RaftLog) -> bool {
 }
 
 /// Returns by how much the high half of the versions in `term` exceeds that of the shard state's version.
-fn age((version, layout): &Logged, term: Term, log: &RaftLog) -> Option<u64> {
-    high_half(log.floor(term)).saturating_add(layout.lift).checked_sub(high_half(*version))
+fn age((version, shard_state): &Logged, term: Term, log: &RaftLog) -> Option<u64> {
+    high_half(log.floor(term)).saturating_add(shard_state.lift).checked_sub(high_half(*version))
 }
 
 const fn high_half(version: Version) -> u64 {

@@ -8,7 +8,7 @@ use quorate_disk::{MemoryDisk, open};
 /// Returns the owner of the directory in all tests.
 pub(super) fn home() -> Home {
     let members = vec!["localhost:9000".to_owned(), "localhost:9001".to_owned()];
-    Home { cluster: 0xc1, node: NodeId(1), slots: 8, map: None, members }
+    Home { cluster: 0xc1, node: NodeId(1), slots: 8, configuration: None, members }
 }
 
 /// Encodes entry `number` as written by `incarnation`.

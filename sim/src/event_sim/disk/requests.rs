@@ -1,6 +1,6 @@
 //! The requests that are queued for a simulated disk.
 
-use base::members::Map;
+use base::members::Configuration;
 use log::Batch;
 use node::LogRead;
 
@@ -19,7 +19,7 @@ pub(super) enum Part {
     End,
     Format(log::Format),
     Recovered,
-    Map(Map),
+    Configuration(Configuration),
     Incarnation(u64),
     ReadLog(LogRead),
 }

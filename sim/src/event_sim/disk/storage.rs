@@ -1,9 +1,9 @@
 //! Implements `Storage` for the simulated disk: the requests that a node makes during a turn.
 
-use base::members::Map;
+use base::members::Configuration;
 
 use node::{
-    Append, ImagePart, LogRead,
+    Append, CheckpointPart, LogRead,
     turn::{Appended, Storage},
 };
 
@@ -35,16 +35,16 @@ impl Storage for Drive {
         Appended::UnderWay
     }
 
-    fn has_image_room(&self) -> bool {
+    fn has_checkpoint_room(&self) -> bool {
         self.parts.len() < PARTS_MAX
     }
 
-    fn write_image(&mut self, part: ImagePart<'_>) {
+    fn write_snapshot(&mut self, part: CheckpointPart<'_>) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(match part {
-            ImagePart::Begin { .. } => Part::Begin,
-            ImagePart::Entries(entries) => Part::Entries(entries.to_vec()),
-            ImagePart::End => Part::End,
+            CheckpointPart::Begin { .. } => Part::Begin,
+            CheckpointPart::Entries(entries) => Part::Entries(entries.to_vec()),
+            CheckpointPart::End => Part::End,
         });
     }
 
@@ -62,9 +62,9 @@ impl Storage for Drive {
         self.unmerged.extend_from_slice(commands);
     }
 
-    fn save_map(&mut self, map: &Map) {
+    fn save_configuration(&mut self, configuration: &Configuration) {
         self.asked.1 |= self.parts.is_empty();
-        self.parts.push_back(Part::Map(map.clone()));
+        self.parts.push_back(Part::Configuration(configuration.clone()));
     }
 
     fn read_log(&mut self, read: LogRead) -> bool {

@@ -4,10 +4,10 @@ use super::{hosts, is_quorum};
 use crate::{
     event_sim::World,
     history::{Entry, Outcome},
-    oracle::{Failure, Kind, majority_evidence::Voters, maps, orderly_stop},
+    oracle::{Failure, Kind, configurations, majority_evidence::Voters, orderly_stop},
 };
 use base::{
-    members::{Intent, Map, Stage},
+    members::{Configuration, Intent, Stage},
     probe::{
         Hook,
         claims::{Claim, Says},
@@ -30,22 +30,23 @@ impl World<'_> {
         if epoch >= sent_epoch || self.hosts[id].has_lost() {
             return Ok(());
         }
-        Err(maps::failure(&format!(
+        Err(configurations::failure(&format!(
             "n{id} is back in epoch {epoch}, and has sent messages in {sent_epoch}"
         )))
     }
 
     /// Returns the configuration that a node had during all of its last turn. Returns `None` if that turn changed it,
     /// or if it is the initial configuration.
-    fn map_of_turn(&self, id: usize) -> Option<&Map> {
-        let map = self.node(id)?.map();
-        (!map.is_first() && !self.membership.machines[id].has_adopted).then_some(map)
+    fn configuration_of_turn(&self, id: usize) -> Option<&Configuration> {
+        let configuration = self.node(id)?.configuration();
+        (!configuration.is_first() && !self.membership.machines[id].has_adopted)
+            .then_some(configuration)
     }
 
     /// Whether a node can have answered under this configuration.
-    fn has_sent_under(&self, id: usize, map: &Map) -> bool {
+    fn has_sent_under(&self, id: usize, configuration: &Configuration) -> bool {
         let machine = self.membership.machines.get(id);
-        machine.is_some_and(|machine| machine.sent_epoch.max(machine.epoch) >= map.epoch)
+        machine.is_some_and(|machine| machine.sent_epoch.max(machine.epoch) >= configuration.epoch)
     }
 
     /// Checks that the answers counted for a write or read come from a quorum, and were given under the node's
@@ -55,16 +56,20 @@ impl World<'_> {
         id: usize,
         claim: &Claim,
     ) -> Result<(), Failure> {
-        let (Says::HeldBy(votes), Some(map)) = (claim.says, self.map_of_turn(id)) else {
+        let (Says::HeldBy(votes), Some(configuration)) =
+            (claim.says, self.configuration_of_turn(id))
+        else {
             return Ok(());
         };
         let counts = |other: usize| votes >> other & 1 == 1;
         let mut counted = (0..self.hosts.len()).filter(|other| counts(*other));
-        if is_quorum(map, counts) && counted.all(|other| self.has_sent_under(other, map)) {
+        if is_quorum(configuration, counts)
+            && counted.all(|other| self.has_sent_under(other, configuration))
+        {
             return Ok(());
         }
-        let (db, epoch) = (claim.db, map.epoch);
-        Err(maps::failure(&format!(
+        let (db, epoch) = (claim.db, configuration.epoch);
+        Err(configurations::failure(&format!(
             "n{id} counted {votes:#b} in database {db}, no quorum that has epoch {epoch}"
         )))
     }
@@ -76,24 +81,29 @@ impl World<'_> {
         id: usize,
         hook: Hook,
     ) -> Result<(), Failure> {
-        let Some(map) = self.map_of_turn(id) else { return Ok(()) };
+        let Some(configuration) = self.configuration_of_turn(id) else { return Ok(()) };
 
-        let has_shown =
-            |other| other == id || self.membership.passes.get(&(other, id)) >= Some(&map.epoch);
-        let mut all = map.members.iter().map(|member| member.id.index());
+        let has_shown = |other| {
+            other == id || self.membership.passes.get(&(other, id)) >= Some(&configuration.epoch)
+        };
+        let mut all = configuration.members.iter().map(|member| member.id.index());
         let are_enough = hook != Hook::WatermarkRaised || all.all(has_shown);
         if are_enough {
             return Ok(());
         }
-        Err(maps::failure(&format!(
+        Err(configurations::failure(&format!(
             "n{id} passed {} on too few answers of epoch {}",
             hook.name(),
-            map.epoch
+            configuration.epoch
         )))
     }
 
     /// Checks that a majority of the new voters has the values that a leaving member has written in database 2 (M7).
-    fn check_handed_over(&self, before: &Map, map: &Map) -> Result<(), Failure> {
+    fn check_handed_over(
+        &self,
+        before: &Configuration,
+        configuration: &Configuration,
+    ) -> Result<(), Failure> {
         let lacks = |node: &Node, record: &Record<'_>| {
             let held = node.store().get(record.db, record.key).map(|held| held.version);
             held.max(Some(node.store().flushed(record.db))) < Some(record.version)
@@ -105,9 +115,10 @@ impl World<'_> {
                 .flat_map(|node| node.store().records(Db::EVENTUAL));
             let lasting = records.filter(|own| own.value.is_some() && own.expires_at_ms.is_none());
             for own in lasting.filter(|record| record.version.node() == id) {
-                if !is_quorum(map, |other| !self.node(other).is_some_and(|node| lacks(node, &own)))
-                {
-                    return Err(maps::failure(&format!(
+                if !is_quorum(configuration, |other| {
+                    !self.node(other).is_some_and(|node| lacks(node, &own))
+                }) {
+                    return Err(configurations::failure(&format!(
                         "{id} leaves, and no majority has its {}",
                         own.version
                     )));
@@ -117,30 +128,37 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Records and checks the step from the configuration `before` to `map`, when the first node has adopted `map`.
-    pub(super) fn check_step(&mut self, before: &Map, map: &Map) -> Result<(), Failure> {
+    /// Records and checks the step from the configuration `before` to `configuration`, when the first node has adopted
+    /// `configuration`.
+    pub(super) fn check_step(
+        &mut self,
+        before: &Configuration,
+        configuration: &Configuration,
+    ) -> Result<(), Failure> {
         for member in &before.members {
             let Some(machine) = self.membership.machines.get_mut(member.id.index()) else {
                 continue;
             };
-            match map.get(member.id) {
+            match configuration.get(member.id) {
                 Some(member) if member.stays() => {}
                 Some(_) => _ = machine.leaves_us.get_or_insert(self.net.now_us),
                 None => machine.is_dropped = member.intent == Intent::Dead,
             }
         }
-        match map.stage {
+        match configuration.stage {
             Stage::Rescued => {
                 self.lost = true;
                 self.disaster_loss.on_loss(0);
                 self.majority_evidence.forget();
             }
-            Stage::Steady if before.stage == Stage::Joint && *map == before.advanced() => {
+            Stage::Steady
+                if before.stage == Stage::Joint && *configuration == before.advanced() =>
+            {
                 let mut stores = self.stores(Node::votes);
                 stores.retain(|(id, _)| hosts(before.those(|_| true)).contains(id));
-                self.majority_evidence.on_voting(Voters::under(map, &stores))?;
+                self.majority_evidence.on_voting(Voters::under(configuration, &stores))?;
 
-                self.check_handed_over(before, map)?;
+                self.check_handed_over(before, configuration)?;
             }
             Stage::Joint | Stage::Steady => {}
         }

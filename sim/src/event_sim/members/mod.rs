@@ -9,11 +9,11 @@ use super::World;
 use crate::{
     case::{Case, FaultClass},
     chance::Chance,
-    node_config::{FIRST_PORT, address, first_map, founder},
-    oracle::maps::Maps,
+    node_config::{FIRST_PORT, address, first_configuration, founder},
+    oracle::configurations::Configurations,
 };
 use base::{
-    members::{Map, Member, MemberAddress, Members, Stage},
+    members::{Configuration, Member, MemberAddress, Members, Stage},
     record::NodeId,
 };
 use log::Home;
@@ -27,7 +27,7 @@ mod operator;
 const MOVED_PORT: u16 = FIRST_PORT + 500;
 
 pub(super) struct Membership {
-    pub(super) maps: Maps,
+    pub(super) configurations: Configurations,
     machines: Vec<Machine>,
     commands: Vec<OperatorCommand>,
     /// For each (sender, receiver), the sender's epoch when its last repair pass began.
@@ -59,13 +59,13 @@ struct Machine {
 
 impl Membership {
     pub(super) fn new(case: &Case) -> Self {
-        let first = first_map(case, 0);
+        let first = first_configuration(case, 0);
         let mut machines = vec![Machine::default(); case.config.nodes];
         for (machine, member) in machines.iter_mut().zip(&first.members) {
             machine.address = Some(member.address.clone());
         }
         let mut membership = Self {
-            maps: Maps::new(first),
+            configurations: Configurations::new(first),
             machines,
             commands: Vec::new(),
             passes: BTreeMap::new(),
@@ -87,7 +87,7 @@ impl Membership {
     }
 
     pub(super) fn is_member(&self, id: usize) -> bool {
-        self.maps.newest().get(NodeId(id as u16)).is_some()
+        self.configurations.newest().get(NodeId(id as u16)).is_some()
     }
 
     pub(super) fn on_pass(&mut self, from: usize, to: usize) {
@@ -101,7 +101,8 @@ impl Membership {
     /// Whether the node has adopted a rescue configuration in the turn that is being checked, and so has given up its
     /// data as lost.
     pub(super) fn is_rescued_now(&self, id: usize, node: &Node) -> bool {
-        node.map().stage == Stage::Rescued && self.machines[id].epoch != node.map().epoch
+        node.configuration().stage == Stage::Rescued
+            && self.machines[id].epoch != node.configuration().epoch
     }
 
     /// Returns the machine that listens at an address. Only the port counts, so a machine has several addresses.
@@ -118,8 +119,8 @@ impl Membership {
 
     /// Returns the voters of the newest configuration, and the members that stay.
     pub(super) fn sides(&self) -> [Vec<usize>; 2] {
-        let map = self.maps.newest();
-        [hosts(map.voters()), hosts(map.those(Member::stays))]
+        let configuration = self.configurations.newest();
+        [hosts(configuration.voters()), hosts(configuration.those(Member::stays))]
     }
 }
 
@@ -128,8 +129,8 @@ pub(super) fn hosts(ids: impl Iterator<Item = NodeId>) -> Vec<usize> {
 }
 
 /// Whether the hosts for which `counts` is true are a quorum under this configuration.
-fn is_quorum(map: &Map, counts: impl Fn(usize) -> bool) -> bool {
-    let sides = [hosts(map.voters()), hosts(map.candidates())];
+fn is_quorum(configuration: &Configuration, counts: impl Fn(usize) -> bool) -> bool {
+    let sides = [hosts(configuration.voters()), hosts(configuration.candidates())];
     sides.iter().all(|side| side.iter().filter(|id| counts(**id)).count() > side.len() / 2)
 }
 
@@ -144,7 +145,7 @@ impl World<'_> {
 
     /// Returns the running nodes that the newest configuration lists.
     pub(super) fn members(&self) -> impl Iterator<Item = (usize, &Node)> {
-        let ids = self.membership.maps.newest().those(|_| true).map(NodeId::index);
+        let ids = self.membership.configurations.newest().those(|_| true).map(NodeId::index);
         ids.filter_map(|id| Some((id, self.node(id)?)))
     }
 
@@ -153,18 +154,18 @@ impl World<'_> {
     pub(super) fn members_at_start(&mut self, id: usize) -> Option<Members> {
         if let Some(initial) = &self.membership.machines[id].initial {
             return match Home::read(&mut self.hosts[id].drive.copy()) {
-                Some(home) => Members::of(home.last_map()?, home.node),
+                Some(home) => Members::of(home.last_configuration()?, home.node),
                 None => Some(initial.clone()),
             };
         }
-        let (me, first) = (NodeId(id as u16), self.membership.maps.first().clone());
+        let (me, first) = (NodeId(id as u16), self.membership.configurations.first().clone());
         if !self.case.changes_members() {
             return Members::of(first, me);
         }
         let Machine { address, has_moved, .. } = self.membership.machines[id].clone();
         let own = address?;
         if let Some(home) = Home::read(&mut self.hosts[id].drive.copy()) {
-            let Some(mut members) = Members::of(home.last_map()?, me) else {
+            let Some(mut members) = Members::of(home.last_configuration()?, me) else {
                 self.scrap(id);
                 return None;
             };
@@ -182,16 +183,19 @@ impl World<'_> {
         }
         let mut chance = Chance::new(self.case.seed, "join", self.hosts[id].incarnation);
         // A node that was given no peers would found another cluster.
-        let by_list = self.membership.maps.newest().is_first()
+        let by_list = self.membership.configurations.newest().is_first()
             || (first.members.len() > 1 && chance.percent(50));
-        let mut maps: Vec<&Map> = self.members().map(|(_, node)| node.map()).collect();
-        let asked = chance.below(maps.len().max(1) as u64) as usize;
-        maps.rotate_left(asked);
-        let mut maps = by_list.then_some(&first).into_iter().chain(maps);
-        let listing = maps.find(|map| map.at(&own).is_some_and(|member| member.id == me)).cloned();
+        let mut configurations: Vec<&Configuration> =
+            self.members().map(|(_, node)| node.configuration()).collect();
+        let asked = chance.below(configurations.len().max(1) as u64) as usize;
+        configurations.rotate_left(asked);
+        let mut configurations = by_list.then_some(&first).into_iter().chain(configurations);
+        let listing = configurations
+            .find(|configuration| configuration.at(&own).is_some_and(|member| member.id == me))
+            .cloned();
         if listing.is_none() {
             // Only a node with a data directory can move. Without one, it goes back to its listed address.
-            let listed = self.members().find_map(|(_, node)| node.map().get(me));
+            let listed = self.members().find_map(|(_, node)| node.configuration().get(me));
             let listed = listed.map_or(&own, |member| &member.address).clone();
             if self.membership.host_at(&listed).is_none() {
                 self.membership.machines[id].address = Some(listed);
@@ -203,9 +207,9 @@ impl World<'_> {
 
     /// Tracks and checks a node's configuration after a turn. `has_sent` is whether the node sent anything to a peer in
     /// that turn.
-    pub(super) fn follow_map(&mut self, id: usize, has_sent: bool) {
+    pub(super) fn follow_configuration(&mut self, id: usize, has_sent: bool) {
         let Some(node) = self.hosts[id].node.as_deref() else { return };
-        let (machine, epoch) = (&mut self.membership.machines[id], node.map().epoch);
+        let (machine, epoch) = (&mut self.membership.machines[id], node.configuration().epoch);
         machine.since_us.get_or_insert(self.net.now_us);
         machine.sent_epoch = machine.sent_epoch.max(if has_sent { epoch } else { 0 });
         machine.has_adopted = std::mem::replace(&mut machine.epoch, epoch) != epoch;
@@ -215,22 +219,27 @@ impl World<'_> {
         if !machine.has_adopted {
             return;
         }
-        if node.watermark().is_none() && !node.map().is_first() {
+        if node.watermark().is_none() && !node.configuration().is_first() {
             // The node may have dropped records from removed nodes, which is allowed only while it has no watermark.
             self.version_monotonicity.look(id, self.hosts[id].incarnation, node.store(), None);
         }
-        let (map, before) = (node.map().clone(), self.membership.maps.newest().clone());
-        let judged = self.membership.maps.note(id, &map).and_then(|()| self.check_sent_epoch(id));
+        let (configuration, before) =
+            (node.configuration().clone(), self.membership.configurations.newest().clone());
+        let judged = self
+            .membership
+            .configurations
+            .note(id, &configuration)
+            .and_then(|()| self.check_sent_epoch(id));
         self.note_claim(judged);
         if epoch > before.epoch {
-            self.provide_machines(&before, &map);
-            let judged = self.check_step(&before, &map);
+            self.provide_machines(&before, &configuration);
+            let judged = self.check_step(&before, &configuration);
             self.note_claim(judged);
         }
     }
 
-    fn provide_machines(&mut self, before: &Map, map: &Map) {
-        for member in map.members.iter().filter(|member| member.id.0 >= before.next_id) {
+    fn provide_machines(&mut self, before: &Configuration, configuration: &Configuration) {
+        for member in configuration.members.iter().filter(|member| member.id.0 >= before.next_id) {
             self.membership
                 .host_at(&member.address)
                 .into_iter()

@@ -1,7 +1,7 @@
 //! The simulated operator, who issues the commands of a case and, at the end of the run, deals with lost machines as
 //! the documentation prescribes.
 
-use base::members::{Intent, Map, Stage};
+use base::members::{Configuration, Intent, Stage};
 use node::{Addresses, Node, Origin};
 
 use super::{hosts, is_quorum};
@@ -73,7 +73,7 @@ impl World<'_> {
             let now_ms = self.net.now_us / 1000;
             let is_idle = self.membership.commands.iter().all(|command| command.attempt.is_none());
             if is_idle && self.is_complete() {
-                return Ok(hosts(self.membership.maps.newest().voters()));
+                return Ok(hosts(self.membership.configurations.newest().voters()));
             }
             // Allow twice the time: a change compares all data under two configurations, and another change may follow
             // to remove dead members.
@@ -81,58 +81,75 @@ impl World<'_> {
                 return Err(self.incomplete().after(now_ms - quiet_ms));
             }
             let running = (0..self.hosts.len()).filter_map(|id| self.node(id));
-            let known = running.map(Node::map).max_by_key(|map| map.epoch);
-            let Some(map) = known.filter(|_| is_idle && now_ms > helped_ms + pause_ms).cloned()
+            let known =
+                running.map(Node::configuration).max_by_key(|configuration| configuration.epoch);
+            let Some(configuration) =
+                known.filter(|_| is_idle && now_ms > helped_ms + pause_ms).cloned()
             else {
                 continue;
             };
             helped_ms = now_ms;
             self.answer_seeds();
-            if self.has_quorum(&map) {
+            if self.has_quorum(&configuration) {
                 quorate_ms = now_ms;
-                self.remove_dead(&map);
+                self.remove_dead(&configuration);
             } else if now_ms > quorate_ms + settle_ms / 4 {
                 quorate_ms = now_ms;
-                self.restore_quorum(&map);
+                self.restore_quorum(&configuration);
             }
         }
     }
 
-    /// Whether a quorum votes under `map`, and under every later configuration in a member's log, since Raft uses a
-    /// configuration before it is committed.
+    /// Whether a quorum votes under `configuration`, and under every later configuration in a member's log, since Raft
+    /// uses a configuration before it is committed.
     ///
     /// The election after a disaster recovery start needs all voters. If one is lost before that election, the others
     /// are not a quorum.
-    fn has_quorum(&self, map: &Map) -> bool {
-        let is_whole = map.voters().all(|id| self.membership.exists(id.index()));
+    fn has_quorum(&self, configuration: &Configuration) -> bool {
+        let is_whole = configuration.voters().all(|id| self.membership.exists(id.index()));
         let counts = if is_whole { Node::votes } else { votes_everywhere };
-        let logged = self.members().map(|(_, node)| node.raft().map());
-        let mut maps = logged.filter(|logged| logged.epoch > map.epoch).chain([map]);
-        maps.all(|map| is_quorum(map, |id| self.node(id).is_some_and(counts)))
+        let logged = self.members().map(|(_, node)| node.raft().configuration());
+        let mut configurations =
+            logged.filter(|logged| logged.epoch > configuration.epoch).chain([configuration]);
+        configurations
+            .all(|configuration| is_quorum(configuration, |id| self.node(id).is_some_and(counts)))
     }
 
     /// Gives the newest configuration to nodes that have moved and are behind. Such a node was started with `--join`
     /// and the members' addresses, and queries them while it reaches no peer.
     fn answer_seeds(&mut self) {
-        let maps = self.members().map(|(_, node)| node.map());
-        let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
-        for id in hosts(map.those(|_| true)) {
-            let is_behind = self.node(id).is_some_and(|node| node.map().epoch < map.epoch);
+        let configurations = self.members().map(|(_, node)| node.configuration());
+        let Some(configuration) =
+            configurations.max_by_key(|configuration| configuration.epoch).cloned()
+        else {
+            return;
+        };
+        for id in hosts(configuration.those(|_| true)) {
+            let is_behind =
+                self.node(id).is_some_and(|node| node.configuration().epoch < configuration.epoch);
             if is_behind && self.membership.machines[id].has_moved && !self.hosts[id].paused {
                 let now = self.now(id);
-                self.hosts[id].node.iter_mut().for_each(|node| node.handle_map(now, map.clone()));
+                self.hosts[id]
+                    .node
+                    .iter_mut()
+                    .for_each(|node| node.handle_configuration(now, configuration.clone()));
                 self.turn(id);
             }
         }
     }
 
     fn is_complete(&self) -> bool {
-        let map = self.membership.maps.newest();
+        let configuration = self.membership.configurations.newest();
         // A configuration in a log may still be committed, even if the command that proposed it has given up.
-        let has_it = |node: &Node| node.map() == map && node.raft().map() == map;
+        let has_it = |node: &Node| {
+            node.configuration() == configuration && node.raft().configuration() == configuration
+        };
         let rests = |node: &Node| has_it(node) && node.votes() && !node.claims().works_on_members();
-        let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
-        (map.stage == Stage::Steady && !map.is_changing() && self.removed_but_running().is_none())
+        let mut members =
+            configuration.members.iter().map(|member| (member.id.index(), &member.address));
+        (configuration.stage == Stage::Steady
+            && !configuration.is_changing()
+            && self.removed_but_running().is_none())
             && members.all(|(id, address)| {
                 self.node(id).is_some_and(rests) && self.membership.host_at(address) == Some(id)
             })
@@ -148,21 +165,23 @@ impl World<'_> {
             .find(|id| !self.membership.is_member(*id) && self.node(*id).is_some_and(finds_member))
     }
 
-    fn remove_dead(&mut self, map: &Map) {
+    fn remove_dead(&mut self, configuration: &Configuration) {
         let exists = |id: usize| self.membership.exists(id);
-        let gone = map.those(|member| member.intent != Intent::Dead && !exists(member.id.index()));
+        let gone = configuration
+            .those(|member| member.intent != Intent::Dead && !exists(member.id.index()));
         let (gone, number) = (hosts(gone), self.membership.commands.len());
         let Some(node) = gone.iter().copied().cycle().nth(number) else { return };
-        let stay = hosts(map.those(|member| member.stays() && member.id.index() != node));
+        let stay = hosts(configuration.those(|member| member.stays() && member.id.index() != node));
         let are_enough = stay.iter().filter(|id| exists(**id)).count() > stay.len() / 2;
         let command = if are_enough { Command::Remove { node, dead: true } } else { Command::Stop };
         self.command(number, command.to_string(), 0);
     }
 
     /// Performs a rescue or a disaster recovery start, if the faults explain why no quorum votes.
-    fn restore_quorum(&mut self, map: &Map) {
-        let (alive, gone): (Vec<usize>, Vec<usize>) =
-            hosts(map.those(|_| true)).into_iter().partition(|id| self.membership.exists(*id));
+    fn restore_quorum(&mut self, configuration: &Configuration) {
+        let (alive, gone): (Vec<usize>, Vec<usize>) = hosts(configuration.those(|_| true))
+            .into_iter()
+            .partition(|id| self.membership.exists(*id));
         let has_fired = |class: FaultClass| self.fired[class as usize] > 0;
         if !(self.lost || has_fired(FaultClass::Death) || has_fired(FaultClass::ColdRestart)) {
             return;
@@ -179,14 +198,18 @@ impl World<'_> {
     }
 
     fn incomplete(&self) -> Failure {
-        let map = self.membership.maps.newest();
-        let mut detail = format!("epoch {} is {:?}:", map.epoch, map.stage);
-        for member in &map.members {
+        let configuration = self.membership.configurations.newest();
+        let mut detail = format!("epoch {} is {:?}:", configuration.epoch, configuration.stage);
+        for member in &configuration.members {
             let state = self.node(member.id.index()).map_or_else(
                 || "is down".to_owned(),
                 |node| {
                     let votes = if node.votes() { "votes" } else { "does not vote" };
-                    format!("{votes} in {}, follows {:?}", node.map().epoch, node.raft().leader())
+                    format!(
+                        "{votes} in {}, follows {:?}",
+                        node.configuration().epoch,
+                        node.raft().leader()
+                    )
                 },
             );
             detail += &format!(" {} {} {state};", member.id, member.state());

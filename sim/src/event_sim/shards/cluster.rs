@@ -4,7 +4,7 @@ use std::{cell::Cell, fmt};
 
 use base::members::Members;
 use node::Node;
-use raft::Mark;
+use raft::DataLoss;
 
 use super::setup::MS;
 use crate::{
@@ -44,7 +44,7 @@ impl World<'_> {
     pub(super) fn is_intact(&self, node: usize) -> bool {
         let counts = |node: &Node| {
             node.votes()
-                && node.raft().promise().mark == Mark::None
+                && node.raft().promise().data_loss == DataLoss::None
                 && node.raft_applied().is_some()
         };
         self.hosts[self.case.cluster_of(node)].iter().all(|host| {

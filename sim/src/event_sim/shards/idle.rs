@@ -81,7 +81,7 @@ fn join(world: &mut World<'_>, clusters: usize) -> Result<(), Failure> {
             world.handle(event);
             observer.observe(world)?;
         }
-        let listed = observer.plan().map_or(1, |plan| plan.shards.len());
+        let listed = observer.assignment().map_or(1, |assignment| assignment.shards.len());
         if listed == clusters && observer.unsettled(world).is_none() {
             return world.advance(POLL_INTERVAL_MS);
         }

@@ -10,7 +10,7 @@ use super::{
 use crate::{case::Severity, chance::Chance, event_sim::World, oracle::Failure};
 use base::{
     record::{Db, Record},
-    shards::Layout,
+    shards::ShardState,
     slot::Slot,
 };
 use data::command::op::Answer;
@@ -151,7 +151,7 @@ impl<'a> LevelClient<'a> {
         let node = self.chance.pick(context.open);
         // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
         let is_of_first = |at: &Node| at.votes() && world.case.cluster_of(node).contains(&0);
-        let has_joined = |at: &Node| at.layout().is_some() || is_of_first(at);
+        let has_joined = |at: &Node| at.shard_state().is_some() || is_of_first(at);
         if !idle.is_empty() && world.node(node).is_some_and(has_joined) {
             self.ask(world, node, &idle);
         }
@@ -277,9 +277,9 @@ impl<'a> LevelClient<'a> {
             }
             _ => return Err("that does not fit"),
         };
-        let layout = world.node(session.connection.node).and_then(Node::layout);
+        let shard_state = world.node(session.connection.node).and_then(Node::shard_state);
         let may_lag =
-            !is_quorum && session.is_at_learner && !layout.is_some_and(Layout::is_sharded);
+            !is_quorum && session.is_at_learner && !shard_state.is_some_and(ShardState::is_sharded);
         if !may_lag && shown.is_some_and(|shown| !register.allows(shown, span)) {
             return Err("no write explains it");
         }
@@ -343,12 +343,12 @@ impl<'a> LevelClient<'a> {
 fn agreed<'w>(world: &'w World<'_>, first: usize, key: &[u8]) -> Option<Option<Record<'w>>> {
     let copy = |number: usize| {
         let node = world.node(number)?;
-        let (store, map) = (node.store(), node.map());
-        let serves = match node.layout() {
+        let (store, configuration) = (node.store(), node.configuration());
+        let serves = match node.shard_state() {
             Some(own) => own.holding.levels.serves(own.me, Slot::of(key, store.slots()).0),
-            None => first == 0 && store.strong.layout().is_none(),
+            None => first == 0 && store.strong.shard_state().is_none(),
         };
-        let is_member = node.votes() && !node.is_removed() && !map.is_changing();
+        let is_member = node.votes() && !node.is_removed() && !configuration.is_changing();
         let copy = (store.get(Db::EVENTUAL, key), store.flushed(Db::EVENTUAL));
         (serves && is_member && node.is_durable()).then_some(copy)
     };

@@ -2,7 +2,7 @@
 //! of the old one, at another address.
 
 use base::{
-    members::{Map, MemberAddress, Members},
+    members::{Configuration, MemberAddress, Members},
     record::NodeId,
 };
 use node::Node;
@@ -122,18 +122,27 @@ impl<'a> Replacements<'a> {
         self.polls_at = now + POLL_INTERVAL;
         let (node, id, successor) = (current.node, current.id, current.successor.clone());
         let others = Vec::from_iter(world.case.cluster_of(node).filter(|at| *at != node));
-        let maps = others.iter().filter_map(|at| world.node(*at)).map(Node::map);
-        let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
+        let configurations =
+            others.iter().filter_map(|at| world.node(*at)).map(Node::configuration);
+        let Some(configuration) =
+            configurations.max_by_key(|configuration| configuration.epoch).cloned()
+        else {
+            return;
+        };
         let asked = self.chance.pick(&others);
         match current.stage {
-            Stage::Removing if map.get(id).is_none() => current.stage = Stage::Removed(now),
+            Stage::Removing if configuration.get(id).is_none() => {
+                current.stage = Stage::Removed(now)
+            }
             Stage::Removing => current.ask(world, asked, &format!("MEMBERS REMOVE {}", id.0)),
             Stage::Removed(since) if world.node(node).is_none() || since + STOP_TIMEOUT <= now => {
                 world.scrap(node);
                 current.stage = Stage::Adding;
                 current.retries_at = 0;
             }
-            Stage::Adding if let Some(members) = Members::joining(map.clone(), &successor) => {
+            Stage::Adding
+                if let Some(members) = Members::joining(configuration.clone(), &successor) =>
+            {
                 world.log(format_args!("n{node} joins at {successor}"));
                 world.install(node, members);
                 current.stage = Stage::Joining;
@@ -142,7 +151,7 @@ impl<'a> Replacements<'a> {
                 current.ask(world, asked, &format!("MEMBERS REPLACE {} {successor} DEAD", id.0));
             }
             Stage::Adding => current.ask(world, asked, &format!("MEMBERS ADD {successor}")),
-            Stage::Joining if is_complete(world, node, &map) => {
+            Stage::Joining if is_complete(world, node, &configuration) => {
                 world.log(format_args!("n{node} is replaced"));
                 faults.end_replacement(now);
                 self.current = None;
@@ -172,9 +181,10 @@ impl Replacement {
     }
 }
 
-/// Returns whether all members of this node's cluster vote and use the configuration `map`, and no change is in
-/// progress in it.
-fn is_complete(world: &World<'_>, node: usize, map: &Map) -> bool {
-    let follows = |at: &Node| at.votes() && at.map().epoch == map.epoch;
-    !map.is_changing() && world.case.cluster_of(node).all(|at| world.node(at).is_some_and(follows))
+/// Returns whether all members of this node's cluster vote and use the configuration `configuration`, and no change is
+/// in progress in it.
+fn is_complete(world: &World<'_>, node: usize, configuration: &Configuration) -> bool {
+    let follows = |at: &Node| at.votes() && at.configuration().epoch == configuration.epoch;
+    !configuration.is_changing()
+        && world.case.cluster_of(node).all(|at| world.node(at).is_some_and(follows))
 }

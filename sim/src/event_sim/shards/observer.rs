@@ -1,6 +1,6 @@
-//! Observes the layout (the logged shard state) of all nodes. It detects the steps of moves, checks that no two shards
-//! contradict each other and that no removed shard owns a slot of any database (S1 to S3), and tells whether every slot
-//! is where the plan assigns it.
+//! Observes the shard state (the logged shard state) of all nodes. It detects the steps of moves, checks that no two
+//! shards contradict each other and that no removed shard owns a slot of any database (S1 to S3), and tells whether
+//! every slot is where the assignment assigns it.
 
 use crate::{
     case::{Case, MoveStep},
@@ -9,7 +9,7 @@ use crate::{
 };
 use base::{
     record::{Db, Version},
-    shards::{Layout, Owner, Phase, Plan, ShardId, SlotSet},
+    shards::{Owner, Phase, ShardId, ShardState, SlotSet, TargetAssignment},
     slot::Slot,
 };
 use data::store::strong::StrongDb;
@@ -18,7 +18,7 @@ use node::Node;
 use raft::{Position, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The steps for a new plan, a release, a new owner and a drop.
+/// The steps for a new assignment, a release, a new owner and a drop.
 const LOGGED: [MoveStep; 4] =
     [MoveStep::PlanLogged, MoveStep::ReleaseLogged, MoveStep::OwnerLogged, MoveStep::DropLogged];
 const COMMITTED: [MoveStep; 4] = [
@@ -52,8 +52,8 @@ struct Seen {
     /// Number of turns that the node had taken.
     turns: u64,
     progress: (Version, Option<Position>, Option<Term>),
-    logged: Option<Layout>,
-    committed: Option<Layout>,
+    logged: Option<ShardState>,
+    committed: Option<ShardState>,
     /// A slot for which the node has keys although its shard does not own it.
     foreign: Option<u32>,
 }
@@ -67,10 +67,10 @@ pub(super) struct Observer {
     claims: BTreeMap<ShardId, Vec<Claim>>,
     /// For each slot, the owner of its keys in databases 1 and 2 with the highest epoch that any shard has committed.
     level_owners: Vec<Owner>,
-    /// All committed plans, by number.
-    plans: BTreeMap<u64, Plan>,
-    /// The cluster of each current or former shard. `named` has each shard with every slot that any committed layout
-    /// has assigned to it.
+    /// All committed assignments, by number.
+    plans: BTreeMap<u64, TargetAssignment>,
+    /// The cluster of each current or former shard. `named` has each shard with every slot that any committed shard
+    /// state has assigned to it.
     homes: BTreeMap<ShardId, usize>,
     named: BTreeSet<(ShardId, u32)>,
     /// For each cluster, its shard id, if it is a shard.
@@ -97,17 +97,17 @@ impl Observer {
         }
     }
 
-    /// Returns the newest committed plan.
-    pub(super) fn plan(&self) -> Option<&Plan> {
+    /// Returns the newest committed assignment.
+    pub(super) fn assignment(&self) -> Option<&TargetAssignment> {
         self.plans.values().next_back()
     }
 
-    /// Returns whether no shard is joining or leaving, and each slot is served by the shard that the plan assigns it
-    /// to.
+    /// Returns whether no shard is joining or leaving, and each slot is served by the shard that the assignment assigns
+    /// it to.
     pub(super) fn is_balanced(&self) -> bool {
-        self.plan().is_none_or(|plan| {
-            let is_there = |slot| self.serves(plan.targets.of(slot).shard, slot);
-            plan.shards.iter().all(|shard| shard.phase == Phase::Active)
+        self.assignment().is_none_or(|assignment| {
+            let is_there = |slot| self.serves(assignment.targets.of(slot).shard, slot);
+            assignment.shards.iter().all(|shard| shard.phase == Phase::Active)
                 && (0..self.slots).all(is_there)
         })
     }
@@ -117,7 +117,8 @@ impl Observer {
         claim.is_some_and(|claim| claim.is_own && claim.released_to.is_none())
     }
 
-    /// Returns the slots that a shard owns according to its committed layouts, including those that it has released.
+    /// Returns the slots that a shard owns according to its committed shard states, including those that it has
+    /// released.
     pub(super) fn owned(&self, shard: ShardId) -> SlotSet {
         let claims = self.claims.get(&shard).into_iter().flatten().zip(0..);
         claims.filter(|(claim, _)| claim.is_own).map(|(_, slot)| slot..slot + 1).collect()
@@ -152,10 +153,10 @@ impl Observer {
             }
             let mut steps =
                 Vec::from_iter((before.2 != leads).then_some((MoveStep::Elected, None)));
-            if seen.logged.as_ref() != tables.layout() {
-                let old = std::mem::replace(&mut seen.logged, tables.layout().cloned());
-                steps.extend(change(old.as_ref(), tables.layout(), LOGGED));
-                let ended = moving(old.as_ref()).filter(|_| moving(tables.layout()).is_none());
+            if seen.logged.as_ref() != tables.shard_state() {
+                let old = std::mem::replace(&mut seen.logged, tables.shard_state().cloned());
+                steps.extend(change(old.as_ref(), tables.shard_state(), LOGGED));
+                let ended = moving(old.as_ref()).filter(|_| moving(tables.shard_state()).is_none());
                 steps.extend(ended.map(|slot| (MoveStep::OutcomeLogged, Some(slot))));
             }
             if leads.is_some() {
@@ -163,18 +164,18 @@ impl Observer {
                 let is_new = steps.is_empty() && old.is_none() && seen.foreign.is_some();
                 steps.extend(is_new.then_some((MoveStep::Copying, seen.foreign)));
             }
-            if seen.committed.as_ref() != node.layout() {
-                let old = std::mem::replace(&mut seen.committed, node.layout().cloned());
-                steps.extend(change(old.as_ref(), node.layout(), COMMITTED));
-                let begun = moving(node.layout()).filter(|_| moving(old.as_ref()).is_none());
+            if seen.committed.as_ref() != node.shard_state() {
+                let old = std::mem::replace(&mut seen.committed, node.shard_state().cloned());
+                steps.extend(change(old.as_ref(), node.shard_state(), COMMITTED));
+                let begun = moving(node.shard_state()).filter(|_| moving(old.as_ref()).is_none());
                 steps.extend(begun.map(|slot| (MoveStep::FreezeCommitted, Some(slot))));
-                if let Some(layout) = node.layout() {
-                    has_changed |= self.on_committed(number, layout)?;
+                if let Some(shard_state) = node.shard_state() {
+                    has_changed |= self.on_committed(number, shard_state)?;
                 }
             }
             for (step, slot) in steps.into_iter().filter(|_| leads.is_some()) {
                 self.moves += u64::from(step == MoveStep::OwnerCommitted);
-                let other = slot.and_then(|slot| self.other_shard(tables.layout()?, slot));
+                let other = slot.and_then(|slot| self.other_shard(tables.shard_state()?, slot));
                 taken.push(Progress { step, leader: number, slot, other });
             }
         }
@@ -184,16 +185,16 @@ impl Observer {
         Ok(taken)
     }
 
-    /// Records a layout that `node` has committed. Returns whether it contains a plan or claim that no node had shown
-    /// before.
-    fn on_committed(&mut self, node: usize, layout: &Layout) -> Result<bool, Failure> {
-        let Layout { me, holding, plan, .. } = layout;
+    /// Records a shard state that `node` has committed. Returns whether it contains an assignment or claim that no node
+    /// had shown before.
+    fn on_committed(&mut self, node: usize, shard_state: &ShardState) -> Result<bool, Failure> {
+        let ShardState { me, holding, assignment, .. } = shard_state;
         self.shards[node / self.size] = Some(*me);
         self.homes.insert(*me, node / self.size);
         self.named.extend((0..self.slots).map(|slot| (holding.owners.of(slot).shard, slot)));
-        let mut has_changed = !self.plans.contains_key(&plan.number);
-        if self.plans.entry(plan.number).or_insert_with(|| plan.clone()) != plan {
-            let detail = format!("n{node} has another plan {} than other nodes", plan.number);
+        let mut has_changed = !self.plans.contains_key(&assignment.number);
+        if self.plans.entry(assignment.number).or_insert_with(|| assignment.clone()) != assignment {
+            let detail = format!("n{node} has another plan {} than other nodes", assignment.number);
             return Err(Failure::new(Kind::Safety, "owners", &detail));
         }
         let none = || vec![Claim::default(); self.slots as usize];
@@ -215,7 +216,7 @@ impl Observer {
     }
 
     fn is_removed(&self, shard: ShardId) -> bool {
-        self.plan().is_some_and(|plan| plan.get(shard).is_none())
+        self.assignment().is_some_and(|assignment| assignment.get(shard).is_none())
     }
 
     fn check(&self, slot: u32) -> Result<(), Failure> {
@@ -229,9 +230,9 @@ impl Observer {
         let serving = Vec::from_iter(self.claims.keys().filter(|shard| self.serves(**shard, slot)));
         let claims = || self.claims.iter().map(|(shard, claims)| (claims[slot as usize], *shard));
         let Some((last, owner)) = claims().filter(|(claim, _)| claim.is_own).max() else {
-            // A leader does not expose a committed layout if it had already logged the next one, so check the logged
-            // layouts too.
-            let owns = |own: &Layout| own.holding.owners.of(slot).shard == own.me;
+            // A leader does not expose a committed shard state if it had already logged the next one, so check the
+            // logged shard states too.
+            let owns = |own: &ShardState| own.holding.owners.of(slot).shard == own.me;
             let is_logged = self.nodes.iter().any(|seen| seen.logged.as_ref().is_some_and(owns));
             let lost =
                 || Failure::new(Kind::Safety, "owners", &format!("no shard owns slot {slot}"));
@@ -250,7 +251,7 @@ impl Observer {
 
     /// Returns the first node of the other shard in a move of `slot`: the one that gives the slot to the shard of
     /// `own`, or takes it from that shard.
-    fn other_shard(&self, own: &Layout, slot: u32) -> Option<usize> {
+    fn other_shard(&self, own: &ShardState, slot: u32) -> Option<usize> {
         let others = self.claims.iter().filter(|(shard, _)| **shard != own.me);
         let owners = others.map(|(shard, claims)| (claims[slot as usize], *shard));
         let owner = owners.filter(|(claim, _)| claim.is_own).max().map(|(_, shard)| shard);
@@ -264,30 +265,34 @@ impl Observer {
     /// Describes how the shards differ from the state that they must reach once faults and commands have ended. Returns
     /// `None` if they are in that state.
     pub(super) fn unsettled(&self, world: &World<'_>) -> Option<String> {
-        let plan = self.plan()?;
+        let assignment = self.assignment()?;
         if !self.is_balanced() {
-            return Some(format!("the plan is not reached: {plan:?}"));
+            return Some(format!("the assignment is not reached: {assignment:?}"));
         }
         (0..self.nodes.len()).find_map(|number| {
-            let listed = plan.get(self.shards[number / self.size]?)?;
+            let listed = assignment.get(self.shards[number / self.size]?)?;
             let (node, first) =
                 (world.node(number)?, world.node(world.case.cluster_of(number).start)?);
-            let why = match node.layout() {
+            let why = match node.shard_state() {
                 None => "no layout".to_owned(),
-                Some(own) if own.plan != *plan => format!("plan {}", own.plan.number),
-                Some(Layout { holding, .. }) if holding.released.is_some() => {
+                Some(own) if own.assignment != *assignment => {
+                    format!("plan {}", own.assignment.number)
+                }
+                Some(ShardState { holding, .. }) if holding.released.is_some() => {
                     format!("not dropped {:?}", holding.released)
                 }
-                Some(Layout { me, holding, .. })
+                Some(ShardState { me, holding, .. })
                     if holding.levels.moving.is_some()
-                        || holding.levels.served(*me) != plan.targets.slots_of(*me) =>
+                        || holding.levels.served(*me) != assignment.targets.slots_of(*me) =>
                 {
                     format!("not its share of databases 1 and 2: {:?}", holding.levels)
                 }
                 Some(own) if has_foreign_value(node, own) => {
                     "keys of database 1 or 2 that are not its own".to_owned()
                 }
-                _ if plan.has_several() && !node.members().addresses().eq(&listed.members) => {
+                _ if assignment.has_several()
+                    && !node.members().addresses().eq(&listed.members) =>
+                {
                     format!("other members than the plan lists, {:?}", listed.members)
                 }
                 _ if let Some(slot) = foreign_slot(node) => format!("keys of slot {slot}"),
@@ -301,11 +306,11 @@ impl Observer {
     }
 }
 
-/// Returns the step that leads from layout `old` to `new`, and a slot that it affects. The array holds the steps to
-/// return for a new plan, a release, a new owner and a drop.
+/// Returns the step that leads from shard state `old` to `new`, and a slot that it affects. The array holds the steps
+/// to return for a new assignment, a release, a new owner and a drop.
 fn change(
-    old: Option<&Layout>,
-    new: Option<&Layout>,
+    old: Option<&ShardState>,
+    new: Option<&ShardState>,
     [planned, released, owned, dropped]: [MoveStep; 4],
 ) -> Option<(MoveStep, Option<u32>)> {
     let (Some(old), new) = (old, new?) else { return Some((planned, None)) };
@@ -314,27 +319,28 @@ fn change(
         _ if gained.is_some() => Some((owned, gained)),
         (None, Some(release)) => Some((released, Some(release.slots.start))),
         (Some(release), None) => Some((dropped, Some(release.slots.start))),
-        _ => (old.plan != new.plan).then_some((planned, None)),
+        _ => (old.assignment != new.assignment).then_some((planned, None)),
     }
 }
 
 /// Returns the first slot of the move of databases 1 and 2 that is in progress, if any.
-fn moving(layout: Option<&Layout>) -> Option<u32> {
-    Some(layout?.holding.levels.moving.as_ref()?.slots.start)
+fn moving(shard_state: Option<&ShardState>) -> Option<u32> {
+    Some(shard_state?.holding.levels.moving.as_ref()?.slots.start)
 }
 
 /// Returns a slot for which the node has keys although its shard does not own it.
 fn foreign_slot(node: &Node) -> Option<u32> {
     let tables = &node.store().strong;
-    let layout = tables.layout()?;
+    let shard_state = tables.shard_state()?;
     let used = Vec::from_iter(StrongDb::all().filter(|db| tables.counts(*db).keys > 0));
-    let foreign = layout.holding.owners.runs().filter(|(_, owner)| owner.shard != layout.me);
+    let foreign =
+        shard_state.holding.owners.runs().filter(|(_, owner)| owner.shard != shard_state.me);
     foreign
         .flat_map(|(run, _)| run)
         .find(|slot| used.iter().any(|db| tables.slot(*db, *slot).0 > 0))
 }
 
-fn has_foreign_value(node: &Node, Layout { me, holding, .. }: &Layout) -> bool {
+fn has_foreign_value(node: &Node, ShardState { me, holding, .. }: &ShardState) -> bool {
     let store = node.store();
     let records = store.records(Db::QUORUM).chain(store.records(Db::EVENTUAL));
     let mut keys = records.filter(|record| record.value.is_some());

@@ -16,7 +16,7 @@ use crate::{
 use base::shards::ShardId;
 use data::command::op::Answer;
 
-/// Interval at which the operator checks whether the plan is reached. The next constant is its timeout for that.
+/// Interval at which the operator checks whether the assignment is reached. The next constant is its timeout for that.
 const POLL_INTERVAL: u64 = 10 * MS;
 const TIMEOUT: u64 = 2000 * MS;
 /// Interval between SHARDS reports. A refused move stays in the report for a second.
@@ -33,7 +33,7 @@ pub(super) struct Operator<'a> {
     /// When the operator acts next.
     pub(super) turn: u64,
     /// The deadline for the last command, and its connection until the reply arrives. Up to the deadline the operator
-    /// waits for the reply, and then for the plan to be reached.
+    /// waits for the reply, and then for the assignment to be reached.
     awaited: Option<(u64, Option<Connection>)>,
     /// For each cluster, when the operator first saw that it was removed.
     removed_at: Vec<Option<u64>>,
@@ -67,7 +67,7 @@ impl<'a> Operator<'a> {
             connection.take_if(|connection| {
                 !connection.poll(world).is_empty() || connection.is_closed(world)
             });
-            let is_stopped = observer.plan().is_some_and(|plan| plan.is_stopped);
+            let is_stopped = observer.assignment().is_some_and(|assignment| assignment.is_stopped);
             if world.now_us() < *until
                 && (connection.is_some() || !(observer.is_balanced() || is_stopped))
             {
@@ -88,18 +88,19 @@ impl<'a> Operator<'a> {
     }
 
     fn command(&mut self, observer: &Observer) -> Option<String> {
-        let (nodes, plan) = (self.setup.shards.size, observer.plan());
+        let (nodes, assignment) = (self.setup.shards.size, observer.assignment());
         let spare =
             Vec::from_iter((0..observer.shards.len()).filter(|at| observer.shards[*at].is_none()));
-        let listed = plan.into_iter().flat_map(|plan| &plan.shards).map(|shard| shard.id);
+        let listed =
+            assignment.into_iter().flat_map(|assignment| &assignment.shards).map(|shard| shard.id);
         let listed = Vec::from_iter(listed.filter(|id| *id != ShardId::FIRST));
-        let is_stopped = plan.is_some_and(|plan| plan.is_stopped);
+        let is_stopped = assignment.is_some_and(|assignment| assignment.is_stopped);
         Some(match self.chance.below(10) {
             drawn if (is_stopped && drawn < 7) || (drawn == 0 && !listed.is_empty()) => {
                 format!("SHARDS BALANCE {}", self.chance.pick(&[0, 0, 50_000]))
             }
             1 if !listed.is_empty() => "SHARDS STOP".to_owned(),
-            // The cluster may already be a shard, which the plan can't tell from this second address.
+            // The cluster may already be a shard, which the assignment can't tell from this second address.
             2 if self.chance.percent(30) => {
                 format!(
                     "SHARDS ADD 127.0.0.2:{}",
@@ -151,9 +152,10 @@ impl<'a> Operator<'a> {
 
     /// Returns a cluster that was removed at least `GRACE` ago, and can get empty disks.
     pub(super) fn removed_cluster(&mut self, now: u64, observer: &Observer) -> Option<usize> {
-        let plan = observer.plan().filter(|_| self.left > 0)?;
+        let assignment = observer.assignment().filter(|_| self.left > 0)?;
         (0..observer.shards.len()).find(|at| {
-            let is_removed = observer.shards[*at].is_some_and(|shard| plan.get(shard).is_none());
+            let is_removed =
+                observer.shards[*at].is_some_and(|shard| assignment.get(shard).is_none());
             let since = &mut self.removed_at[*at];
             *since = is_removed.then(|| since.unwrap_or(now));
             since.is_some_and(|since| since + GRACE <= now)

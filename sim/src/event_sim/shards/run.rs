@@ -4,7 +4,7 @@
 //! A run consists of rounds. In each, the event simulator runs until something happens that a client may react to, and
 //! then the clients poll their connections and send what is due.
 
-use base::{record::Db, shards::Plan};
+use base::{record::Db, shards::TargetAssignment};
 use data::messages::Events;
 use node::Node;
 
@@ -171,7 +171,8 @@ impl Run<'_> {
     }
 
     fn is_at_rest(&self) -> bool {
-        self.observer.plan().is_some_and(|plan| plan.is_stopped) || self.observer.is_balanced()
+        self.observer.assignment().is_some_and(|assignment| assignment.is_stopped)
+            || self.observer.is_balanced()
     }
 
     fn list_open(&mut self) {
@@ -205,7 +206,7 @@ impl Run<'_> {
         self.wait_for("keyspace", |run| run.pubsub.keyspace.finish(&mut run.world))?;
         self.scans.read_next();
         self.finish_scan()?;
-        // A late command of the operator may have changed the plan again.
+        // A late command of the operator may have changed the assignment again.
         self.settle()?;
         for node in self.open.clone().into_iter().filter(|_| self.setup.shards.has_cluster_ports) {
             self.wait_for("moved", Self::redirecting(node))?;
@@ -228,7 +229,7 @@ impl Run<'_> {
 
     fn settle(&mut self) -> Result<(), Failure> {
         self.wait_for("convergence", |run| {
-            if run.observer.plan().is_some_and(|plan| plan.is_stopped) {
+            if run.observer.assignment().is_some_and(|assignment| assignment.is_stopped) {
                 Connection::open(&mut run.world, 0, 0).send(&mut run.world, "SHARDS BALANCE 0");
             }
             run.observer.unsettled(&run.world)
@@ -276,7 +277,9 @@ impl Run<'_> {
     /// Runs the client for users and scripts for a while after all faults have stopped having an effect, because only
     /// then must each change be visible at once.
     fn run_users(&mut self) -> Result<(), Failure> {
-        if !self.setup.shards.has_scripts || !self.observer.plan().is_some_and(Plan::has_several) {
+        if !self.setup.shards.has_scripts
+            || !self.observer.assignment().is_some_and(TargetAssignment::has_several)
+        {
             return Ok(());
         }
         let begin = self.faults.stable_from().max(self.world.now_us());

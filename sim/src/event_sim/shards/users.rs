@@ -14,7 +14,7 @@ use crate::{
     event_sim::World,
     oracle::{Failure, Kind},
 };
-use base::shards::{Layout, Phase};
+use base::shards::{Phase, ShardState};
 use data::command::{op::Answer, script};
 use node::Node;
 
@@ -249,15 +249,19 @@ impl<'a> UserClient<'a> {
     /// lost.
     fn follow(&mut self, world: &World<'_>, context: Context<'_>) {
         for (number, known) in self.status.iter_mut().enumerate() {
-            let is_listed = |own: &&Layout| {
-                let listed = context.observer.plan().and_then(|plan| plan.get(own.me));
+            let is_listed = |own: &&ShardState| {
+                let listed =
+                    context.observer.assignment().and_then(|assignment| assignment.get(own.me));
                 listed.is_some_and(|shard| shard.phase != Phase::Joining)
             };
-            let present =
-                world.node(number).filter(|it| it.votes()).and_then(|node| match node.layout() {
+            let present = world.node(number).filter(|it| it.votes()).and_then(|node| {
+                match node.shard_state() {
                     None => (number < self.setup.shards.size).then_some((0, false)),
-                    own => own.filter(is_listed).map(|own| (own.me.0, own.plan.has_several())),
-                });
+                    own => {
+                        own.filter(is_listed).map(|own| (own.me.0, own.assignment.has_several()))
+                    }
+                }
+            });
             if present != known.map(|(shard, has_several, _)| (shard, has_several)) {
                 *known = present.map(|(shard, has_several)| (shard, has_several, world.now_us()));
             }

@@ -5,7 +5,7 @@
 
 use std::{thread, time::Instant};
 
-use base::shards::{Plan, ShardId};
+use base::shards::{ShardId, TargetAssignment};
 use serde_json::Value;
 
 use super::{
@@ -51,7 +51,7 @@ impl ShardsClient {
         let refusal =
             self.list["refusal"].as_str().unwrap_or("the shard was removed meanwhile").to_owned();
         // An earlier run may have added the cluster, with its members listed under other names than `address`.
-        match Plan::existing_shard_in(&refusal) {
+        match TargetAssignment::existing_shard_in(&refusal) {
             Some(ShardId(id @ 1..))
                 if self.has_joined(id)? && state_of(&self.list, id) == Some("active") =>
             {

@@ -4,7 +4,7 @@ use super::{asked, bulk, set};
 use crate::{
     check::{
         Budget, History, Operation, Verdict, Violation,
-        cell::{Action, Told},
+        cell::{Action, Observed},
         search::check,
     },
     command::op::{Answer, Condition},
@@ -16,7 +16,7 @@ type Cells = History<crate::check::cell::Cell>;
 fn parse(text: &'static str) -> Cells {
     let mut history = History::new();
     for line in text.split("; ") {
-        let (request, told) = line.split_once(": ").map_or((line, None), |(a, b)| (a, Some(b)));
+        let (request, observed) = line.split_once(": ").map_or((line, None), |(a, b)| (a, Some(b)));
         let words: Vec<&str> = request.split(' ').collect();
         let (start, end) = words[0].split_once('-').expect("two times");
         let action = match words[1..] {
@@ -30,7 +30,7 @@ fn parse(text: &'static str) -> Cells {
             ["SET", value, "NX"] => set(value.as_bytes(), Condition::Absent),
             _ => panic!("what is {line}?"),
         };
-        let answer = |told| match (told, action) {
+        let answer = |observed| match (observed, action) {
             ("nil", _) => Answer::Nil,
             ("no", _) => Answer::NotSet,
             ("OK", _) => Answer::Ok,
@@ -41,7 +41,7 @@ fn parse(text: &'static str) -> Cells {
             start: start.parse().expect("a time"),
             end: end.parse().ok(),
             op: asked(action),
-            outcome: told.map(|told| Told(answer(told))),
+            outcome: observed.map(|observed| Observed(answer(observed))),
             client: None,
         });
     }
@@ -118,7 +118,7 @@ fn what_one_client_sends_without_waiting_takes_effect_in_that_order() {
         let (read, write) = (Action::Get, set(b"a", Condition::Always));
         for (action, answer, client) in [(read, bulk("a"), first), (write, Answer::Ok, second)] {
             let end = (action == read || !pending).then_some(5);
-            let outcome = end.map(|_| Told(answer));
+            let outcome = end.map(|_| Observed(answer));
             history.push(Operation { start: 0, end, op: asked(action), outcome, client });
         }
         check(&history, &Budget::default())

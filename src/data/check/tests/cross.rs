@@ -7,7 +7,7 @@ use super::{asked, bulk, history, honest, is_honest, is_linearizable, set, small
 use crate::{
     check::{
         Budget, Operation, Verdict,
-        cell::{Action, Told},
+        cell::{Action, Observed},
         search::{Rules, check, check_with},
     },
     command::op::{Answer, Condition},
@@ -61,7 +61,7 @@ fn long_histories() {
     let last = operations.iter().filter_map(|operation| operation.end).max().expect("some end");
     let write = (last + 1, set(b"last", Condition::Always), Answer::Ok);
     for (start, action, answer) in [write, (last + 3, Action::Get, bulk("other"))] {
-        let (end, op, outcome) = (Some(start + 1), asked(action), Some(Told(answer)));
+        let (end, op, outcome) = (Some(start + 1), asked(action), Some(Observed(answer)));
         operations.push(Operation { start, end, op, outcome, client: None });
     }
     let started = Instant::now();

@@ -11,7 +11,7 @@
 //!                  6 swap    database u8, version u128, database u8
 //!                  7 edit    database u8, version u128, key, base u64, expiry u64 or 0, size u32, steps
 //!                  8 copy    database u8, version u128, key, base u64, database u8, key
-//!                  9 layout  0 u8, version u128, size u32, the shard state as `base::shards` encodes it
+//!                  9 shard state  0 u8, version u128, size u32, the shard state as `base::shards` encodes it
 //! ```
 //! Integers are little-endian. A key is preceded by its size in 16 bits.
 
@@ -21,7 +21,7 @@ use base::record::{
     Record, STRONG_VALUE_SIZE_MAX, Version,
     fields::{Body, Fields},
 };
-use base::shards::Layout;
+use base::shards::ShardState;
 
 const NOTE: u8 = 0;
 const PUT: u8 = 1;
@@ -32,7 +32,7 @@ const FLUSH: u8 = 5;
 const SWAP: u8 = 6;
 const EDIT: u8 = 7;
 const COPY: u8 = 8;
-const LAYOUT: u8 = 9;
+const SHARD_STATE: u8 = 9;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,8 +110,8 @@ pub enum Change<'a> {
         db: StrongDb,
         version: Version,
     },
-    /// Replaces this shard's state, that is, what it knows about shards. The bytes are an encoded [`Layout`].
-    Layout {
+    /// Replaces this shard's state, that is, what it knows about shards. The bytes are an encoded [`ShardState`].
+    ShardState {
         version: Version,
         bytes: &'a [u8],
     },
@@ -157,8 +157,8 @@ impl<'a> Change<'a> {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
             }
             Self::Flush { db, version } => head(out, FLUSH, db, version),
-            Self::Layout { version, bytes } => {
-                head(out, LAYOUT, StrongDb::FIRST, version).long(bytes)
+            Self::ShardState { version, bytes } => {
+                head(out, SHARD_STATE, StrongDb::FIRST, version).long(bytes)
             }
             Self::Note(bytes) => Body::of(out).u8(NOTE).long(bytes),
             Self::Put { db, record } => {
@@ -199,12 +199,12 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Whether `bytes` contains a `Layout` change. Every such change in a log contains the number of the log's
+    /// Whether `bytes` contains a `ShardState` change. Every such change in a log contains the number of the log's
     /// `cluster`, and searching for that first is much faster than decoding each change.
     #[must_use]
-    pub fn has_layout(bytes: &'a [u8], cluster: u64) -> bool {
+    pub fn has_shard_state(bytes: &'a [u8], cluster: u64) -> bool {
         memchr::memmem::find(bytes, &cluster.to_le_bytes()).is_some()
-            && Self::all(bytes).any(|change| matches!(change, Some(Self::Layout { .. })))
+            && Self::all(bytes).any(|change| matches!(change, Some(Self::ShardState { .. })))
     }
 
     #[inline]
@@ -255,9 +255,9 @@ impl<'a> Change<'a> {
                 }
             }
             FLUSH => Self::Flush { db, version },
-            LAYOUT => Self::Layout {
+            SHARD_STATE => Self::ShardState {
                 version,
-                bytes: fields.long().filter(|bytes| Layout::decode(bytes).is_some())?,
+                bytes: fields.long().filter(|bytes| ShardState::decode(bytes).is_some())?,
             },
             SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },
             _ => return None,
@@ -276,7 +276,7 @@ impl<'a> Change<'a> {
             | Self::Edit { version, .. }
             | Self::Expire { version, .. }
             | Self::Flush { version, .. }
-            | Self::Layout { version, .. }
+            | Self::ShardState { version, .. }
             | Self::Splice { version, .. }
             | Self::Swap { version, .. } => Some(version),
         }
@@ -293,7 +293,9 @@ impl<'a> Change<'a> {
             | Self::Expire { db, key, .. }
             | Self::Splice { db, key, .. } => Some((db, key)),
             Self::Put { db, record } => Some((db, record.key)),
-            Self::Flush { .. } | Self::Layout { .. } | Self::Note(_) | Self::Swap { .. } => None,
+            Self::Flush { .. } | Self::ShardState { .. } | Self::Note(_) | Self::Swap { .. } => {
+                None
+            }
         }
     }
 }
@@ -301,7 +303,7 @@ impl<'a> Change<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::shards::{Plan, ShardId};
+    use base::shards::{ShardId, TargetAssignment};
 
     #[test]
     fn a_layout_is_found_and_a_key_with_the_number_of_the_cluster_is_none() {
@@ -309,10 +311,11 @@ mod tests {
             (0x0123_4567_89ab_cdef_u64, Version::from_bits(1), vec![]);
         Change::Delete { db: StrongDb::FIRST, version, key: &cluster.to_le_bytes() }
             .encode(&mut bytes);
-        assert!(!Change::has_layout(&bytes, cluster));
-        let layout = Layout::new(ShardId::FIRST, 0, Plan::first(cluster, 16)).encode();
+        assert!(!Change::has_shard_state(&bytes, cluster));
+        let shard_state =
+            ShardState::new(ShardId::FIRST, 0, TargetAssignment::first(cluster, 16)).encode();
         bytes.clear();
-        Change::Layout { version, bytes: &layout }.encode(&mut bytes);
-        assert!(Change::has_layout(&bytes, cluster));
+        Change::ShardState { version, bytes: &shard_state }.encode(&mut bytes);
+        assert!(Change::has_shard_state(&bytes, cluster));
     }
 }

@@ -55,18 +55,18 @@ fn undo_and_images_keep_a_string_that_is_overwritten_or_deleted_without_a_copy()
     for new_size in [None, Some(1), Some(SIZE)] {
         let mut tables = with_string(None);
         let (savepoint, place, digest) = (tables.savepoint(), address(&tables), tables.digest());
-        let (snapshot, version) = (tables.begin_image(), next(&tables));
+        let (snapshot, version) = (tables.begin_snapshot(), next(&tables));
         match new_size {
             Some(size) => put(&mut tables, version, None, &vec![8; size]),
             None => tables.apply_at(Change::Delete { db: DB, version, key: KEY }, None),
         }
         let mut shown = Vec::new();
         while !tables
-            .list_image(snapshot, 100, |_, current| shown.push(current.value.unwrap().as_ptr()))
+            .list_snapshot(snapshot, 100, |_, current| shown.push(current.value.unwrap().as_ptr()))
         {
         }
         assert_eq!(shown, [place]);
-        tables.end_image(snapshot);
+        tables.end_snapshot(snapshot);
         tables.undo_to(savepoint);
         assert_eq!((address(&tables), tables.digest()), (place, digest));
         tables.check();

@@ -35,7 +35,7 @@ pub use change::{Base, Change, StrongDb};
 pub use collection::{Collection, CollectionHeader, Kind, is_empty_collection, stored_size};
 pub use database::{Counts, Found};
 pub use large::LargeChange;
-pub use snapshot::ImageId;
+pub use snapshot::SnapshotId;
 pub(crate) use tables::EditTarget;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
 

@@ -14,7 +14,7 @@ use super::{
     collection::tree_of,
     database::{Database, Found},
     large::{LargeChange, PendingLargeChanges},
-    undo::VersionedLayout,
+    undo::VersionedShardState,
     unfold::Unfolding,
 };
 use crate::store::{cursor::PageCursor, large::Large, sequence::Pruned};
@@ -30,7 +30,7 @@ const TREES_MAX: usize = 16;
 
 /// Identifies a snapshot that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ImageId(pub(super) usize);
+pub struct SnapshotId(pub(super) usize);
 
 #[derive(Clone, Debug)]
 pub(super) struct Snapshot {
@@ -41,7 +41,7 @@ pub(super) struct Snapshot {
     /// The slots whose keys the snapshot contains.
     slots: Slots,
     /// The shard state, until it is emitted, which happens before all keys.
-    layout: Option<VersionedLayout>,
+    shard_state: Option<VersionedShardState>,
     /// The reader's position, as (database, slot). `cursor` holds the bucket.
     at: (usize, u32),
     cursor: PageCursor,
@@ -60,13 +60,13 @@ impl Snapshot {
     pub(super) fn new(
         version: Version,
         slab_keys: [usize; StrongDb::COUNT],
-        layout: Option<VersionedLayout>,
+        shard_state: Option<VersionedShardState>,
     ) -> Self {
         Self {
             version,
             slab_keys,
             slots: 0..u32::MAX,
-            layout,
+            shard_state,
             at: (0, 0),
             cursor: PageCursor::default(),
             handed: OutBuf::new(),
@@ -79,9 +79,9 @@ impl Snapshot {
 
     /// Restricts the snapshot to the keys of `slots`, and removes and returns its shard state. Must be called before
     /// anything is read or changed.
-    pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedLayout> {
+    pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
         (self.at.1, self.slots) = (slots.start, slots);
-        self.layout.take()
+        self.shard_state.take()
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -150,8 +150,8 @@ impl Snapshot {
         mut show: impl FnMut(Change<'_>),
     ) -> bool {
         const SLOT_COST: usize = 16;
-        if let Some((version, layout)) = self.layout.take() {
-            show(Change::Layout { version, bytes: &layout.encode() });
+        if let Some((version, shard_state)) = self.shard_state.take() {
+            show(Change::ShardState { version, bytes: &shard_state.encode() });
         }
         let mut taken = self.read_replaced(budget, &mut show);
         while taken < budget

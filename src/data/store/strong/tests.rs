@@ -134,14 +134,15 @@ fn changes_do_what_the_model_does_and_undo_takes_them_back() {
 
 /// Whether each of several snapshots equals the tables at its start, although changes were applied and rolled back
 /// while it was read.
-fn images_are_exact() -> bool {
+fn snapshots_are_exact() -> bool {
     (0..60).all(|seed| {
         let (rng, mut tables, mut model) =
             (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
         change_some(rng, 200, &mut tables, &mut model);
         tables.keep_undo(true);
-        let (snapshot, expected, mut shown) = (tables.begin_image(), model.clone(), Model::new());
-        while !tables.list_image(snapshot, 200, |db, record| shown.extend([entry(db, record)])) {
+        let (snapshot, expected, mut shown) =
+            (tables.begin_snapshot(), model.clone(), Model::new());
+        while !tables.list_snapshot(snapshot, 200, |db, record| shown.extend([entry(db, record)])) {
             let before = (tables.savepoint(), model.clone());
             change_some(rng, 6, &mut tables, &mut model);
             if rng.below(3) == 0 {
@@ -150,7 +151,7 @@ fn images_are_exact() -> bool {
             }
             tables.forget_undo(tables.savepoint());
         }
-        tables.end_image(snapshot);
+        tables.end_snapshot(snapshot);
         assert_eq!(contents(&tables), model);
         shown == expected
     })
@@ -158,7 +159,7 @@ fn images_are_exact() -> bool {
 
 #[test]
 fn an_image_is_the_tables_at_one_moment() {
-    assert!(images_are_exact());
+    assert!(snapshots_are_exact());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use base::{
         Version,
         fields::{Body, Fields},
     },
-    shards::Layout,
+    shards::ShardState,
 };
 
 /// The kinds of undo step. A step is encoded as its bytes, followed by their size (u32), a database (u8) and its kind.
@@ -24,7 +24,7 @@ const PATCH: u8 = 4;
 const MOVE_BACK: u8 = 5;
 const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
-const RESTORE_LAYOUT: u8 = 8;
+const RESTORE_SHARD_STATE: u8 = 8;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = 1024 * 1024;
@@ -43,11 +43,11 @@ pub(super) struct Undo {
     /// Trees, each with the position of its step.
     trees: VecDeque<(u64, Tree)>,
     /// Earlier shard states, each with the position of its step.
-    layouts: VecDeque<(u64, Option<VersionedLayout>)>,
+    shard_states: VecDeque<(u64, Option<VersionedShardState>)>,
 }
 
 /// The shard state, with the version of the change that set it.
-pub(super) type VersionedLayout = (Version, Arc<Layout>);
+pub(super) type VersionedShardState = (Version, Arc<ShardState>);
 
 /// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,7 +72,8 @@ pub(super) enum UndoEntry {
     /// Undoes an edit. Holds the key, its earlier (version, expiry time), and the inverse steps, which must be applied
     /// in reverse order.
     Edit(StrongDb, Vec<u8>, (Version, Option<u64>), Vec<u8>),
-    /// Moves an already restored key back to its old position: (layout of its table, bucket) before it was deleted.
+    /// Moves an already restored key back to its old position: (shard state of its table, bucket) before it was
+    /// deleted.
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
     /// Applies an encoded patch.
     Patch(StrongDb, Vec<u8>),
@@ -84,7 +85,7 @@ pub(super) enum UndoEntry {
     RestoreLarge(StrongDb, Large),
     /// Restores an encoded record, and the tree that it referred to.
     RestoreTree(StrongDb, Vec<u8>, Tree),
-    RestoreLayout(Option<VersionedLayout>),
+    RestoreShardState(Option<VersionedShardState>),
 }
 
 impl Undo {
@@ -135,21 +136,21 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, PATCH);
     }
 
-    /// Records the table layout and the bucket of a key that is about to be deleted.
+    /// Records the table shard state and the bucket of a key that is about to be deleted.
     pub(super) fn record_bucket(
         &mut self,
         db: StrongDb,
         key: &[u8],
-        (layout, bucket): (u64, usize),
+        (shard_state, bucket): (u64, usize),
     ) {
         let before = self.steps.len();
-        Body::of(self.steps.tail()).u64(layout).u32(bucket as u32).rest(key);
+        Body::of(self.steps.tail()).u64(shard_state).u32(bucket as u32).rest(key);
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 
-    pub(super) fn keep_layout(&mut self, current: Option<VersionedLayout>) {
-        self.layouts.push_back((self.end(), current));
-        self.push(&[], StrongDb::FIRST, RESTORE_LAYOUT);
+    pub(super) fn keep_shard_state(&mut self, current: Option<VersionedShardState>) {
+        self.shard_states.push_back((self.end(), current));
+        self.push(&[], StrongDb::FIRST, RESTORE_SHARD_STATE);
     }
 
     pub(super) fn record_bindings(&mut self, bindings: OldBindings) {
@@ -194,7 +195,7 @@ impl Undo {
                     fields.rest()?.to_vec(),
                 )
             }
-            RESTORE_LAYOUT => UndoEntry::RestoreLayout(self.layouts.pop_back()?.1),
+            RESTORE_SHARD_STATE => UndoEntry::RestoreShardState(self.shard_states.pop_back()?.1),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);
@@ -222,7 +223,7 @@ impl Undo {
         while let Some((_, current)) = self.kept.pop_front_if(|(at, _)| *at < until) {
             self.kept_size -= current.bytes().len();
         }
-        while self.layouts.pop_front_if(|(at, _)| *at < until).is_some() {}
+        while self.shard_states.pop_front_if(|(at, _)| *at < until).is_some() {}
         while let Some((_, bindings)) = self.old_bindings.pop_front_if(|(at, _)| *at < until) {
             if let OldBindings::Flush(_, Binding { slab_key, .. }) = bindings {
                 release(slab_key);

@@ -15,8 +15,10 @@ const DELETION_SIZE: usize = 32;
 
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
-        match self.scope.asked.zip(self.tables.layout()) {
-            Some((asked, layout)) => self.flush_share(db, asked, &layout.served().without(asked)),
+        match self.scope.asked.zip(self.tables.shard_state()) {
+            Some((asked, shard_state)) => {
+                self.flush_share(db, asked, &shard_state.served().without(asked))
+            }
             None => self.flush_whole(db),
         }
     }

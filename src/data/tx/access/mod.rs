@@ -146,7 +146,7 @@ impl<'a> Tx<'a> {
         options: Options<'a>,
     ) -> Self {
         Self {
-            mode: options.mode.under(tables.layout()),
+            mode: options.mode.under(tables.shard_state()),
             wall_ms: options.wall_ms,
             limits: options.limits,
             clock: options.clock,
@@ -174,7 +174,7 @@ impl<'a> Tx<'a> {
             lookups: Lookups::default(),
             work: (0, 0),
             // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
-            saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
+            saw: tables.logged_shard_state().map_or(Version::NONE, |(version, _)| *version),
             expired: 0,
             wait: None,
             tables,

@@ -9,7 +9,7 @@ use base::{
     limits::RequestLimits,
     proto::Args,
     record::Version,
-    shards::{Layout, SlotSet},
+    shards::{ShardState, SlotSet},
     slot::Slot,
     time::Clock,
 };
@@ -136,11 +136,11 @@ impl Mode {
     /// Raises a leader's floor, so that its versions are above those of the shards from which its shard has taken
     /// slots.
     #[inline]
-    pub(super) fn under(self, layout: Option<&Layout>) -> Self {
-        let (Self::Leader { floor }, Some(layout)) = (self, layout) else { return self };
+    pub(super) fn under(self, shard_state: Option<&ShardState>) -> Self {
+        let (Self::Leader { floor }, Some(shard_state)) = (self, shard_state) else { return self };
         Self::Leader {
             floor: Version::from_bits(
-                floor.to_bits().saturating_add(u128::from(layout.lift) << 64),
+                floor.to_bits().saturating_add(u128::from(shard_state.lift) << 64),
             ),
         }
     }

@@ -7,20 +7,20 @@ use crate::store::{
     strong::{Change, StrongDb},
 };
 use base::{
-    shards::{Layout, SlotSet},
+    shards::{ShardState, SlotSet},
     slot::Slot,
 };
 
 /// Methods for requests.
 impl Tx<'_> {
     #[inline]
-    pub(crate) fn layout(&self) -> Option<&Layout> {
-        self.tables.layout()
+    pub(crate) fn shard_state(&self) -> Option<&ShardState> {
+        self.tables.shard_state()
     }
 
     /// Returns the slots that a command on all keys applies to, or `None` for all slots.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
-        self.scope.asked.cloned().or_else(|| self.tables.sharded().map(Layout::served))
+        self.scope.asked.cloned().or_else(|| self.tables.sharded().map(ShardState::served))
     }
 
     /// Whether a command may read all keys that start with `prefix`, without having named them.
@@ -32,9 +32,9 @@ impl Tx<'_> {
 
 /// Methods for slot moves. These changes cause no keyspace notifications.
 impl Tx<'_> {
-    pub fn set_layout(&mut self, layout: &Layout) {
-        let bytes = &layout.encode();
-        self.change(None, |_, version| Change::Layout { version, bytes });
+    pub fn set_shard_state(&mut self, shard_state: &ShardState) {
+        let bytes = &shard_state.encode();
+        self.change(None, |_, version| Change::ShardState { version, bytes });
     }
 
     /// Repeats a change that another shard has made, with a version of this shard. Returns false if the change does not
@@ -69,7 +69,7 @@ impl Tx<'_> {
             }
             Change::Splice { offset, bytes, .. } => self.splice((key, 0), offset as usize, bytes),
             Change::Flush { .. }
-            | Change::Layout { .. }
+            | Change::ShardState { .. }
             | Change::Note(_)
             | Change::Swap { .. } => return None,
         }

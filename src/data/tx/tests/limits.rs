@@ -236,7 +236,7 @@ fn keys_in_slices_shows_each_key_of_one_moment_once() {
     let mut host = Host::new(1, 1);
     host.lead(&eval("for n = 1, 3000 do redis.call('SET', n, ('x'):rep(300)) end"));
     let (requests, mut replies) = (pipeline(&host, &["KEYS *"]), Replies::default());
-    let (mut listing, mut slices) = (Listing::new(host.tables.begin_image(), host.wall_ms), 1);
+    let (mut listing, mut slices) = (Listing::new(host.tables.begin_snapshot(), host.wall_ms), 1);
     while !listing.step(&mut host.tables, &requests, &mut replies, (Deadline::NEVER, usize::MAX)) {
         let script =
             format!("for n = {slices}, 3000, 9 do redis.pcall('RENAME', n, 'new' .. n) end");
@@ -258,7 +258,7 @@ fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
     let mut list = |pattern: &str, limits| {
         let (requests, mut replies) =
             (pipeline(&host, &[&format!("KEYS {pattern}")]), Replies::default());
-        let mut listing = Listing::new(host.tables.begin_image(), host.wall_ms);
+        let mut listing = Listing::new(host.tables.begin_snapshot(), host.wall_ms);
         while !listing.step(&mut host.tables, &requests, &mut replies, limits) {}
         String::from_utf8_lossy(replies.bytes(0, 1)).into_owned()
     };

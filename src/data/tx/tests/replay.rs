@@ -143,9 +143,12 @@ fn an_image_beside_requests_is_the_tables_at_its_beginning() {
     let is_exact = |seed| {
         let (mut host, mut drawing) = start(seed);
         run_some(100, &mut host, &mut drawing);
-        let (expected, image) = (contents(&host.tables), host.tables.begin_image());
+        let (expected, snapshot) = (contents(&host.tables), host.tables.begin_snapshot());
         let mut shown = BTreeSet::new();
-        while !host.tables.list_image(image, 100, |db, record| shown.extend([row(db, record)])) {
+        while !host
+            .tables
+            .list_snapshot(snapshot, 100, |db, record| shown.extend([row(db, record)]))
+        {
             let before = host.tables.savepoint();
             run_some(4, &mut host, &mut drawing);
             if drawing.chance(30) {
@@ -153,7 +156,7 @@ fn an_image_beside_requests_is_the_tables_at_its_beginning() {
             }
             host.tables.forget_undo(host.tables.savepoint());
         }
-        host.tables.end_image(image);
+        host.tables.end_snapshot(snapshot);
         host.tables.check();
         Vec::from_iter(shown) == expected.rows
     };

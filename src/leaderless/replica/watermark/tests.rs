@@ -4,8 +4,8 @@ use super::*;
 
 const MEMBERS: usize = 3;
 
-fn mark(hlc: u64) -> Mark {
-    Mark { incarnation: 1, hlc }
+fn applied(hlc: u64) -> AppliedClock {
+    AppliedClock { incarnation: 1, hlc }
 }
 
 fn received(begins: bool, watermark: Option<u64>) -> PeerWatermark {
@@ -43,10 +43,10 @@ fn version(hlc: u64, incarnation: u64) -> Version {
 #[test]
 fn the_watermark_is_the_lowest_mark_of_all_rows() {
     let mut watermarks = whole();
-    (0..3).for_each(|origin| watermarks.on_mark(NodeId(origin), mark(50), None));
+    (0..3).for_each(|origin| watermarks.on_applied(NodeId(origin), applied(50), None));
     assert_eq!(watermarks.reach(none_over).hlc, 0, "no row of the others");
-    watermarks.on_row(NodeId(1), 1, vec![mark(70), mark(40), mark(60)]);
-    watermarks.on_row(NodeId(2), 1, vec![mark(45), mark(60), mark(90)]);
+    watermarks.on_row(NodeId(1), 1, vec![applied(70), applied(40), applied(60)]);
+    watermarks.on_row(NodeId(2), 1, vec![applied(45), applied(60), applied(90)]);
     let reach = watermarks.reach(none_over);
     assert_eq!((reach.hlc, &reach.incarnations[..]), (40, &[1; 3][..]));
     assert!(watermarks.raise(reach.clone()) && !watermarks.raise(reach));
@@ -58,9 +58,9 @@ fn the_watermark_is_the_lowest_mark_of_all_rows() {
 #[test]
 fn marks_count_when_they_are_durable() {
     let mut watermarks = whole();
-    watermarks.on_mark(NodeId(1), mark(50), Some(Batch(3)));
-    watermarks.on_mark(NodeId(1), mark(60), Some(Batch(3)));
-    watermarks.on_mark(NodeId(1), mark(70), Some(Batch(4)));
+    watermarks.on_applied(NodeId(1), applied(50), Some(Batch(3)));
+    watermarks.on_applied(NodeId(1), applied(60), Some(Batch(3)));
+    watermarks.on_applied(NodeId(1), applied(70), Some(Batch(4)));
     watermarks.on_durable(Batch(2));
     assert_eq!(watermarks.row()[1].hlc, 0);
     watermarks.on_durable(Batch(3));
@@ -71,15 +71,15 @@ fn marks_count_when_they_are_durable() {
 #[test]
 fn a_row_of_an_earlier_incarnation_counts_no_more() {
     let mut watermarks = whole();
-    (0..3).for_each(|origin| watermarks.on_mark(NodeId(origin), mark(50), None));
-    (1..3).for_each(|from| watermarks.on_row(NodeId(from), 1, vec![mark(50); 3]));
+    (0..3).for_each(|origin| watermarks.on_applied(NodeId(origin), applied(50), None));
+    (1..3).for_each(|from| watermarks.on_row(NodeId(from), 1, vec![applied(50); 3]));
     assert_eq!(watermarks.reach(none_over).hlc, 50);
     assert_eq!(watermarks.reach(|member, incarnation| (member.0, incarnation) == (2, 1)).hlc, 0);
     watermarks.on_incarnation(NodeId(2), 2);
     assert_eq!(watermarks.reach(none_over).hlc, 0);
-    watermarks.on_row(NodeId(2), 1, vec![mark(50); 3]);
+    watermarks.on_row(NodeId(2), 1, vec![applied(50); 3]);
     assert_eq!(watermarks.reach(none_over).hlc, 0, "it came too late");
-    watermarks.on_row(NodeId(2), 2, vec![mark(50); 3]);
+    watermarks.on_row(NodeId(2), 2, vec![applied(50); 3]);
     assert_eq!(watermarks.reach(none_over).hlc, 50);
 }
 

@@ -9,7 +9,7 @@ use crate::{
     conn::{Done, Wait},
     refusal::Refusal,
     reply_to::ReplyTo,
-    shards::levels::Whole,
+    shards::levels::KeyspaceRequest,
 };
 use base::{
     proto::{Args, Style},
@@ -67,7 +67,7 @@ pub(in crate::commands) fn check_served_here<'a>(call: &mut Call<'_>, key: &[u8]
 
 fn db_size<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
     if call.node.has_shards() {
-        return Ok(ask_all_shards(call, |slots, _| Whole::count(slots)));
+        return Ok(ask_all_shards(call, |slots, _| KeyspaceRequest::count(slots)));
     }
     let db = call.connection().db();
     reply.integer(call.node.replica.store.live(db) as i64);
@@ -77,7 +77,7 @@ fn db_size<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Starte
 fn keys<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
     let (pattern, style) = (word(args, 1), reply.style());
     if call.node.has_shards() {
-        return Ok(ask_all_shards(call, |slots, _| Whole::keys(slots, pattern, style)));
+        return Ok(ask_all_shards(call, |slots, _| KeyspaceRequest::keys(slots, pattern, style)));
     }
     let search = KeySearch::new(call.connection().db(), pattern, style).only_for(viewer(call));
     Ok(run_in_background(call, Job::Keys(search)))
@@ -85,7 +85,9 @@ fn keys<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Starte
 
 fn random_key<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
     if call.node.has_shards() {
-        return Ok(ask_all_shards(call, |slots, rng| Whole::random(slots, rng, reply.style())));
+        return Ok(ask_all_shards(call, |slots, rng| {
+            KeyspaceRequest::random(slots, rng, reply.style())
+        }));
     }
     let (db, viewer) = (call.connection().db(), viewer(call));
     let search = RandomSearch::new(&call.node.replica.store, db, &mut call.node.rng);
@@ -98,7 +100,9 @@ fn scan<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Starte
     let (db, viewer) = (call.connection().db(), viewer(call));
     let scan = Scan { cursor, pattern, count, nothing, user: viewer.as_deref() };
     if call.node.has_shards() {
-        return Ok(ask_all_shards(call, |slots, _| Whole::scan(slots, &scan, reply.style())));
+        return Ok(ask_all_shards(call, |slots, _| {
+            KeyspaceRequest::scan(slots, &scan, reply.style())
+        }));
     }
     scan.run(&call.node.replica.store, db, call.now.wall_ms, reply);
     Ok(after_log(call))
@@ -109,7 +113,7 @@ fn flush_db<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> St
     let (db, speaks_cluster) = (call.connection().db(), call.connection().speaks_cluster());
     call.client().wrote.note(db);
     if call.node.has_shards() {
-        return Ok(ask_all_shards(call, |slots, _| Whole::flush(slots, speaks_cluster)));
+        return Ok(ask_all_shards(call, |slots, _| KeyspaceRequest::flush(slots, speaks_cluster)));
     }
     let ((link, ticket), node) = (call.next_caller(), &mut *call.node);
     if db == Db::QUORUM {
@@ -169,7 +173,10 @@ fn records<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Sta
 
 /// Starts a request that goes from shard to shard. `make` creates it for the slots that it covers.
 #[cold]
-fn ask_all_shards(call: &mut Call<'_>, make: impl FnOnce(SlotSet, &mut Rng) -> Whole) -> Done {
+fn ask_all_shards(
+    call: &mut Call<'_>,
+    make: impl FnOnce(SlotSet, &mut Rng) -> KeyspaceRequest,
+) -> Done {
     let (viewer, (link, ticket)) = (viewer(call), call.next_caller());
     let (db, speaks_cluster) = (call.connection().db(), call.connection().speaks_cluster());
     let node = &mut *call.node;

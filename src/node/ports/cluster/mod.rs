@@ -15,11 +15,11 @@
 //! | [`report`] | the replies that follow from that value, in the format of Redis Cluster |
 //! | [`keys`] | the keys of one slot |
 //!
-//! This module knows nothing of Raft and peers: the node passes it an [`Outlook`] and its [`Directory`].
+//! This module knows nothing of Raft and peers: the node passes it an [`LocalStatus`] and its [`Directory`].
 
 use super::{
     directory::{Directory, Mode},
-    sentinel::{Outlook, Watch},
+    sentinel::{LocalStatus, Watch},
 };
 use crate::{LinkId, conn::Ticket};
 use base::{limits::Timing, members::Members, record::NodeId, time::Instant};
@@ -55,8 +55,13 @@ impl ClusterPort {
 
     /// Updates the port with the node's current view of the cluster. Returns whether it is time to close the clients
     /// that need a leader.
-    pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> bool {
-        self.watch.look(now, outlook, members);
+    pub(crate) fn look(
+        &mut self,
+        now: Instant,
+        local_status: LocalStatus,
+        members: &Members,
+    ) -> bool {
+        self.watch.look(now, local_status, members);
         self.watch.poll_cut_off(now)
     }
 
@@ -74,7 +79,7 @@ impl ClusterPort {
     ) -> bool {
         let was_replica = self.is_replica;
         self.is_replica = !is_elected
-            && match self.watch.outlook.leader {
+            && match self.watch.local_status.leader {
                 Some(leader) => directory.client_port(leader, Mode::Cluster, members).is_some(),
                 None => was_replica && self.watch.named().is_some(),
             };
@@ -106,13 +111,13 @@ impl ClusterPort {
     /// Removes and returns the requests to answer now: all of them, unless an election is under way and has not yet
     /// taken too long.
     pub(crate) fn take_due(&mut self) -> Vec<Asked> {
-        let is_electing = self.watch.outlook.leader.is_none() && self.watch.named().is_some();
+        let is_electing = self.watch.local_status.leader.is_none() && self.watch.named().is_some();
         if is_electing { Vec::new() } else { std::mem::take(&mut self.waiting) }
     }
 
     /// Returns this node's shard, without its slots. Members without a cluster port are left out.
     pub(crate) fn own_shard(&self, members: &Members, directory: &Directory) -> Shard {
-        let Outlook { leader, in_reach, term, .. } = self.watch.outlook;
+        let LocalStatus { leader, in_reach, term, .. } = self.watch.local_status;
         let has_port =
             |member: &NodeId| directory.client_port(*member, Mode::Cluster, members).is_some();
         let peer = |member| Peer {

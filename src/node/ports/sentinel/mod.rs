@@ -11,7 +11,7 @@
 //! | [`credentials`] | who a client is, and whether it may start a failover |
 //! | [`report`] | the replies and events, in the format of Redis Sentinel |
 //!
-//! This module knows nothing of Raft, peers and data: the node passes it an [`Outlook`] and its [`Directory`].
+//! This module knows nothing of Raft, peers and data: the node passes it an [`LocalStatus`] and its [`Directory`].
 
 use std::{collections::VecDeque, net::IpAddr};
 
@@ -23,7 +23,7 @@ use credentials::Guard;
 use net::Table;
 use report::Report;
 use session::{BeginFailover, Session};
-pub(crate) use watch::{Outlook, Watch};
+pub(crate) use watch::{LocalStatus, Watch};
 
 mod credentials;
 mod report;
@@ -62,10 +62,10 @@ impl Sentinel {
     pub(crate) fn look(
         &mut self,
         now: Instant,
-        outlook: Outlook,
+        local_status: LocalStatus,
         (members, directory): (&Members, &Directory),
     ) {
-        for event in self.watch.look(now, outlook, members) {
+        for event in self.watch.look(now, local_status, members) {
             let mut links = Vec::new();
             for (link, session) in self.sessions.iter_mut() {
                 let (name, watch) = (&*self.name, &self.watch);

@@ -8,7 +8,7 @@
 
 use std::net::IpAddr;
 
-use super::watch::{Event, Outlook, Watch};
+use super::watch::{Event, LocalStatus, Watch};
 use crate::ports::directory::{Directory, Mode, public_id};
 use base::{
     members::Members,
@@ -149,7 +149,7 @@ impl Report<'_> {
             ("runid", &self.id(member)),
             ("flags", flags),
             ("role-reported", "master"),
-            ("config-epoch", &self.watch.outlook.term.to_string()),
+            ("config-epoch", &self.watch.local_status.term.to_string()),
             ("num-slaves", &self.replica_ids().count().to_string()),
             ("num-other-sentinels", &self.members.peers().count().to_string()),
             ("quorum", &self.members.quorum().to_string()),
@@ -160,7 +160,7 @@ impl Report<'_> {
     /// Answers SENTINEL REPLICAS. Without a leader all replicas are reported as down, because during an election every
     /// node says that it is the master.
     fn replicas(&self, reply: &mut ReplyWriter<'_>) {
-        let Outlook { leader, in_reach, .. } = self.watch.outlook;
+        let LocalStatus { leader, in_reach, .. } = self.watch.local_status;
         let (master_host, master_port) = self.address(self.watch.last_named());
         reply.array(self.replica_ids().count());
         for member in self.replica_ids() {
@@ -202,7 +202,7 @@ impl Report<'_> {
         let others: Vec<(NodeId, u16)> = self.members.peers().filter_map(with_port).collect();
         reply.array(others.len());
         for (member, port) in others {
-            let (id, is_up) = (self.id(member), self.watch.outlook.in_reach.contains(member));
+            let (id, is_up) = (self.id(member), self.watch.local_status.in_reach.contains(member));
             let fields = [
                 ("name", &*id),
                 ("ip", &self.address(member).0),
@@ -224,7 +224,8 @@ impl Report<'_> {
 
     /// Returns the host and port of a member, or those of this node if the member has been removed.
     fn address(&self, member: NodeId) -> (String, u16) {
-        let member = self.members.map().get(member).map_or_else(|| self.members.me(), |_| member);
+        let member =
+            self.members.configuration().get(member).map_or_else(|| self.members.me(), |_| member);
         let contact = self.directory.contact(member, Mode::Sentinel, self.members);
         (contact.host(self.reached), contact.address.port())
     }

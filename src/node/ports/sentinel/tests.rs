@@ -1,10 +1,10 @@
-//! Tests of the sentinel port on its own: views of the cluster (`Outlook`) and bytes go in, bytes come out.
+//! Tests of the sentinel port on its own: views of the cluster (`LocalStatus`) and bytes go in, bytes come out.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use proptest::prelude::{any, prop};
 
-use super::{Credentials, Outlook, Sentinel};
+use super::{Credentials, LocalStatus, Sentinel};
 use crate::{
     Action, LinkId,
     ports::directory::{ClientPort, Directory, Mode},
@@ -23,14 +23,14 @@ const CLIENT: LinkId = LinkId(0);
 const LISTENER: LinkId = LinkId(1);
 
 /// The sentinel port of the first of three members, with one client and one subscriber.
-struct Bench {
+struct Fixture {
     sentinel: Sentinel,
     members: Members,
     directory: Directory,
     now: Instant,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         Self::of(["db1:9000", "db2:9000", "db3:9000"], HERE)
     }
@@ -48,10 +48,10 @@ impl Bench {
         [CLIENT, LISTENER]
             .into_iter()
             .for_each(|link| sentinel.open(link, (reached, Credentials::default()), ROOM));
-        let mut bench = Self { sentinel, members, directory, now: Instant::ZERO };
-        bench.look(Some(1), &[1, 2]);
-        assert_eq!(bench.send(LISTENER, "PSUBSCRIBE *\n"), "psubscribe * 1");
-        bench
+        let mut fixture = Self { sentinel, members, directory, now: Instant::ZERO };
+        fixture.look(Some(1), &[1, 2]);
+        assert_eq!(fixture.send(LISTENER, "PSUBSCRIBE *\n"), "psubscribe * 1");
+        fixture
     }
 
     /// Updates the port's view of the cluster. Returns the events that this publishes, without the IDs of sentinels.
@@ -60,7 +60,7 @@ impl Bench {
         let in_reach = in_reach.iter().copied().map(NodeId).collect();
         self.sentinel.look(
             self.now,
-            Outlook { leader, can_serve, in_reach, term: 5 },
+            LocalStatus { leader, can_serve, in_reach, term: 5 },
             (&self.members, &self.directory),
         );
         self.take(LISTENER).replace("pmessage * ", "").replace('"', "")
@@ -90,91 +90,91 @@ impl Bench {
 
 #[test]
 fn a_node_stands_in_during_an_election_and_announces_only_the_leader() {
-    let mut bench = Bench::new();
-    assert_eq!(bench.ask(ADDRESS), "db2 9000");
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.ask(ADDRESS), "db2 9000");
     let lost = "+sdown sentinel db2 26380 @ jobs db1 9000 +sdown master jobs db2 9000";
-    assert_eq!(bench.look(None, &[2]), lost);
-    assert_eq!(bench.ask(ADDRESS), "db1 9000");
-    assert_eq!(bench.look(Some(2), &[2]), "+switch-master jobs db2 9000 db3 9000");
-    assert_eq!(bench.ask(ADDRESS), "db3 9000");
-    assert_eq!(bench.look(Some(2), &[2]), "");
-    assert_eq!(bench.look(Some(2), &[1, 2]), "-sdown sentinel db2 26380 @ jobs db3 9000");
+    assert_eq!(fixture.look(None, &[2]), lost);
+    assert_eq!(fixture.ask(ADDRESS), "db1 9000");
+    assert_eq!(fixture.look(Some(2), &[2]), "+switch-master jobs db2 9000 db3 9000");
+    assert_eq!(fixture.ask(ADDRESS), "db3 9000");
+    assert_eq!(fixture.look(Some(2), &[2]), "");
+    assert_eq!(fixture.look(Some(2), &[1, 2]), "-sdown sentinel db2 26380 @ jobs db3 9000");
 }
 
 #[test]
 fn a_leader_that_is_back_is_a_switch_only_if_a_client_was_sent_elsewhere() {
-    let mut bench = Bench::new();
-    bench.look(None, &[1, 2]);
-    assert_eq!(bench.look(Some(1), &[1, 2]), "-sdown master jobs db2 9000");
-    bench.look(None, &[1, 2]);
-    assert_eq!(bench.ask(ADDRESS), "db1 9000");
-    assert_eq!(bench.look(Some(1), &[1, 2]), "+switch-master jobs db1 9000 db2 9000");
+    let mut fixture = Fixture::new();
+    fixture.look(None, &[1, 2]);
+    assert_eq!(fixture.look(Some(1), &[1, 2]), "-sdown master jobs db2 9000");
+    fixture.look(None, &[1, 2]);
+    assert_eq!(fixture.ask(ADDRESS), "db1 9000");
+    assert_eq!(fixture.look(Some(1), &[1, 2]), "+switch-master jobs db1 9000 db2 9000");
 }
 
 #[test]
 fn without_a_majority_each_question_leads_to_the_next_sentinel() {
-    let mut bench = Bench::new();
-    assert!(bench.look(None, &[]).ends_with("+sdown master jobs db2 9000"));
+    let mut fixture = Fixture::new();
+    assert!(fixture.look(None, &[]).ends_with("+sdown master jobs db2 9000"));
     let opening = "PING\r\nSENTINEL GET-MASTER-ADDR-BY-NAME jobs\r\n";
-    assert!(bench.ask(opening).starts_with("+PONG -IDONTKNOW "));
-    assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
-    assert!(bench.ask("SENTINEL CKQUORUM jobs\n").starts_with("NOQUORUM "));
-    assert!(bench.ask("SENTINEL MASTERS\n").contains("flags s_down,master,disconnected"));
-    assert!(bench.ask("INFO\n").contains("name=jobs,status=sdown,address=db2:9000"));
+    assert!(fixture.ask(opening).starts_with("+PONG -IDONTKNOW "));
+    assert_eq!(fixture.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
+    assert!(fixture.ask("SENTINEL CKQUORUM jobs\n").starts_with("NOQUORUM "));
+    assert!(fixture.ask("SENTINEL MASTERS\n").contains("flags s_down,master,disconnected"));
+    assert!(fixture.ask("INFO\n").contains("name=jobs,status=sdown,address=db2:9000"));
     for request in ["SENTINEL MASTER jobs\n", ADDRESS, "HELLO 3\n"] {
-        assert!(bench.ask(request).starts_with("IDONTKNOW "), "{request}");
+        assert!(fixture.ask(request).starts_with("IDONTKNOW "), "{request}");
     }
 }
 
 #[test]
 fn a_client_that_asks_like_redis_rb_is_closed_in_place_of_an_error() {
-    let mut bench = Bench::new();
-    bench.look(None, &[]);
+    let mut fixture = Fixture::new();
+    fixture.look(None, &[]);
     let opening = "AUTH a\r\nCLIENT SETNAME b\r\nsentinel get-master-addr-by-name jobs\r\n";
-    assert_eq!(bench.ask(opening), "+OK +OK");
-    assert_eq!(bench.sentinel.poll_action(), Some(Action::HangUp(CLIENT)));
+    assert_eq!(fixture.ask(opening), "+OK +OK");
+    assert_eq!(fixture.sentinel.poll_action(), Some(Action::HangUp(CLIENT)));
 }
 
 #[test]
 fn followers_are_listed_as_replicas_if_the_setting_says_so() {
-    let mut bench = Bench::new();
-    assert_eq!(bench.ask("SENTINEL REPLICAS jobs\r\n"), "*0");
-    bench.directory.followers_are_replicas = true;
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.ask("SENTINEL REPLICAS jobs\r\n"), "*0");
+    fixture.directory.followers_are_replicas = true;
     let own = "name db1:9000 ip db1 port 9000 runid flags slave role-reported slave master-link-status ok \
         master-host db2 master-port 9000 slave-priority 100 slave-repl-offset 0";
-    assert_eq!(bench.ask("SENTINEL REPLICAS jobs\n"), own, "db3 has no sentinel port");
-    assert!(bench.ask("SENTINEL MASTER jobs\n").contains("num-slaves 1 "));
-    bench.look(None, &[1, 2]);
-    assert!(bench.ask("SENTINEL SLAVES jobs\n").contains("flags s_down,slave,disconnected"));
+    assert_eq!(fixture.ask("SENTINEL REPLICAS jobs\n"), own, "db3 has no sentinel port");
+    assert!(fixture.ask("SENTINEL MASTER jobs\n").contains("num-slaves 1 "));
+    fixture.look(None, &[1, 2]);
+    assert!(fixture.ask("SENTINEL SLAVES jobs\n").contains("flags s_down,slave,disconnected"));
     let replica = "slave db2:9000 db2 9000 @ jobs db1 9000";
-    assert!(bench.look(Some(0), &[1, 2]).ends_with(&format!("db1 9000 +slave {replica}")));
-    assert!(bench.look(Some(0), &[2]).ends_with(&format!("+sdown {replica}")));
-    assert!(bench.ask("SENTINEL REPLICAS jobs\n").contains("master-link-status err"));
+    assert!(fixture.look(Some(0), &[1, 2]).ends_with(&format!("db1 9000 +slave {replica}")));
+    assert!(fixture.look(Some(0), &[2]).ends_with(&format!("+sdown {replica}")));
+    assert!(fixture.ask("SENTINEL REPLICAS jobs\n").contains("master-link-status err"));
 }
 
 #[test]
 fn a_long_time_without_a_leader_sends_clients_away_until_there_is_one() {
-    let mut bench = Bench::new();
-    assert_eq!(bench.sentinel.next_timer(), None);
-    bench.look(None, &[2]);
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.sentinel.next_timer(), None);
+    fixture.look(None, &[2]);
     let due = [1169, 1170, 1171, 1620].map(|ms| {
-        bench.now = Instant::ZERO + Millis(ms);
-        bench.look(None, &[2]);
-        bench.sentinel.poll_cut_off(bench.now)
+        fixture.now = Instant::ZERO + Millis(ms);
+        fixture.look(None, &[2]);
+        fixture.sentinel.poll_cut_off(fixture.now)
     });
     assert_eq!(due, [false, true, false, true]);
-    assert!(bench.ask("SENTINEL MASTER jobs\n").starts_with("IDONTKNOW "));
-    bench.look(Some(2), &[2]);
-    assert_eq!(bench.sentinel.next_timer(), None);
-    bench.look(None, &[2]);
-    assert_eq!(bench.ask(ADDRESS), "db1 9000");
+    assert!(fixture.ask("SENTINEL MASTER jobs\n").starts_with("IDONTKNOW "));
+    fixture.look(Some(2), &[2]);
+    assert_eq!(fixture.sentinel.next_timer(), None);
+    fixture.look(None, &[2]);
+    assert_eq!(fixture.ask(ADDRESS), "db1 9000");
 }
 
 #[test]
 fn a_client_gets_an_address_that_it_can_reach() {
     let local = ["localhost:9000", "localhost:9001", "localhost:9002"];
-    assert_eq!(Bench::of(local, HERE).ask(ADDRESS), "127.0.0.1 9001");
-    let mut remote = Bench::of(local, [192, 0, 2, 7].into());
+    assert_eq!(Fixture::of(local, HERE).ask(ADDRESS), "127.0.0.1 9001");
+    let mut remote = Fixture::of(local, [192, 0, 2, 7].into());
     assert_eq!(remote.ask(ADDRESS), "192.0.2.7 9001");
     // A container's port that is published on the client's own machine.
     let client_port =
@@ -182,61 +182,65 @@ fn a_client_gets_an_address_that_it_can_reach() {
     remote.directory.insert((NodeId(1), 7), Mode::Sentinel, client_port);
     assert_eq!(remote.ask(ADDRESS), "127.0.0.1 7001");
     let six = ["[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1"];
-    assert_eq!(Bench::of(six, HERE).ask(ADDRESS), "2001:db8::2 1");
+    assert_eq!(Fixture::of(six, HERE).ask(ADDRESS), "2001:db8::2 1");
 }
 
 #[test]
 fn a_member_is_a_sentinel_while_its_present_run_says_so() {
-    let mut bench = Bench::new();
-    bench.directory.on_welcomed(NodeId(1), 7, &bench.members);
+    let mut fixture = Fixture::new();
+    fixture.directory.on_welcomed(NodeId(1), 7, &fixture.members);
     let listed = "name ip db2 port 26380 runid flags sentinel";
-    assert_eq!(bench.ask("SENTINEL SENTINELS jobs\n"), listed);
-    bench.directory.on_welcomed(NodeId(1), 8, &bench.members);
-    assert_eq!(bench.ask("SENTINEL SENTINELS jobs\r\n"), "*0");
-    assert_eq!(bench.ask(ADDRESS), "db2 9000", "it is named all the same");
+    assert_eq!(fixture.ask("SENTINEL SENTINELS jobs\n"), listed);
+    fixture.directory.on_welcomed(NodeId(1), 8, &fixture.members);
+    assert_eq!(fixture.ask("SENTINEL SENTINELS jobs\r\n"), "*0");
+    assert_eq!(fixture.ask(ADDRESS), "db2 9000", "it is named all the same");
 }
 
 #[test]
 fn clients_open_their_sessions_with_any_password_or_none() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let opening = "AUTH a\r\nAUTH ann b\r\nCLIENT SETINFO lib-name x\r\nCLIENT ID\r\nPING\r\n";
-    assert_eq!(bench.ask(opening), "+OK +OK +OK :1 +PONG");
-    assert_eq!(bench.ask("ROLE\n"), "sentinel jobs");
-    assert!(bench.ask("GET a\r\n").starts_with("-ERR unknown command 'GET'"));
-    assert!(bench.ask("SENTINEL RESET jobs\r\n").starts_with("-ERR this port answers"));
-    assert_eq!(bench.ask("SENTINEL MASTER other\r\n"), "-ERR No such master with that name");
-    assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
-    assert!(bench.ask("HELLO 4\r\n").starts_with("-NOPROTO"));
-    assert!(bench.ask("HELLO 3 AUTH ann b\r\n").starts_with("%6 $6 server"));
-    assert!(bench.ask("SENTINEL MASTERS\r\n").starts_with("*1 %10 $4 name $4 jobs $2 ip $3 db2"));
+    assert_eq!(fixture.ask(opening), "+OK +OK +OK :1 +PONG");
+    assert_eq!(fixture.ask("ROLE\n"), "sentinel jobs");
+    assert!(fixture.ask("GET a\r\n").starts_with("-ERR unknown command 'GET'"));
+    assert!(fixture.ask("SENTINEL RESET jobs\r\n").starts_with("-ERR this port answers"));
+    assert_eq!(fixture.ask("SENTINEL MASTER other\r\n"), "-ERR No such master with that name");
+    assert_eq!(fixture.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
+    assert!(fixture.ask("HELLO 4\r\n").starts_with("-NOPROTO"));
+    assert!(fixture.ask("HELLO 3 AUTH ann b\r\n").starts_with("%6 $6 server"));
+    assert!(fixture.ask("SENTINEL MASTERS\r\n").starts_with("*1 %10 $4 name $4 jobs $2 ip $3 db2"));
 }
 
 #[test]
 fn subscriptions_are_confirmed_and_ended_as_in_redis() {
-    let mut bench = Bench::new();
-    assert_eq!(bench.ask("SUBSCRIBE +switch-master\r\n"), "*3 $9 subscribe $14 +switch-master :1");
-    assert_eq!(bench.ask("PING\r\n"), "*2 $4 pong $0");
-    bench.look(Some(2), &[2]);
-    assert_eq!(bench.take(CLIENT), "*3 $7 message $14 +switch-master $22 jobs db2 9000 db3 9000");
-    assert_eq!(bench.ask("PUNSUBSCRIBE\r\n"), "*3 $12 punsubscribe $-1 :1");
-    assert_eq!(bench.ask("UNSUBSCRIBE\r\n"), "*3 $11 unsubscribe $14 +switch-master :0");
-    bench.look(Some(0), &[2]);
-    assert_eq!(bench.take(CLIENT), "");
+    let mut fixture = Fixture::new();
+    assert_eq!(
+        fixture.ask("SUBSCRIBE +switch-master\r\n"),
+        "*3 $9 subscribe $14 +switch-master :1"
+    );
+    assert_eq!(fixture.ask("PING\r\n"), "*2 $4 pong $0");
+    fixture.look(Some(2), &[2]);
+    assert_eq!(fixture.take(CLIENT), "*3 $7 message $14 +switch-master $22 jobs db2 9000 db3 9000");
+    assert_eq!(fixture.ask("PUNSUBSCRIBE\r\n"), "*3 $12 punsubscribe $-1 :1");
+    assert_eq!(fixture.ask("UNSUBSCRIBE\r\n"), "*3 $11 unsubscribe $14 +switch-master :0");
+    fixture.look(Some(0), &[2]);
+    assert_eq!(fixture.take(CLIENT), "");
     let many: String = (0..65).map(|number| format!("SUBSCRIBE {number}\n")).collect();
-    assert!(bench.ask(&many).contains("subscribe 63 64 ERR the sentinel port takes at most 64"));
+    assert!(fixture.ask(&many).contains("subscribe 63 64 ERR the sentinel port takes at most 64"));
 }
 
 #[test]
 fn connections_end_at_their_limits() {
-    let mut bench = Bench::new();
-    (2..5).for_each(|link| bench.sentinel.open(LinkId(link), (HERE, Credentials::default()), ROOM));
-    assert_eq!(bench.send(LinkId(3), &"SENTINEL MASTERS\r\n".repeat(1000)), "");
-    assert!(bench.send(LinkId(4), "*100\r\n").starts_with("-ERR"));
-    bench.sentinel.on_eof(LISTENER);
-    let ended: Vec<Action> = std::iter::from_fn(|| bench.sentinel.poll_action()).collect();
+    let mut fixture = Fixture::new();
+    (2..5)
+        .for_each(|link| fixture.sentinel.open(LinkId(link), (HERE, Credentials::default()), ROOM));
+    assert_eq!(fixture.send(LinkId(3), &"SENTINEL MASTERS\r\n".repeat(1000)), "");
+    assert!(fixture.send(LinkId(4), "*100\r\n").starts_with("-ERR"));
+    fixture.sentinel.on_eof(LISTENER);
+    let ended: Vec<Action> = std::iter::from_fn(|| fixture.sentinel.poll_action()).collect();
     let [oldest, next, deaf, subscriber] = [0, 2, 3, 1].map(|link| Action::Close(LinkId(link)));
     assert_eq!(ended, [oldest, next, deaf, Action::HangUp(LinkId(4)), subscriber]);
-    assert_eq!(bench.sentinel.len(), 0);
+    assert_eq!(fixture.sentinel.len(), 0);
 }
 
 proptest::proptest! {
@@ -248,7 +252,7 @@ proptest::proptest! {
         ][..]), 0..30),
         size in any::<u8>(),
     ) {
-        let (input, [mut whole, mut cut]) = (words.concat(), [Bench::new(), Bench::new()]);
+        let (input, [mut whole, mut cut]) = (words.concat(), [Fixture::new(), Fixture::new()]);
         whole.sentinel.on_bytes(CLIENT, input.as_bytes(), (&whole.members, &whole.directory), &mut |_, _| Ok(()));
         for piece in input.as_bytes().chunks(usize::from(size % 8) + 1) {
             cut.sentinel.on_bytes(CLIENT, piece, (&cut.members, &cut.directory), &mut |_, _| Ok(()));

@@ -17,7 +17,7 @@ use base::{
 
 /// A node's view of its cluster at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Outlook {
+pub(crate) struct LocalStatus {
     /// The leader, if it serves requests and this node either is that leader or has a link to it.
     pub(crate) leader: Option<NodeId>,
     /// Used while there is no leader: whether this node will serve once there is one, and has recently heard from a
@@ -53,7 +53,7 @@ pub(crate) struct Watch {
     /// `interval`.
     timeout: Millis,
     interval: Millis,
-    pub(crate) outlook: Outlook,
+    pub(crate) local_status: LocalStatus,
     /// The leader that was last announced to subscribers.
     announced: Option<NodeId>,
     /// Whether a client may have been sent to this node since the last announcement. Some clients stay until they get
@@ -73,7 +73,7 @@ impl Watch {
             me,
             timeout,
             interval: timing.silence,
-            outlook: Outlook::default(),
+            local_status: LocalStatus::default(),
             announced: None,
             has_named_itself: false,
             is_cut_off: false,
@@ -83,8 +83,8 @@ impl Watch {
 
     /// Returns the member that clients should connect to, if there is one.
     pub(crate) fn named(&self) -> Option<NodeId> {
-        let stands_in = self.outlook.can_serve && !self.is_cut_off;
-        self.outlook.leader.or_else(|| stands_in.then_some(self.me))
+        let stands_in = self.local_status.can_serve && !self.is_cut_off;
+        self.local_status.leader.or_else(|| stands_in.then_some(self.me))
     }
 
     /// Returns the result of `named`, or else the last announced leader, or else this node.
@@ -92,17 +92,22 @@ impl Watch {
         self.named().or(self.announced).unwrap_or(self.me)
     }
 
-    pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> Vec<Event> {
-        self.due = outlook.leader.is_none().then(|| self.due.unwrap_or(now + self.timeout));
-        let before = std::mem::replace(&mut self.outlook, outlook);
-        if before == outlook {
+    pub(crate) fn look(
+        &mut self,
+        now: Instant,
+        local_status: LocalStatus,
+        members: &Members,
+    ) -> Vec<Event> {
+        self.due = local_status.leader.is_none().then(|| self.due.unwrap_or(now + self.timeout));
+        let before = std::mem::replace(&mut self.local_status, local_status);
+        if before == local_status {
             return Vec::new();
         }
         let peer = |member| {
-            let is_up = outlook.in_reach.contains(member);
+            let is_up = local_status.in_reach.contains(member);
             (is_up != before.in_reach.contains(member)).then_some(Event::Peer { member, is_up })
         };
-        let leader = match (before.leader, outlook.leader) {
+        let leader = match (before.leader, local_status.leader) {
             (_, Some(leader)) if before.leader != Some(leader) => Some(self.on_leader(leader)),
             (Some(member), None) => Some(Event::Leader { member, is_up: false }),
             (_, Some(_)) | (None, None) => None,
@@ -124,7 +129,7 @@ impl Watch {
 
     /// Records that a client may have been given the master's address, which matters if this node has named itself.
     pub(super) fn on_asked(&mut self) {
-        self.has_named_itself |= self.outlook.leader.is_none() && self.named().is_some();
+        self.has_named_itself |= self.local_status.leader.is_none() && self.named().is_some();
     }
 
     /// Returns whether clients are to be disconnected now. That does not happen while the node is starting, when its

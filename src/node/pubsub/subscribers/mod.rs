@@ -188,7 +188,7 @@ impl Subscribers {
             None => address.name_of(incarnation, self.transactions),
         };
         let mut queued = Box::new(Queued::new(name, ticket, style));
-        let told = queued.keep(requests, |wish| {
+        let for_leader = queued.keep(requests, |wish| {
             let change = |copy: &mut Subscriber| {
                 copy.change(wish, &mut ReplyWriter::new(&mut OutBuf::new(), style))
             };
@@ -199,7 +199,7 @@ impl Subscribers {
             let client = self.clients.entry(address.link).or_default();
             (client.queued, client.has_begun) = (Some(queued), true);
         }
-        told
+        for_leader
     }
 
     /// Applies the next subscription request of the transaction `name`, because the log of `shard` has reached it.

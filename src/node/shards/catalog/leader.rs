@@ -1,8 +1,8 @@
 //! The side of the first shard's leader in replicating users and scripts.
 //!
-//! The leader changes its own records, and logs a catalog (the list of users in the plan) that contains them. When that
-//! is committed it starts a sync round, in which each connected node reports once it has caught up with the leader. The
-//! change is confirmed when all have reported, or after one heartbeat.
+//! The leader changes its own records, and logs a catalog (the list of users in the assignment) that contains them.
+//! When that is committed it starts a sync round, in which each connected node reports once it has caught up with the
+//! leader. The change is confirmed when all have reported, or after one heartbeat.
 
 use super::message::{Query, Reply};
 use crate::{
@@ -10,12 +10,12 @@ use crate::{
         catalog_writer::{CatalogWriter, Change, FLUSHED},
         script_records::Text,
     },
-    shards::{message::Answer as Said, origins::Origins},
+    shards::{message::Answer as ShardAnswer, origins::Origins},
 };
 use base::{
     limits::Timing,
     record::Version,
-    shards::{CATALOG_SIZE_MAX, Catalog, Plan},
+    shards::{CATALOG_SIZE_MAX, Catalog, TargetAssignment},
     time::{Instant, Millis},
 };
 use data::{
@@ -37,7 +37,7 @@ pub(in crate::shards) struct CatalogLeader {
     /// Queries received from connected nodes in this turn.
     pub(in crate::shards) queries: Vec<(OriginId, Query)>,
     changes: Vec<UnconfirmedChange>,
-    /// The number of the last plan whose catalog was found to contain all records, and when that result expires.
+    /// The number of the last assignment whose catalog was found to contain all records, and when that result expires.
     checked: Option<(u64, Instant)>,
     is_leading: bool,
     round: u64,
@@ -83,11 +83,11 @@ impl CatalogLeader {
     /// Returns whether there are queries to serve, or the catalog must be checked again.
     pub(in crate::shards) fn has_work(
         &mut self,
-        plan: &Plan,
+        assignment: &TargetAssignment,
         catalog_writer: &CatalogWriter<'_>,
     ) -> bool {
         let is_current = |(number, until): &(u64, Instant)| {
-            *number == plan.number
+            *number == assignment.number
                 && catalog_writer.now.mono < *until
                 && !catalog_writer.accounts.is_dirty
         };
@@ -98,7 +98,7 @@ impl CatalogLeader {
     pub(in crate::shards) fn serve(
         &mut self,
         origins: &mut Origins,
-        (plan, timing): (&Plan, &Timing),
+        (assignment, timing): (&TargetAssignment, &Timing),
         catalog_writer: &mut CatalogWriter<'_>,
     ) {
         for (origin, query) in std::mem::take(&mut self.queries) {
@@ -110,7 +110,7 @@ impl CatalogLeader {
                     Reply::Changed(number, Answer::Error(NEEDS_UPGRADE.into()))
                 }
                 Query::Change(number, change) => {
-                    let room = CATALOG_SIZE_MAX.saturating_sub(plan.catalog.size());
+                    let room = CATALOG_SIZE_MAX.saturating_sub(assignment.catalog.size());
                     let answer = catalog_writer.carry_out(&change, room);
                     if !matches!(answer, Answer::Error(_)) {
                         let keys = change.keys().into_iter();
@@ -138,7 +138,7 @@ impl CatalogLeader {
                     continue;
                 }
             };
-            origins.send(origin, &Said::Catalog(reply));
+            origins.send(origin, &ShardAnswer::Catalog(reply));
         }
     }
 
@@ -162,25 +162,25 @@ impl CatalogLeader {
         Reply::Compared { round: self.round, surplus, has_more: texts.len() < lacking.len(), texts }
     }
 
-    /// Returns the catalog for the next plan, or `None` if the current catalog is up to date.
+    /// Returns the catalog for the next assignment, or `None` if the current catalog is up to date.
     pub(in crate::shards) fn next_catalog(
         &mut self,
-        plan: &Plan,
+        assignment: &TargetAssignment,
         catalog_writer: &mut CatalogWriter<'_>,
     ) -> Option<Catalog> {
         if self.checked.is_some() {
             return None;
         }
-        let mut next = catalog_writer.catalog_after(&plan.catalog);
-        if next.size() > CATALOG_SIZE_MAX && !plan.has_several() {
+        let mut next = catalog_writer.catalog_after(&assignment.catalog);
+        if next.size() > CATALOG_SIZE_MAX && !assignment.has_several() {
             next = Catalog { number: next.number, ..Catalog::default() };
         }
         catalog_writer.accounts.is_dirty = false;
-        if next == *plan.catalog && next.number > 0 {
-            self.checked = Some((plan.number, catalog_writer.now.mono + CHECK_INTERVAL));
+        if next == *assignment.catalog && next.number > 0 {
+            self.checked = Some((assignment.number, catalog_writer.now.mono + CHECK_INTERVAL));
             return None;
         }
-        Some(Catalog { number: plan.number + 1, ..next })
+        Some(Catalog { number: assignment.number + 1, ..next })
     }
 
     /// Starts a sync round if one is due, and confirms the changes whose round has ended. `catalog` is committed and
@@ -212,7 +212,7 @@ impl CatalogLeader {
             (self.round, self.is_round_due) = (self.round + 1, false);
             self.quiet_until = now + timing.heartbeat;
             self.synced.retain(|origin, _| origins.get(*origin).is_some());
-            origins.send_to_all(&Said::Catalog(Reply::Round(self.round)));
+            origins.send_to_all(&ShardAnswer::Catalog(Reply::Round(self.round)));
         }
         if self.changes.is_empty() {
             return;
@@ -229,7 +229,7 @@ impl CatalogLeader {
         {
             origins.send(
                 unconfirmed.origin,
-                &Said::Catalog(Reply::Changed(unconfirmed.number, unconfirmed.answer)),
+                &ShardAnswer::Catalog(Reply::Changed(unconfirmed.number, unconfirmed.answer)),
             );
         }
     }

@@ -32,7 +32,7 @@ net::messages! {
     /// A message from the leader to a node.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(in crate::shards) enum Reply {
-        /// The answer to the change with this number. The plan that contains the change was sent earlier.
+        /// The answer to the change with this number. The assignment that contains the change was sent earlier.
         30 Changed(number: u64, answer: Answer<'static> as ChangeResult),
         31 Compared {
             round: u64,

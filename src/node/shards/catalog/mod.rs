@@ -1,8 +1,8 @@
 //! State that all shards share: users, scripts and the keyspace event setting
 //! (`docs/protocol.md#users-of-several-shards`).
 //!
-//! The first shard owns this state. Its leader makes all changes, and logs the users as part of the plan (the
-//! *catalog*). Each node receives the plan on its link to that leader, and fetches the scripts from it.
+//! The first shard owns this state. Its leader makes all changes, and logs the users as part of the assignment (the
+//! *catalog*). Each node receives the assignment on its link to that leader, and fetches the scripts from it.
 //!
 //! | module | what it owns |
 //! |---|---|

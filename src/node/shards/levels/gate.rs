@@ -1,16 +1,16 @@
 //! Which slots of databases 1 and 2 this node serves (S8).
 
-use base::shards::{Layout, Levels, ShardId, SlotSet};
+use base::shards::{Levels, ShardId, ShardState, SlotSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Gate {
-    /// The last layout that this node knows to be committed.
-    pub(super) layout: Option<Arc<Layout>>,
-    /// Whether this node may serve by that layout: it votes and has the data of a member, and `is_held` is false.
+    /// The last shard state that this node knows to be committed.
+    pub(super) shard_state: Option<Arc<ShardState>>,
+    /// Whether this node may serve by that shard state: it votes and has the data of a member, and `is_held` is false.
     pub(super) is_fit: bool,
-    /// Whether this node's disk or a peer has indicated that there are shards, while the node has no layout yet that it
-    /// could trust instead.
+    /// Whether this node's disk or a peer has indicated that there are shards, while the node has no shard state yet
+    /// that it could trust instead.
     pub(super) is_warned: bool,
     /// Whether this node's shard must serve nothing for the moment, even if it seems to be the only one (S11).
     pub(super) is_held: bool,
@@ -19,8 +19,8 @@ pub(super) struct Gate {
 impl Gate {
     /// Returns this node's shard and its committed slot ownership, or `None` if the node may serve nothing.
     pub(super) fn own(&self) -> Option<(ShardId, &Levels)> {
-        let layout = self.layout.as_ref().filter(|_| self.is_fit)?;
-        Some((layout.me, &layout.holding.levels))
+        let shard_state = self.shard_state.as_ref().filter(|_| self.is_fit)?;
+        Some((shard_state.me, &shard_state.holding.levels))
     }
 
     pub(super) fn serves(&self, slot: u32) -> bool {

@@ -19,7 +19,7 @@ const DRAWN_FROM: u64 = 256;
 const IN_PART: &str = "INDOUBT some shards have been flushed, and others may not have: ";
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Whole {
+pub(crate) struct KeyspaceRequest {
     operation: Operation,
     /// The slots still to be requested, and the cursor within the first of them.
     left: SlotSet,
@@ -54,7 +54,7 @@ enum Operation {
 }
 
 /// Constructors. Each request covers the keys of the given slots.
-impl Whole {
+impl KeyspaceRequest {
     const fn new(operation: Operation, left: SlotSet, style: Style) -> Self {
         Self { operation, left, cursor: 0, pattern: None, viewer: None, style }
     }
@@ -82,9 +82,9 @@ impl Whole {
     pub(crate) fn scan(slots: SlotSet, scan: &Scan<'_>, style: Style) -> Self {
         let operation = Operation::Scan { count: scan.count, nothing: scan.nothing };
         let pattern = scan.pattern.map(Box::from);
-        let mut whole = Self { pattern, ..Self::new(operation, slots, style) };
-        whole.go_to(scan.cursor);
-        whole
+        let mut request = Self { pattern, ..Self::new(operation, slots, style) };
+        request.go_to(scan.cursor);
+        request
     }
 
     pub(crate) fn only_for(self, user: Option<Arc<User>>, db: Db) -> Self {
@@ -92,7 +92,7 @@ impl Whole {
     }
 }
 
-impl Whole {
+impl KeyspaceRequest {
     pub(super) const fn is_flush(&self) -> bool {
         matches!(self.operation, Operation::Flush { .. })
     }

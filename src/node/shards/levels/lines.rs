@@ -8,27 +8,28 @@ use strong::OriginId;
 
 impl Shards {
     /// Returns the line to a shard, whichever member it leads to.
-    pub(super) fn line(&self, shard: ShardId) -> Option<u64> {
-        self.shard_links.get(&shard)?.line()
+    pub(super) fn link_number(&self, shard: ShardId) -> Option<u64> {
+        self.shard_links.get(&shard)?.link_number()
     }
 
-    /// Like `line`, but returns `None` if the link is about to be closed in the search for a leader.
-    pub(super) fn lasting_line(&self, now: Instant, shard: ShardId) -> Option<u64> {
+    /// Like `link_number`, but returns `None` if the link is about to be closed in the search for a leader.
+    pub(super) fn lasting_link_number(&self, now: Instant, shard: ShardId) -> Option<u64> {
         self.shard_links
             .get(&shard)
             .filter(|shard_link| shard_link.lasts(now + self.timing.heartbeat))?
-            .line()
+            .link_number()
     }
 
     /// Returns the line to a shard's leader, and that leader's term.
-    pub(super) fn line_to_leader(&self, shard: ShardId) -> Option<(u64, raft::Term)> {
-        self.line(shard).zip(self.shard_links.get(&shard)?.term())
+    pub(super) fn link_to_leader(&self, shard: ShardId) -> Option<(u64, raft::Term)> {
+        self.link_number(shard).zip(self.shard_links.get(&shard)?.term())
     }
 
     /// Whether a shard has reported that it is sending or receiving slots of databases 1 and 2.
     pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
-        let told = self.shard_links.get(&shard).and_then(|shard_link| shard_link.holding.as_ref());
-        told.is_some_and(|(_, holding)| holding.levels.moving.is_some())
+        let reported =
+            self.shard_links.get(&shard).and_then(|shard_link| shard_link.holding.as_ref());
+        reported.is_some_and(|(_, holding)| holding.levels.moving.is_some())
     }
 
     /// Returns why a shard serves no slots, if it has been rolled back to older data.

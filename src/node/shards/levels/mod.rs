@@ -35,6 +35,6 @@ mod state;
 mod walk;
 
 pub(crate) use context::LevelsContext;
-pub(crate) use keyspace::Whole;
+pub(crate) use keyspace::KeyspaceRequest;
 pub(super) use message::{Answer, Mail, Question};
 pub(crate) use state::Levels;

@@ -14,7 +14,7 @@ use super::{
 };
 use base::{
     record::Version,
-    shards::{Layout, Levels, Move, Owner, ShardId, Slots},
+    shards::{Levels, Move, Owner, ShardId, ShardState, Slots},
     slot::Slot,
     time::{Earliest, Instant, Millis},
 };
@@ -40,7 +40,7 @@ pub(super) struct Mover {
     term: Option<Term>,
     attempt: Option<Attempt>,
     shown: MemberDigests,
-    /// The move that the committed layout had in the last turn.
+    /// The move that the committed shard state had in the last turn.
     open: Option<Move>,
     /// No attempt starts before `rests_until`, and none to a shard in `spared` before the time given there.
     rests_until: Instant,
@@ -49,9 +49,9 @@ pub(super) struct Mover {
     /// flushes can reach the other shards.
     flushed: (Option<[Version; 2]>, Instant),
     /// When the last attempt ended, and how many bytes it sent. The pause is computed from these each time, because the
-    /// plan's rate may change.
+    /// assignment's rate may change.
     last_sent: (Instant, u64),
-    /// Whether all slots of this shard are where the plan wants them.
+    /// Whether all slots of this shard are where the assignment wants them.
     is_settled: bool,
     /// The slots still to be cleared of keys left over from a move. No other slot has such keys.
     leftovers: Walk,
@@ -189,20 +189,21 @@ impl Mover {
     pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, gate: &Gate) -> Option<Levels> {
         self.due_at = None;
         self.watch_flushes(context);
-        let layout = gate.layout.as_deref().filter(|_| self.term.is_some() && gate.is_fit)?;
-        let levels = &layout.holding.levels;
+        let shard_state =
+            gate.shard_state.as_deref().filter(|_| self.term.is_some() && gate.is_fit)?;
+        let levels = &shard_state.holding.levels;
         if self.open != levels.moving {
             let ended = std::mem::replace(&mut self.open, levels.moving.clone());
             ended.into_iter().for_each(|ended| self.on_ended(context.now.mono, &ended));
         }
-        self.clear_leftovers(context, layout);
+        self.clear_leftovers(context, shard_state);
         let next = match &levels.moving {
             Some(moving) => {
                 self.attempt.take_if(|attempt| attempt.moving() != moving);
-                let end = if moving.to.shard == layout.me {
+                let end = if moving.to.shard == shard_state.me {
                     self.take(context, moving).map(|is_own| is_own.then_some(moving.to))
                 } else {
-                    self.give(context, layout.me, moving).map(Some)
+                    self.give(context, shard_state.me, moving).map(Some)
                 };
                 end.map(|owner| {
                     let mut owners = levels.owners.clone();
@@ -211,7 +212,7 @@ impl Mover {
                 })
             }
             None => self
-                .next_move(context, layout)
+                .next_move(context, shard_state)
                 .map(|moving| Levels { moving: Some(moving), ..levels.clone() }),
         };
         if next.is_some() || self.attempt.is_some() {
@@ -293,14 +294,14 @@ impl Mover {
     }
 
     /// Deletes the keys of slots that have moved away, or whose move to this shard has failed.
-    fn clear_leftovers(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) {
-        let (levels, now) = (&layout.holding.levels, context.now.mono);
-        let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
-        if self.sweeps_at <= now && self.leftovers.slots.is_empty() && layout.is_sharded() {
+    fn clear_leftovers(&mut self, context: &mut LevelsContext<'_>, shard_state: &ShardState) {
+        let (levels, now) = (&shard_state.holding.levels, context.now.mono);
+        let is_left = |slot| levels.owners.of(slot).shard != shard_state.me && !levels.moves(slot);
+        if self.sweeps_at <= now && self.leftovers.slots.is_empty() && shard_state.is_sharded() {
             self.sweeps_at = now + context.shards.timing.repair;
             self.leftovers = Walk::new(0..levels.owners.slots());
         }
-        if self.leftovers.slots.is_empty() || layout.is_unused() {
+        if self.leftovers.slots.is_empty() || shard_state.is_unused() {
             return;
         }
         if context.is_busy || context.replica.write_refusal().is_some() {
@@ -310,38 +311,43 @@ impl Mover {
         }
     }
 
-    /// Returns the next move to log, if any. Called while the committed layout has no open move.
-    fn next_move(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) -> Option<Move> {
+    /// Returns the next move to log, if any. Called while the committed shard state has no open move.
+    fn next_move(
+        &mut self,
+        context: &mut LevelsContext<'_>,
+        shard_state: &ShardState,
+    ) -> Option<Move> {
         let (now, timeout) = (context.now.mono, context.shards.timing.request);
         self.attempt.take_if(|attempt| match attempt {
-            // Once the plan has changed, the other shard may be removed without waiting for this move (S3).
+            // Once the assignment has changed, the other shard may be removed without waiting for this move (S3).
             Attempt::OutgoingMove(OutgoingMove { until, moving, .. }) => {
-                *until <= now || !layout.plan.moves_to(&moving.slots, moving.to.shard)
+                *until <= now || !shard_state.assignment.moves_to(&moving.slots, moving.to.shard)
             }
             Attempt::IncomingMove(incoming) => incoming.since + timeout <= now,
         });
         let is_idle = self.attempt.is_none() && !self.is_settled;
         let (ended_at, sent) = self.last_sent;
-        let paced = Millis((sent * 1000).checked_div(layout.plan.rate).unwrap_or(0));
+        let paced = Millis((sent * 1000).checked_div(shard_state.assignment.rate).unwrap_or(0));
         let begins_at = self.rests_until.max(ended_at + paced).max(self.flushed.1);
         if is_idle && now < begins_at {
             self.wake_at(begins_at);
         } else if is_idle {
-            self.look_for_move(context, layout);
+            self.look_for_move(context, shard_state);
         }
         self.attempt.as_ref().map(|attempt| attempt.moving().clone())
     }
 
-    fn look_for_move(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) {
+    fn look_for_move(&mut self, context: &mut LevelsContext<'_>, shard_state: &ShardState) {
         let (now, timing) = (context.now, context.shards.timing);
-        let wanted = misplaced(layout);
+        let wanted = misplaced(shard_state);
         self.spared.retain(|_, until| now.mono < *until);
         self.obstacle.take_if(|(shard, _)| wanted.iter().all(|(_, to)| to.shard != *shard));
         self.is_settled = wanted.is_empty();
         for (slots, to) in wanted {
             let is_free =
                 !self.spared.contains_key(&to.shard) && !context.shards.is_moving_levels(to.shard);
-            let Some(line) = context.shards.line_to_leader(to.shard).filter(|_| is_free) else {
+            let Some(link_number) = context.shards.link_to_leader(to.shard).filter(|_| is_free)
+            else {
                 continue;
             };
             if !has_all_members(context) {
@@ -353,8 +359,12 @@ impl Mover {
             // The attempt must time out before the requests that wait for its slots do.
             let timeout = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
             let moving = Move { slots, to, at_ms: now.wall_ms };
-            return self
-                .begin(Attempt::OutgoingMove(OutgoingMove::new(now.mono, moving, line, timeout)));
+            return self.begin(Attempt::OutgoingMove(OutgoingMove::new(
+                now.mono,
+                moving,
+                link_number,
+                timeout,
+            )));
         }
         if !self.is_settled {
             self.rests_until = now.mono + REST;
@@ -373,13 +383,16 @@ fn has_all_members(context: &LevelsContext<'_>) -> bool {
         && context.peers.iter().all(|peer| peer.votes_in_reach())
 }
 
-/// Returns the slot ranges of this shard that the plan assigns to others, each with its next owner.
-fn misplaced(Layout { me, holding, plan, .. }: &Layout) -> Vec<(Slots, Owner)> {
+/// Returns the slot ranges of this shard that the assignment assigns to others, each with its next owner.
+fn misplaced(ShardState { me, holding, assignment, .. }: &ShardState) -> Vec<(Slots, Owner)> {
     let mut all = Vec::new();
-    for (run, owner) in
-        holding.levels.owners.runs().filter(|(_, owner)| owner.shard == *me && !plan.is_stopped)
+    for (run, owner) in holding
+        .levels
+        .owners
+        .runs()
+        .filter(|(_, owner)| owner.shard == *me && !assignment.is_stopped)
     {
-        let others = plan.targets.within(&run).filter(|(_, target)| target.shard != *me);
+        let others = assignment.targets.within(&run).filter(|(_, target)| target.shard != *me);
         all.extend(
             others.map(|(slots, target)| (slots, Owner { epoch: owner.epoch + 1, ..target })),
         );

@@ -23,7 +23,7 @@ const WINDOW: usize = 4;
 pub(super) struct OutgoingMove {
     pub(super) moving: Move,
     /// Sequence number of the link to the other leader, and that leader's term. The attempt fails if either changes.
-    line: (u64, Term),
+    link_number: (u64, Term),
     state: SendState,
     /// Bytes of values sent, and bytes acknowledged. `taken` is `None` until the other shard has deleted its old keys
     /// of the slots.
@@ -45,9 +45,14 @@ enum SendState {
 }
 
 impl OutgoingMove {
-    pub(super) fn new(now: Instant, moving: Move, line: (u64, Term), timeout: Millis) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        moving: Move,
+        link_number: (u64, Term),
+        timeout: Millis,
+    ) -> Self {
         let (state, until) = (SendState::Unannounced, now + timeout);
-        Self { moving, line, state, sent: 0, taken: None, timeout, until }
+        Self { moving, link_number, state, sent: 0, taken: None, timeout, until }
     }
 
     pub(super) fn postpone(&mut self, now: Instant) {
@@ -82,7 +87,7 @@ impl OutgoingMove {
         let to = self.moving.to.shard;
         match self.state {
             SendState::Ended(_) => {}
-            _ if context.shards.line_to_leader(to) != Some(self.line) => {
+            _ if context.shards.link_to_leader(to) != Some(self.link_number) => {
                 self.state = SendState::Ended(Err(Obstacle::Disturbed));
             }
             _ if self.until <= context.now.mono => {

@@ -7,7 +7,7 @@
 use super::{
     context::LevelsContext,
     gate::Gate,
-    keyspace::Whole,
+    keyspace::KeyspaceRequest,
     message::{Outcome, Part, PartResult, Question, TASKS_MAX, Task},
     serving::{Requester, ServedParts},
 };
@@ -29,7 +29,7 @@ const RETRY: Millis = Millis(5);
 /// How long a reading of a serving node's clock stays valid. Two clocks drift apart by about a millisecond in this
 /// time.
 const READING_AGE_MAX: Millis = Millis(10_000);
-const NO_LAYOUT: &str = "this node does not know yet which shard has the key, use another one";
+const NO_SHARD_STATE: &str = "this node does not know yet which shard has the key, use another one";
 const TOO_LARGE: &str =
     "ERR the reply would be too large for max-reply-size; ask for fewer values at a time";
 
@@ -80,7 +80,7 @@ struct Item {
 #[derive(Clone, Debug, Hash)]
 pub(super) enum Job {
     Op(KeptOp),
-    Whole(Box<Whole>),
+    KeyspaceRequest(Box<KeyspaceRequest>),
 }
 
 /// A part that was sent and is not answered yet.
@@ -89,7 +89,7 @@ struct SentPart {
     client: LinkId,
     shard: ShardId,
     /// Sequence number of the link that the part was sent on. `None` if this node serves the part itself.
-    line: Option<u64>,
+    link_number: Option<u64>,
     items: Vec<Item>,
     at: Instant,
     /// After this time none of the part's writes gets a version. `None` if the serving node's clock was unknown, in
@@ -112,7 +112,7 @@ struct ClockReadings {
 enum Destination {
     Barred(ShardId),
     Here,
-    Line(ShardId, u64),
+    Link(ShardId, u64),
 }
 
 impl Job {
@@ -123,14 +123,14 @@ impl Job {
     fn is_read(&self) -> bool {
         match self {
             Self::Op(op) => op.op().is_read(),
-            Self::Whole(whole) => !whole.is_flush(),
+            Self::KeyspaceRequest(request) => !request.is_flush(),
         }
     }
 
     fn task(&self) -> Task {
         match self {
             Self::Op(op) => Task::Op(op.clone()),
-            Self::Whole(whole) => whole.task(),
+            Self::KeyspaceRequest(request) => request.task(),
         }
     }
 
@@ -138,12 +138,12 @@ impl Job {
         let (owners, now) = (&context.shards.level_owners, context.now.mono);
         let (slot, stays) = match self {
             Self::Op(op) => (Slot::of(op.op().key, owners.slots()).0, false),
-            Self::Whole(whole) => (whole.slot(), whole.stays()),
+            Self::KeyspaceRequest(request) => (request.slot(), request.stays()),
         };
         let shard = if stays { context.shards.me() } else { owners.of(slot).shard };
-        match context.shards.lasting_line(now, shard) {
+        match context.shards.lasting_link_number(now, shard) {
             _ if gate.serves(slot) => Destination::Here,
-            Some(line) => Destination::Line(shard, line),
+            Some(link_number) => Destination::Link(shard, link_number),
             None => Destination::Barred(shard),
         }
     }
@@ -161,8 +161,8 @@ impl PendingRequests {
 
     pub(super) fn submit(&mut self, since: Instant, to: (LinkId, ReplyTo), db: Db, job: Job) {
         let (client, origin) = to;
-        if let Job::Whole(whole) = &job
-            && let Some(answer) = whole.answer_if_over()
+        if let Job::KeyspaceRequest(request) = &job
+            && let Some(answer) = request.answer_if_over()
         {
             return self.answers.push_back((origin, answer));
         }
@@ -200,7 +200,7 @@ impl PendingRequests {
     }
 
     /// Extends the deadlines, because a node has been busy until `now`. Parts whose link is lost still end on time: see
-    /// [`PendingRequests::watch_lines`].
+    /// [`PendingRequests::watch_links`].
     pub(super) fn postpone(&mut self, now: Instant, timing: &Timing) {
         self.busy_at = now;
         let ends_at = now + timing.progress + timing.heartbeat;
@@ -215,7 +215,7 @@ impl PendingRequests {
     fn fail(&mut self, item: &Item, error: Answer<'static>) {
         match &item.job {
             Job::Op(_) => self.answer(item, error),
-            Job::Whole(whole) => self.answer(item, whole.failure(error)),
+            Job::KeyspaceRequest(request) => self.answer(item, request.failure(error)),
         }
     }
 }
@@ -258,8 +258,8 @@ impl PendingRequests {
                 break;
             };
             match item.job.destination(context, gate) {
-                Destination::Barred(shard) if gate.layout.is_none() => {
-                    self.defer(context, pending, item, (shard, |_| NO_LAYOUT.to_owned()));
+                Destination::Barred(shard) if gate.shard_state.is_none() => {
+                    self.defer(context, pending, item, (shard, |_| NO_SHARD_STATE.to_owned()));
                 }
                 Destination::Barred(shard) => {
                     self.defer(context, pending, item, (shard, unreached))
@@ -307,11 +307,11 @@ impl PendingRequests {
         let tasks = items.iter().map(|item| (item.db, item.job.task())).collect();
         let (mut part, me) =
             (Part { number, until: Instant::FAR, clock: 0, tasks }, context.shards.me());
-        let Destination::Line(shard, line) = destination else {
+        let Destination::Link(shard, link_number) = destination else {
             let (until, ends_at) = (Some(Instant::FAR), Instant::FAR);
             self.parts.insert(
                 number,
-                SentPart { client, shard: me, line: None, items, at: now, until, ends_at },
+                SentPart { client, shard: me, link_number: None, items, at: now, until, ends_at },
             );
             return served_parts.take(context, gate, Requester::Own, part);
         };
@@ -320,7 +320,8 @@ impl PendingRequests {
         }
         let (host, until) =
             (*self.clocks.entry(shard).or_default(), now + Millis(timing.request.0 / 2));
-        let reading = host.reading.filter(|(of, _, at)| *of == line && now < *at + READING_AGE_MAX);
+        let reading =
+            host.reading.filter(|(of, _, at)| *of == link_number && now < *at + READING_AGE_MAX);
         // The serving node's clock has advanced at least as far as this node's since the reading arrived.
         part.until = reading.map_or(Instant::ZERO, |(_, time, at)| time + until.since(at));
         part.clock = host.clock.max(if shard == me { context.replica.clock() } else { 0 });
@@ -329,7 +330,15 @@ impl PendingRequests {
         let (until, ends_at) = (reading.map(|_| until), now + timing.progress + timing.heartbeat);
         self.parts.insert(
             number,
-            SentPart { client, shard, line: Some(line), items, at: now, until, ends_at },
+            SentPart {
+                client,
+                shard,
+                link_number: Some(link_number),
+                items,
+                at: now,
+                until,
+                ends_at,
+            },
         );
     }
 
@@ -360,9 +369,10 @@ impl PendingRequests {
         };
         let Some(mut pending) = self.clients.remove(&sent.client) else { return };
         let now = context.now.mono;
-        if let Some(line) = sent.line {
+        if let Some(link_number) = sent.link_number {
             let host = self.clocks.entry(shard).or_default();
-            (host.reading, host.clock) = (Some((line, back.now, now)), host.clock.max(back.clock));
+            (host.reading, host.clock) =
+                (Some((link_number, back.now, now)), host.clock.max(back.clock));
             if shard == context.shards.me() {
                 _ = context
                     .replica
@@ -378,7 +388,7 @@ impl PendingRequests {
             is_answered |= outcome.as_ref().is_some_and(|outcome| *outcome != Outcome::Refused);
             match (outcome, &mut item.job) {
                 (None, _) => pending.left.push(item),
-                (Some(Outcome::Answer(Answer::Error(text))), _) if sent.line.is_some() => {
+                (Some(Outcome::Answer(Answer::Error(text))), _) if sent.link_number.is_some() => {
                     self.fail(&item, Answer::Error(naming(shard, &text).into()));
                 }
                 (Some(Outcome::Answer(error @ Answer::Error(_))), _) => self.fail(&item, error),
@@ -386,12 +396,13 @@ impl PendingRequests {
                     let size_max = context.settings.requests.reply_size_max;
                     self.answer(&item, pending.admit(item.origin, answer, size_max));
                 }
-                (Some(outcome @ (Outcome::Covered(..) | Outcome::Page(..))), Job::Whole(whole)) => {
-                    match whole.take(outcome, context.rng) {
-                        Some(answer) => self.answer(&item, answer),
-                        None => pending.left.push(Item { since: now, deferred_at: None, ..item }),
-                    }
-                }
+                (
+                    Some(outcome @ (Outcome::Covered(..) | Outcome::Page(..))),
+                    Job::KeyspaceRequest(request),
+                ) => match request.take(outcome, context.rng) {
+                    Some(answer) => self.answer(&item, answer),
+                    None => pending.left.push(Item { since: now, deferred_at: None, ..item }),
+                },
                 (Some(_), _) if sent.until.is_none() => pending.left.push(item),
                 (Some(_), _) => self.defer(context, &mut pending, item, (shard, does_not_serve)),
             }
@@ -403,13 +414,15 @@ impl PendingRequests {
 
     /// Ends the parts that will get no answer. A write is reported as in doubt only once it can't get a version any
     /// more. Otherwise it might overwrite the next write of its client.
-    pub(super) fn watch_lines(&mut self, context: &LevelsContext<'_>) {
+    pub(super) fn watch_links(&mut self, context: &LevelsContext<'_>) {
         let now = context.now.mono;
         let may_write = |sent: &SentPart| {
             sent.until.filter(|_| sent.items.iter().any(|item| !item.job.is_read()))
         };
         let over = self.parts.extract_if(.., |_, sent| {
-            if sent.line.is_some() && sent.line != context.shards.line(sent.shard) {
+            if sent.link_number.is_some()
+                && sent.link_number != context.shards.link_number(sent.shard)
+            {
                 sent.ends_at = sent.ends_at.min(may_write(sent).unwrap_or(now));
             }
             sent.ends_at <= now

@@ -62,7 +62,7 @@ impl ServedParts {
         let Part { number, until, clock, tasks } = part;
         _ = context.replica.witness(context.now, Version::at(clock, context.members.me(), 0));
         self.last = self.last.wrapping_add(1);
-        let mut hosted = ServedPart {
+        let mut served = ServedPart {
             requester,
             number,
             outcomes: Vec::new(),
@@ -79,19 +79,19 @@ impl ServedParts {
             let origin = ReplyTo::ServedPart { part: self.last, index, until };
             let needs_quorum = db == Db::QUORUM && matches!(task, Task::Flush(_) | Task::Op(_));
             let may = takes && (has_quorum || !needs_quorum);
-            let outcome = may.then(|| hosted.begin(context, gate, (db, origin), &task)).flatten();
-            hosted.outcomes.push(outcome.unwrap_or(Outcome::Refused));
-            if hosted.size >= context.shards.limits.output_pause {
+            let outcome = may.then(|| served.begin(context, gate, (db, origin), &task)).flatten();
+            served.outcomes.push(outcome.unwrap_or(Outcome::Refused));
+            if served.size >= context.shards.limits.output_pause {
                 break;
             }
         }
-        self.open.insert(self.last, hosted);
+        self.open.insert(self.last, served);
     }
 
     pub(super) fn on_answer(&mut self, part: u32, index: u16, answer: Answer<'static>) {
-        let Some(hosted) = self.open.get_mut(&part) else { return };
-        hosted.missing -= 1;
-        match (&mut hosted.outcomes[usize::from(index)], answer) {
+        let Some(served) = self.open.get_mut(&part) else { return };
+        served.missing -= 1;
+        match (&mut served.outcomes[usize::from(index)], answer) {
             (Outcome::Covered(..), Answer::Ok) => {}
             (outcome, answer) => *outcome = Outcome::Answer(answer),
         }
@@ -109,7 +109,7 @@ impl ServedParts {
         let back = |ServedPart { requester, number, outcomes, .. }| {
             (requester, PartResult { number, now, clock, outcomes })
         };
-        finished.map(|(_, hosted)| back(hosted)).collect()
+        finished.map(|(_, served)| back(served)).collect()
     }
 }
 

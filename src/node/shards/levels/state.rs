@@ -3,7 +3,7 @@
 use super::{
     context::LevelsContext,
     gate::Gate,
-    keyspace::Whole,
+    keyspace::KeyspaceRequest,
     message::{Answer, Mail, Question},
     mover::Mover,
     participant::MoveParticipant,
@@ -14,7 +14,7 @@ use crate::{LinkId, reply_to::ReplyTo};
 use base::{
     limits::Timing,
     record::Db,
-    shards::{self, Layout, ShardId, SlotSet},
+    shards::{self, ShardId, ShardState, SlotSet},
     slot::Slot,
     time::{Earliest, Instant},
 };
@@ -53,13 +53,13 @@ impl Levels {
     /// Returns which of the `slots` slots a request on all keys covers. A client that `is_direct` asks each shard
     /// itself, so its request covers only this shard's slots.
     pub(crate) fn extent(&self, is_direct: bool, slots: u32) -> SlotSet {
-        let own = self.gate.layout.as_ref().filter(|_| is_direct);
+        let own = self.gate.shard_state.as_ref().filter(|_| is_direct);
         own.map_or_else(|| SlotSet::of(0..slots), |own| own.holding.levels.owners.slots_of(own.me))
     }
 
     /// Returns the slots that are moving. Their keys are being compared, and must not be evicted.
     pub(crate) fn moving(&self) -> Option<&shards::Slots> {
-        Some(&self.gate.layout.as_ref()?.holding.levels.moving.as_ref()?.slots)
+        Some(&self.gate.shard_state.as_ref()?.holding.levels.moving.as_ref()?.slots)
     }
 
     pub(crate) fn submit(&mut self, now: Instant, to: (LinkId, ReplyTo), db: Db, op: &Op<'_>) {
@@ -71,9 +71,9 @@ impl Levels {
         now: Instant,
         to: (LinkId, ReplyTo),
         db: Db,
-        whole: Whole,
+        request: KeyspaceRequest,
     ) {
-        self.pending_requests.submit(now, to, db, Job::Whole(Box::new(whole)));
+        self.pending_requests.submit(now, to, db, Job::KeyspaceRequest(Box::new(request)));
     }
 
     /// Returns the next answer for a client of this node.
@@ -96,7 +96,10 @@ impl Levels {
 impl Levels {
     /// Whether this node knows that there are shards, and must tell its peers.
     pub(crate) fn has_shards(&self) -> bool {
-        self.gate.layout.as_ref().map_or(self.gate.is_warned, |layout| layout.is_sharded())
+        self.gate
+            .shard_state
+            .as_ref()
+            .map_or(self.gate.is_warned, |shard_state| shard_state.is_sharded())
     }
 
     /// Records that there are shards, even if this node's log does not show it.
@@ -104,13 +107,20 @@ impl Levels {
         self.gate.is_warned |= self.gate.own().is_none();
     }
 
-    /// Updates the committed layout, and whether this node may serve by it.
-    pub(crate) fn follow(&mut self, layout: Option<&Arc<Layout>>, is_fit: bool, is_held: bool) {
+    /// Updates the committed shard state, and whether this node may serve by it.
+    pub(crate) fn follow(
+        &mut self,
+        shard_state: Option<&Arc<ShardState>>,
+        is_fit: bool,
+        is_held: bool,
+    ) {
         let (gate, is_fit) = (&mut self.gate, is_fit && !is_held);
         gate.is_held = is_held;
-        if layout.map(Arc::as_ptr) != gate.layout.as_ref().map(Arc::as_ptr) || is_fit != gate.is_fit
+        if shard_state.map(Arc::as_ptr) != gate.shard_state.as_ref().map(Arc::as_ptr)
+            || is_fit != gate.is_fit
         {
-            (gate.layout, gate.is_fit, self.needs_update) = (layout.cloned(), is_fit, true);
+            (gate.shard_state, gate.is_fit, self.needs_update) =
+                (shard_state.cloned(), is_fit, true);
             gate.is_warned &= gate.own().is_none();
         }
     }
@@ -163,7 +173,7 @@ impl Levels {
                 }
             }
         }
-        self.pending_requests.watch_lines(context);
+        self.pending_requests.watch_links(context);
         self.needs_update |= self.mover.is_outdated(context.strong);
     }
 

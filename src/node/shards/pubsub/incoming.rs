@@ -12,7 +12,7 @@ use crate::shards::{message::Question, shard_links::ShardLinks};
 use base::{
     limits::Timing,
     probe::{Mutant, planted},
-    shards::{Owners, Phase, Plan, ShardId},
+    shards::{Owners, Phase, ShardId, TargetAssignment},
     time::{Instant, Millis},
 };
 use data::messages::{Listening, Message};
@@ -48,12 +48,12 @@ pub(crate) struct IncomingStreams {
 /// The removed shards from which this node needs no more messages.
 #[derive(Clone, Debug, Default, Hash)]
 struct RemovedShards {
-    /// The next shard ID and the listed shards of the last plan before this node's first subscriber. A shard with a
-    /// lower ID that is not listed had already been removed.
+    /// The next shard ID and the listed shards of the last assignment before this node's first subscriber. A shard with
+    /// a lower ID that is not listed had already been removed.
     before: ShardId,
     listed: BTreeSet<ShardId>,
-    /// The shards whose stream has ended, each with the last entry received. A node whose plan is outdated may list one
-    /// of them again.
+    /// The shards whose stream has ended, each with the last entry received. A node whose assignment is outdated may
+    /// list one of them again.
     ended: BTreeMap<ShardId, Index>,
 }
 
@@ -101,18 +101,18 @@ struct IncomingStream {
 /// Input from other shards.
 impl IncomingStreams {
     /// Updates the set of shards to listen to. `owners` is used too, because ownership hints may name a shard before
-    /// the plan does.
+    /// the assignment does.
     pub(in crate::shards) fn list(
         &mut self,
         me: ShardId,
-        (plan, owners): (&Plan, &Owners),
+        (assignment, owners): (&TargetAssignment, &Owners),
         counts: &Subscriptions,
     ) {
         if counts.last_number() == 0 {
-            self.removed.before = plan.next_id();
-            self.removed.listed = plan.shards.iter().map(|shard| shard.id).collect();
+            self.removed.before = assignment.next_id();
+            self.removed.listed = assignment.shards.iter().map(|shard| shard.id).collect();
         }
-        let joined = plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
+        let joined = assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         let all = joined.map(|shard| shard.id).chain(owners.runs().map(|(_, owner)| owner.shard));
         (self.me, self.listed) = (me, all.filter(|shard| *shard != me).collect());
     }
@@ -179,8 +179,8 @@ impl IncomingStreams {
     }
 
     /// Handles the log note that `shard` has taken over slots. Their previous owner may have been added and removed
-    /// without this node noticing. The node then waits for that owner as for a removed shard, and unless a plan still
-    /// names it, its messages are lost.
+    /// without this node noticing. The node then waits for that owner as for a removed shard, and unless an assignment
+    /// still names it, its messages are lost.
     pub(crate) fn on_succession(&mut self, shard: ShardId, succession: Succession) {
         let (from, last) = succession.from;
         let is_known =

@@ -83,7 +83,7 @@ impl<'a> PubSub<'a> {
         self.turn = world.now_us() + 1 + self.chance.below(pause);
         let node = self.chance.pick(context.open);
         // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
-        let has_joined = world.node(node).is_some_and(|at| at.layout().is_some());
+        let has_joined = world.node(node).is_some_and(|at| at.shard_state().is_some());
         // Actions become less likely as the run approaches `ACTS_MAX`.
         if (has_joined || node < self.setup.shards.size) && self.chance.below(ACTS_MAX) >= self.acts
         {

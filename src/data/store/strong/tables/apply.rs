@@ -18,14 +18,14 @@ use crate::store::{
         large::LargeChange,
         patch::Patch,
         quiet::QuietEdits,
-        snapshot::{ImageId, Snapshot},
+        snapshot::{Snapshot, SnapshotId},
         undo::{Binding, OldBindings, UndoEntry},
     },
 };
 use base::{
     probe::{Mutant, planted},
     record::{Db, Encoded, Record, VALUE_SIZE_MAX, Version},
-    shards::{Layout, Slots},
+    shards::{ShardState, Slots},
 };
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl Tables {
             }
             (Change::Flush { db, version }, _) => self.flush(db, version),
             (Change::Swap { db, version, other }, _) => self.swap([db, other], version),
-            (Change::Layout { version, bytes }, _) => self.set_layout(version, bytes),
+            (Change::ShardState { version, bytes }, _) => self.set_shard_state(version, bytes),
             (Change::Note(_), _) | (_, None) => {}
         }
     }
@@ -131,7 +131,9 @@ impl Tables {
         found: &mut Vec<(StrongDb, Vec<u8>)>,
     ) -> bool {
         let mut budget = most.saturating_mul(EXPIRED_COST);
-        let is_served = |slot| self.layout.as_ref().is_none_or(|(_, layout)| layout.serves(slot));
+        let is_served = |slot| {
+            self.shard_state.as_ref().is_none_or(|(_, shard_state)| shard_state.serves(slot))
+        };
         StrongDb::all().all(|db| {
             let database = &mut self.databases[self.bindings[db.index()].slab_key];
             database.counts.expiring == 0
@@ -150,7 +152,7 @@ impl Tables {
             let refills = &mut self.databases[binding.slab_key].refills;
             *refills = refills.wrapping_add(1);
         }
-        (self.deletions, self.keeps_undo, self.layout) =
+        (self.deletions, self.keeps_undo, self.shard_state) =
             (Deletions::after(version), keeps_undo, None);
         self.quiet_edits = QuietEdits::default();
     }
@@ -296,7 +298,7 @@ impl Tables {
         let mut empty = Database::new();
         // A shard may put back the keys of slots that the flush does not apply to.
         empty.refills =
-            self.databases[old.slab_key].refills.wrapping_add(self.layout.is_some().into());
+            self.databases[old.slab_key].refills.wrapping_add(self.shard_state.is_some().into());
         self.bindings[db.index()] =
             Binding { slab_key: self.databases.insert(empty), replaced: version, lost };
         if self.keeps_undo {
@@ -308,21 +310,21 @@ impl Tables {
     }
 
     #[cold]
-    fn set_layout(&mut self, version: Version, bytes: &[u8]) {
-        let layout = Layout::decode(bytes).expect("it was checked with its change");
+    fn set_shard_state(&mut self, version: Version, bytes: &[u8]) {
+        let shard_state = ShardState::decode(bytes).expect("it was checked with its change");
         // The keys of a slot that comes back to this shard are in different buckets than before.
-        let gained = self.layout().map(|old| layout.served().without(&old.served()));
+        let gained = self.shard_state().map(|old| shard_state.served().without(&old.served()));
         for slot in gained.unwrap_or_default().iter() {
             self.bindings
                 .iter()
                 .for_each(|binding| self.databases[binding.slab_key].void_cursors(slot));
             self.deletions.record_arrival(slot, version, self.slots);
         }
-        let old = self.layout.replace((version, Arc::new(layout)));
+        let old = self.shard_state.replace((version, Arc::new(shard_state)));
         if self.keeps_undo {
-            self.undo.keep_layout(old);
+            self.undo.keep_shard_state(old);
         }
-        (self.version, self.has_had_layout) = (self.version.max(version), true);
+        (self.version, self.has_had_shard_state) = (self.version.max(version), true);
     }
 
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
@@ -395,7 +397,7 @@ impl Tables {
                     let key = self.key(record.record().key);
                     self.put_large(db, key, self.find(db, key), &record);
                 }
-                UndoEntry::RestoreLayout(old) => self.layout = old,
+                UndoEntry::RestoreShardState(old) => self.shard_state = old,
                 UndoEntry::Remove(db, key) => self.remove(db, self.key(&key)),
                 UndoEntry::Restore(db, bytes) => {
                     let record = Encoded::at_start_of(&bytes).record();
@@ -421,29 +423,37 @@ impl Tables {
 
 /// Methods for snapshots (`Snapshot`).
 impl Tables {
-    /// Starts a snapshot of all keys in their current state. The snapshot holds memory until [`Tables::end_image`], at
-    /// most as much as the keys use at its start.
-    pub fn begin_image(&mut self) -> ImageId {
+    /// Starts a snapshot of all keys in their current state. The snapshot holds memory until [`Tables::end_snapshot`],
+    /// at most as much as the keys use at its start.
+    pub fn begin_snapshot(&mut self) -> SnapshotId {
         let slab_keys = self.bindings.map(|binding| binding.slab_key);
         slab_keys.iter().for_each(|slab_key| self.databases[*slab_key].holders += 1);
-        ImageId(self.snapshots.insert(Snapshot::new(self.version, slab_keys, self.layout.clone())))
+        SnapshotId(self.snapshots.insert(Snapshot::new(
+            self.version,
+            slab_keys,
+            self.shard_state.clone(),
+        )))
     }
 
     /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. Nothing may
     /// have changed since the snapshot started.
-    pub fn narrow_image(&mut self, snapshot: ImageId, slots: Slots) -> Option<Arc<Layout>> {
-        self.snapshots[snapshot.0].narrow(slots).map(|(_, layout)| layout)
+    pub fn narrow_snapshot(
+        &mut self,
+        snapshot: SnapshotId,
+        slots: Slots,
+    ) -> Option<Arc<ShardState>> {
+        self.snapshots[snapshot.0].narrow(slots).map(|(_, shard_state)| shard_state)
     }
 
     /// Makes a snapshot set aside the changes that are [large](Change::is_large) for `value_size_max` instead of
     /// emitting them. Its reader must get them from [`Tables::take_large_change`] after each call of
     /// [`Tables::read_image`].
-    pub fn set_large_changes_aside(&mut self, snapshot: ImageId, value_size_max: usize) {
+    pub fn set_large_changes_aside(&mut self, snapshot: SnapshotId, value_size_max: usize) {
         let aside = &mut self.snapshots[snapshot.0].aside;
         (aside.value_size_max, aside.hashing) = (value_size_max, (self.slots, self.seed));
     }
 
-    pub fn take_large_change(&mut self, snapshot: ImageId) -> Option<LargeChange> {
+    pub fn take_large_change(&mut self, snapshot: SnapshotId) -> Option<LargeChange> {
         self.snapshots[snapshot.0].aside.changes.pop_front()
     }
 
@@ -451,7 +461,7 @@ impl Tables {
     /// large collections. Returns whether the snapshot is complete.
     pub fn read_image(
         &mut self,
-        snapshot: ImageId,
+        snapshot: SnapshotId,
         size: usize,
         show: impl FnMut(Change<'_>),
     ) -> bool {
@@ -463,9 +473,9 @@ impl Tables {
     }
 
     /// Like `read_image`, but emits only records. The record of a large collection has no elements.
-    pub fn list_image(
+    pub fn list_snapshot(
         &mut self,
-        snapshot: ImageId,
+        snapshot: SnapshotId,
         size: usize,
         mut show: impl FnMut(StrongDb, Record<'_>),
     ) -> bool {
@@ -480,7 +490,7 @@ impl Tables {
         )
     }
 
-    pub fn end_image(&mut self, snapshot: ImageId) {
+    pub fn end_snapshot(&mut self, snapshot: SnapshotId) {
         let Snapshot { slab_keys, trees, .. } = self.snapshots.remove(snapshot.0);
         self.garbage.add_trees(trees.into_iter().map(|left| left.tree).enumerate().collect());
         for slab_key in slab_keys {

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use slab::Slab;
 use smallvec::SmallVec;
 
-use super::undo::VersionedLayout;
+use super::undo::VersionedShardState;
 use super::{
     change::{Change, StrongDb},
     collection::{Collection, tree_of},
@@ -28,7 +28,7 @@ use base::{
     buffer::Shared,
     probe::{Mutant, planted},
     record::{Encoded, Record, Version},
-    shards::Layout,
+    shards::ShardState,
 };
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
@@ -60,8 +60,8 @@ pub struct Tables {
     has_had_collections: bool,
     has_had_large_values: bool,
     /// The shard state. `None` until a shard is added to the cluster.
-    layout: Option<VersionedLayout>,
-    has_had_layout: bool,
+    shard_state: Option<VersionedShardState>,
+    has_had_shard_state: bool,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     seed: u64,
@@ -110,8 +110,8 @@ impl Tables {
             skipped: 0,
             has_had_collections: false,
             has_had_large_values: false,
-            layout: None,
-            has_had_layout: false,
+            shard_state: None,
+            has_had_shard_state: false,
             slots,
             seed,
         }
@@ -187,27 +187,27 @@ impl Tables {
     /// Returns the shard state: what this shard knows about shards.
     #[inline]
     #[must_use]
-    pub fn layout(&self) -> Option<&Layout> {
-        self.layout.as_ref().map(|(_, layout)| &**layout)
+    pub fn shard_state(&self) -> Option<&ShardState> {
+        self.shard_state.as_ref().map(|(_, shard_state)| &**shard_state)
     }
 
     /// Returns the shard state with the version of the change that set it.
     #[inline]
     #[must_use]
-    pub const fn logged_layout(&self) -> Option<&(Version, Arc<Layout>)> {
-        self.layout.as_ref()
+    pub const fn logged_shard_state(&self) -> Option<&(Version, Arc<ShardState>)> {
+        self.shard_state.as_ref()
     }
 
     /// Returns the shard state, if this shard is one of several.
     #[inline]
     #[must_use]
-    pub fn sharded(&self) -> Option<&Layout> {
-        self.layout().filter(|layout| layout.is_sharded())
+    pub fn sharded(&self) -> Option<&ShardState> {
+        self.shard_state().filter(|shard_state| shard_state.is_sharded())
     }
 
     #[must_use]
-    pub const fn has_had_layout(&self) -> bool {
-        self.has_had_layout
+    pub const fn has_had_shard_state(&self) -> bool {
+        self.has_had_shard_state
     }
 
     /// Returns the version of the last flush or swap of any database.
@@ -370,8 +370,11 @@ impl Tables {
                 self.database(db).digest(current, db.number().into(), usize::MAX)
             })
         };
-        let layout = self.layout().map(|layout| xxh3_128(&layout.encode()));
-        StrongDb::all().flat_map(of).chain(layout).fold(self.version.to_bits(), u128::wrapping_add)
+        let shard_state = self.shard_state().map(|shard_state| xxh3_128(&shard_state.encode()));
+        StrongDb::all()
+            .flat_map(of)
+            .chain(shard_state)
+            .fold(self.version.to_bits(), u128::wrapping_add)
     }
 
     /// Returns the digest of one slot, or `None` if that would cost more than `size_max` bytes of hashing. Also returns

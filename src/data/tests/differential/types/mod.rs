@@ -21,7 +21,7 @@ use base::{proto::Style, rng::Rng};
 use crate::{
     host::{Ask, Host, Words},
     server::{Reply, Server},
-    store::strong::{ImageId, Savepoint, Tables},
+    store::strong::{Savepoint, SnapshotId, Tables},
     wall_ms, words,
 };
 
@@ -96,7 +96,7 @@ struct Trial<'f> {
     follower: Tables,
     /// The state at the start of the round: its savepoint, its digest, a snapshot of it, and the tables that the
     /// snapshot is loaded into.
-    start: (Savepoint, u128, ImageId, Tables),
+    start: (Savepoint, u128, SnapshotId, Tables),
 }
 
 impl Trial<'_> {
@@ -151,7 +151,7 @@ impl Trial<'_> {
         }
         while !self.read_image() {}
         let (tables, (savepoint, digest, image, copy)) = (&mut self.host.tables, &self.start);
-        tables.end_image(*image);
+        tables.end_snapshot(*image);
         assert_eq!((copy.digest(), copy.skipped()), (*digest, 0), "the image");
         assert_eq!(
             (self.follower.digest(), self.follower.skipped()),
@@ -168,10 +168,10 @@ impl Trial<'_> {
     }
 }
 
-fn start(tables: &mut Tables) -> (Savepoint, u128, ImageId, Tables) {
+fn start(tables: &mut Tables) -> (Savepoint, u128, SnapshotId, Tables) {
     let mut copy = Tables::new(tables.slots(), 7);
     copy.reset(tables.version());
-    (tables.savepoint(), tables.digest(), tables.begin_image(), copy)
+    (tables.savepoint(), tables.digest(), tables.begin_snapshot(), copy)
 }
 
 fn shown(command: &Words) -> String {

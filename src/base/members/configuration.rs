@@ -1,4 +1,5 @@
-//! The cluster configuration (`Map`): the list of members in one epoch (`docs/reconfiguration.md`). Its encoding:
+//! The cluster configuration (`Configuration`): the list of members in one epoch (`docs/reconfiguration.md`). Its
+//! encoding:
 //!
 //! ```text
 //!  cluster u64, formed u64, epoch u32, next id u16, stage u8
@@ -17,13 +18,13 @@ use crate::record::{
 pub const IDS_MAX: usize = 8000;
 
 /// Maximum bytes of an encoded configuration.
-pub const MAP_SIZE_MAX: usize = 23 + MEMBERS_MAX * (6 + NAME_SIZE_MAX);
+pub const CONFIGURATION_SIZE_MAX: usize = 23 + MEMBERS_MAX * (6 + NAME_SIZE_MAX);
 
 /// The highest epoch that is decoded. It leaves room to increment any epoch without overflow.
 const EPOCH_MAX: u32 = u32::MAX / 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Map {
+pub struct Configuration {
     /// The hash of the founders' names.
     pub cluster: u64,
     /// The [identity](super::ClusterIdentity) of the cluster; 0 before the first membership change. If the cluster had
@@ -92,14 +93,14 @@ impl Member {
     }
 }
 
-impl Map {
+impl Configuration {
     /// Returns the initial configuration (epoch 1), in which all founders are voters.
     pub fn first(mut founders: Vec<MemberAddress>) -> Self {
         founders.sort_by_cached_key(ToString::to_string);
         let next_id = founders.len() as u16;
         let members =
             (0..).zip(founders).map(|(id, address)| Member::new(NodeId(id), address, true));
-        let map = Self {
+        let configuration = Self {
             cluster: 0,
             formed: 0,
             epoch: 1,
@@ -107,7 +108,7 @@ impl Map {
             stage: Stage::Steady,
             members: members.collect(),
         };
-        Self { cluster: xxh3_64(map.names().join("\n").as_bytes()), ..map }
+        Self { cluster: xxh3_64(configuration.names().join("\n").as_bytes()), ..configuration }
     }
 
     pub const fn is_first(&self) -> bool {

@@ -1,8 +1,9 @@
-//! The plan: the list of shards, and the target assignment of slots to shards. Only the first shard changes it; the
-//! others keep a copy.
+//! The target assignment: the list of shards, and the target assignment of slots to shards. Only the first shard
+//! changes it; the others keep a copy.
 //!
-//! The plan never decides who serves a request (S3). It only tells each shard which of its slots to give away. A shard
-//! begins a move only under the newest plan in its own log, so the first shard knows when no more moves can begin.
+//! The target assignment never decides who serves a request (S3). It only tells each shard which of its slots to give
+//! away. A shard begins a move only under the newest target assignment in its own log, so the first shard knows when no
+//! more moves can begin.
 
 use super::{
     catalog::Catalog,
@@ -21,10 +22,10 @@ pub const SHARDS_MAX: usize = 1024;
 pub const IDS_MAX: u16 = 50_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Plan {
+pub struct TargetAssignment {
     /// A random nonzero number that distinguishes this cluster from others.
     pub cluster: u64,
-    /// The version of the plan, which rises with each change.
+    /// The version of the target assignment, which rises with each change.
     pub number: u64,
     next_id: u16,
     /// Whether moves are stopped, so that no new one starts.
@@ -72,14 +73,14 @@ impl Phase {
     }
 }
 
-impl Plan {
+impl TargetAssignment {
     /// Whether these slots may now be moved to `shard`: all are assigned to it, and moves are not stopped.
     #[must_use]
     pub fn moves_to(&self, slots: &Slots, shard: ShardId) -> bool {
         !self.is_stopped && self.targets.within(slots).all(|(_, target)| target.shard == shard)
     }
 
-    /// Returns the plan of a cluster with one shard.
+    /// Returns the target assignment of a cluster with one shard.
     #[must_use]
     pub fn first(cluster: u64, slots: u32) -> Self {
         let first =
@@ -228,8 +229,8 @@ impl Plan {
         self.catalog.encode(self.targets.encode(out).long(self.refusal.as_bytes()))
     }
 
-    /// Returns the refusal for a cluster that is already one of the shards. A plan stores only the text of a refusal,
-    /// so these words are part of its format.
+    /// Returns the refusal for a cluster that is already one of the shards. A target assignment stores only the text of
+    /// a refusal, so these words are part of its format.
     #[must_use]
     pub fn refusal_of_existing(shard: ShardId) -> String {
         format!("it is shard {shard} already")
@@ -242,7 +243,8 @@ impl Plan {
         id.parse().ok().map(ShardId)
     }
 
-    /// Decodes a plan. Returns `None` if the bytes are malformed, or if no cluster can have that plan.
+    /// Decodes a target assignment. Returns `None` if the bytes are malformed, or if no cluster can have that target
+    /// assignment.
     pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
         let (cluster, number, next_id) = (fields.u64()?, fields.u64()?, fields.u16()?);
         let (flags, rate) = (fields.u8().filter(|flags| *flags < 4)?, fields.u64()?);
@@ -302,36 +304,41 @@ mod tests {
     }
 
     /// Sets a shard's phase, checks that the shares are equal, and returns how many slots must move.
-    fn change(plan: &mut Plan, id: ShardId, phase: Phase) -> u32 {
-        let before = plan.targets.clone();
-        plan.set_phase(id, phase);
-        let count = plan.those(Phase::Active).count() as u32;
-        let shares = plan.those(Phase::Active).map(|shard| plan.targets.slots_of(shard.id).len());
+    fn change(assignment: &mut TargetAssignment, id: ShardId, phase: Phase) -> u32 {
+        let before = assignment.targets.clone();
+        assignment.set_phase(id, phase);
+        let count = assignment.those(Phase::Active).count() as u32;
+        let shares = assignment
+            .those(Phase::Active)
+            .map(|shard| assignment.targets.slots_of(shard.id).len());
         assert_eq!(shares.inspect(|share| assert!(share - SLOTS / count <= 1)).sum::<u32>(), SLOTS);
-        (0..SLOTS).filter(|slot| before.of(*slot) != plan.targets.of(*slot)).count() as u32
+        (0..SLOTS).filter(|slot| before.of(*slot) != assignment.targets.of(*slot)).count() as u32
     }
 
     #[test]
     fn only_the_share_of_a_new_or_leaving_shard_moves() {
-        let mut plan = Plan::first(7, SLOTS);
+        let mut assignment = TargetAssignment::first(7, SLOTS);
         for port in 1..20 {
-            let id = plan.add(address(port)).unwrap();
-            assert_eq!(change(&mut plan, id, Phase::Active), plan.targets.slots_of(id).len());
+            let id = assignment.add(address(port)).unwrap();
+            assert_eq!(
+                change(&mut assignment, id, Phase::Active),
+                assignment.targets.slots_of(id).len()
+            );
         }
-        let share = plan.targets.slots_of(ShardId(3)).len();
-        assert_eq!(change(&mut plan, ShardId(3), Phase::Leaving), share);
+        let share = assignment.targets.slots_of(ShardId(3)).len();
+        assert_eq!(change(&mut assignment, ShardId(3), Phase::Leaving), share);
         let mut bytes = Vec::new();
-        plan.encode(Body::of(&mut bytes));
-        assert_eq!(Plan::decode(&mut Fields::of(&bytes)), Some(plan));
+        assignment.encode(Body::of(&mut bytes));
+        assert_eq!(TargetAssignment::decode(&mut Fields::of(&bytes)), Some(assignment));
     }
 
     #[test]
     fn adding_and_removing_can_be_repeated() {
-        let mut plan = Plan::first(7, 16);
-        assert_eq!([plan.add(address(1)), plan.add(address(1))], [Ok(ShardId(1)); 2]);
-        assert!(!plan.has_several());
-        assert_eq!([plan.remove(ShardId(1)), plan.remove(ShardId(1))], [Ok(()); 2]);
-        assert!(plan.remove(ShardId(0)).is_err() && plan.remove(ShardId(2)).is_err());
-        assert_eq!(plan.add(address(1)), Ok(ShardId(2)));
+        let mut assignment = TargetAssignment::first(7, 16);
+        assert_eq!([assignment.add(address(1)), assignment.add(address(1))], [Ok(ShardId(1)); 2]);
+        assert!(!assignment.has_several());
+        assert_eq!([assignment.remove(ShardId(1)), assignment.remove(ShardId(1))], [Ok(()); 2]);
+        assert!(assignment.remove(ShardId(0)).is_err() && assignment.remove(ShardId(2)).is_err());
+        assert_eq!(assignment.add(address(1)), Ok(ShardId(2)));
     }
 }

@@ -1,16 +1,16 @@
-//! The shard state (`Layout`): everything that the log of one shard records about sharding. A cluster has none until a
-//! shard is added.
+//! The shard state (`ShardState`): everything that the log of one shard records about sharding. A cluster has none
+//! until a shard is added.
 
 use super::{
+    assignment::{Phase, TargetAssignment},
     levels::Levels,
     owners::{Owner, Owners, ShardId},
-    plan::{Phase, Plan},
     slots::{SlotSet, Slots, decode_slots, encode_slots},
 };
 use crate::record::fields::{Body, Fields};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Layout {
+pub struct ShardState {
     pub me: ShardId,
     /// See [`super::Shard::token`].
     pub token: u64,
@@ -18,7 +18,7 @@ pub struct Layout {
     /// An offset added to the high half of the versions that this shard assigns, so that they are above those of all
     /// shards from which it has taken slots.
     pub lift: u64,
-    pub plan: Plan,
+    pub assignment: TargetAssignment,
 }
 
 /// Which slots a shard owns, and which it is giving away.
@@ -89,34 +89,34 @@ impl Holding {
     }
 }
 
-impl Layout {
+impl ShardState {
     /// Returns the state of a shard that has never given away or taken a slot.
     #[must_use]
-    pub fn new(me: ShardId, token: u64, plan: Plan) -> Self {
+    pub fn new(me: ShardId, token: u64, assignment: TargetAssignment) -> Self {
         let (owners, levels) =
-            (Owners::first(plan.targets.slots()), Levels::first(plan.targets.slots()));
+            (Owners::first(assignment.targets.slots()), Levels::first(assignment.targets.slots()));
         let holding = Holding { owners, released: None, levels };
-        Self { me, token, holding, lift: 0, plan }
+        Self { me, token, holding, lift: 0, assignment }
     }
 
     /// Whether other shards own some of the slots, or may get some.
     #[inline]
     #[must_use]
     pub fn is_sharded(&self) -> bool {
-        self.me != ShardId::FIRST || self.plan.has_several()
+        self.me != ShardId::FIRST || self.assignment.has_several()
     }
 
-    /// Whether this cluster has agreed to become a shard, but its plan gives it no slots yet.
+    /// Whether this cluster has agreed to become a shard, but its target assignment gives it no slots yet.
     #[must_use]
     pub fn is_joining(&self) -> bool {
-        self.plan.get(self.me).is_some_and(|own| own.phase == Phase::Joining)
+        self.assignment.get(self.me).is_some_and(|own| own.phase == Phase::Joining)
     }
 
     /// Whether this shard was never given slots, and none can be on their way. All its keys in databases 1 and 2 were
     /// then written by its own clients.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        self.plan.get(self.me).is_none_or(|own| own.phase == Phase::Joining)
+        self.assignment.get(self.me).is_none_or(|own| own.phase == Phase::Joining)
             && self.holding.is_unchanged()
     }
 
@@ -134,7 +134,7 @@ impl Layout {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.plan.encode(
+        self.assignment.encode(
             self.holding.encode(Body::of(&mut out).u16(self.me.0).u64(self.token).u64(self.lift)),
         );
         out
@@ -144,8 +144,8 @@ impl Layout {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let fields = &mut Fields::of(bytes);
         let (me, token, lift) = (ShardId(fields.u16()?), fields.u64()?, fields.u64()?);
-        let (holding, plan) = (Holding::decode(fields)?, Plan::decode(fields)?);
-        let fits = fields.is_empty() && holding.owners.slots() == plan.targets.slots();
-        fits.then_some(Self { me, token, holding, lift, plan })
+        let (holding, assignment) = (Holding::decode(fields)?, TargetAssignment::decode(fields)?);
+        let fits = fields.is_empty() && holding.owners.slots() == assignment.targets.slots();
+        fits.then_some(Self { me, token, holding, lift, assignment })
     }
 }

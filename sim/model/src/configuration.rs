@@ -1,4 +1,5 @@
-//! Nodes, sets of nodes, and cluster configurations (`Map`) with their quorums (`docs/reconfiguration.md#the-map`).
+//! Nodes, sets of nodes, and cluster configurations (`Configuration`) with their quorums
+//! (`docs/reconfiguration.md#the-map`).
 
 use std::ops::{BitAnd, BitOr, Index, IndexMut, Sub};
 
@@ -119,7 +120,7 @@ impl Sub for Set {
 pub(crate) type Epoch = u8;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Map {
+pub(crate) struct Configuration {
     pub(crate) listed: Set,
     pub(crate) voters: Set,
     /// In a joint configuration, the members that stay, which must form the second majority. Otherwise the same as
@@ -131,7 +132,7 @@ pub(crate) struct Map {
     pub(crate) dead: Set,
 }
 
-impl Map {
+impl Configuration {
     /// Parses a configuration. `ABC` lists voters, `ABC+D` adds a learner, `ABC>ABD` is joint, and in `ABc>ABD` C is
     /// dead.
     pub(crate) fn parse(text: &str) -> Self {

@@ -4,44 +4,52 @@
 use std::collections::BTreeMap;
 
 use base::{
-    members::Map,
+    members::Configuration,
     record::{Ballot, NodeId},
 };
 use log::Entry;
 use net::wire::{PROTOCOL_NEWEST, PROTOCOL_PREVIOUS};
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Configuration {
+pub(crate) struct Membership {
     /// The newest chosen configuration, if it is not the one that this node runs with. That is the case while the log
     /// is replayed, and permanently if it does not list this node.
-    newer: Option<Map>,
+    newer: Option<Configuration>,
     /// A proposal for the next configuration that this node accepted while it ran a release before Raft.
-    accepted: Option<(Ballot, Map)>,
+    accepted: Option<(Ballot, Configuration)>,
     /// By peer: the newest protocol version that it announced in its last hello.
     protocols: BTreeMap<NodeId, u64>,
 }
 
-impl Configuration {
+impl Membership {
     /// Replays a configuration from the log. It is chosen if it has no ballot. `own` is the one in use.
-    pub(crate) fn replay(&mut self, own: &Map, ballot: Ballot, map: Map) {
+    pub(crate) fn replay(
+        &mut self,
+        own: &Configuration,
+        ballot: Ballot,
+        configuration: Configuration,
+    ) {
         if ballot != Ballot::NONE {
-            let is_later =
-                |(known, old): &(Ballot, Map)| (map.epoch, ballot) >= (old.epoch, *known);
+            let is_later = |(known, old): &(Ballot, Configuration)| {
+                (configuration.epoch, ballot) >= (old.epoch, *known)
+            };
             if self.accepted.as_ref().is_none_or(is_later) {
-                self.accepted = Some((ballot, map));
+                self.accepted = Some((ballot, configuration));
             }
-        } else if map.epoch > own.epoch && map.epoch >= self.newest(own).epoch {
-            self.newer = Some(map);
+        } else if configuration.epoch > own.epoch && configuration.epoch >= self.newest(own).epoch {
+            self.newer = Some(configuration);
         }
     }
 
-    pub(crate) fn write_checkpoint(&self, own: &Map, out: &mut Vec<u8>) {
+    pub(crate) fn write_checkpoint(&self, own: &Configuration, out: &mut Vec<u8>) {
         let chosen = self.newest(own);
         if !chosen.is_first() {
-            Entry::Map { ballot: Ballot::NONE, map: &chosen.encode() }.encode(out);
+            Entry::Configuration { ballot: Ballot::NONE, configuration: &chosen.encode() }
+                .encode(out);
         }
-        if let Some((ballot, map)) = &self.accepted {
-            Entry::Map { ballot: *ballot, map: &map.encode() }.encode(out);
+        if let Some((ballot, configuration)) = &self.accepted {
+            Entry::Configuration { ballot: *ballot, configuration: &configuration.encode() }
+                .encode(out);
         }
         for (&member, &version) in &self.protocols {
             Entry::Protocol { member, version }.encode(out);
@@ -49,15 +57,15 @@ impl Configuration {
     }
 
     /// Records that the node `me` now runs with this configuration.
-    pub(crate) fn on_adopted(&mut self, me: NodeId, map: &Map) {
+    pub(crate) fn on_adopted(&mut self, me: NodeId, configuration: &Configuration) {
         self.newer.take_if(|newer| newer.get(me).is_some());
-        self.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
-        self.protocols.retain(|id, _| map.get(*id).is_some());
+        self.accepted.take_if(|(_, accepted)| accepted.epoch <= configuration.epoch);
+        self.protocols.retain(|id, _| configuration.get(*id).is_some());
     }
 
     /// Records a chosen configuration that does not list this node.
-    pub(crate) fn on_removed(&mut self, map: Map) {
-        self.newer = Some(map);
+    pub(crate) fn on_removed(&mut self, configuration: Configuration) {
+        self.newer = Some(configuration);
     }
 
     /// Records a member's protocol version. Returns whether it has changed.
@@ -66,12 +74,12 @@ impl Configuration {
     }
 
     #[inline]
-    pub(crate) fn newest<'a>(&'a self, own: &'a Map) -> &'a Map {
+    pub(crate) fn newest<'a>(&'a self, own: &'a Configuration) -> &'a Configuration {
         self.newer.as_ref().unwrap_or(own)
     }
 
-    pub(crate) fn accepted(&self) -> Option<&Map> {
-        self.accepted.as_ref().map(|(_, map)| map)
+    pub(crate) fn accepted(&self) -> Option<&Configuration> {
+        self.accepted.as_ref().map(|(_, configuration)| configuration)
     }
 
     pub(crate) fn protocol(&self, member: NodeId) -> Option<u64> {
