@@ -327,7 +327,7 @@ impl World<'_> {
         let keeps = !self.lost && self.disaster_loss == DisasterLoss::default();
         if is_wait && keeps && self.overcounted.is_none() {
             let stores = self.hosts.iter().map(|host| host.node.as_ref().map(|node| node.store()));
-            let stores = stores.take(self.membership.maps.newest().next_id.into());
+            let stores = stores.take(self.membership.configurations.newest().next_id.into());
             self.overcounted = wait::check(step, &self.history, &stores.collect::<Vec<_>>()).err();
         }
     }

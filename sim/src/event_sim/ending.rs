@@ -260,7 +260,7 @@ impl World<'_> {
     }
 
     pub(super) fn quorum(&self) -> usize {
-        self.membership.maps.newest().voters().count() / 2 + 1
+        self.membership.configurations.newest().voters().count() / 2 + 1
     }
 
     /// Returns the failure that describes what did not complete in time.

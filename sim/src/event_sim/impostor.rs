@@ -61,7 +61,8 @@ impl World<'_> {
     /// directory is from a release without cluster identities.
     pub(super) fn run_foreign(&mut self, fault: usize, host: usize, unnamed: bool) {
         self.go_down(host, true);
-        let members = Members::of(self.membership.maps.first().clone(), NodeId(host as u16));
+        let members =
+            Members::of(self.membership.configurations.first().clone(), NodeId(host as u16));
         let all_know = self.members().all(|(_, node)| knows_its_cluster(node));
         match members.filter(|_| all_know && self.may_have_impostor()) {
             Some(members) => {

@@ -61,7 +61,7 @@ impl MajorityEvidence {
     ) -> Result<(), Failure> {
         let Claim { db, key, version, says } = claim;
         let name = (db, key);
-        if says == Says::Observed {
+        if says == Says::Replied {
             return Ok(());
         }
         if says == Says::TakenOut {
