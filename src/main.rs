@@ -38,21 +38,19 @@
 //!    majority has it on disk. Followers then apply its changes (`strong/replication/applied.rs`). A large entry is
 //!    split into pieces, which are committed together.
 //! 7. `strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the entry. If
-//!    the cluster makes no progress, `strong/deadlines.rs` decides when the request fails.
+//!    the cluster makes no progress, [`base::deadlines`] decides when the request fails.
 //!
 //! # The path of a SET in databases 1 and 2
 //!
-//! 1. `node/commands/dispatch.rs` passes the request to `node/commands/levels/`.
-//! 2. Database 1: `Quorum::submit` asks a majority for versions first. Database 2: `node/client/local.rs` assigns a
-//!    version from this node's clock.
-//! 3. The record goes into this node's [store](data::store), the next batch of its log (`node/replica/`), and the
-//!    outbox of each peer (`node/peers/outbox.rs`). `node/peers/outbound.rs` moves it into the link.
-//! 4. At the peer `node/peers/inbound.rs` merges it into the replica. When the log has it, `Node::handle_durable`
-//!    (`node/handlers/disk.rs`) sends one acknowledgement for all records so far.
-//! 5. `node/peers/outbound.rs` drops the acknowledged records from the outbox, and `node/quorum/inflight.rs` counts a
-//!    vote for each write that waits for a majority.
-//! 6. The answer is complete when the log has the record, in database 1 the logs of a majority.
-//!    `node/handlers/clients.rs` gives it to the client at the end of a turn.
+//! 1. `node/commands/leaderless/` calls the same function of the command, with a `Tx` that turns it into an operation.
+//! 2. Database 1: `leaderless/quorum/` first asks a majority for their versions of the key.
+//! 3. `leaderless/replica/operations.rs` assigns a version from this node's clock. The record goes into the
+//!    [store](data::store), the next batch of the log, and the stream to each peer.
+//! 4. At the peer `leaderless/replica/exchange.rs` merges it into the replica. When the log has it,
+//!    `Node::handle_durable` (`node/handlers/disk.rs`) sends one acknowledgement for all records so far.
+//! 5. The acknowledged records leave the stream, and `leaderless/quorum/inflight.rs` counts a vote for each write that
+//!    waits for a majority.
+//! 6. The reply is sent when the log has the record, in database 1 the logs of a majority.
 //!
 //! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
 //! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/handlers/membership.rs` follow.
@@ -70,7 +68,8 @@
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
 //! | `strong` | the strong databases: batches on Raft, blocked clients, snapshots, slot moves | connections |
-//! | [`node`] | connections, peers, databases 1 and 2, members, what operators ask | the system |
+//! | `leaderless` | databases 1 and 2: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
+//! | [`node`] | connections, commands, users, peers, shards, what operators ask | the system |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | this program | flags, the configuration file and the subcommands, in [`cli`] | |
 //!
@@ -89,18 +88,19 @@
 //! |---|---|
 //! | strong databases | 0 and 3 to 15, which share one Raft log |
 //! | term | the time of at most one leader, by its number |
-//! | entry | of the Raft log: the changes of some requests, or a map |
+//! | entry | of the Raft log: the changes of some requests, or a configuration |
 //! | piece | a part of a large entry, or of a large value in a checkpoint, snapshot, backup or slot move |
 //! | busy | of a node: alive, but in a turn that has lasted longer than a heartbeat |
 //! | shard | a cluster with a log of its own, which owns some of the slots of a larger one |
-//! | layout, plan | what a shard has logged about shards; the list of them, and where each slot should be |
+//! | shard state | what a shard has logged about shards: its own slots, and the assignment |
+//! | assignment | the list of shards, and which of them should own each slot |
 //! | origin, serving node | a node that relays its clients' requests to a shard; the member that executes them |
 //! | catalog | the users and settings that all shards share, as the first shard has logged them |
-//! | mark | of a member: it may have lost what it acknowledged, so its answers don't count |
+//! | data loss | the state of a member that is recovering: it may have lost what it acknowledged, so its answers don't count |
 //! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests, repair and shards |
 //! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
 //! | old table, ballot | database 0 as a release before Raft has left it; what that release had for a term |
-//! | map, epoch | the list of members, and its number |
+//! | configuration, epoch | the list of members, and its number |
 //! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
 //! | identity | of a cluster: what tells it from another one with the same founders |
@@ -111,6 +111,7 @@
 //! | outbox | the part of a stream that the peer has not acknowledged |
 //! | group commit | one batch of log entries per turn, synced together |
 //! | in flight | written, but not yet durable at a majority |
+//! | operation | of databases 1 and 2: one read, set or deletion of one key |
 //! | parked | waiting for a leader |
 //! | repair pass | a comparison of two replicas by digests, which copies what is missing |
 //! | GC watermark | the version up to which all members have everything, so that tombstones can go |

@@ -6,24 +6,28 @@
 //! ends each turn: it collects bytes for links, batches for the log and [`Action`]s. The same inputs in the same order
 //! always give the same outputs.
 //!
-//! A [`Node`] consists of components that own their state. The folder `commands` executes the requests of
-//! clients, and the folder `handlers` passes all other events between the components.
+//! A [`Node`] consists of components that own their state. Three folders work on all of them and own nothing:
+//! `commands` executes the requests of clients, `handlers` passes all other events between the components, and `admin`
+//! writes the reports for operators.
 //!
 //! | component | owns |
 //! |---|---|
-//! | `client` | client connections ([`conn`]), their users, and their requests that wait outside the databases |
-//! | [`net`], `peers` | the links between members, and what this node knows of each member |
-//! | `replica` | this node's copy of the data, and the logging of its changes |
-//! | `strong` | the strong databases, on Raft |
-//! | `quorum` | the operations of database 1 |
-//! | the crate `cluster` | the members, the identity of the cluster, and whether this node votes |
+//! | [`conn`], `connections` | one client connection, and the table of all of them |
+//! | `client` | the requests of clients that wait outside the databases, such as WAIT |
+//! | `accounts` | users and stored scripts, and whether this node knows them well enough to admit clients |
+//! | `pubsub`, `tracking` | subscribers, and the clients that cache keys |
+//! | the crate [`net`], `peers` | the links between members, and what each member has reported on them |
+//! | the crate [`strong`] | the strong databases, on Raft |
+//! | the crate [`leaderless`] | databases 1 and 2, the tables of all databases, and the batches of the log |
+//! | the crate [`cluster`] | the members, the identity of the cluster, and whether this node votes |
+//! | `checkpoint` | the checkpoint in progress |
 //! | `membership` | the pending requests to change the membership |
 //! | `failover` | an operator's pending request to transfer the leadership |
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
 //! | `capacity` | memory and disk limits |
 //! | `ports` | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
-//! | `admin` | the node's statistics and status reports |
+//! | `monitoring` | counters, latencies, the slow log and MONITOR |
 //!
 //! [`backup`] merges the data of a cluster's nodes into a backup.
 

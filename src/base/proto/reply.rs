@@ -53,6 +53,7 @@ pub struct ReplyWriter<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     size: usize,
+    missing: [u32; DEPTH_MAX],
     depth: usize,
 }
 
@@ -81,18 +82,18 @@ impl<'a> ReplyWriter<'a> {
         self.out.len()
     }
 
-    /// Returns the position at which the next list will begin.
+    /// Returns the position at which the next reply or element will begin.
     #[inline]
     #[must_use]
     pub const fn mark(&self) -> Mark {
-        Mark { size: self.size(), depth: self.depth }
+        Mark { size: self.size(), missing: self.missing, depth: self.depth }
     }
 
-    /// Discards the list that was begun at `mark`. That list must be incomplete.
-    #[cold]
+    /// Discards what was written since `mark`.
     pub fn rewind(&mut self, mark: Mark) {
         let kept = self.out.tail().len() - (self.size() - mark.size);
         self.out.tail().truncate(kept);
+        self.missing = mark.missing;
         self.depth = mark.depth;
     }
 
