@@ -1,5 +1,5 @@
-//! The target assignment: the list of shards, and the target assignment of slots to shards. Only the first shard
-//! changes it; the others keep a copy.
+//! The target assignment: the list of shards, and which of them should own each slot. Only the first shard changes it;
+//! the others keep a copy.
 //!
 //! The target assignment never decides who serves a request (S3). It only tells each shard which of its slots to give
 //! away. A shard begins a move only under the newest target assignment in its own log, so the first shard knows when no

@@ -90,6 +90,6 @@ impl Catalog {
 /// Leaves out the entries, which contain password hashes.
 impl fmt::Debug for Catalog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Roster {} with {} entries", self.number, self.entries.len())
+        write!(f, "Catalog {} with {} entries", self.number, self.entries.len())
     }
 }

@@ -1,5 +1,4 @@
-//! The shard state (`ShardState`): everything that the log of one shard records about sharding. A cluster has none
-//! until a shard is added.
+//! Everything that the log of one shard records about sharding. A cluster has no such state until a shard is added.
 
 use super::{
     assignment::{Phase, TargetAssignment},

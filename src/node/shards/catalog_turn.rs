@@ -85,11 +85,8 @@ impl Shards {
             self.assignment.as_ref().map(|assignment| &assignment.catalog),
         );
         let finished = client.run(shard_link, (catalog, &self.timing), catalog_writer);
-        let written = self
-            .shard_links
-            .get(&ShardId::FIRST)
-            .filter(|shard_link| !shard_link.output().is_empty());
-        written.and_then(ShardLink::link).into_iter().for_each(|link| self.links.mark_dirty(link));
+        let written = self.shard_links.get(&ShardId::FIRST).and_then(ShardLink::link_with_output);
+        written.into_iter().for_each(|link| self.links.mark_dirty(link));
         finished
     }
 }

@@ -195,7 +195,6 @@ impl Shards {
     /// Restarts the timeouts of everything that waits for a shard, because a node has been busy until `now`.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.busy_at = now;
-        self.router.postpone(now);
         self.incoming.postpone(now, &self.timing);
         self.catalog_sync.postpone(now + self.timing.request);
     }
@@ -258,11 +257,7 @@ impl Shards {
                 self.outgoing.on_listen((origin, term), since, (number, counts), strong)?
             }
             Question::PubSub(PubSubRequest::Reaches(shard)) => {
-                if self
-                    .shard_links
-                    .get(&shard)
-                    .is_some_and(|shard_link| shard_link.term().is_some())
-                {
+                if self.shard_links.has_leader(shard) {
                     self.origins.send(origin, &Answer::PubSub(PubSubResponse::Reached(shard)));
                 }
             }

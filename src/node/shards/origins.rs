@@ -137,9 +137,7 @@ impl Origins {
     }
 
     pub(super) fn send_to_all(&mut self, answer: &Answer) {
-        Vec::from_iter(self.all.keys().copied())
-            .into_iter()
-            .for_each(|origin| self.send(origin, answer));
+        Vec::from_iter(self.ids()).into_iter().for_each(|origin| self.send(origin, answer));
     }
 
     /// Sends each origin the state, assignment and slot ownership that it lacks. All answers caused by the committed
@@ -207,7 +205,7 @@ mod tests {
 
     /// An origin of protocol 18 closes the link if a state contains bytes that it does not know.
     #[test]
-    fn a_origin_hears_of_unreachable_members_only_when_it_has_said_its_protocol() {
+    fn an_origin_hears_of_unreachable_members_only_when_it_has_said_its_protocol() {
         let (mut origins, origin) = (Origins::default(), OriginId(1));
         let reach = Reach { missed: 0b110, is_cut_off: true };
         let told = |origins: &mut Origins| {

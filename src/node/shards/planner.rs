@@ -2,7 +2,7 @@
 
 use super::{
     message::State,
-    shard_link::ShardLink,
+    shard_links::ShardLinks,
     survey::{Survey, SurveyResult},
 };
 use crate::monitoring::problems::size;
@@ -11,7 +11,6 @@ use base::{
     shards::{Phase, Shard, ShardId, TargetAssignment},
     time::{Instant, Millis},
 };
-use std::collections::BTreeMap;
 
 /// How long a cluster that is to join may take to answer. It may just be electing its first leader.
 const JOIN_TIMEOUT: Millis = Millis(10_000);
@@ -32,7 +31,7 @@ pub(super) struct Planner<'a> {
     pub(super) now: Instant,
     /// Whether a node has just been busy, so that this one may not have had time to reach a joining cluster.
     pub(super) was_busy_lately: bool,
-    pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
+    pub(super) shard_links: &'a ShardLinks,
     /// This node's state.
     pub(super) own: &'a State,
     pub(super) survey: &'a Survey,
@@ -112,16 +111,12 @@ impl Planner<'_> {
     }
 
     fn state_of_leader(&self, shard: ShardId) -> Option<&State> {
-        self.shard_links
-            .get(&shard)
-            .filter(|shard_link| shard_link.term().is_some())?
-            .state
-            .as_ref()
+        self.shard_links.state(shard).filter(|_| self.shard_links.has_leader(shard))
     }
 
     /// Returns the state of the leader of a joining cluster.
     fn candidate(&self, shard: ShardId) -> Option<&State> {
-        self.shard_links.get(&shard)?.state.as_ref().filter(|state| state.role.hosts.is_some())
+        self.shard_links.state(shard).filter(|state| state.role.hosts.is_some())
     }
 
     /// Whether the joining cluster is not already a shard. It also counts as free if it agreed to be one in an attempt
@@ -152,8 +147,7 @@ impl Planner<'_> {
             return refusal.or_else(|| is_late.then(|| UNREACHED.to_owned()));
         };
         let others = assignment.shards.iter().skip(1).filter(|other| other.phase != Phase::Joining);
-        let bytes =
-            others.filter_map(|other| Some(self.shard_links.get(&other.id)?.state.as_ref()?.bytes));
+        let bytes = others.filter_map(|other| Some(self.shard_links.state(other.id)?.bytes));
         let share = bytes.fold(self.own.bytes, u64::saturating_add)
             / (assignment.those(Phase::Active).count() as u64 + 1);
         let cluster = if self.is_free(assignment, shard.id) { 0 } else { state.role.cluster };
@@ -163,7 +157,6 @@ impl Planner<'_> {
                 state.keys
             ),
             0 if state.role.lacks_users => return is_late.then(|| INCOMPLETE.to_owned()),
-
             0 if state.all_are_strong != self.own.all_are_strong => {
                 return is_late.then(|| OTHER_DATABASES.to_owned());
             }
@@ -216,14 +209,12 @@ impl Planner<'_> {
         assignment.those(Phase::Active).all(|shard| {
             let reported =
                 self.shard_links.get(&shard.id).and_then(|shard_link| shard_link.holding.as_ref());
+            let share = assignment.targets.slots_of(shard.id);
             reported.is_some_and(|(number, holding)| {
                 *number == assignment.number
                     && holding.released.is_none()
-                    && holding.served(shard.id).covers(&assignment.targets.slots_of(shard.id))
-                    && holding
-                        .levels
-                        .served(shard.id)
-                        .covers(&assignment.targets.slots_of(shard.id))
+                    && holding.served(shard.id).covers(&share)
+                    && holding.levels.served(shard.id).covers(&share)
             })
         })
     }

@@ -1,13 +1,12 @@
 //! The reply to SHARDS: the shards and the progress of their slot moves, as known to this node.
 
-use super::{message::State, shard_link::ShardLink};
+use super::{message::State, shard_links::ShardLinks};
 use crate::monitoring::problems::{Kind, size};
 use base::{
     shards::{Owner, Owners, Phase, Shard, ShardId, SlotSet, TargetAssignment},
     time::{Instant, Millis},
 };
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use strong::{Obstacle, Rollback};
 
 const PROBLEMS_MAX: usize = 16;
@@ -47,7 +46,7 @@ pub(crate) struct Report<'a> {
     pub(super) assignment: &'a TargetAssignment,
     pub(super) owners: &'a Owners,
     pub(super) level_owners: &'a Owners,
-    pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
+    pub(super) shard_links: &'a ShardLinks,
     /// This node's own state, which is used for its shard while there is no link to that shard's leader.
     pub(super) own: Option<&'a State>,
     pub(super) pace: Option<Pace>,
@@ -66,9 +65,7 @@ pub(super) fn slots_left(assignment: &TargetAssignment, all: [&Owners; 2]) -> u3
 
 impl Report<'_> {
     fn state(&self, shard: ShardId) -> Option<&State> {
-        let reported =
-            self.shard_links.get(&shard).and_then(|shard_link| shard_link.state.as_ref());
-        reported.or_else(|| self.own.filter(|_| shard == self.me))
+        self.shard_links.state(shard).or_else(|| self.own.filter(|_| shard == self.me))
     }
 
     /// Returns the shard's state, or `None` if it may be outdated because this node reaches no leader of the shard.
@@ -108,7 +105,7 @@ impl Report<'_> {
     }
 
     /// Describes why a rolled-back shard does not serve its slots although it has a leader, and what to do.
-    fn setback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
+    fn rollback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
         let rollback = self.rollback(id)?;
         let (first, then) = match rollback {
             Rollback::Forgotten if id == self.me => {
@@ -156,7 +153,7 @@ impl Report<'_> {
                 && self.rollback(shard.id).is_none()
         };
         let behind = Vec::from_iter(
-            self.assignment.shards.iter().filter_map(|shard| self.setback_problem(shard.id)),
+            self.assignment.shards.iter().filter_map(|shard| self.rollback_problem(shard.id)),
         );
         let down = self.assignment.shards.iter().filter(is_down);
         let is_unexplained = down.clone().next().is_none() && behind.is_empty();
@@ -203,13 +200,13 @@ impl Report<'_> {
 
     /// Describes why a shard can't move its slots away.
     fn obstacle(&self, id: ShardId) -> Option<String> {
-        self.state(id)?.obstacle.map(|(to, obstacle)| match obstacle {
-            Obstacle::Incomplete => {
-                format!("shard {to} takes no slots of shard {id}: {INCOMPLETE}")
-            }
-            Obstacle::Full => format!("shard {to} takes no slots of shard {id}: {FULL}"),
-            _ => format!("shard {to} takes no slots of shard {id}: {MISFIT}"),
-        })
+        let (to, obstacle) = self.state(id)?.obstacle?;
+        let why = match obstacle {
+            Obstacle::Incomplete => INCOMPLETE,
+            Obstacle::Full => FULL,
+            _ => MISFIT,
+        };
+        Some(format!("shard {to} takes no slots of shard {id}: {why}"))
     }
 
     fn standstill(&self) -> Option<String> {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::LinkId;
 use base::{
-    limits::{Limits, Timing},
+    limits::Limits,
     probe::{Mutant, planted},
     proto::Style,
     rng::Rng,
@@ -30,7 +30,6 @@ const RETRY: Millis = Millis(5);
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Router {
-    timing: Timing,
     /// While a client has more bytes of replies waiting for earlier ones, only its first request is sent.
     replies_size_max: usize,
     pending: BTreeMap<LinkId, Pending>,
@@ -41,8 +40,6 @@ pub(super) struct Router {
     /// Clients with a write in doubt on the link to this node's own shard. Their later requests take that link too, so
     /// that the write can't overtake them.
     in_doubt: BTreeSet<LinkId>,
-    /// The last time at which a node was busy. The timeout of requests that no shard has accepted counts from then.
-    busy_at: Instant,
     /// No client has a timer before this time.
     pub(super) due_at: Option<Instant>,
 }
@@ -74,25 +71,19 @@ pub(super) enum Round {
 pub(super) type LocalAddress<'a> = &'a dyn Fn(LinkId) -> IpAddr;
 
 impl Router {
-    pub(super) const fn new(limits: &Limits, timing: Timing) -> Self {
+    pub(super) const fn new(limits: &Limits) -> Self {
         Self {
-            timing,
             replies_size_max: limits.output_pause,
             pending: BTreeMap::new(),
             runnable: VecDeque::new(),
             stalled: BTreeSet::new(),
             in_doubt: BTreeSet::new(),
-            busy_at: Instant::ZERO,
             due_at: None,
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty()
-    }
-
-    pub(super) const fn postpone(&mut self, now: Instant) {
-        self.busy_at = now;
     }
 
     /// Retries the stalled clients, because there are new ownership hints or a leader was found.
@@ -123,7 +114,7 @@ impl Router {
             return strong.handle_routed_block(now, client, Some(saved));
         } else if strong.is_blocked(client) {
             pending.since = Some(now);
-            self.due_at = Earliest::of(self.due_at, Some(now + self.timing.request));
+            self.due_at = Earliest::of(self.due_at, Some(now + routing.timing.request));
             strong.handle_routed_block(now, client, None);
         }
         let Some((response, routed)) = response.zip(strong.routed(client, now)) else { return };
@@ -142,17 +133,13 @@ impl Router {
         if is_answered {
             pending.since = Some(now);
             pending.has_progress = true;
-        } else if pending.sent_at + self.timing.silence < now {
+        } else if pending.sent_at + routing.timing.silence < now {
             // The requests have waited for a leader that has been lost. The search for the next one gets its full time.
-            pending.since = pending.since.max(Some(now.before(self.timing.silence)));
+            pending.since = pending.since.max(Some(now.before(routing.timing.silence)));
         }
         if is_answered && writes && shard != routing.me {
-            let state =
-                routing.shard_links.get(&shard).and_then(|shard_link| shard_link.state.as_ref());
-            strong.handle_routed_write(
-                client,
-                state.map(|state| state.role.spread).unwrap_or_default(),
-            );
+            let spread = routing.shard_links.state(shard).map(|state| state.role.spread);
+            strong.handle_routed_write(client, spread.unwrap_or_default());
         }
         if is_answered && reads && !part.is_tracked {
             strong.events_mut().on_relayed(client);
@@ -222,24 +209,24 @@ impl Router {
     /// Waits for the parts that were sent. If there are none, the requests have failed, or wait for a leader.
     pub(super) fn end_round(
         &mut self,
-        now: Instant,
+        routing: &RoutingTable<'_>,
         strong: &mut Engine,
         client: LinkId,
         rng: &mut Rng,
     ) {
         let (Some(pending), Some(routed)) =
-            (self.pending.get_mut(&client), strong.routed(client, now))
+            (self.pending.get_mut(&client), strong.routed(client, routing.now))
         else {
             return;
         };
         if pending.scatter.parts.is_empty() {
             if let Some(replies) = pending.scatter.take_replies(&routed.batch.requests, rng) {
-                return self.end_attempt(now, strong, client, replies);
+                return self.end_attempt(routing.now, strong, client, replies);
             }
             self.stalled.insert(client);
         }
         self.due_at =
-            Earliest::of(self.due_at, pending.since.map(|since| since + self.timing.request));
+            Earliest::of(self.due_at, pending.since.map(|since| since + routing.timing.request));
     }
 
     fn end_attempt(&mut self, now: Instant, strong: &mut Engine, client: LinkId, replies: Replies) {
@@ -258,8 +245,14 @@ impl Router {
     }
 
     /// Schedules the retries that are due, and fails the overdue requests. Returns the parts that must be cancelled.
-    pub(super) fn run_timers(&mut self, routing: &RoutingTable<'_>, strong: &Engine) -> Vec<Part> {
-        let (now, timing) = (routing.now, &self.timing);
+    /// The timeout of requests that no shard has accepted counts from `busy_at`, when a node was last busy.
+    pub(super) fn run_timers(
+        &mut self,
+        routing: &RoutingTable<'_>,
+        strong: &Engine,
+        busy_at: Instant,
+    ) -> Vec<Part> {
+        let (now, timing) = (routing.now, routing.timing);
         let (mut due, mut cancelled) = (Earliest::NONE, Vec::new());
         if self.due_at.is_none_or(|at| now < at) {
             return cancelled;
@@ -273,7 +266,7 @@ impl Router {
                 .parts
                 .iter()
                 .filter_map(|part| routing.shard_links.get(&part.shard));
-            let earliest = since.max(self.busy_at) + timing.request;
+            let earliest = since.max(busy_at) + timing.request;
             let deadline = shard_links
                 .map(|shard_link| shard_link.deadlines.of(since, timing))
                 .fold(earliest, Instant::max);

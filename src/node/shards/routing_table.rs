@@ -1,10 +1,11 @@
 //! Chooses the shard for a request, based on the slot owners known to this node. These are only hints: a shard that
 //! does not serve a slot refuses the request, and never forwards it (S2).
 
-use super::shard_link::ShardLink;
+use super::shard_links::ShardLinks;
 use base::{
+    limits::Timing,
     shards::{Owners, ShardId, SlotSet},
-    time::{Instant, Millis},
+    time::Instant,
 };
 use std::collections::BTreeMap;
 
@@ -21,9 +22,9 @@ pub(super) enum Destination {
 #[derive(Debug)]
 pub(super) struct RoutingTable<'a> {
     pub(super) now: Instant,
-    pub(super) timeout: Millis,
+    pub(super) timing: &'a Timing,
     pub(super) owners: &'a Owners,
-    pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
+    pub(super) shard_links: &'a ShardLinks,
     /// This node's shard.
     pub(super) me: ShardId,
 }
@@ -32,7 +33,7 @@ impl RoutingTable<'_> {
     pub(super) fn to_shard(&self, shard: ShardId) -> Destination {
         match self.shard_links.get(&shard).map(|shard_link| shard_link.lost_for(self.now)) {
             Some(None) => Destination::To(shard),
-            Some(Some(lost)) if lost >= self.timeout => Destination::Down(shard),
+            Some(Some(lost)) if lost >= self.timing.request => Destination::Down(shard),
             Some(Some(_)) | None => Destination::Waiting(shard),
         }
     }
@@ -58,18 +59,16 @@ impl RoutingTable<'_> {
     /// Routes a request without keys that may publish. If this node's shard has no slots it may be about to be removed,
     /// so the request goes to the first shard.
     pub(super) fn to_publisher(&self) -> Destination {
-        let holding =
-            self.shard_links.get(&self.me).and_then(|shard_link| shard_link.holding.as_ref());
-        let is_empty = holding.is_some_and(|(_, holding)| holding.served(self.me).is_empty());
+        let holding = self.shard_links.holding(self.me);
+        let is_empty = holding.is_some_and(|holding| holding.served(self.me).is_empty());
         if is_empty { self.to_shard(ShardId::FIRST) } else { self.to_any() }
     }
 
     #[inline]
     pub(super) fn to_slot(&self, slot: u32) -> Destination {
         let owner = self.owners.of(slot);
-        let holding =
-            self.shard_links.get(&owner.shard).and_then(|shard_link| shard_link.holding.as_ref());
-        let release = holding.and_then(|(_, holding)| holding.released.as_ref());
+        let holding = self.shard_links.holding(owner.shard);
+        let release = holding.and_then(|holding| holding.released.as_ref());
         let release = release
             .filter(|release| release.slots.contains(&slot) && release.to.epoch > owner.epoch);
         match (self.to_shard(owner.shard), release.map(|release| self.to_shard(release.to.shard))) {
@@ -81,11 +80,8 @@ impl RoutingTable<'_> {
     pub(super) fn to_slots(&self, slots: &SlotSet) -> BTreeMap<Destination, SlotSet> {
         let mut shares = BTreeMap::<Destination, SlotSet>::new();
         for (run, owner) in slots.ranges().iter().flat_map(|slots| self.owners.within(slots)) {
-            let holding = self
-                .shard_links
-                .get(&owner.shard)
-                .and_then(|shard_link| shard_link.holding.as_ref());
-            let released = holding.and_then(|(_, holding)| holding.released.as_ref());
+            let holding = self.shard_links.holding(owner.shard);
+            let released = holding.and_then(|holding| holding.released.as_ref());
             let cuts = released.iter().flat_map(|release| [release.slots.start, release.slots.end]);
             let mut start = run.start;
             for end in cuts.filter(|cut| run.contains(cut)).chain([run.end]) {
@@ -102,7 +98,7 @@ impl RoutingTable<'_> {
 /// Returns the explanation for a client whose request a shard does not serve, if a rollback is the cause.
 pub(super) fn rollback_cause(
     now: Instant,
-    shard_links: &BTreeMap<ShardId, ShardLink>,
+    shard_links: &ShardLinks,
     shard: ShardId,
 ) -> Option<String> {
     // The last known owner of an orphaned slot may have been removed, so check all shards then.
@@ -115,5 +111,11 @@ pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
     let outcome = if may_write { "not written" } else { "nothing read" };
     format!(
         "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
+    )
+}
+
+pub(super) fn in_doubt(shard: ShardId) -> String {
+    format!(
+        "INDOUBT shard {shard} has not answered; the write may or may not take effect; read before you retry"
     )
 }

@@ -5,7 +5,7 @@
 //! So the requests for one slot take effect in order, even while that slot moves (S6).
 
 use super::{
-    routing_table::{Destination, RoutingTable, unreached},
+    routing_table::{Destination, RoutingTable, in_doubt, unreached},
     split::{Share, SplitRequest, step},
 };
 use base::{
@@ -35,7 +35,7 @@ pub(super) struct Scatter {
 #[derive(Clone, Debug, Hash)]
 enum Item {
     Done(Vec<u8>),
-    SplitRequest(Box<SplitRequest>),
+    Split(Box<SplitRequest>),
     Open(Route),
 }
 
@@ -72,7 +72,7 @@ impl Scatter {
                 Route::Every if requests.context.extent == Extent::Shard => {
                     Item::Open(Route::Anywhere)
                 }
-                Route::Every | Route::Split => Item::SplitRequest(Box::new(SplitRequest::new(
+                Route::Every | Route::Split => Item::Split(Box::new(SplitRequest::new(
                     requests.called(at),
                     requests.args(at),
                     slots,
@@ -99,7 +99,7 @@ impl Scatter {
                     replies.push(&reply);
                     self.size = self.size.saturating_sub(reply.len());
                 }
-                Item::SplitRequest(split) => {
+                Item::Split(split) => {
                     let mut out = OutBuf::new();
                     let reply = &mut ReplyWriter::new(&mut out, requests.context.style);
                     split.write(requests.may_write(self.first), rng, reply);
@@ -193,7 +193,7 @@ impl Scatter {
         for (item, at) in self.items.iter().zip(self.first..).take(count) {
             match item {
                 Item::Done(_) => {}
-                Item::SplitRequest(split) => {
+                Item::Split(split) => {
                     match &split.left {
                         Share::Keys(keys) => {
                             let mut shares = BTreeMap::<Destination, Vec<usize>>::new();
@@ -243,7 +243,7 @@ impl Scatter {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
-                (Item::SplitRequest(split), Some(share)) => split.on_reply(share, reply),
+                (Item::Split(split), Some(share)) => split.on_reply(share, reply),
                 (item, _) => *item = Item::Done(reply.to_vec()),
             }
         }
@@ -290,7 +290,7 @@ impl Scatter {
 
     fn fail(&mut self, (at, share): (usize, Option<&Share>), why: &str, requests: &Requests) {
         match (&mut self.items[at - self.first], share) {
-            (Item::SplitRequest(split), Some(share)) => split.on_failed(share, why),
+            (Item::Split(split), Some(share)) => split.on_failed(share, why),
             (item, _) => *item = Item::Done(error(why, requests)),
         }
     }
@@ -311,7 +311,7 @@ impl Item {
     const fn is_done(&self) -> bool {
         match self {
             Self::Done(_) => true,
-            Self::SplitRequest(split) => split.is_done(),
+            Self::Split(split) => split.is_done(),
             Self::Open(_) => false,
         }
     }
@@ -340,10 +340,4 @@ fn error(text: &str, requests: &Requests) -> Vec<u8> {
     let mut out = OutBuf::new();
     ReplyWriter::new(&mut out, requests.context.style).error(text);
     out.pending().to_vec()
-}
-
-fn in_doubt(shard: ShardId) -> String {
-    format!(
-        "INDOUBT shard {shard} has not answered; the write may or may not take effect; read before you retry"
-    )
 }

@@ -156,8 +156,10 @@ impl ShardLink {
         }
     }
 
-    pub(super) fn output(&self) -> &[u8] {
-        if let Some(connection) = self.dialer.connection() { connection.link.unsent() } else { &[] }
+    /// Returns the current link if it has unsent bytes.
+    pub(super) fn link_with_output(&self) -> Option<LinkId> {
+        let connection = self.dialer.connection()?;
+        (!connection.link.unsent().is_empty()).then_some(connection.id)
     }
 
     pub(super) const fn is_known(&self) -> bool {
@@ -258,7 +260,7 @@ impl ShardLink {
     }
 
     /// Gives up on the member that was dialed, and schedules the next dial.
-    pub(super) fn fail(&mut self, now: Instant, timing: &Timing) {
+    fn fail(&mut self, now: Instant, timing: &Timing) {
         let pause = self.search.on_failed(now, timing);
         self.disconnect(now, pause);
     }

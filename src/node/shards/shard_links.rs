@@ -1,9 +1,16 @@
 //! The shard links of a node, one for each shard. A turn looks only at those that were changed or are due, so what a
 //! relayed request costs does not grow with the number of shards.
 
-use super::shard_link::{LinkEvent, ShardLink};
+use super::{
+    message::{Question, State},
+    shard_link::{LinkEvent, ShardLink},
+};
 use crate::LinkId;
-use base::{limits::Timing, shards::ShardId, time::Instant};
+use base::{
+    limits::Timing,
+    shards::{Holding, ShardId},
+    time::Instant,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     ops::Deref,
@@ -27,6 +34,24 @@ impl Deref for ShardLinks {
     }
 }
 
+/// What is known of one shard.
+impl ShardLinks {
+    /// Whether this node reaches the shard's leader.
+    pub(super) fn has_leader(&self, shard: ShardId) -> bool {
+        self.all.get(&shard).is_some_and(|shard_link| shard_link.term().is_some())
+    }
+
+    /// Returns the state last received from the shard.
+    pub(super) fn state(&self, shard: ShardId) -> Option<&State> {
+        self.all.get(&shard)?.state.as_ref()
+    }
+
+    /// Returns the slot ownership last received from the shard.
+    pub(super) fn holding(&self, shard: ShardId) -> Option<&Holding> {
+        self.all.get(&shard)?.holding.as_ref().map(|(_, holding)| holding)
+    }
+}
+
 /// Mutable access, which marks the shard links as changed.
 impl ShardLinks {
     pub(super) fn get_mut(&mut self, shard: &ShardId) -> Option<&mut ShardLink> {
@@ -36,6 +61,10 @@ impl ShardLinks {
     pub(super) fn entry(&mut self, shard: ShardId) -> Entry<'_, ShardId, ShardLink> {
         self.changed.insert(shard);
         self.all.entry(shard)
+    }
+
+    pub(super) fn ask(&mut self, shard: ShardId, question: &Question<'_>) {
+        self.entry(shard).and_modify(|shard_link| shard_link.ask(question));
     }
 
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut ShardLink> {
@@ -84,11 +113,7 @@ impl ShardLinks {
     pub(super) fn end_turn(&mut self, mut on_output: impl FnMut(LinkId)) {
         self.changed.retain(|shard| {
             let Some(shard_link) = self.all.get(shard) else { return false };
-            shard_link
-                .link()
-                .filter(|_| !shard_link.output().is_empty())
-                .into_iter()
-                .for_each(&mut on_output);
+            shard_link.link_with_output().into_iter().for_each(&mut on_output);
             shard_link.has_events()
         });
     }
@@ -100,7 +125,7 @@ mod tests {
     use base::members::MemberAddress;
 
     #[test]
-    fn a_turn_runs_only_the_relays_that_were_changed_or_are_due() {
+    fn a_turn_runs_only_the_links_that_were_changed_or_are_due() {
         let (timing, now, mut shard_links) =
             (Timing::DEFAULT, Instant::ZERO, ShardLinks::default());
         let turn = |shard_links: &mut ShardLinks, now| {

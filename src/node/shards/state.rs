@@ -201,7 +201,7 @@ impl Shards {
             origins: Origins::default(),
             catalog_sync: CatalogSync::default(),
             shard_links: ShardLinks::default(),
-            router: Router::new(&limits, timing),
+            router: Router::new(&limits),
             outgoing: OutgoingStreams::default(),
             incoming: IncomingStreams::default(),
             caches: Caches::default(),

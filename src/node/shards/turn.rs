@@ -28,7 +28,7 @@ macro_rules! routing {
     ($shards:ident, $now:ident) => {
         RoutingTable {
             now: $now,
-            timeout: $shards.timing.request,
+            timing: &$shards.timing,
             owners: &$shards.owners,
             shard_links: &$shards.shard_links,
             me: $shards.me(),
@@ -61,10 +61,8 @@ impl Shards {
         if std::mem::take(&mut self.survey.is_owed)
             && self.me() == ShardId::FIRST
             && let Some(candidate_id) = self.assignment.as_ref().and_then(survey::candidate_id)
-            && let Some(shard_link) = self
-                .shard_links
-                .get_mut(&ShardId::FIRST)
-                .filter(|shard_link| shard_link.term().is_some())
+            && let Some(shard_link) = self.shard_links.get_mut(&ShardId::FIRST)
+            && shard_link.term().is_some()
         {
             shard_link.ask(&Question::Crossings(CrossSlotCount::new(me, candidate_id, &found())));
             self.is_dirty = true;
@@ -120,17 +118,13 @@ impl Shards {
             assignment.map(|assignment| ShardState { assignment, ..shard_state.clone() })
         });
         for id in to_renumber {
-            self.shard_links
-                .entry(id)
-                .and_modify(|shard_link| shard_link.ask(&Question::Numbering(numbering)));
+            self.shard_links.ask(id, &Question::Numbering(numbering));
             self.is_dirty = true;
         }
         for (id, assignment) in
             invited.into_iter().filter_map(|id| Some((id, self.assignment.clone()?)))
         {
-            self.shard_links
-                .entry(id)
-                .and_modify(|shard_link| shard_link.ask(&Question::Invite { id, assignment }));
+            self.shard_links.ask(id, &Question::Invite { id, assignment });
             self.is_dirty = true;
         }
     }
@@ -185,10 +179,8 @@ impl Shards {
         }
         self.answer_origins(local_status, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
-            if let Some((term, shard_link)) = self
-                .shard_links
-                .get_mut(&shard)
-                .and_then(|shard_link| Some((shard_link.term()?, shard_link)))
+            if let Some(shard_link) = self.shard_links.get_mut(&shard)
+                && let Some(term) = shard_link.term()
             {
                 shard_link.ask(&Question::Transfer { term, transfer });
                 self.is_dirty = true;
@@ -249,7 +241,7 @@ impl Shards {
         rng: &mut Rng,
     ) {
         let routing = &routing!(self, now);
-        let overdue = self.router.run_timers(routing, strong);
+        let overdue = self.router.run_timers(routing, strong, self.busy_at);
         self.cancel(overdue);
         while let Some(client) = self.router.poll_runnable(strong) {
             let routing = &routing!(self, now);
@@ -275,12 +267,10 @@ impl Shards {
                             self.router.on_sent(client, part);
                         }
                     }
-                    self.router.end_round(now, strong, client, rng);
+                    self.router.end_round(&routing!(self, now), strong, client, rng);
                 }
                 Round::Unblock(shard, number) => {
-                    self.shard_links
-                        .entry(shard)
-                        .and_modify(|shard_link| shard_link.ask(&Question::EndWait { number }));
+                    self.shard_links.ask(shard, &Question::EndWait { number });
                 }
             }
         }

@@ -89,14 +89,14 @@ impl IncomingMove {
     }
 
     /// Advances the attempt. The move must be committed and still open.
-    pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, shown: &MemberDigests) {
+    pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, digests: &MemberDigests) {
         match &mut self.state {
             ReceiveState::Clearing(walk) => {
                 if !context.is_busy && walk.clear(context.now, context.replica, |_| true) {
                     self.state = ReceiveState::Writing;
                 }
             }
-            ReceiveState::Checking if shown.are_all(context, self.digest) => {
+            ReceiveState::Checking if digests.are_all(context, self.digest) => {
                 self.end(context, Progress::Ready);
             }
             ReceiveState::Checking | ReceiveState::Ended | ReceiveState::Writing => {}

@@ -1,5 +1,6 @@
 //! Messages between shards about databases 1 and 2.
 
+use super::walk::LEVELS;
 use base::{
     proto::{Style, reply::error_code},
     record::{Db, NodeId, VALUE_SIZE_MAX},
@@ -36,7 +37,7 @@ net::messages! {
             2 (id) => Answer::Move(id, Progress::Ready),
             3 (id, reason) => Answer::Move(id, Progress::Refused(reason)),
         },
-        0 Part(back: PartResult),
+        0 Part(result: PartResult),
     }
 
     /// A batch of tasks of one client, in order.
@@ -196,7 +197,7 @@ net::encodings! {
 }
 
 fn is_leaderless(db: Db) -> bool {
-    [Db::QUORUM, Db::EVENTUAL].contains(&db)
+    LEVELS.contains(&db)
 }
 
 fn is_line(text: &str) -> bool {

@@ -8,10 +8,10 @@
 //! | `gate` | which slots this node serves |
 //! | `context` | nothing: it borrows the other parts of the node |
 //! | `message` | the wire messages |
-//! | `lines` | access to the links between shards |
-//! | `pending_requests` | the requests of this node's clients that are not executed at once |
+//! | `links` | access to the links between shards |
+//! | `pending` | the requests of this node's clients that are not executed at once |
 //! | `keyspace` | one such request on all keys |
-//! | `served_parts` | the operations that this node executes for such requests, its own or those of other nodes |
+//! | `serving` | the operations that this node executes for such requests, its own or those of other nodes |
 //! | `walk` | an incremental scan of all records in some slots |
 //! | `participant` | the digest of moving slots that a member sends to its leader |
 //! | `digests` | the digests that the leader has received |
@@ -24,7 +24,7 @@ mod digests;
 mod gate;
 mod incoming;
 mod keyspace;
-mod lines;
+mod links;
 mod message;
 mod mover;
 mod outgoing;

@@ -39,7 +39,7 @@ const RECORDS_PER_MS: u64 = 500;
 pub(super) struct Mover {
     term: Option<Term>,
     attempt: Option<Attempt>,
-    shown: MemberDigests,
+    digests: MemberDigests,
     /// The move that the committed shard state had in the last turn.
     open: Option<Move>,
     /// No attempt starts before `rests_until`, and none to a shard in `spared` before the time given there.
@@ -65,15 +65,15 @@ pub(super) struct Mover {
 
 #[derive(Clone, Debug, Hash)]
 enum Attempt {
-    OutgoingMove(OutgoingMove),
-    IncomingMove(IncomingMove),
+    Outgoing(OutgoingMove),
+    Incoming(IncomingMove),
 }
 
 impl Attempt {
     const fn moving(&self) -> &Move {
         match self {
-            Self::OutgoingMove(OutgoingMove { moving, .. })
-            | Self::IncomingMove(IncomingMove { moving, .. }) => moving,
+            Self::Outgoing(OutgoingMove { moving, .. })
+            | Self::Incoming(IncomingMove { moving, .. }) => moving,
         }
     }
 }
@@ -98,24 +98,22 @@ impl Mover {
                 None => {
                     let (now, moving) =
                         (context.now, Move { at_ms: context.now.wall_ms, ..moving });
-                    self.begin(Attempt::IncomingMove(IncomingMove::new(now.mono, origin, moving)));
+                    self.begin(Attempt::Incoming(IncomingMove::new(now.mono, origin, moving)));
                 }
             },
-            (Step::Holds(member, digest), Some(_)) => self.shown.note(context, member, digest),
-            (Step::Values(values), Some(Attempt::IncomingMove(incoming)))
+            (Step::Holds(member, digest), Some(_)) => self.digests.note(context, member, digest),
+            (Step::Values(values), Some(Attempt::Incoming(incoming)))
                 if open == Some(&incoming.moving) =>
             {
                 incoming.on_values(context, &values);
             }
-            (Step::End(size), Some(Attempt::IncomingMove(incoming))) => {
-                incoming.on_end(context, size)
-            }
+            (Step::End(size), Some(Attempt::Incoming(incoming))) => incoming.on_end(context, size),
             _ => {}
         }
     }
 
     pub(super) fn on_progress(&mut self, now: Instant, name: u64, progress: Progress) {
-        if let Some(Attempt::OutgoingMove(outgoing)) = &mut self.attempt
+        if let Some(Attempt::Outgoing(outgoing)) = &mut self.attempt
             && outgoing.moving.name() == name
         {
             outgoing.on_progress(now, progress);
@@ -125,8 +123,8 @@ impl Mover {
     /// Restarts the attempt's timeout, because a node has been busy until `now`.
     pub(super) fn postpone(&mut self, now: Instant) {
         match &mut self.attempt {
-            Some(Attempt::OutgoingMove(outgoing)) => outgoing.postpone(now),
-            Some(Attempt::IncomingMove(incoming)) => incoming.since = now,
+            Some(Attempt::Outgoing(outgoing)) => outgoing.postpone(now),
+            Some(Attempt::Incoming(incoming)) => incoming.since = now,
             None => {}
         }
     }
@@ -143,8 +141,7 @@ impl Mover {
         };
         let is_known = |(_, owner): (_, Owner)| owner.shard == me || owner.epoch >= to.epoch;
         let is_busy = self.attempt.is_some() || levels.moving.is_some() || self.open.is_some();
-        if is_busy || context.now.mono < self.flushed.1 || levels.owners.within(slots).any(is_known)
-        {
+        if is_busy || self.is_flushed(context) || levels.owners.within(slots).any(is_known) {
             Some(Obstacle::Disturbed)
         } else if to.shard != me || slots.end > levels.owners.slots() {
             Some(Obstacle::Misfit)
@@ -167,7 +164,7 @@ impl Mover {
     }
 
     fn begin(&mut self, attempt: Attempt) {
-        (self.attempt, self.shown) = (Some(attempt), MemberDigests::default());
+        (self.attempt, self.digests) = (Some(attempt), MemberDigests::default());
     }
 }
 
@@ -230,11 +227,11 @@ impl Mover {
             return Some(heard == moving.to);
         }
         let is_flushed = self.is_flushed(context);
-        if let Some(Attempt::IncomingMove(incoming)) = &mut self.attempt {
+        if let Some(Attempt::Incoming(incoming)) = &mut self.attempt {
             if is_flushed {
                 incoming.give_up(context);
             }
-            incoming.run(context, &self.shown);
+            incoming.run(context, &self.digests);
             self.due_at = (incoming.is_clearing() && !context.is_busy)
                 .then_some(Instant::ZERO)
                 .or(self.due_at);
@@ -250,13 +247,13 @@ impl Mover {
         moving: &Move,
     ) -> Option<Owner> {
         let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(context));
-        let Some(Attempt::OutgoingMove(outgoing)) = &mut self.attempt else {
+        let Some(Attempt::Outgoing(outgoing)) = &mut self.attempt else {
             return Some(kept);
         };
         if is_flushed {
             outgoing.on_progress(context.now.mono, Progress::Refused(Obstacle::Disturbed));
         }
-        let end = outgoing.run(context, &self.shown);
+        let end = outgoing.run(context, &self.digests);
         self.due_at = outgoing.can_send(context).then_some(Instant::ZERO).or(self.due_at);
         let Err(obstacle) = end? else {
             self.obstacle.take_if(|(shard, _)| *shard == moving.to.shard);
@@ -283,8 +280,8 @@ impl Mover {
 
     fn on_ended(&mut self, now: Instant, ended: &Move) {
         let sent = match self.attempt.take_if(|attempt| attempt.moving() == ended) {
-            Some(Attempt::OutgoingMove(outgoing)) => outgoing.sent,
-            Some(Attempt::IncomingMove(_)) | None => 0,
+            Some(Attempt::Outgoing(outgoing)) => outgoing.sent,
+            Some(Attempt::Incoming(_)) | None => 0,
         };
         (self.rests_until, self.last_sent) = (now + REST, (now, sent));
         let Slots { start, end } = &ended.slots;
@@ -320,10 +317,10 @@ impl Mover {
         let (now, timeout) = (context.now.mono, context.shards.timing.request);
         self.attempt.take_if(|attempt| match attempt {
             // Once the assignment has changed, the other shard may be removed without waiting for this move (S3).
-            Attempt::OutgoingMove(OutgoingMove { until, moving, .. }) => {
+            Attempt::Outgoing(OutgoingMove { until, moving, .. }) => {
                 *until <= now || !shard_state.assignment.moves_to(&moving.slots, moving.to.shard)
             }
-            Attempt::IncomingMove(incoming) => incoming.since + timeout <= now,
+            Attempt::Incoming(incoming) => incoming.since + timeout <= now,
         });
         let is_idle = self.attempt.is_none() && !self.is_settled;
         let (ended_at, sent) = self.last_sent;
@@ -346,7 +343,7 @@ impl Mover {
         for (slots, to) in wanted {
             let is_free =
                 !self.spared.contains_key(&to.shard) && !context.shards.is_moving_levels(to.shard);
-            let Some(link_number) = context.shards.link_to_leader(to.shard).filter(|_| is_free)
+            let Some(leader_link) = context.shards.link_to_leader(to.shard).filter(|_| is_free)
             else {
                 continue;
             };
@@ -359,10 +356,10 @@ impl Mover {
             // The attempt must time out before the requests that wait for its slots do.
             let timeout = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
             let moving = Move { slots, to, at_ms: now.wall_ms };
-            return self.begin(Attempt::OutgoingMove(OutgoingMove::new(
+            return self.begin(Attempt::Outgoing(OutgoingMove::new(
                 now.mono,
                 moving,
-                link_number,
+                leader_link,
                 timeout,
             )));
         }
@@ -383,7 +380,7 @@ fn has_all_members(context: &LevelsContext<'_>) -> bool {
         && context.peers.iter().all(|peer| peer.votes_in_reach())
 }
 
-/// Returns the slot ranges of this shard that the assignment assigns to others, each with its next owner.
+/// Returns the slot ranges of this shard that the assignment gives to others, each with its next owner.
 fn misplaced(ShardState { me, holding, assignment, .. }: &ShardState) -> Vec<(Slots, Owner)> {
     let mut all = Vec::new();
     for (run, owner) in holding

@@ -22,8 +22,8 @@ const WINDOW: usize = 4;
 #[derive(Clone, Debug, Hash)]
 pub(super) struct OutgoingMove {
     pub(super) moving: Move,
-    /// Sequence number of the link to the other leader, and that leader's term. The attempt fails if either changes.
-    link_number: (u64, Term),
+    /// The number of the link to the other leader, and that leader's term. The attempt fails if either changes.
+    leader_link: (u64, Term),
     state: SendState,
     /// Bytes of values sent, and bytes acknowledged. `taken` is `None` until the other shard has deleted its old keys
     /// of the slots.
@@ -48,11 +48,11 @@ impl OutgoingMove {
     pub(super) fn new(
         now: Instant,
         moving: Move,
-        link_number: (u64, Term),
+        leader_link: (u64, Term),
         timeout: Millis,
     ) -> Self {
         let (state, until) = (SendState::Unannounced, now + timeout);
-        Self { moving, link_number, state, sent: 0, taken: None, timeout, until }
+        Self { moving, leader_link, state, sent: 0, taken: None, timeout, until }
     }
 
     pub(super) fn postpone(&mut self, now: Instant) {
@@ -82,12 +82,12 @@ impl OutgoingMove {
     pub(super) fn run(
         &mut self,
         context: &mut LevelsContext<'_>,
-        shown: &MemberDigests,
+        digests: &MemberDigests,
     ) -> Option<Result<(), Obstacle>> {
         let to = self.moving.to.shard;
         match self.state {
             SendState::Ended(_) => {}
-            _ if context.shards.link_to_leader(to) != Some(self.link_number) => {
+            _ if context.shards.link_to_leader(to) != Some(self.leader_link) => {
                 self.state = SendState::Ended(Err(Obstacle::Disturbed));
             }
             _ if self.until <= context.now.mono => {
@@ -98,7 +98,7 @@ impl OutgoingMove {
                 self.state = SendState::Announced;
             }
             SendState::Announced
-                if shown.own(context).is_some_and(|own| shown.are_all(context, own)) =>
+                if digests.own(context).is_some_and(|own| digests.are_all(context, own)) =>
             {
                 self.state = SendState::Sending(Walk::new(self.moving.slots.clone()));
             }

@@ -54,7 +54,7 @@ struct DigestBarrier {
 }
 
 impl MoveParticipant {
-    /// Creates, advances or drops the witness, which exists while a move is open.
+    /// Creates, advances or drops the participant, which exists while a move is open.
     pub(super) fn run(
         participant: &mut Option<Self>,
         context: &mut LevelsContext<'_>,

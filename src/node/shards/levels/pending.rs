@@ -11,7 +11,7 @@ use super::{
     message::{Outcome, Part, PartResult, Question, TASKS_MAX, Task},
     serving::{Requester, ServedParts},
 };
-use crate::{LinkId, refusal::Refusal, reply_to::ReplyTo};
+use crate::{LinkId, refusal::Refusal, reply_to::ReplyTo, shards::routing_table::in_doubt};
 use base::{
     limits::Timing,
     record::{Db, Version},
@@ -80,7 +80,7 @@ struct Item {
 #[derive(Clone, Debug, Hash)]
 pub(super) enum Job {
     Op(KeptOp),
-    KeyspaceRequest(Box<KeyspaceRequest>),
+    Keyspace(Box<KeyspaceRequest>),
 }
 
 /// A part that was sent and is not answered yet.
@@ -123,14 +123,14 @@ impl Job {
     fn is_read(&self) -> bool {
         match self {
             Self::Op(op) => op.op().is_read(),
-            Self::KeyspaceRequest(request) => !request.is_flush(),
+            Self::Keyspace(request) => !request.is_flush(),
         }
     }
 
     fn task(&self) -> Task {
         match self {
             Self::Op(op) => Task::Op(op.clone()),
-            Self::KeyspaceRequest(request) => request.task(),
+            Self::Keyspace(request) => request.task(),
         }
     }
 
@@ -138,7 +138,7 @@ impl Job {
         let (owners, now) = (&context.shards.level_owners, context.now.mono);
         let (slot, stays) = match self {
             Self::Op(op) => (Slot::of(op.op().key, owners.slots()).0, false),
-            Self::KeyspaceRequest(request) => (request.slot(), request.stays()),
+            Self::Keyspace(request) => (request.slot(), request.stays()),
         };
         let shard = if stays { context.shards.me() } else { owners.of(slot).shard };
         match context.shards.lasting_link_number(now, shard) {
@@ -161,7 +161,7 @@ impl PendingRequests {
 
     pub(super) fn submit(&mut self, since: Instant, to: (LinkId, ReplyTo), db: Db, job: Job) {
         let (client, origin) = to;
-        if let Job::KeyspaceRequest(request) = &job
+        if let Job::Keyspace(request) = &job
             && let Some(answer) = request.answer_if_over()
         {
             return self.answers.push_back((origin, answer));
@@ -215,7 +215,7 @@ impl PendingRequests {
     fn fail(&mut self, item: &Item, error: Answer<'static>) {
         match &item.job {
             Job::Op(_) => self.answer(item, error),
-            Job::KeyspaceRequest(request) => self.answer(item, request.failure(error)),
+            Job::Keyspace(request) => self.answer(item, request.failure(error)),
         }
     }
 }
@@ -318,13 +318,13 @@ impl PendingRequests {
         if !items.iter().all(|item| item.job.is_read()) {
             context.clients.note_relayed_write(client);
         }
-        let (host, until) =
+        let (clocks, until) =
             (*self.clocks.entry(shard).or_default(), now + Millis(timing.request.0 / 2));
         let reading =
-            host.reading.filter(|(of, _, at)| *of == link_number && now < *at + READING_AGE_MAX);
+            clocks.reading.filter(|(of, _, at)| *of == link_number && now < *at + READING_AGE_MAX);
         // The serving node's clock has advanced at least as far as this node's since the reading arrived.
         part.until = reading.map_or(Instant::ZERO, |(_, time, at)| time + until.since(at));
-        part.clock = host.clock.max(if shard == me { context.replica.clock() } else { 0 });
+        part.clock = clocks.clock.max(if shard == me { context.replica.clock() } else { 0 });
         context.shards.ask_levels(shard, Question::Part(part));
         // Let the serving node time out first, because it knows more about the outcome.
         let (until, ends_at) = (reading.map(|_| until), now + timing.progress + timing.heartbeat);
@@ -361,28 +361,28 @@ impl PendingRequests {
         &mut self,
         context: &mut LevelsContext<'_>,
         shard: ShardId,
-        mut back: PartResult,
+        mut result: PartResult,
     ) {
-        let is_intended = self.parts.get(&back.number).is_some_and(|sent| sent.shard == shard);
-        let Some(sent) = is_intended.then(|| self.parts.remove(&back.number)).flatten() else {
+        let is_intended = self.parts.get(&result.number).is_some_and(|sent| sent.shard == shard);
+        let Some(sent) = is_intended.then(|| self.parts.remove(&result.number)).flatten() else {
             return;
         };
         let Some(mut pending) = self.clients.remove(&sent.client) else { return };
         let now = context.now.mono;
         if let Some(link_number) = sent.link_number {
-            let host = self.clocks.entry(shard).or_default();
-            (host.reading, host.clock) =
-                (Some((link_number, back.now, now)), host.clock.max(back.clock));
+            let clocks = self.clocks.entry(shard).or_default();
+            (clocks.reading, clocks.clock) =
+                (Some((link_number, result.now, now)), clocks.clock.max(result.clock));
             if shard == context.shards.me() {
                 _ = context
                     .replica
-                    .witness(context.now, Version::at(back.clock, context.members.me(), 0));
+                    .witness(context.now, Version::at(result.clock, context.members.me(), 0));
             }
         }
         if sent.at < self.busy_at {
-            refuse_late_writes(&sent.items, &mut back.outcomes);
+            refuse_late_writes(&sent.items, &mut result.outcomes);
         }
-        let (mut outcomes, mut is_answered) = (back.outcomes.into_iter(), false);
+        let (mut outcomes, mut is_answered) = (result.outcomes.into_iter(), false);
         for mut item in sent.items {
             let outcome = outcomes.next();
             is_answered |= outcome.as_ref().is_some_and(|outcome| *outcome != Outcome::Refused);
@@ -398,7 +398,7 @@ impl PendingRequests {
                 }
                 (
                     Some(outcome @ (Outcome::Covered(..) | Outcome::Page(..))),
-                    Job::KeyspaceRequest(request),
+                    Job::Keyspace(request),
                 ) => match request.take(outcome, context.rng) {
                     Some(answer) => self.answer(&item, answer),
                     None => pending.left.push(Item { since: now, deferred_at: None, ..item }),
@@ -492,12 +492,6 @@ fn silent(shard: ShardId) -> String {
 
 fn does_not_serve(shard: ShardId) -> String {
     format!("shard {shard} lacks a majority, is overloaded, or is moving these slots, see SHARDS")
-}
-
-fn in_doubt(shard: ShardId) -> String {
-    format!(
-        "INDOUBT shard {shard} has not answered; the write may or may not take effect; read before you retry"
-    )
 }
 
 /// Adds the shard's number to an error about the state of a serving node. The first words stay, because clients

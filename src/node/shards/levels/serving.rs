@@ -106,10 +106,10 @@ impl ServedParts {
         let finished =
             self.open.extract_if(.., |_, of| of.missing == 0 && of.batch.is_none_or(is_durable));
         let clock = replica.clock();
-        let back = |ServedPart { requester, number, outcomes, .. }| {
+        let result = |ServedPart { requester, number, outcomes, .. }| {
             (requester, PartResult { number, now, clock, outcomes })
         };
-        finished.map(|(_, served)| back(served)).collect()
+        finished.map(|(_, served)| result(served)).collect()
     }
 }
 

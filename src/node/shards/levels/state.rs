@@ -73,7 +73,7 @@ impl Levels {
         db: Db,
         request: KeyspaceRequest,
     ) {
-        self.pending_requests.submit(now, to, db, Job::KeyspaceRequest(Box::new(request)));
+        self.pending_requests.submit(now, to, db, Job::Keyspace(Box::new(request)));
     }
 
     /// Returns the next answer for a client of this node.
@@ -147,8 +147,8 @@ impl Levels {
                 Mail::Question(origin, Question::Move(name, step)) => {
                     mover.on_step(context, gate, (origin, name), step);
                 }
-                Mail::Answer(shard, Answer::Part(back)) => {
-                    pending_requests.on_result(context, shard, back)
+                Mail::Answer(shard, Answer::Part(result)) => {
+                    pending_requests.on_result(context, shard, result)
                 }
                 Mail::Answer(_, Answer::Move(name, progress)) => {
                     mover.on_progress(context.now.mono, name, progress);
@@ -162,14 +162,15 @@ impl Levels {
 
     /// Runs after the databases. Answers the finished parts, and ends those that will get no answer.
     pub(crate) fn end_turn(&mut self, context: &mut LevelsContext<'_>) {
-        for (requester, back) in self.served_parts.take_finished(context.now.mono, context.replica)
+        for (requester, result) in
+            self.served_parts.take_finished(context.now.mono, context.replica)
         {
             match requester {
                 Requester::Origin(origin) => {
-                    context.shards.answer_levels(origin, Answer::Part(back))
+                    context.shards.answer_levels(origin, Answer::Part(result))
                 }
                 Requester::Own => {
-                    self.pending_requests.on_result(context, context.shards.me(), back)
+                    self.pending_requests.on_result(context, context.shards.me(), result)
                 }
             }
         }

@@ -31,19 +31,19 @@ impl Walk {
         Self { slots, ..Self::default() }
     }
 
-    /// Calls `accepted` with the records of the next slice that are in `wanted` slots, and stops early if it returns
+    /// Calls `visit` with the records of the next slice that are in `wanted` slots, and stops early if it returns
     /// false. Returns whether the scan is complete.
     pub(super) fn slice(
         &mut self,
         store: &Store,
         wanted: impl Fn(u32) -> bool,
-        mut accepted: impl FnMut(Record<'_>) -> bool,
+        mut visit: impl FnMut(Record<'_>) -> bool,
     ) -> bool {
         let mut looks = 0;
         while !self.slots.is_empty() && looks < LOOKS_PER_TURN {
             let look = |record: Record<'_>| {
                 looks += 1;
-                accepted(record) && looks < LOOKS_PER_TURN
+                visit(record) && looks < LOOKS_PER_TURN
             };
             let (db, slot, page) =
                 (LEVELS[self.level], self.slots.start, std::mem::take(&mut self.page));

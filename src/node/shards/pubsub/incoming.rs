@@ -297,7 +297,7 @@ impl IncomingStreams {
         for shard in &self.listed {
             // The first subscriber needs no old messages. Existing subscribers need all that a new shard has ever
             // published.
-            let state = shard_links.get(shard).and_then(|shard_link| shard_link.state.as_ref());
+            let state = shard_links.state(*shard);
             let since = state.filter(|_| self.number == Some(0)).map(|state| state.committed);
             self.merge.add(*shard, since.unwrap_or_else(|| self.removed.received(*shard)));
             self.merge.add(self.me, Index(0));
@@ -381,10 +381,12 @@ impl IncomingStream {
     /// request timeout, so that it is confirmed before its deadline.
     fn responsiveness(&self, now: Instant, timing: &Timing) -> Responsiveness {
         let has_passed = |since: Option<Instant>, span| since.is_some_and(|at| at + span <= now);
-        let group = Millis(timing.request.0 / 2);
+        let half_timeout = Millis(timing.request.0 / 2);
         if has_passed(self.lost_since, lost_timeout(timing)) {
             Responsiveness::Lost
-        } else if has_passed(self.lost_since, group) || has_passed(self.unconfirmed_since, group) {
+        } else if has_passed(self.lost_since, half_timeout)
+            || has_passed(self.unconfirmed_since, half_timeout)
+        {
             Responsiveness::Slow
         } else {
             Responsiveness::Prompt

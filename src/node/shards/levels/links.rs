@@ -1,5 +1,5 @@
-//! The links between shards, as databases 1 and 2 use them. A *line* is the sequence number of a link among all that a
-//! relay has had. If it has changed, what was sent may have been lost.
+//! The links between shards, as databases 1 and 2 use them. A *link number* is the sequence number of a link among all
+//! that this node has opened to one shard. If it has changed, what was sent may have been lost.
 
 use super::message::{Answer, Question};
 use crate::shards::{Shards, message, routing_table::rollback_cause};
@@ -7,7 +7,7 @@ use base::{shards::ShardId, time::Instant};
 use strong::OriginId;
 
 impl Shards {
-    /// Returns the line to a shard, whichever member it leads to.
+    /// Returns the number of the link to a shard, whichever member it leads to.
     pub(super) fn link_number(&self, shard: ShardId) -> Option<u64> {
         self.shard_links.get(&shard)?.link_number()
     }
@@ -20,16 +20,14 @@ impl Shards {
             .link_number()
     }
 
-    /// Returns the line to a shard's leader, and that leader's term.
+    /// Returns the number of the link to a shard's leader, and that leader's term.
     pub(super) fn link_to_leader(&self, shard: ShardId) -> Option<(u64, raft::Term)> {
         self.link_number(shard).zip(self.shard_links.get(&shard)?.term())
     }
 
     /// Whether a shard has reported that it is sending or receiving slots of databases 1 and 2.
     pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
-        let reported =
-            self.shard_links.get(&shard).and_then(|shard_link| shard_link.holding.as_ref());
-        reported.is_some_and(|(_, holding)| holding.levels.moving.is_some())
+        self.shard_links.holding(shard).is_some_and(|holding| holding.levels.moving.is_some())
     }
 
     /// Returns why a shard serves no slots, if it has been rolled back to older data.
