@@ -15,7 +15,7 @@
 //! | [`report`] | the replies that follow from that value, in the format of Redis Cluster |
 //! | [`keys`] | the keys of one slot |
 //!
-//! This module knows nothing of Raft and peers: the node passes it an [`LocalStatus`] and its [`Directory`].
+//! This module knows nothing of Raft and peers: the node passes it a [`LocalStatus`] and its [`Directory`].
 
 use super::{
     directory::{Directory, Mode},

@@ -11,7 +11,7 @@
 //! | [`credentials`] | who a client is, and whether it may start a failover |
 //! | [`report`] | the replies and events, in the format of Redis Sentinel |
 //!
-//! This module knows nothing of Raft, peers and data: the node passes it an [`LocalStatus`] and its [`Directory`].
+//! This module knows nothing of Raft, peers and data: the node passes it a [`LocalStatus`] and its [`Directory`].
 
 use std::{collections::VecDeque, net::IpAddr};
 

@@ -12,12 +12,16 @@ use super::{
     credentials::Credentials,
     report::{NOBODY, Report},
 };
+use crate::conn::push;
 use base::{
     buffer::OutBuf,
     limits::Limits,
     proto::{Args, Dialect, Progress, Step, Style, Workspace, next_request, reply::ReplyWriter},
 };
-use data::command::{about::REDIS_VERSION, glob};
+use data::{
+    command::{about::REDIS_VERSION, glob},
+    messages::{Message, Topic},
+};
 
 /// Maximum number of reply bytes that a client may leave unread, which is about a hundred replies.
 const UNREAD_MAX: usize = 32 * 1024;
@@ -51,12 +55,6 @@ pub(super) struct Session {
     /// The reply style of the last request, which is also used for events.
     style: Style,
     subscriptions: BTreeSet<(Topic, Box<[u8]>)>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Topic {
-    Channel,
-    Pattern,
 }
 
 impl Session {
@@ -123,22 +121,15 @@ impl Session {
 
     /// Sends an event once for each matching subscription. Returns whether there was any.
     pub(super) fn publish(&mut self, channel: &str, message: &str) -> bool {
-        let (channel, message, before) = (channel.as_bytes(), message.as_bytes(), self.out.len());
+        let (channel, before) = (channel.as_bytes(), self.out.len());
+        let message = Message { topic: Topic::Channel, channel, payload: message.as_bytes() };
         for (topic, name) in self.subscriptions.iter().filter(|_| !self.is_closing) {
-            let words: &[&[u8]] = match topic {
-                Topic::Channel if **name == *channel => &[b"message", channel, message],
-                Topic::Pattern if glob::matches(name, channel) => {
-                    &[b"pmessage", name, channel, message]
-                }
-                Topic::Channel | Topic::Pattern => continue,
+            let pattern = match topic {
+                Topic::Channel if **name == *channel => None,
+                Topic::Pattern if glob::matches(name, channel) => Some(&**name),
+                _ => continue,
             };
-            let mut reply = ReplyWriter::new(&mut self.out, self.style);
-            if self.style == Style::Plain {
-                reply.words(words);
-            } else {
-                reply.push(words.len());
-                words.iter().for_each(|word| reply.bulk(word));
-            }
+            push::message(pattern, &message, &mut ReplyWriter::new(&mut self.out, self.style));
         }
         self.out.len() > before
     }
@@ -168,8 +159,8 @@ impl Session {
             (b"hello", _) if report.names_nobody() => self.reply().error(NOBODY),
             (b"hello", _) => self.hello(rest),
             (b"info", _) => self.reply().lines(&report.info()),
-            (b"psubscribe", 1..) => self.subscribe("psubscribe", Topic::Pattern, rest),
-            (b"punsubscribe", _) => self.unsubscribe("punsubscribe", Topic::Pattern, rest),
+            (b"psubscribe", 1..) => self.subscribe(Topic::Pattern, rest),
+            (b"punsubscribe", _) => self.unsubscribe(Topic::Pattern, rest),
             (b"quit", _) => {
                 self.reply().ok();
                 self.is_closing = true;
@@ -182,8 +173,8 @@ impl Session {
                 }
             }
             (b"sentinel", _) => report.answer(rest, &mut self.reply()),
-            (b"subscribe", 1..) => self.subscribe("subscribe", Topic::Channel, rest),
-            (b"unsubscribe", _) => self.unsubscribe("unsubscribe", Topic::Channel, rest),
+            (b"subscribe", 1..) => self.subscribe(Topic::Channel, rest),
+            (b"unsubscribe", _) => self.unsubscribe(Topic::Channel, rest),
             _ => self.reply().error(format_args!(
                 "ERR unknown command '{}', or wrong arguments: this is the sentinel port, and SENTINEL MASTERS \
                  tells where the data are",
@@ -233,7 +224,7 @@ impl Session {
         reply.array(0);
     }
 
-    fn subscribe(&mut self, command: &str, topic: Topic, names: Args<'_>) {
+    fn subscribe(&mut self, topic: Topic, names: Args<'_>) {
         if self.subscriptions.len() + names.len() > SUBSCRIPTIONS_MAX
             || names.iter().any(|name| name.len() > TOPIC_SIZE_MAX)
         {
@@ -243,39 +234,28 @@ impl Session {
         }
         for name in names.iter() {
             self.subscriptions.insert((topic, name.into()));
-            self.confirm(command, Some(name));
+            self.confirm(topic.command(true), Some(name));
         }
     }
 
     /// Executes UNSUBSCRIBE or PUNSUBSCRIBE. Without names, ends all subscriptions of this kind.
-    fn unsubscribe(&mut self, command: &str, topic: Topic, names: Args<'_>) {
+    fn unsubscribe(&mut self, topic: Topic, names: Args<'_>) {
         let mut names: Vec<Box<[u8]>> = names.iter().map(Box::from).collect();
         if names.is_empty() {
             let all = self.subscriptions.iter().filter(|(kind, _)| *kind == topic);
             names.extend(all.map(|(_, name)| name.clone()));
         }
         if names.is_empty() {
-            self.confirm(command, None);
+            self.confirm(topic.command(false), None);
         }
         for name in names {
             self.subscriptions.remove(&(topic, name.clone()));
-            self.confirm(command, Some(&name));
+            self.confirm(topic.command(false), Some(&name));
         }
     }
 
     fn confirm(&mut self, command: &str, name: Option<&[u8]>) {
-        let (count, mut reply) = (self.subscriptions.len(), self.reply());
-        if reply.style() == Style::Plain {
-            let count = count.to_string();
-            return reply.words(&[command.as_bytes(), name.unwrap_or_default(), count.as_bytes()]);
-        }
-        reply.push(3);
-        reply.bulk(command.as_bytes());
-        match name {
-            Some(name) => reply.bulk(name),
-            None => reply.null(),
-        }
-        reply.integer(count as i64);
+        push::confirmation(command, name, self.subscriptions.len(), &mut self.reply());
     }
 
     const fn set_style(&mut self, of_request: Style) {

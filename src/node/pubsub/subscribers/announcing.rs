@@ -1,6 +1,6 @@
 //! The methods for a transaction that subscribes in a cluster with several shards. See [`crate::pubsub::announced`].
 
-use super::{CLIENT_SIZE_MAX, GAP, NAME_COST, PendingSubscription, SIZE_MAX, Subscribers};
+use super::{GAP, PendingSubscription, Subscribers};
 use crate::{
     LinkId,
     connections::{Connections, state::Caller},
@@ -123,23 +123,18 @@ impl Subscribers {
     /// Returns the channels and patterns that `requests` newly subscribe to, or `None` if they neither subscribe nor
     /// unsubscribe.
     fn new_names(&self, link: LinkId, requests: &Stored) -> Option<Names> {
-        let (client, mut all) = (self.clients.get(&link), None);
+        let mut all = None;
         for args in requests.iter() {
             let Some(wish) = Subscribe::of(args) else { continue };
-            let is_new = |name: &&[u8]| {
-                wish.is_on && client.is_none_or(|of| !of.names.of(wish.topic).contains_key(*name))
-            };
-            let new = wish.names.iter().filter(is_new).map(|name| (wish.topic, name.into()));
+            let new = self.new_in(link, wish).map(|name| (wish.topic, name.into()));
             all.get_or_insert_with(Names::new).extend(new);
         }
         all
     }
 
     fn fits(&self, link: LinkId, names: &Names, counts: &Subscriptions) -> bool {
-        let size: usize = names.iter().map(|(_, name)| name.len() + NAME_COST).sum();
         let of = |topic| names.iter().filter(move |of| of.0 == topic).map(|(_, name)| &**name);
-        self.clients.get(&link).map_or(0, |client| client.size) + size <= CLIENT_SIZE_MAX
-            && self.size + size <= SIZE_MAX
+        self.has_room(link, names.iter().map(|(_, name)| &**name))
             && Topic::ALL.into_iter().all(|topic| counts.admit(topic, of(topic)).is_ok())
     }
 }

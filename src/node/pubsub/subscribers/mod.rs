@@ -325,16 +325,26 @@ impl Subscribers {
         wish: Subscribe<'_>,
         counts: &Subscriptions,
     ) -> Result<(), &'static str> {
-        let client = self.clients.get(&link);
-        let is_new = |name: &&[u8]| {
-            wish.is_on && client.is_none_or(|of| !of.names.of(wish.topic).contains_key(*name))
-        };
-        let new: BTreeSet<&[u8]> = wish.names.iter().filter(is_new).collect();
-        let size: usize = new.iter().map(|name| name.len() + NAME_COST).sum();
-        if client.map_or(0, |of| of.size) + size > CLIENT_SIZE_MAX || self.size + size > SIZE_MAX {
+        let new: BTreeSet<&[u8]> = self.new_in(link, wish).collect();
+        if !self.has_room(link, new.iter().copied()) {
             return Err(TOO_MANY);
         }
         counts.admit(wish.topic, new.iter().copied())
+    }
+
+    /// Returns the names that a request subscribes to, and that the client does not have yet.
+    fn new_in<'a>(&self, link: LinkId, wish: Subscribe<'a>) -> impl Iterator<Item = &'a [u8]> {
+        let client = self.clients.get(&link);
+        wish.names.iter().filter(move |name| {
+            wish.is_on && client.is_none_or(|of| !of.names.of(wish.topic).contains_key(*name))
+        })
+    }
+
+    /// Whether the client and the node stay within their limits if the client subscribes to these new names.
+    fn has_room<'a>(&self, link: LinkId, names: impl Iterator<Item = &'a [u8]>) -> bool {
+        let size: usize = names.map(|name| name.len() + NAME_COST).sum();
+        self.clients.get(&link).map_or(0, |client| client.size) + size <= CLIENT_SIZE_MAX
+            && self.size + size <= SIZE_MAX
     }
 
     /// Applies a request, updates `counts` and writes the reply. Returns the names whose subscription has changed.
