@@ -8,13 +8,12 @@ use crate::{
         expiry::expiry_warning,
         problems::{Kind, Problem, size},
     },
-    peers::Service,
+    peers::{Peer, Service},
     refusal::Refusal,
 };
 use base::time::Now;
 
-/// Returns the current problems of this node. `node.fence_reason()` is the reason why it serves no data, if it is
-/// fenced.
+/// Returns the current problems of this node.
 pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let fenced = node.fence_reason().map(|text| (Kind::Fenced, text.to_owned()));
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
@@ -92,13 +91,18 @@ fn stall_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         );
         (Kind::DiskStalled, text)
     });
-    let stalled = node.peers.iter().filter(|peer| peer.health.is_stalled());
-    let names = stalled.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+    let names = names_of(node, |peer| peer.health.is_stalled());
     let others = (!names.is_empty()).then(|| {
         let advice = "check the disk there, and stop no other node meanwhile";
         (Kind::MemberStalled, format!("the disk of {names} has stalled; {advice}"))
     });
     [own, others]
+}
+
+/// Returns the names of the selected peers, separated by commas.
+fn names_of(node: &Node, is_selected: impl Fn(&Peer) -> bool) -> String {
+    let selected = node.peers.iter().filter(|peer| is_selected(peer));
+    selected.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ")
 }
 
 fn setting_problem(node: &Node) -> Option<(Kind, String)> {
@@ -108,11 +112,9 @@ fn setting_problem(node: &Node) -> Option<(Kind, String)> {
         return node.numbering.overrides_flag().then(|| (Kind::DatabasesDiffer, text.to_owned()));
     }
     let own = node.strong.all_are_strong();
-    let others = node
-        .peers
-        .iter()
-        .filter(|peer| peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own);
-    let others = others.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+    let others = names_of(node, |peer| {
+        peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own
+    });
     let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
     let text = format!(
         "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
@@ -139,8 +141,7 @@ fn digest_problem(node: &Node) -> Option<(Kind, String)> {
 }
 
 fn member_problem(node: &Node) -> Option<(Kind, String)> {
-    let down = node.peers.iter().filter(|peer| !peer.links.is_live());
-    let down = down.map(|peer| node.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+    let down = names_of(node, |peer| !peer.links.is_live());
     if node.capacity.disk.is_cut_off {
         None
     } else if node.peers.service == Service::Relayed && down.is_empty() {
@@ -223,13 +224,7 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
 }
 
 fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
-    let ends = node
-        .monitoring
-        .stats
-        .load
-        .measured
-        .map(|measured| measured.certificate_ends)
-        .unwrap_or_default();
+    let ends = node.monitoring.stats.load.measured.unwrap_or_default().certificate_ends;
     let when = |end_s: Option<u64>| expiry_warning(end_s?, now.wall_ms / 1000);
     let own = when(ends.own_s).map(|when| {
         let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";

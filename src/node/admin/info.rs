@@ -20,7 +20,6 @@ use data::command::about::REDIS_VERSION;
 use data::messages::Topic;
 use leaderless::hlc_ms;
 
-/// Writes the lines of one section.
 /// When INFO is asked, and on which port.
 #[derive(Clone, Copy)]
 pub(crate) struct Asker<'a> {
@@ -30,6 +29,7 @@ pub(crate) struct Asker<'a> {
     pub(crate) speaks_cluster: bool,
 }
 
+/// Writes the lines of one section.
 type Section = fn(&Node, Asker<'_>, &mut String);
 
 /// Returns the requested sections as `name:value` lines, or the default sections if none is named.
@@ -307,7 +307,7 @@ fn removal(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     line(text, format_args!("expired_removed:{}", removed.expired));
 }
 
-fn strong(node: &Node, asker: Asker<'_>, text: &mut String) {
+fn strong(node: &Node, _: Asker<'_>, text: &mut String) {
     let members = &node.members;
     let peers = &node.peers;
     let cluster = &node.cluster;
@@ -328,17 +328,17 @@ fn strong(node: &Node, asker: Asker<'_>, text: &mut String) {
     );
     line(text, format_args!("voters:{voters}"));
     line(text, format_args!("voters_needed:{needed}"));
-    log(node, asker, text);
+    log(node, text);
     line(text, format_args!("slots:{}", replica.store.slots()));
     line(text, format_args!("slots_led:{}", slots_led(node, members.me())));
-    line(text, format_args!("slots_vacant:{}", slots_vacant(node,)));
+    line(text, format_args!("slots_vacant:{}", slots_vacant(node)));
     for id in members.ids() {
         line(text, format_args!("slots_led_by_{id}:{}", slots_led(node, id)));
     }
     for (name, _, value) in shard_figures(node) {
         line(text, format_args!("{name}:{value}"));
     }
-    line(text, format_args!("cross_slot_requests:{}", cross_slot_requests(node,)));
+    line(text, format_args!("cross_slot_requests:{}", cross_slot_requests(node)));
     line(text, format_args!("highest_ballot:{}", node.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
@@ -346,7 +346,7 @@ fn strong(node: &Node, asker: Asker<'_>, text: &mut String) {
 }
 
 /// Writes the fields about the Raft log: the leader, the term and this node's progress.
-fn log(node: &Node, _: Asker<'_>, text: &mut String) {
+fn log(node: &Node, text: &mut String) {
     let strong = &node.strong;
     let members = &node.members;
     let replica = &node.replica;
@@ -359,7 +359,7 @@ fn log(node: &Node, _: Asker<'_>, text: &mut String) {
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {
         line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
     }
-    line(text, format_args!("leader:{}", leader(node,).map_or("", |id| members.name(id))));
+    line(text, format_args!("leader:{}", leader(node).map_or("", |id| members.name(id))));
     line(text, format_args!("term:{}", strong.raft().term().0));
     line(text, format_args!("commit_index:{}", strong.raft().leader_commit().0));
     line(text, format_args!("applied_index:{}", strong.applied().index.0));

@@ -85,13 +85,13 @@ fn json_for(node: &Node, now: Now, hides_clients: bool) -> String {
         "trusts_network": node.setup.access.trusts_network,
         "problems": listed.collect::<Value>(),
         "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
-        "leader": leader(node, ).map(|id| node.members.name(id)),
+        "leader": leader(node).map(|id| node.members.name(id)),
         "term": node.strong.raft().term().0,
         "log": { "committed": node.strong.raft().leader_commit().0, "applied": node.strong.applied().index.0 },
         "strong_databases": numbering::name(node.strong.all_are_strong()),
-        "slots": { "all": node.setup.slots, "without_leader": slots_vacant(node, ) },
+        "slots": { "all": node.setup.slots, "without_leader": slots_vacant(node) },
         "highest_ballot": node.strong.ballot(),
-        "members": members_json(node, now, ),
+        "members": members_json(node, now),
         "databases": databases,
         "clients": node.clients.census(&node.strong).open,
         "requests": {
@@ -126,7 +126,8 @@ fn members_json(node: &Node, now: Now) -> Vec<Value> {
             "catching_up": behind.is_catching_up(peer.links.is_live()),
             "lag_entries": behind.entries,
             "lag_bytes": behind.bytes,
-            "lag_ms": node.monitoring.stats.lags.get(at).map(|lag| lag.age(now.mono, peer.stream(&node.replica), &node.strong).0),
+            "lag_ms": node.monitoring.stats.lags.get(at)
+                .map(|lag| lag.age(now.mono, peer.stream(&node.replica), &node.strong).0),
             "clock_offset_ms": node.replica.wall_clock.offset_ms(peer.id),
         })
     });

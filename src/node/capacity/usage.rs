@@ -12,9 +12,9 @@ use data::store::Store;
 
 /// Maximum bytes of key hashes that are sent to the leader in one turn. The leader does not learn of further uses in
 /// that turn.
-const UNTOLD_SIZE_MAX: usize = 256 * 1024;
+const UNSENT_SIZE_MAX: usize = 256 * 1024;
 /// Number of parts of the sketch. The sketch grows one part at a time.
-const SHARDS: usize = 256;
+const PARTS: usize = 256;
 const LINE: usize = 16;
 /// Gives between two and four cells for each key.
 const KEYS_PER_LINE: usize = LINE / 2;
@@ -29,7 +29,7 @@ const TICK_MAX: u32 = u32::MAX >> COUNT_BITS;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
-    shards: Vec<Vec<[u32; LINE]>>,
+    parts: Vec<Vec<[u32; LINE]>>,
     tick: u32,
     /// Number of uses since the last tick.
     uses: usize,
@@ -54,7 +54,7 @@ impl Usage {
     pub(crate) fn touch_and_report(&mut self, store: &Store, key: &[u8]) {
         let hash = xxh3_64(key);
         self.touch_hashed(store, hash);
-        if self.unsent.len() < UNTOLD_SIZE_MAX {
+        if self.unsent.len() < UNSENT_SIZE_MAX {
             self.unsent.extend_from_slice(&hash.to_le_bytes());
         }
     }
@@ -94,41 +94,40 @@ impl Usage {
         if self.uses > keys / TICKS_PER_ROUND {
             (self.uses, self.tick) = (0, (self.tick + 1) & TICK_MAX);
         }
-        if self.shards.is_empty() {
-            self.shards = vec![vec![[0; LINE]]; SHARDS];
+        if self.parts.is_empty() {
+            self.parts = vec![vec![[0; LINE]]; PARTS];
         }
-        let (shard, line, cells) = place(hash);
-        let shard = &mut self.shards[shard];
-        while shard.len() * SHARDS * KEYS_PER_LINE < keys {
-            shard.extend_from_within(..);
+        let (part, line, cells) = place(hash);
+        let part = &mut self.parts[part];
+        while part.len() * PARTS * KEYS_PER_LINE < keys {
+            part.extend_from_within(..);
         }
-        let line = line & (shard.len() - 1);
-        let counts = cells.map(|cell| read(shard[line][cell], self.tick).count);
+        let line = line & (part.len() - 1);
+        let counts = cells.map(|cell| read(part[line][cell], self.tick).count);
         let own = (counts[0].min(counts[1]) + 1).min(COUNT_MAX);
         for (cell, count) in cells.into_iter().zip(counts) {
-            shard[line][cell] = self.tick << COUNT_BITS | count.max(own);
+            part[line][cell] = self.tick << COUNT_BITS | count.max(own);
         }
     }
 
     pub(super) fn of(&self, key: &[u8]) -> Used {
-        let (shard, line, cells) = place(xxh3_64(key));
-        let line =
-            self.shards.get(shard).map_or(&[0; LINE], |shard| &shard[line & (shard.len() - 1)]);
+        let (part, line, cells) = place(xxh3_64(key));
+        let line = self.parts.get(part).map_or(&[0; LINE], |part| &part[line & (part.len() - 1)]);
         let [a, b] = cells.map(|cell| read(line[cell], self.tick));
         Used { idle: a.idle.max(b.idle), count: a.count.min(b.count) }
     }
 
     /// Returns the size of the sketch in bytes.
     pub(crate) fn size(&self) -> u64 {
-        self.shards.iter().map(|shard| size_of_val(&shard[..]) as u64).sum()
+        self.parts.iter().map(|part| size_of_val(&part[..]) as u64).sum()
     }
 }
 
-/// Returns a key's position in the sketch: its shard, its line (to be taken modulo the number of lines), and its two
+/// Returns a key's position in the sketch: its part, its line (to be taken modulo the number of lines), and its two
 /// cells.
 fn place(hash: u64) -> (usize, usize, [usize; 2]) {
-    let [shard, a, b, ..] = hash.to_le_bytes().map(usize::from);
-    (shard % SHARDS, (hash >> 32) as usize, [a % LINE, b % LINE])
+    let [part, a, b, ..] = hash.to_le_bytes().map(usize::from);
+    (part % PARTS, (hash >> 32) as usize, [a % LINE, b % LINE])
 }
 
 fn read(cell: u32, now: u32) -> Used {

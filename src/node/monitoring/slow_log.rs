@@ -117,7 +117,6 @@ pub(crate) const fn is_on(settings: &Settings) -> bool {
 /// Packs the arguments that are kept of a request. They are unpacked only when SLOWLOG shows them, which is rare.
 pub(crate) fn pack(called: &'static Spec, args: Args<'_>, words: &mut Vec<u8>) {
     let secret = called.secret_from(args);
-    let shown = |index: usize, word| if index >= secret { SECRET } else { word };
     let mut size = 0;
     for (index, word) in args.iter().enumerate() {
         let left = args.len() - index;
@@ -126,7 +125,7 @@ pub(crate) fn pack(called: &'static Spec, args: Args<'_>, words: &mut Vec<u8>) {
             words.extend((left as u32).to_le_bytes());
             break;
         }
-        let word = shown(index, word);
+        let word = if index >= secret { SECRET } else { word };
         if let Some((kept, cut)) =
             word.split_at_checked(WORD_SIZE_MAX).filter(|(_, cut)| !cut.is_empty())
         {

@@ -11,7 +11,7 @@ use data::tx::Lookups;
 /// The time over which a rate is measured.
 const WINDOW: Millis = Millis(1500);
 /// Maximum number of samples that are kept. The driver measures four times a second.
-const LOOKS_MAX: usize = 8;
+const SAMPLES_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traffic {
@@ -80,8 +80,8 @@ impl Traffic {
     /// Takes a sample.
     pub(crate) fn look(&mut self, now: Instant, requests: u64) {
         // Keep one sample from before the window.
-        while self.samples.len() >= LOOKS_MAX
-            || self.samples.get(1).is_some_and(|look| look.at + WINDOW <= now)
+        while self.samples.len() >= SAMPLES_MAX
+            || self.samples.get(1).is_some_and(|sample| sample.at + WINDOW <= now)
         {
             self.samples.pop_front();
         }
@@ -112,7 +112,7 @@ impl Traffic {
         let rate = |of: fn(&Sample) -> u64| {
             of(last).saturating_sub(of(first)) as f64 * 1e6 / micros as f64
         };
-        [rate(|look| look.requests), rate(|look| look.received), rate(|look| look.sent)]
+        [rate(|sample| sample.requests), rate(|sample| sample.received), rate(|sample| sample.sent)]
     }
 }
 
