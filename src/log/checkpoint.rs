@@ -79,7 +79,7 @@ impl<D: Disk> CheckpointWriter<D> {
         );
         self.entries += count(payload).expect("a checkpoint consists of entries");
         if self.buffered.is_empty() && payload.len() >= FRAME_SIZE {
-            return self.write_frame(disk, payload);
+            return self.write_frame(disk, Seq(0), payload);
         }
         self.buffered.extend_from_slice(payload);
         if self.buffered.len() >= FRAME_SIZE { self.write_buffered(disk) } else { Ok(()) }
@@ -119,7 +119,7 @@ impl<D: Disk> CheckpointWriter<D> {
             self.write_buffered(disk)?;
         }
         let counts = [self.frames.0.to_le_bytes(), self.entries.to_le_bytes()].concat();
-        self.write_bytes(disk, Seq(LAST), &counts)?;
+        self.write_frame(disk, Seq(LAST), &counts)?;
         disk.sync(&self.file)?;
         disk.rename(UNFINISHED, &Kind::Checkpoint.name(self.start))?;
         disk.sync_names()?;
@@ -128,14 +128,10 @@ impl<D: Disk> CheckpointWriter<D> {
 
     fn write_buffered(&mut self, disk: &mut D) -> Result<(), DiskError> {
         let buffered = std::mem::take(&mut self.buffered);
-        self.write_frame(disk, &buffered)
+        self.write_frame(disk, Seq(0), &buffered)
     }
 
-    fn write_frame(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
-        self.write_bytes(disk, Seq(0), payload)
-    }
-
-    fn write_bytes(&mut self, disk: &mut D, mark: Seq, payload: &[u8]) -> Result<(), DiskError> {
+    fn write_frame(&mut self, disk: &mut D, mark: Seq, payload: &[u8]) -> Result<(), DiskError> {
         let seq = self.frames.next();
         let head = encode_head(self.seed, seq, mark, payload);
         disk.write_parts(&self.file, self.size, [&head, payload])?;

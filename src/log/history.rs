@@ -49,13 +49,13 @@ impl History {
         if !self.has_past() {
             self.0.clear();
         }
-        self.push(incarnation, OPEN);
+        self.push(incarnation);
     }
 
     /// Records the start of an incarnation, with a log that ends at `end`.
     pub(super) fn begin(&mut self, incarnation: u64, end: Seq) {
         self.0.iter_mut().for_each(|(_, last)| *last = end.min(*last));
-        self.push(incarnation, OPEN);
+        self.push(incarnation);
     }
 
     /// Forgets the earlier incarnations, after the node has recovered whatever they had.
@@ -81,8 +81,8 @@ impl History {
         text.split_whitespace().map(one).collect::<Option<_>>().map(Self)
     }
 
-    fn push(&mut self, incarnation: u64, last: Seq) {
-        self.0.push((incarnation, last));
+    fn push(&mut self, incarnation: u64) {
+        self.0.push((incarnation, OPEN));
         self.0.drain(..self.0.len().saturating_sub(INCARNATIONS_MAX));
     }
 }

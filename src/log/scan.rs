@@ -418,10 +418,10 @@ impl<D: Disk> Scanner<'_, '_, D> {
         until: Option<Seq>,
     ) -> Result<(), DiskError> {
         let (kind, first) = (Kind::Segment, source.first);
-        let expected = if is_first { self.found.start.min(first) } else { self.found.next };
-        let missing = is_first && first > self.found.start;
-        if missing || first != expected {
-            let expected = if is_first { self.found.start } else { expected };
+        let expected = if is_first { self.found.start } else { self.found.next };
+        // The first segment may begin before the checkpoint.
+        let has_gap = if is_first { first > expected } else { first != expected };
+        if has_gap {
             self.find(kind, first, 0, first, Fault::Gap { expected });
         }
         self.found.last = Some(first);

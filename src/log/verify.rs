@@ -167,34 +167,24 @@ fn open_all<D: Disk>(disk: &mut D) -> Result<Files<D::File>, DiskError> {
     loop {
         let names = disk.names()?;
         let mut files = Files::of(&names, false);
-        match open_each(disk, &mut files)? {
-            None => return Ok(files),
-            Some((name, error)) => {
-                let vanished = !disk.names()?.contains(&name);
-                if !vanished || tries == TRIES {
-                    return Err(error);
-                }
-            }
+        let Err((name, error)) = open_each(disk, &mut files) else { return Ok(files) };
+        let vanished = !disk.names()?.contains(&name);
+        if !vanished || tries == TRIES {
+            return Err(error);
         }
         tries += 1;
     }
 }
 
 /// Opens all files. Stops at the first that can't be opened, and returns its name and the error.
-fn open_each<D: Disk>(
-    disk: &mut D,
-    files: &mut Files<D::File>,
-) -> Result<Option<(String, DiskError)>, DiskError> {
+fn open_each<D: Disk>(disk: &mut D, files: &mut Files<D::File>) -> Result<(), (String, DiskError)> {
     let checkpoints = files.checkpoints.iter_mut().map(|source| (Kind::Checkpoint, source));
     let segments = files.segments.iter_mut().map(|source| (Kind::Segment, source));
     for (kind, source) in checkpoints.chain(segments) {
         let name = kind.name(source.first);
-        match disk.open(&name) {
-            Ok(file) => source.file = Some(file),
-            Err(error) => return Ok(Some((name, error))),
-        }
+        source.file = Some(disk.open(&name).map_err(|error| (name, error))?);
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Returns the owner according to the file headers, for a directory without a readable identity file.

@@ -45,6 +45,11 @@ impl Import {
         self.version_base > 0
     }
 
+    /// Returns the version above which the leader of `term` assigns its versions.
+    pub(crate) const fn floor(self, term: Term) -> Version {
+        Version::from_bits((self.version_base.saturating_add(term.0) as u128) << 64)
+    }
+
     pub(crate) fn encode(self, out: Body<'_>) -> Body<'_> {
         out.u32(self.next_slot).u64(self.version_base)
     }

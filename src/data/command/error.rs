@@ -102,7 +102,7 @@ impl<'a> CommandError<'a> {
 
     /// Returns a wrapper that displays the error with advice.
     #[must_use]
-    pub const fn for_people(self) -> ForPeople<'a> {
+    pub(crate) const fn for_people(self) -> ForPeople<'a> {
         ForPeople(self)
     }
 }
@@ -170,7 +170,7 @@ impl std::error::Error for CommandError<'_> {}
 /// A [`CommandError`] with advice. The message starts with the text of the ordinary error, except for an unknown
 /// command.
 #[derive(Clone, Copy, Debug)]
-pub struct ForPeople<'a>(CommandError<'a>);
+pub(crate) struct ForPeople<'a>(CommandError<'a>);
 
 impl fmt::Display for ForPeople<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -33,7 +33,7 @@ pub(crate) mod time_limit;
 pub(crate) mod types;
 
 pub use self::{
-    error::{CommandError, ForPeople},
+    error::CommandError,
     parse::server::{
         ScanOptions, check_flush, memory_usage_key, records_cursor, scan_options, snapshot_slots,
     },

@@ -16,7 +16,6 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use base::{
-    buffer::Shared,
     record::{Db, Encoded, Record, Version},
     slot::Slot,
 };
@@ -207,13 +206,6 @@ impl Store {
     #[inline(always)]
     pub fn find(&self, db: Db, key: Key<'_>) -> Option<Record<'_>> {
         self.database(db).find(key).map(|(.., held)| held.record())
-    }
-
-    /// Returns the value of `key` without copying it, if its record is large. Later writes don't change the returned
-    /// value.
-    pub fn share(&self, db: Db, key: Key<'_>) -> Option<Shared> {
-        let (_, handle, _) = self.database(db).find(key)?;
-        self.database(db).arena.large(handle)?.share_value()
     }
 
     /// Returns the newest record of `key` in encoded form.

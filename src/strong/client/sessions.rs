@@ -15,7 +15,7 @@ use data::{
 use net::LinkId;
 use raft::Term;
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Sessions {
     /// All sessions, indexed by client.
     all: Vec<Option<Box<Session>>>,
@@ -55,25 +55,7 @@ pub(crate) struct Sessions {
 
 impl Sessions {
     pub(crate) fn new(timeout: Millis) -> Self {
-        Self {
-            all: Vec::new(),
-            queued: VecDeque::new(),
-            running: Vec::new(),
-            finished: VecDeque::new(),
-            sent: BTreeMap::new(),
-            last_number: 0,
-            routed: VecDeque::new(),
-            blocked: BTreeMap::new(),
-            last_blocked: 0,
-            blocked_in: Term::default(),
-            abandoned: Vec::new(),
-            dropped: Vec::new(),
-            size: 0,
-            deadlines: Deadlines::default(),
-            timeout,
-            check_at: None,
-            wants_turn: false,
-        }
+        Self { timeout, ..Self::default() }
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
@@ -198,7 +180,7 @@ impl Sessions {
         (all.len(), all.iter().filter(|(_, outlasts)| !outlasts).count())
     }
 
-    /// Marks a session as blocked at the leader.
+    /// Records that a session is blocked at the leader.
     pub(crate) fn block(&mut self, client: LinkId) {
         let Some(Some(session)) = self.all.get_mut(client.index()) else { return };
         self.size -= if session.counts() { session.size } else { 0 };
@@ -207,7 +189,7 @@ impl Sessions {
         self.blocked.entry(client).or_insert(self.last_blocked);
     }
 
-    /// Unmarks a blocked session, because its command has ended or its leader is gone. The time spent blocked counts
+    /// Unblocks a session, because its command has ended or its leader is gone. The time spent blocked counts
     /// neither toward its deadline nor as latency.
     pub(crate) fn unblock(&mut self, client: LinkId, now: Instant) {
         if let Some(Some(session)) = self.all.get_mut(client.index())

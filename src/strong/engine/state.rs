@@ -246,7 +246,7 @@ impl Engine {
             self.apply_entries(turn);
             self.shard.logged_replies.after_entries(turn.now.mono, self.log.committed().index);
         }
-        self.log.mark_if_unreadable(turn);
+        self.log.report_unreadable(turn);
     }
 
     /// Drops the leader's state if its term has ended, and creates it if this node has been elected.

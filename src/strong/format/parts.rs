@@ -26,7 +26,7 @@ use base::record::{
     fields::{Body, Fields},
 };
 use data::store::strong::Tables;
-use raft::{Record, Snapshot};
+use raft::{Index, Position, Record, Snapshot, Term};
 
 const RAFT: u8 = 1;
 const BEGIN: u8 = 2;
@@ -107,6 +107,13 @@ impl<'a> Part<'a> {
         };
         fields.is_empty().then_some(part)
     }
+}
+
+/// Returns the position at which the log ends once a backup with this version is adopted.
+pub(crate) fn position_of_backup(version: Version) -> Position {
+    let bits = version.to_bits();
+    let term = Term(((bits >> 64) as u64).max(1));
+    Position { term, index: Index((bits as u64).saturating_add(1)) }
 }
 
 /// Produces the parts of a snapshot.

@@ -6,7 +6,12 @@
 
 use std::collections::VecDeque;
 
-use super::{backup::MalformedPart, notes::Note, parts::Part, pieces::Joiner};
+use super::{
+    backup::MalformedPart,
+    notes::Note,
+    parts::{Part, position_of_backup},
+    pieces::Joiner,
+};
 use crate::upgrade::Import;
 use base::{
     record::{Db, Version},
@@ -104,11 +109,10 @@ impl Replay {
     /// of all `slots` has ended, because the keys are then only a part of the old table.
     #[must_use]
     pub fn version(&self, slots: u32) -> Option<Version> {
-        let Import { next_slot, version_base } = self.import;
         // A cluster that has adopted a backup imports no slot from an old table.
-        let is_snapshot = self.has_own_keys || self.import.is_done() || next_slot >= slots.max(1);
-        let floor = u128::from(version_base.saturating_add(self.committed.term.0)) << 64;
-        is_snapshot.then(|| self.version.max(Version::from_bits(floor)))
+        let is_snapshot =
+            self.has_own_keys || self.import.is_done() || self.import.next_slot >= slots.max(1);
+        is_snapshot.then(|| self.version.max(self.import.floor(self.committed.term)))
     }
 
     /// Returns the first slot that the log has not imported from the old tables. The old records of earlier slots are
@@ -180,9 +184,7 @@ impl Replay {
     /// Adopts the backup, which counts as a log that ends at the backup's version.
     fn adopt(&mut self) {
         if std::mem::take(&mut self.is_backup) {
-            let bits = self.version.to_bits();
-            let term = Term(((bits >> 64) as u64).max(1));
-            self.committed = Position { term, index: Index((bits as u64).saturating_add(1)) };
+            self.committed = position_of_backup(self.version);
         }
     }
 

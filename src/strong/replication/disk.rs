@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::{applied::Applied, raft_log::RaftLog, snapshots::Content};
 use crate::{
     format::{
-        parts::{Head, Part, SnapshotReader, SnapshotWriter, load_keys},
+        parts::{Head, Part, SnapshotReader, SnapshotWriter, load_keys, position_of_backup},
         pieces::Joiner,
     },
     upgrade::Import,
@@ -18,7 +18,7 @@ use base::{
 };
 use data::store::strong::{Change, Tables};
 use log::Entry;
-use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
+use raft::{Fitness, Payload, Position, Record, Snapshot};
 
 /// Maximum bytes of entries in one disk write, unless a single entry is larger. The entries are copied for the write.
 const WRITE_SIZE_MAX: u64 = 16 * 1024 * 1024;
@@ -108,11 +108,7 @@ impl Disk {
     /// Treats the backup as a log that ends at the backup's version, so that the newest of several backups wins the
     /// election.
     fn restore_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
-        let Some(bits) = self.backup.take().map(Version::to_bits) else { return };
-        let last = Position {
-            term: Term(((bits >> 64) as u64).max(1)),
-            index: Index((bits as u64).saturating_add(1)),
-        };
+        let Some(last) = self.backup.take().map(position_of_backup) else { return };
         let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
         let import = Import { next_slot: tables.slots(), version_base: 0 };
         log.applied = Applied::at(last, tables, import);

@@ -111,7 +111,7 @@ impl RaftLog {
 
     /// Whether the tables match the log.
     pub(crate) const fn is_whole(&self) -> bool {
-        self.content.is_whole()
+        matches!(self.content, Content::Whole)
     }
 
     /// Whether the tables match the log, and include all keys of the initial import.
@@ -136,7 +136,7 @@ impl RaftLog {
 
     /// Returns the version above which the leader of `term` assigns its versions.
     pub(crate) const fn floor(&self, term: Term) -> Version {
-        Version::from_bits((self.import().version_base.saturating_add(term.0) as u128) << 64)
+        self.import().floor(term)
     }
 
     /// Returns the number of committed changes that are not in a checkpoint yet.
@@ -233,9 +233,9 @@ impl RaftLog {
         }
     }
 
-    /// Marks this member as recovering if an entry could not be decoded, because a snapshot will then replace entries
-    /// that it has acknowledged.
-    pub(crate) fn mark_if_unreadable(&mut self, turn: &mut Turn<'_>) {
+    /// Reports a data loss to Raft if an entry could not be decoded, because a snapshot will then replace entries that
+    /// this member has acknowledged.
+    pub(crate) fn report_unreadable(&mut self, turn: &mut Turn<'_>) {
         if std::mem::take(&mut self.is_unreadable) {
             self.raft.set_data_loss(turn.now.mono, DataLoss::Lost, turn.rng);
         }

@@ -36,12 +36,6 @@ pub(crate) enum Content {
     Loaded(Head),
 }
 
-impl Content {
-    pub(crate) const fn is_whole(&self) -> bool {
-        matches!(self, Self::Whole)
-    }
-}
-
 /// The snapshot transfers that a leader has in progress.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct SnapshotSends {
