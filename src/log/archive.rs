@@ -49,7 +49,7 @@ const RAISE_FOR_PIECES: u16 = 2;
 pub const FORMAT_OFFSET: u64 = MAGIC.len() as u64;
 /// The limit on the header's `part` field: far more than the shard state of the largest cluster takes.
 const PART_SIZE_MAX: usize = 16 * 1024 * 1024;
-const FORMAT_WITHOUT_IMAGE: u16 = 2;
+const FORMAT_WITHOUT_SNAPSHOT: u16 = 2;
 const DAMAGED: &str = "damaged: not the bytes that were written";
 const HEADER_SIZE: usize = 18;
 const HEAD_SIZE: usize = 8;
@@ -192,7 +192,7 @@ impl<R: Read> Reader<R> {
         let (format, begun_ms) =
             fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
         let newest = FORMAT_OF_PART + RAISE_FOR_PIECES;
-        if !(FORMAT_WITHOUT_IMAGE..=newest).contains(&format) {
+        if !(FORMAT_WITHOUT_SNAPSHOT..=newest).contains(&format) {
             let known = format!("this version of quorate reads formats 1 to {newest}");
             return Err(invalid(0, format_args!("in format {format}; {known}")));
         }
@@ -252,7 +252,7 @@ impl<R: Read> Reader<R> {
         let (mut rest, mut entries) = (&self.entries[..], Vec::new());
         while let Some(entry) = Entry::split_first(&mut rest).map_err(|error| invalid(at, error))? {
             if !entry.may_be_in_backup()
-                || (self.format == FORMAT_WITHOUT_IMAGE && entry.is_of_replica())
+                || (self.format == FORMAT_WITHOUT_SNAPSHOT && entry.is_of_replica())
             {
                 return Err(damaged());
             }

@@ -12,7 +12,7 @@
 //!                7 formed     directory ids, u64 each
 //!                8 known      member u16, incarnation u64
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
-//!               10 map        ballot u64, configuration
+//!               10 configuration  ballot u64, the encoded configuration
 //!               11 strong     a part of the Raft log or of a snapshot of the strong databases
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
@@ -48,7 +48,7 @@ const COPIED: u8 = 6;
 const FORMED: u8 = 7;
 const KNOWN: u8 = 8;
 const WATERMARK: u8 = 9;
-const MAP: u8 = 10;
+const CONFIGURATION: u8 = 10;
 const STRONG: u8 = 11;
 
 /// `Entry::Protocol` is encoded as a `KNOWN` entry with this bit set in the member id. Releases of protocol 9 skip
@@ -180,7 +180,7 @@ impl<'a> Entry<'a> {
             Self::Known { member, incarnation } => (KNOWN, body.node(member).u64(incarnation)),
             Self::Promise { ballot, slots } => (PROMISE, body.ballot(ballot).rest(slots)),
             Self::Configuration { ballot, configuration } => {
-                (MAP, body.ballot(ballot).rest(configuration))
+                (CONFIGURATION, body.ballot(ballot).rest(configuration))
             }
             Self::Protocol { member, version } => {
                 (KNOWN, body.u16(PROTOCOL_OF | member.0).u64(version))
@@ -295,7 +295,7 @@ impl<'a> Entry<'a> {
                 }
                 (id, incarnation) => Self::Known { member: NodeId(id), incarnation },
             },
-            MAP => Self::Configuration {
+            CONFIGURATION => Self::Configuration {
                 ballot: fields.ballot()?,
                 configuration: fields
                     .rest()
@@ -448,7 +448,7 @@ mod tests {
             (COPIED, vec![0, 1 + SLOT_SET_SIZE_MAX + 1]),
             (FORMED, vec![9, MEMBERS_SIZE_MAX + 8]),
             (KNOWN, vec![1, 11]),
-            (MAP, vec![7, 8, 31]),
+            (CONFIGURATION, vec![7, 8, 31]),
             (WATERMARK, vec![7, 17, 8 + MEMBERS_SIZE_MAX + 8]),
         ] {
             for size in sizes {

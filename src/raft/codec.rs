@@ -6,7 +6,7 @@
 //!             member u16 and incarnation u64 (3), or a piece (4)
 //!   record    kind u8, then  1 commit    position
 //!                            2 entry     position before it, entry
-//!                            3 promise   term u64, mark u8, 0 or 1 u8, and after 1 the vote u16
+//!                            3 promise   term u64, data loss u8, 0 or 1 u8, and after 1 the vote u16
 //!                            4 snapshot  position, configuration
 //!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
 //! ```

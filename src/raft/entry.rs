@@ -78,7 +78,7 @@ impl Entry {
     }
 }
 
-/// Whether a member is recovering ("marked"): it may have lost entries that it acknowledged, or votes that it cast.
+/// Whether a member is recovering: it may have lost entries that it acknowledged, or votes that it cast.
 ///
 /// Raft assumes that this never happens. So a recovering member counts for no quorum until the others have committed a
 /// `Payload::Name` entry for it (L10), except in a set of two voters (L11). If too many members are recovering for

@@ -62,7 +62,7 @@ pub(crate) struct Local {
     pub(crate) voters: Voters,
     /// The newest configuration that the application knows to be in force.
     known: Arc<Configuration>,
-    /// The term, vote and mark that were last handed to the disk. `synced` has those that were last synced.
+    /// The term, vote and data loss that were last handed to the disk. `synced` has those that were last synced.
     writing: Promise,
     synced: Promise,
     /// The commit index that was last handed to the disk. `commit_due` is the deadline for writing a newer one.
@@ -136,9 +136,9 @@ impl Local {
 
     /// Appends an entry of this member's term.
     pub(crate) fn append(&mut self, payload: Payload) -> Index {
-        let is_map = matches!(payload, Payload::Configuration(_));
+        let is_configuration = matches!(payload, Payload::Configuration(_));
         let index = self.log.push(Entry { term: self.promise.term, payload });
-        if is_map {
+        if is_configuration {
             self.update_voters();
         }
         index
@@ -155,7 +155,7 @@ impl Local {
         ));
     }
 
-    /// Whether messages are held back, because the term, vote and mark are not synced yet (L1).
+    /// Whether messages are held back, because the term, vote and data loss are not synced yet (L1).
     pub(crate) fn holds_messages(&self) -> bool {
         (self.promise != self.synced || self.promise != self.writing)
             && !planted(Mutant::VoteNotSynced)

@@ -98,7 +98,8 @@ pub enum Fitness {
     ///
     /// The snapshot replaces the member's whole log. That is safe if the member became `Void` for a snapshot that it
     /// [wanted](crate::Raft::wants_snapshot). For any other cause the application must also
-    /// [mark](crate::Raft::set_mark) it as recovering, because it may discard entries that it has acknowledged.
+    /// [report a data loss](crate::Raft::set_data_loss), because the member may discard entries that it has
+    /// acknowledged.
     Void,
 }
 

@@ -104,9 +104,9 @@ impl Progress {
         self.from_disk = entries;
     }
 
-    /// Whether a `Payload::Name` entry must be appended to end this follower's recovery (L10). A running member that is
-    /// marked again forgets the `Name` entry that it has seen. So it gets another one if it is still recovering after
-    /// that entry is committed and the timeout `timeout` has passed.
+    /// Whether a `Payload::Name` entry must be appended to end this follower's recovery (L10). A running member that
+    /// has another data loss forgets the `Name` entry that it has seen. So it gets another one if it is still
+    /// recovering after that entry is committed and `timeout` has passed.
     pub(crate) fn needs_recovery_entry(&self, commit: Index, timeout: Millis) -> bool {
         let is_spent = |(index, at): (Index, Timer)| {
             index <= commit.min(self.matched) && at.0 + timeout <= self.last_received.0

@@ -101,7 +101,7 @@ impl Raft {
         self.wait(now, Millis(0), rng);
     }
 
-    /// Marks this member as recovering: it may have lost entries that it acknowledged, or votes that it cast.
+    /// Starts a recovery: this member may have lost entries that it acknowledged, or votes that it cast.
     pub fn set_data_loss(&mut self, now: Instant, data_loss: DataLoss, rng: &mut Rng) {
         if data_loss > self.local.promise.data_loss {
             self.local.promise.data_loss = data_loss;

@@ -1,4 +1,4 @@
-//! Decides which answers are a quorum, when some of them come from recovering (marked) members.
+//! Decides which answers are a quorum, when some of them come from recovering members.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ mod tests {
     /// Checks, for all pairs of sets of up to four members and whichever members have lost data, that two quorums share
     /// a member that has lost nothing.
     #[test]
-    fn any_two_quorums_share_an_unmarked_member() {
+    fn any_two_quorums_share_a_member_without_data_loss() {
         let configuration = Arc::new(base::members::Members::single(1).configuration().clone());
         let sets = subsets().skip(1).flat_map(|old| subsets().skip(1).map(move |new| [old, new]));
         let mut pairs = 0;

@@ -41,7 +41,7 @@ net::messages! {
         /// 19.
         16 Receiving,
         /// An encoded configuration that the leader should append.
-        5 Suggest(map: &'a [u8] as Rest),
+        5 Suggest(configuration: &'a [u8] as Rest),
         /// An operator asks the leader of `term` to transfer leadership to `to`, or to any member if that is None.
         /// Added in protocol 19.
         17 Transfer { term: Term, to: Option<NodeId> as Trailing },

@@ -1,4 +1,4 @@
-//! SHARDS. The subcommands that change the assignment (the list of shards and the assignment of slots) run on the
+//! SHARDS. The subcommands that change the assignment (the list of shards and the slots of each) run on the
 //! leader of the first shard and go through its log. They are all safe to repeat. The client's node answers the other
 //! subcommands.
 

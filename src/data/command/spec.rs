@@ -47,7 +47,7 @@ pub struct Spec {
     pub run: Run,
     /// Whether databases 1 and 2 run the command too, in those of its forms that don't read before they write.
     pub is_leaderless: bool,
-    /// Whether the command can change a key, publish a message or change the assignment of shards.
+    /// Whether the command can change a key, publish a message or change the assignment of slots to shards.
     pub may_write: bool,
     /// Whether the command is for a type that only the strong databases have.
     pub needs_types: bool,
@@ -301,7 +301,7 @@ impl Spec {
             && !self.changes_shards()
     }
 
-    /// Whether the command changes the assignment of shards, which lists them and assigns slots to them.
+    /// Whether the command changes the assignment: the list of shards and the slots of each.
     #[must_use]
     pub fn changes_shards(&self) -> bool {
         self.may_write && self.group == Group::Server

@@ -237,23 +237,23 @@ impl Sessions {
 
 /// Whether another shard serves a request of the batch.
 fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: &Tables) -> bool {
-    let Some(layout) = tables.sharded() else { return false };
+    let Some(shard_state) = tables.sharded() else { return false };
     // In these cases only the first request is checked. Later ones start a new attempt when this shard stops before
     // them.
     let is_in_order = is_fenced || requests.context.extent == Extent::Shard;
     let end = if is_in_order { first + 1 } else { requests.len() };
-    (*first..end).any(|at| requests.verdict(at, layout) == Verdict::Elsewhere)
+    (*first..end).any(|at| requests.verdict(at, shard_state) == Verdict::Elsewhere)
 }
 
 /// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
-    let Some(layout) = tables.sharded() else { return false };
+    let Some(shard_state) = tables.sharded() else { return false };
     match requests.route(*first, tables.slots()) {
         Route::Every => true,
         Route::Split => {
             let keys = requests.called(*first).keys_of(requests.args(*first));
-            keys.iter().any(|(key, _)| layout.serves(Slot::of(key, tables.slots()).0))
+            keys.iter().any(|(key, _)| shard_state.serves(Slot::of(key, tables.slots()).0))
         }
         Route::Anywhere | Route::CrossSlot | Route::First | Route::Slot(_) => false,
     }

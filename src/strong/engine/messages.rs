@@ -291,8 +291,8 @@ impl Engine {
         let message = raft::Message::decode(bytes).ok_or(MALFORMED)?;
         let had_leader = self.log.raft.leader().is_some();
         match self.log.raft.handle(turn.now.mono, from, message, turn.rng) {
-            // A disaster recovery start has continued without entries that are committed here. This node is marked as
-            // recovering, so nobody relies on those entries.
+            // A disaster recovery start has continued without entries that are committed here. This node is recovering,
+            // so nobody relies on those entries.
             Err(Unfit::CONTRADICTION) if self.log.raft.promise().data_loss != DataLoss::None => {
                 tracing::warn!(
                     "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's \

@@ -381,7 +381,7 @@ mod tests {
             cut[at].pop();
             assert!(read(&without).is_err() && read(&cut).is_err(), "part {at}");
         }
-        assert!(read(&[&parts[..], &parts].concat()).is_err(), "two images");
+        assert!(read(&[&parts[..], &parts].concat()).is_err(), "two snapshots");
         assert!(read(&snapshot(Version::from_bits(8))).is_err(), "keys above the version");
         let mut other = parts;
         Change::Flush { db: StrongDb::FIRST, version: VERSION }.encode(&mut other[1]);

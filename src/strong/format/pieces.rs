@@ -152,7 +152,9 @@ impl Slices {
         let Some(snapshot) = self.snapshot else { return };
         match &mut self.large {
             Some(large) => large.write(size, out),
-            None => self.is_read = tables.read_image(snapshot, size, |change| change.encode(out)),
+            None => {
+                self.is_read = tables.read_snapshot(snapshot, size, |change| change.encode(out))
+            }
         }
         if self.large.as_ref().is_none_or(|large| large.left() == 0) {
             self.large = tables.take_large_change(snapshot).map(Splitter::new);

@@ -1,7 +1,7 @@
-//! Decides when the next slice of a slot move may be sent. The plan may limit the rate. In addition, a leader that is
-//! serving requests sends one slice at a time, and pauses after each for twice as long as it took. So neither shard
-//! spends more than about a third of its time on the move. Such a leader also pauses between slices when it deletes the
-//! keys that have moved away.
+//! Decides when the next slice of a slot move may be sent. The assignment may limit the rate. In addition, a leader
+//! that is serving requests sends one slice at a time, and pauses after each for twice as long as it took. So neither
+//! shard spends more than about a third of its time on the move. Such a leader also pauses between slices when it
+//! deletes the keys that have moved away.
 
 use base::time::{Instant, Millis};
 

@@ -51,7 +51,7 @@ fn a_change_of_expiry_and_its_undo_leave_the_value_in_its_place() {
 }
 
 #[test]
-fn undo_and_images_keep_a_string_that_is_overwritten_or_deleted_without_a_copy() {
+fn undo_and_snapshots_keep_a_string_that_is_overwritten_or_deleted_without_a_copy() {
     for new_size in [None, Some(1), Some(SIZE)] {
         let mut tables = with_string(None);
         let (savepoint, place, digest) = (tables.savepoint(), address(&tables), tables.digest());

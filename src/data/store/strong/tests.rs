@@ -158,7 +158,7 @@ fn snapshots_are_exact() -> bool {
 }
 
 #[test]
-fn an_image_is_the_tables_at_one_moment() {
+fn a_snapshot_is_the_tables_at_one_moment() {
     assert!(snapshots_are_exact());
 }
 

@@ -72,7 +72,7 @@ pub(super) enum UndoEntry {
     /// Undoes an edit. Holds the key, its earlier (version, expiry time), and the inverse steps, which must be applied
     /// in reverse order.
     Edit(StrongDb, Vec<u8>, (Version, Option<u64>), Vec<u8>),
-    /// Moves an already restored key back to its old position: (shard state of its table, bucket) before it was
+    /// Moves an already restored key back to its old position: (layout of its table, bucket) before it was
     /// deleted.
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
     /// Applies an encoded patch.
@@ -136,15 +136,15 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, PATCH);
     }
 
-    /// Records the table shard state and the bucket of a key that is about to be deleted.
+    /// Records the table layout and the bucket of a key that is about to be deleted.
     pub(super) fn record_bucket(
         &mut self,
         db: StrongDb,
         key: &[u8],
-        (shard_state, bucket): (u64, usize),
+        (layout, bucket): (u64, usize),
     ) {
         let before = self.steps.len();
-        Body::of(self.steps.tail()).u64(shard_state).u32(bucket as u32).rest(key);
+        Body::of(self.steps.tail()).u64(layout).u32(bucket as u32).rest(key);
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 

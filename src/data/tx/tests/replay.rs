@@ -139,7 +139,7 @@ fn a_follower_answers_like_the_leader_or_leaves_it_to_the_leader() {
 }
 
 #[test]
-fn an_image_beside_requests_is_the_tables_at_its_beginning() {
+fn a_snapshot_beside_requests_is_the_tables_at_its_beginning() {
     let is_exact = |seed| {
         let (mut host, mut drawing) = start(seed);
         run_some(100, &mut host, &mut drawing);

@@ -447,7 +447,7 @@ impl Tables {
 
     /// Makes a snapshot set aside the changes that are [large](Change::is_large) for `value_size_max` instead of
     /// emitting them. Its reader must get them from [`Tables::take_large_change`] after each call of
-    /// [`Tables::read_image`].
+    /// [`Tables::read_snapshot`].
     pub fn set_large_changes_aside(&mut self, snapshot: SnapshotId, value_size_max: usize) {
         let aside = &mut self.snapshots[snapshot.0].aside;
         (aside.value_size_max, aside.hashing) = (value_size_max, (self.slots, self.seed));
@@ -459,7 +459,7 @@ impl Tables {
 
     /// Passes about `size` more bytes of a snapshot to `show`, as the changes that rebuild its keys: puts, and edits of
     /// large collections. Returns whether the snapshot is complete.
-    pub fn read_image(
+    pub fn read_snapshot(
         &mut self,
         snapshot: SnapshotId,
         size: usize,
@@ -472,7 +472,7 @@ impl Tables {
         )
     }
 
-    /// Like `read_image`, but emits only records. The record of a large collection has no elements.
+    /// Like `read_snapshot`, but emits only records. The record of a large collection has no elements.
     pub fn list_snapshot(
         &mut self,
         snapshot: SnapshotId,

@@ -134,10 +134,10 @@ impl Trial<'_> {
     }
 
     /// Copies the next slice of the snapshot. Returns whether the snapshot is complete.
-    fn read_image(&mut self) -> bool {
-        let (mut changes, (.., image, copy)) = (Vec::new(), &mut self.start);
+    fn read_snapshot(&mut self) -> bool {
+        let (mut changes, (.., snapshot, copy)) = (Vec::new(), &mut self.start);
         let is_done =
-            self.host.tables.read_image(*image, 1000, |change| change.encode(&mut changes));
+            self.host.tables.read_snapshot(*snapshot, 1000, |change| change.encode(&mut changes));
         assert!(copy.apply_all(&changes, |_, _| {}));
         is_done
     }
@@ -149,10 +149,10 @@ impl Trial<'_> {
                 .split(';')
                 .for_each(|form| self.run(&words(&form.replace("<k>", key))));
         }
-        while !self.read_image() {}
-        let (tables, (savepoint, digest, image, copy)) = (&mut self.host.tables, &self.start);
-        tables.end_snapshot(*image);
-        assert_eq!((copy.digest(), copy.skipped()), (*digest, 0), "the image");
+        while !self.read_snapshot() {}
+        let (tables, (savepoint, digest, snapshot, copy)) = (&mut self.host.tables, &self.start);
+        tables.end_snapshot(*snapshot);
+        assert_eq!((copy.digest(), copy.skipped()), (*digest, 0), "the snapshot");
         assert_eq!(
             (self.follower.digest(), self.follower.skipped()),
             (tables.digest(), 0),
@@ -205,7 +205,7 @@ pub(crate) fn check(forms: &Forms) {
             for _ in 0..ROUND {
                 trial.run(&forms.draw(rng));
                 if rng.below(8) == 0 {
-                    trial.read_image();
+                    trial.read_snapshot();
                 }
             }
             trial.end_round();
