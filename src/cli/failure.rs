@@ -16,7 +16,6 @@ use os::{BindError, NodeError, config::ConfigError};
 pub(crate) enum Failure {
     /// The node can't listen on an address.
     Bind(BindError),
-    Config(ConfigError),
     /// The node can't start, or its disk or the system failed.
     Node(NodeError),
     /// The user must correct something first: a file, a directory, an address.
@@ -73,7 +72,7 @@ impl Failure {
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Bind(..) | Self::Config(_) | Self::Refused(_) | Self::Usage(_) => 2.into(),
+            Self::Bind(..) | Self::Refused(_) | Self::Usage(_) => 2.into(),
             Self::Node(NodeError::Data { error: OpenError::Disk(_), .. } | NodeError::Disk(_)) => {
                 3.into()
             }
@@ -113,7 +112,6 @@ impl Failure {
                 }
                 _ => write!(f, "can't listen on {address}: {error}"),
             },
-            Self::Config(error) => write!(f, "{error}"),
             Self::Node(error) => write!(f, "{error}"),
             Self::Refused(text) | Self::Remote(text) => f.write_str(text),
             Self::Usage(error) => {
@@ -151,7 +149,7 @@ impl From<BindError> for Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        Self::Config(error)
+        Self::refused(error)
     }
 }
 

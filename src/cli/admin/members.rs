@@ -166,7 +166,7 @@ impl Members {
                     let Some(progress) = last["change"]["text"].as_str() else {
                         return Ok((node, members_of(&last)?));
                     };
-                    printer.print_bytes(format!("{progress}\n"));
+                    printer.print(format!("{progress}\n"));
                 }
                 Err(failure) if replied_at.elapsed() > SILENCE_MAX => return Err(failure),
                 Ok(_) | Err(_) => {

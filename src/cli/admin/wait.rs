@@ -21,7 +21,7 @@ impl ProgressPrinter {
         Self { is_quiet, printed: String::new(), printed_at: Instant::now() }
     }
 
-    pub(super) fn print_bytes(&mut self, progress: String) {
+    pub(super) fn print(&mut self, progress: String) {
         if !self.is_quiet && self.printed_at.elapsed() >= PRINT_INTERVAL && self.printed != progress
         {
             print(format_args!("{progress}"));

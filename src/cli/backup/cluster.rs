@@ -21,6 +21,7 @@ use log::Entry;
 use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece};
 
 use super::{
+    file::Visit,
     shards::{PAUSE, Shards, no_backup},
     sink::Sink,
 };
@@ -74,7 +75,7 @@ pub(super) fn copy_cluster(
     from: &Targets,
     options: &ConnectOptions,
     wanted: &[Db],
-    visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
+    visit: &mut Visit<'_>,
 ) -> Result<usize, Failure> {
     let options = options.for_targets(from)?.required(true);
     let (target, _) = from.connect_any(&options, BUSY_TIMEOUT)?;
@@ -127,7 +128,7 @@ fn copy_level(
     shards: &mut Shards<'_>,
     db: Db,
     options: &ConnectOptions,
-    sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    sink: &mut Sink<'_>,
 ) -> Result<(), Failure> {
     let (mut missing, mut found_at) = (SlotSet::of(0..shards.slots()), Instant::now());
     while !missing.is_empty() {
@@ -234,10 +235,7 @@ impl Nodes {
 
     /// Copies the snapshot of the strong databases from one node. If that fails, tries the next node, whose snapshot
     /// supersedes the incomplete one.
-    fn copy_strong(
-        &mut self,
-        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<(), Failure> {
+    fn copy_strong(&mut self, sink: &mut Sink<'_>) -> Result<(), Failure> {
         let (mut old, mut reasons) = (Vec::new(), self.missing.clone());
         for node in 0..self.sources.len() {
             let why = match self.sources[node].copy_snapshot(sink) {
@@ -270,7 +268,7 @@ impl Nodes {
         &mut self,
         sources: Vec<usize>,
         wanted: &[Db],
-        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+        sink: &mut Sink<'_>,
     ) -> Result<(), Failure> {
         self.copy(sources, wanted, |copy| {
             copy.drain(|entry| {
@@ -338,11 +336,11 @@ impl Nodes {
         let source = self.sources.get_mut(node).ok_or(io::ErrorKind::NotFound)?;
         if source.db != db {
             // Select the database by name, because its number may refer to a strong database.
-            source.call(&["SELECT", db.name()])?;
+            source.connection.call_checked(&["SELECT", db.name()])?;
             source.db = db;
         }
         let [slot, layout, position] = at.map(|number| number.to_string());
-        let reply = source.call(&["RECORDS", &slot, &layout, &position])?;
+        let reply = source.connection.call_checked(&["RECORDS", &slot, &layout, &position])?;
         let (next, entries) =
             parse_records(&reply).ok_or_else(|| io::Error::other(MalformedAnswer))?;
         copy.take(next, entries).map_err(io::Error::other)
@@ -374,10 +372,7 @@ fn connect_and_sample(
 
 impl Source {
     /// Streams the node's snapshot of the strong databases to `sink`.
-    fn copy_snapshot(
-        &mut self,
-        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<(), SnapshotError> {
+    fn copy_snapshot(&mut self, sink: &mut Sink<'_>) -> Result<(), SnapshotError> {
         let lost = |why: &str| SnapshotError::Lost(io::Error::other(why.to_owned()));
         let (mut reader, mut snapshot) = (BackupReader::default(), None);
         sink.copied = 0;
@@ -410,14 +405,6 @@ impl Source {
                 _ => return Err(lost("unexpected reply to SNAPSHOT")),
             }
             sink.show_progress();
-        }
-    }
-
-    fn call(&mut self, words: &[&str]) -> io::Result<Value> {
-        let reply = self.connection.call(words)?;
-        match reply.error() {
-            Some(error) => Err(io::Error::other(error.to_owned())),
-            None => Ok(reply),
         }
     }
 }

@@ -28,7 +28,7 @@ const CHECKPOINT_MAGIC: &[u8] = b"quorachk";
 const ADVICE: &str =
     "restore takes a file that `quorate backup` wrote; for a Redis file, use import";
 
-type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
+pub(super) type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
 
 /// A summary of what a backup contains, collected entry by entry.
 #[derive(Debug, Default)]

@@ -27,6 +27,7 @@ use super::{
 use clap::Args;
 pub(crate) use databases::DbFlag;
 use directory::{DirectoryScan, Item, read_directory};
+use file::Visit;
 pub(crate) use file::{BackupFile, Contents};
 use log::{
     Entry,
@@ -126,8 +127,8 @@ impl Backup {
                 let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
                 (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
             } else {
-                let push = |entry: Entry<'_>| push(entry).map_err(failed);
-                (self.copy_cluster(push)?, true, None, None)
+                let mut push = |entry: Entry<'_>| push(entry).map_err(failed);
+                (self.copy_cluster(&mut push)?, true, None, None)
             };
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
@@ -165,10 +166,7 @@ impl Backup {
 
     /// Passes the entries of the `--from` cluster to `push`. Returns a text for the report that says how complete they
     /// are.
-    fn copy_cluster(
-        &self,
-        push: impl FnMut(Entry<'_>) -> Result<(), Failure>,
-    ) -> Result<String, Failure> {
+    fn copy_cluster(&self, push: &mut Visit<'_>) -> Result<String, Failure> {
         let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
         // Only a warning: an error would break the nightly backups of users who pass their application's URL.
         if let Some(db) = from.database().filter(|db| *db != 0) {

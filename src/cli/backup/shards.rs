@@ -97,10 +97,7 @@ impl<'a> Shards<'a> {
     }
 
     /// Writes one snapshot with all slots. If an attempt fails, the next one supersedes what it wrote.
-    pub(super) fn copy_strong(
-        &mut self,
-        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<(), Failure> {
+    pub(super) fn copy_strong(&mut self, sink: &mut Sink<'_>) -> Result<(), Failure> {
         let mut reasons = Vec::new();
         while reasons.len() < ATTEMPTS_MAX {
             match self.attempt(sink) {
@@ -115,10 +112,7 @@ impl<'a> Shards<'a> {
         )))
     }
 
-    fn attempt(
-        &mut self,
-        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<(), AttemptError> {
+    fn attempt(&mut self, sink: &mut Sink<'_>) -> Result<(), AttemptError> {
         let version = self.version().map_err(|why| AttemptError::Backup(no_backup(why)))?;
         let mut writer = BackupWriter::begin(version, |part| write(sink, part))?;
         let (mut missing, mut found_at) =
@@ -229,7 +223,7 @@ impl Snapshot {
         &mut self,
         slots: &SlotSet,
         writer: &mut BackupWriter,
-        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+        sink: &mut Sink<'_>,
     ) -> Result<io::Result<()>, AttemptError> {
         let all = self.shard_state.holding.owners.slots();
         let is_taken = |change: &Change<'_>| {
@@ -256,9 +250,8 @@ impl Snapshot {
 }
 
 fn next_part(connection: &mut Connection, request: &[String]) -> io::Result<Vec<u8>> {
-    match connection.call(request)? {
+    match connection.call_checked(request)? {
         Value::Bulk(part) => Ok(part),
-        Value::Error(why) => Err(io::Error::other(why)),
         _ => Err(unexpected_reply()),
     }
 }
@@ -267,10 +260,7 @@ fn unexpected_reply() -> io::Error {
     io::Error::other("unexpected reply to SNAPSHOT")
 }
 
-fn write(
-    sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    part: &[u8],
-) -> Result<(), AttemptError> {
+fn write(sink: &mut Sink<'_>, part: &[u8]) -> Result<(), AttemptError> {
     (sink.visit)(Entry::Strong(part)).map_err(AttemptError::Backup)
 }
 

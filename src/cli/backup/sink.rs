@@ -1,18 +1,19 @@
 //! The destination of the entries that `quorate backup --from` receives, with its progress display.
 
+use super::file::Visit;
 use crate::cli::{output::keys, progress::Progress};
 
-pub(super) struct Sink<V> {
+pub(super) struct Sink<'a> {
     /// Called with each entry.
-    pub(super) visit: V,
+    pub(super) visit: &'a mut Visit<'a>,
     progress: Progress,
     /// Number of keys copied so far, out of an estimated `total`.
     pub(super) copied: u64,
     total: u64,
 }
 
-impl<V> Sink<V> {
-    pub(super) fn new(visit: V, total: u64) -> Self {
+impl<'a> Sink<'a> {
+    pub(super) fn new(visit: &'a mut Visit<'a>, total: u64) -> Self {
         Self { visit, progress: Progress::new("copying"), copied: 0, total }
     }
 

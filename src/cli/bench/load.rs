@@ -9,18 +9,18 @@
 use std::{
     collections::VecDeque,
     io::{self, Read as _, Write as _},
-    net::SocketAddr,
     time::{Duration, Instant},
 };
 
 use mio::{Events, Interest, Poll, Token, event::Event, net::TcpStream};
 
 use super::{
+    Subject,
     replies::{self, Reply},
     stats::Stats,
     workload::{RequestKind, Requests, Workload},
 };
-use crate::cli::client::{ConnectOptions, Stream, append_request};
+use crate::cli::client::{Stream, append_request};
 
 /// How long a request may wait for its answer, unless `--timeout` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,26 +62,18 @@ pub(super) enum End {
     Requests(u64),
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Server<'p> {
-    /// The host and the address of each node.
-    pub(super) nodes: &'p [(String, SocketAddr)],
-    pub(super) options: &'p ConnectOptions,
-    pub(super) db: &'p str,
-}
-
 /// Runs one round. `progress` is called about every [`TICK`].
 pub(super) fn run(
     workload: &Workload,
     load_options: LoadOptions,
     round: u64,
-    server: Server<'_>,
+    subject: &Subject,
     progress: &mut dyn FnMut(&Stats, Duration),
 ) -> io::Result<Stats> {
     let begin = Instant::now();
     let connections = (0..load_options.clients).map(|number| Connection {
         number,
-        node: number as usize % server.nodes.len(),
+        node: number as usize % subject.nodes.len(),
         stream: None,
         dial_at: begin,
         ready: false,
@@ -95,7 +87,7 @@ pub(super) fn run(
     let mut load = Load {
         workload,
         load_options,
-        server,
+        subject,
         poll: Poll::new()?,
         connections: connections.collect(),
         stats: Stats::new(),
@@ -111,7 +103,7 @@ pub(super) fn run(
 struct Load<'p> {
     workload: &'p Workload,
     load_options: LoadOptions,
-    server: Server<'p>,
+    subject: &'p Subject,
     poll: Poll,
     connections: Vec<Connection<'p>>,
     stats: Stats,
@@ -123,7 +115,7 @@ struct Load<'p> {
 
 struct Connection<'p> {
     number: u64,
-    /// The index in `Server::nodes` of the node to connect to.
+    /// The index in `Subject::nodes` of the node to connect to.
     node: usize,
     stream: Option<Stream<TcpStream>>,
     dial_at: Instant,
@@ -135,7 +127,7 @@ struct Connection<'p> {
     input: Vec<u8>,
     /// Requests without an answer, in order.
     waiting: VecDeque<PendingRequest>,
-    /// The kind and start time of each successful request that is not in the tally yet.
+    /// The kind and start time of each successful request that is not in the statistics yet.
     answered: Vec<(RequestKind, Instant)>,
 }
 
@@ -216,7 +208,7 @@ impl Load<'_> {
         }
     }
 
-    /// Returns when the next request of a link is due, or `None` if the link has sent all its requests.
+    /// Returns when the next request of a connection is due, or `None` if it has sent all its requests.
     fn due(&self, connection: &Connection<'_>) -> Option<Instant> {
         let clients = self.load_options.clients;
         let number = connection.number + connection.sent * clients;
@@ -231,7 +223,7 @@ impl Load<'_> {
         })
     }
 
-    /// Sends the requests of a link that are due and have room in its pipeline.
+    /// Sends the requests of a connection that are due and have room in its pipeline.
     fn issue(&mut self, at: usize, now: Instant, is_finished: bool) {
         if self.connections[at].stream.is_none()
             && now >= self.connections[at].dial_at
@@ -272,23 +264,23 @@ impl Load<'_> {
 
     fn dial(&mut self, at: usize, now: Instant) {
         let connection = &mut self.connections[at];
-        let (host, address) = &self.server.nodes[connection.node];
+        let (host, address) = &self.subject.nodes[connection.node];
         let stream = TcpStream::connect(*address).and_then(|mut stream| {
             // If this fails, the connection is only slower.
             let _ = stream.set_nodelay(true);
             let interests = Interest::READABLE | Interest::WRITABLE;
             self.poll.registry().register(&mut stream, Token(at), interests)?;
-            Stream::new(stream, host, self.server.options.tls())
+            Stream::new(stream, host, self.subject.options.tls())
         });
         match stream {
             Ok(stream) => {
                 connection.stream = Some(stream);
                 let opening = PendingRequest { kind: None, since: now, sent: now };
-                if let Some(words) = self.server.options.auth_request() {
+                if let Some(words) = self.subject.options.auth_request() {
                     append_request(&words, &mut connection.out);
                     connection.waiting.push_back(opening);
                 }
-                append_request(&["SELECT", self.server.db], &mut connection.out);
+                append_request(&["SELECT", &self.subject.db], &mut connection.out);
                 connection.waiting.push_back(opening);
             }
             Err(error) => self.reconnect(at, &error.to_string()),
@@ -390,8 +382,7 @@ impl Load<'_> {
         Ok(())
     }
 
-    /// Closes the connection of a link, counts its pending requests as failed, and schedules a connection to the next
-    /// node.
+    /// Closes a connection, counts its pending requests as failed, and schedules a connection to the next node.
     fn reconnect(&mut self, at: usize, why: &str) {
         let connection = &mut self.connections[at];
         let unanswered = connection.waiting.iter().filter(|request| request.kind.is_some()).count();
@@ -408,13 +399,13 @@ impl Load<'_> {
         connection.out.clear();
         connection.input.clear();
         connection.ready = false;
-        connection.node = (connection.node + 1) % self.server.nodes.len();
+        connection.node = (connection.node + 1) % self.subject.nodes.len();
         connection.dial_at = Instant::now() + RECONNECT_AFTER;
     }
 
     /// Closes the connections that have waited too long for a reply.
     fn time_out(&mut self, now: Instant) {
-        let timeout = self.server.options.timeout().unwrap_or(TIMEOUT);
+        let timeout = self.subject.options.timeout().unwrap_or(TIMEOUT);
         for at in 0..self.connections.len() {
             let oldest = self.connections[at].waiting.front().map(|request| request.sent);
             if oldest.is_some_and(|sent| sent + timeout <= now) {

@@ -329,8 +329,7 @@ fn measure(
             format!("{} ops/s, {} errors", count(rate as u64), stats.failed())
         });
     };
-    let server = load::Server { nodes: &subject.nodes, options: &subject.options, db: &subject.db };
-    Ok(load::run(workload, load_options, round, server, &mut progress)?)
+    Ok(load::run(workload, load_options, round, subject, &mut progress)?)
 }
 
 /// Logs in to a server, and returns its host name and socket address. A wrong password fails here, once, and not for

@@ -185,6 +185,14 @@ impl Connection {
         if reply.is_ok() { reply } else { sent.and(reply) }
     }
 
+    /// Like `call`, but an error reply is a failure too.
+    pub(crate) fn call_checked<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
+        match self.call(words)? {
+            Value::Error(why) => Err(io::Error::other(why)),
+            reply => Ok(reply),
+        }
+    }
+
     /// Asks a node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
     pub(crate) fn all_databases_strong(&mut self) -> io::Result<Option<bool>> {
         let info = self.call(&["INFO", "strong"])?;

@@ -1,6 +1,6 @@
 //! Replies as JSON. Lists and sets are arrays, maps are objects, an error is an object with one field.
 
-use serde_json::{Map, Number, Value as Json};
+use serde_json::{Number, Value as Json, json};
 
 use super::value::Value;
 
@@ -10,23 +10,20 @@ pub(crate) fn to_json(value: &Value) -> Json {
         Value::Array(elements) | Value::Push(elements) | Value::Set(elements) => {
             elements.iter().map(to_json).collect()
         }
-        Value::BigNumber(digits) => Json::String(digits.clone()),
+        Value::BigNumber(text) | Value::Simple(text) => Json::String(text.clone()),
         Value::Boolean(value) => Json::Bool(*value),
-        Value::Bulk(bytes) | Value::Verbatim(bytes) => Json::String(text(bytes)),
+        Value::Bulk(_) | Value::Verbatim(_) => Json::String(value.lossy_text().into_owned()),
         // JSON has no infinity.
         Value::Double(digits) => match digits.parse().ok().and_then(Number::from_f64) {
             Some(number) => Json::Number(number),
             None => Json::String(digits.clone()),
         },
-        Value::Error(text) => {
-            Json::Object(Map::from_iter([("error".to_owned(), Json::String(text.clone()))]))
-        }
+        Value::Error(text) => json!({ "error": text }),
         Value::Integer(number) => Json::Number((*number).into()),
         Value::Map(pairs) => {
             Json::Object(pairs.iter().map(|(name, value)| (key(name), to_json(value))).collect())
         }
         Value::Null => Json::Null,
-        Value::Simple(text) => Json::String(text.clone()),
     }
 }
 
@@ -36,10 +33,6 @@ fn key(name: &Value) -> String {
         Json::String(text) => text,
         other => other.to_string(),
     }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{
     target::{Credentials, Target},
+    targets::Targets,
     tls::{Tls, TlsFlags},
 };
 use crate::cli::failure::Failure;
@@ -56,11 +57,8 @@ impl ConnectOptions {
 
     /// Returns the settings for all nodes of a cluster. What one URL specifies also applies to the addresses that are
     /// not URLs.
-    pub(crate) fn for_targets<'t>(
-        &self,
-        targets: impl IntoIterator<Item = &'t Target>,
-    ) -> Result<Self, Failure> {
-        targets.into_iter().try_fold(self.clone(), |options, target| options.for_target(target))
+    pub(crate) fn for_targets(&self, targets: &Targets) -> Result<Self, Failure> {
+        targets.iter().try_fold(self.clone(), |options, target| options.for_target(target))
     }
 
     /// Returns the settings for one server. Its URL may add credentials and TLS to what the flags specify.
@@ -72,14 +70,7 @@ impl ConnectOptions {
             Some(tls) => Some(tls.clone()),
             None => Some(Tls::new(&self.flags)?),
         };
-        Ok(Self {
-            login,
-            flags: self.flags.clone(),
-            tls_by_default: wanted,
-            tls,
-            timeout: self.timeout,
-            is_required: self.is_required,
-        })
+        Ok(Self { login, tls_by_default: wanted, tls, ..self.clone() })
     }
 
     /// Sets the credentials for later logins.

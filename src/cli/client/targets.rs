@@ -3,7 +3,7 @@
 //! The nodes are tried in order. Only the login and INFO are sent to choose one, so no request of the user is ever sent
 //! twice.
 
-use std::{fmt, io, slice, time::Duration};
+use std::{fmt, io, time::Duration};
 
 use base::address::split_list;
 
@@ -102,15 +102,6 @@ fn can_serve(connection: &mut Connection) -> io::Result<bool> {
     let text = info.lossy_text();
     let is_loading = info.error().is_some_and(|error| error.starts_with("LOADING"));
     Ok(!is_loading && !text.lines().any(|line| matches!(line, "majority_reached:0" | "loading:1")))
-}
-
-impl<'t> IntoIterator for &'t Targets {
-    type Item = &'t Target;
-    type IntoIter = slice::Iter<'t, Target>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.0.iter()
-    }
 }
 
 /// Omits the passwords.

@@ -8,6 +8,7 @@ mod source_state;
 
 use std::{
     collections::BTreeMap,
+    fs::File,
     hash::{BuildHasher as _, RandomState},
     io::BufReader,
     path::{Path, PathBuf},
@@ -142,14 +143,6 @@ struct ImportState {
     left_out: LeftOut,
 }
 
-/// What an RDB file contains besides its keys; see [`rdb::Reader`].
-struct FileInfo {
-    verified: bool,
-    libraries: u64,
-    is_aof_base: bool,
-    checksum: u64,
-}
-
 impl Import {
     pub(crate) fn run(self) -> Result<(), Failure> {
         // Treat anything with a colon as a URL unless it is a file: an error about a file would show the password in a
@@ -215,7 +208,7 @@ impl Import {
     /// Connects to the destination cluster, and asks whether its databases 1 and 2 are strong.
     fn connect<'r>(&self, run: &'r mut ImportState) -> Result<&'r mut Loader, Failure> {
         let mut loader = Loader::connect(&run.to, &self.login.options()?.for_targets(&run.to)?, 0)?;
-        let is_strong = loader.pipeline.is_strong(Destination::Numbered(1));
+        let is_strong = loader.pipeline.all_databases_strong();
         run.all_are_strong = is_strong.map_err(|error| loader.pipeline.node.unreachable(&error))?;
         if run.has_default_databases && run.all_are_strong == Some(true) {
             run.databases.extend(same_numbers());
@@ -245,10 +238,9 @@ impl Import {
             if self.dry_run { run.take(key) } else { Ok(()) }
         });
         drop(progress);
-        let FileInfo { verified, libraries, is_aof_base, checksum } =
-            checked.map_err(|failure| failure.and("nothing was imported"))?;
-        run.left_out.libraries = libraries;
-        if is_aof_base || input.path.as_deref().is_some_and(append_only::is_base) {
+        let checked = checked.map_err(|failure| failure.and("nothing was imported"))?;
+        run.left_out.libraries = checked.libraries;
+        if checked.is_aof_base || input.path.as_deref().is_some_and(append_only::is_base) {
             let why = format!(
                 "{} is only the base of an append-only folder, and lacks all later writes; {}",
                 input.name,
@@ -266,14 +258,14 @@ impl Import {
         if total == 0 {
             warn(format_args!("{} has no keys", input.name));
         }
-        if !verified {
+        if !checked.verified {
             warn(format_args!("{} has no checksum, so damage may go unnoticed", input.name));
         }
         let mut read = Ok(());
         if !self.dry_run {
             self.connect(&mut run)?.total = total;
             let mode = if self.replace_all { " replace-all" } else { "" };
-            let job = format!("{checksum} {:?}{mode}", run.databases);
+            let job = format!("{} {:?}{mode}", checked.checksum(), run.databases);
             if let Some(loader) = &mut run.loader {
                 loader.enable_resume(&self.resume, &input, &job)?;
             }
@@ -547,11 +539,12 @@ impl ImportState {
     }
 }
 
-/// Reads an RDB file, and calls `visit` with each key and its offset in the file.
+/// Reads an RDB file, and calls `visit` with each key and its offset in the file. Returns the reader, which then
+/// knows what the file contains besides keys.
 fn read_file(
     input: &InputFile,
     mut visit: impl FnMut(Key<'_>, u64) -> Result<(), Failure>,
-) -> Result<FileInfo, Failure> {
+) -> Result<rdb::Reader<BufReader<&File>>, Failure> {
     let failed = |error| input.failure(&error);
     let bytes = BufReader::with_capacity(READ_SIZE, input.rewound()?);
     let mut reader = rdb::Reader::new(bytes).map_err(failed)?;
@@ -559,11 +552,7 @@ fn read_file(
         let offset = reader.offset();
         match reader.next_key().map_err(failed)? {
             Some(key) => visit(key, offset)?,
-            None => {
-                let checksum = reader.checksum();
-                let rdb::Reader { verified, libraries, is_aof_base, .. } = reader;
-                return Ok(FileInfo { verified, libraries, is_aof_base, checksum });
-            }
+            None => return Ok(reader),
         }
     }
 }

@@ -95,9 +95,8 @@ impl Server {
     pub(super) fn state(&mut self) -> Result<SourceState, Failure> {
         let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
         let reports = |name, word: &[u8]| hello.field(name).and_then(Value::text) == Some(word);
-        let reply = self.connection.call(&["INFO"]).map_err(|error| self.failure(error))?;
-        let info = reply.text().filter(|_| reply.error().is_none());
-        let info = info.map(|info| String::from_utf8_lossy(info).into_owned());
+        let reply = self.ask(&["INFO"])?;
+        let info = reply.text().map(|info| String::from_utf8_lossy(info).into_owned());
         if info.iter().flat_map(|info| info.lines()).any(|line| LOADING_LINES.contains(&line)) {
             return Err(self.failure(LOADING));
         }
@@ -117,18 +116,12 @@ impl Server {
         if let Some(count) = info.and_then(|info| info.lines().find_map(count)) {
             return Ok(Some(count));
         }
-        Ok(
-            match self
-                .connection
-                .call(&["FUNCTION", "LIST"])
-                .map_err(|error| self.failure(error))?
-            {
-                Value::Array(libraries) => Some(libraries.len() as u64),
-                Value::Error(why) if why.starts_with("NOPERM") => None,
-                // Functions came with Redis 7.0.
-                _ => Some(0),
-            },
-        )
+        Ok(match self.ask(&["FUNCTION", "LIST"])? {
+            Value::Array(libraries) => Some(libraries.len() as u64),
+            Value::Error(why) if why.starts_with("NOPERM") => None,
+            // Functions came with Redis 7.0.
+            _ => Some(0),
+        })
     }
 
     /// Whether a database has this key.
@@ -139,19 +132,14 @@ impl Server {
 
     /// Returns the reply to a subcommand of CLUSTER, or `None` if the user may not run it.
     pub(super) fn cluster(&mut self, word: &str) -> Result<Option<Value>, Failure> {
-        let reply =
-            self.connection.call(&["CLUSTER", word]).map_err(|error| self.failure(error))?;
+        let reply = self.ask(&["CLUSTER", word])?;
         Ok(reply.error().is_none().then_some(reply))
     }
 
     /// Selects a database. Returns false if the server has no such database, or the user may not select it.
     pub(super) fn select(&mut self, db: u64) -> Result<bool, Failure> {
-        if db != self.db {
-            let reply = self
-                .connection
-                .call(&["SELECT", &db.to_string()])
-                .map_err(|error| self.failure(error))?;
-            self.db = if reply.error().is_none() { db } else { self.db };
+        if db != self.db && self.ask(&["SELECT", &db.to_string()])?.error().is_none() {
+            self.db = db;
         }
         Ok(db == self.db)
     }
@@ -308,8 +296,13 @@ impl Server {
         self.connection.read_reply().map_err(|error| self.failure(error))
     }
 
+    /// Sends a request and returns its reply, which may be an error.
+    fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, Failure> {
+        self.connection.call(words).map_err(|error| self.failure(error))
+    }
+
     fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
-        let reply = self.connection.call(words).map_err(|error| self.failure(error))?;
+        let reply = self.ask(words)?;
         if reply.error().is_some() { Err(self.unexpected(&reply)) } else { Ok(reply) }
     }
 

@@ -129,12 +129,8 @@ impl Pipeline {
         }
     }
 
-    /// Returns whether a database is strong, and so accepts types other than strings. `None` if the user may not run
-    /// INFO.
-    pub(crate) fn is_strong(&mut self, db: Destination) -> io::Result<Option<bool>> {
-        if let Some(is_strong) = db.is_strong() {
-            return Ok(Some(is_strong));
-        }
+    /// Asks the node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
+    pub(crate) fn all_databases_strong(&mut self) -> io::Result<Option<bool>> {
         self.finish()?;
         self.connection.all_databases_strong()
     }

@@ -127,7 +127,7 @@ impl ShardsClient {
                     "moves are stopped with {left} slots left; {advice}"
                 )));
             }
-            printer.print_bytes(progress(list));
+            printer.print(progress(list));
             thread::sleep(POLL_INTERVAL);
             self.refresh()?;
         }

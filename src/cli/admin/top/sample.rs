@@ -56,8 +56,8 @@ impl Member {
 
 impl Sample {
     pub(crate) fn take(connection: &mut Connection) -> io::Result<Self> {
-        let info = text(connection.call(&["INFO"])?)?;
-        let status = text(connection.call(&["STATUS"])?)?;
+        let info = text(&connection.call_checked(&["INFO"])?)?;
+        let status = text(&connection.call_checked(&["STATUS"])?)?;
         Ok(Self::read(Instant::now(), &info, &status))
     }
 
@@ -170,10 +170,7 @@ impl Sample {
     }
 }
 
-fn text(value: Value) -> io::Result<String> {
-    if let Some(error) = value.error() {
-        return Err(io::Error::other(error.to_owned()));
-    }
+fn text(value: &Value) -> io::Result<String> {
     let bytes = value.text().ok_or_else(|| io::Error::other("the answer is not text"))?;
     Ok(String::from_utf8_lossy(bytes).into_owned())
 }

@@ -88,15 +88,6 @@ enum StrongDatabases {
     Auto,
 }
 
-impl FsyncFlag {
-    const fn fsync(self) -> Fsync {
-        match self {
-            Self::Always => Fsync::Always,
-            Self::Everysec => Fsync::EverySec,
-        }
-    }
-}
-
 impl NodeFlags {
     /// Returns the data directory. `port` is the port that the node actually listens on.
     pub(crate) fn directory(&self, port: u16) -> PathBuf {
@@ -107,7 +98,10 @@ impl NodeFlags {
         let Self { repair, disaster_start, .. } = *self;
         DataOptions {
             path: self.directory(port),
-            fsync: self.fsync.fsync(),
+            fsync: match self.fsync {
+                FsyncFlag::Always => Fsync::Always,
+                FsyncFlag::Everysec => Fsync::EverySec,
+            },
             repair,
             disaster_start,
             strong_databases: match self.strong_databases {
