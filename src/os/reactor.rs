@@ -147,7 +147,7 @@ impl Reactor {
         };
         let recover = || {
             let mut on_progress = loading.track_progress(report);
-            recovery::open(options, &members, SLOTS, now, &mut node, &mut on_progress)
+            recovery::open(options, &members, now, &mut node, &mut on_progress)
         };
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
         let opened = opened?;
@@ -353,8 +353,8 @@ impl Reactor {
     fn poll_seeds(&mut self, now: Now) {
         let Some(seeds) = &self.seeds else { return };
         seeds.set_wanted(self.node.misses_members());
-        while let Some(((member, address), map)) = seeds.poll() {
-            self.node.handle_configuration(now, map);
+        while let Some(((member, address), configuration)) = seeds.poll() {
+            self.node.handle_configuration(now, configuration);
             self.node.handle_address(now, member, &address);
         }
     }
@@ -409,10 +409,10 @@ impl Reactor {
         let Self { node, sockets, inbox, .. } = self;
         let (mut size, mut first_left) = (0, None);
         let buffers_max = node.client_buffers() + TURN_REPLIES_SIZE;
-        for at in 0..sockets.ready_len() {
-            let link = sockets.ready(at);
+        for at in 0..sockets.all_ready().len() {
+            let link = sockets.all_ready()[at];
             let is_full = size >= TURN_SIZE || node.client_buffers() >= buffers_max;
-            if is_full && at > sockets.ready_len() / READ_ONE_IN && node.can_wait(link) {
+            if is_full && at > sockets.all_ready().len() / READ_ONE_IN && node.can_wait(link) {
                 first_left.get_or_insert(at);
                 continue;
             }

@@ -96,6 +96,11 @@ pub struct FileError {
 }
 
 impl FileError {
+    /// Returns the error for a file with the wrong content. `why` continues a sentence that begins with the path.
+    pub(crate) fn invalid(path: &Path, why: String) -> Self {
+        Self { path: path.to_owned(), problem: Problem::Invalid(why) }
+    }
+
     #[must_use]
     pub const fn is_not_text(&self) -> bool {
         matches!(self.problem, Problem::NotText)
@@ -104,6 +109,7 @@ impl FileError {
 
 #[derive(Debug)]
 enum Problem {
+    Invalid(String),
     Io(io::Error),
     NotText,
     OpenToAll { mode: u32, is_read_only: bool },
@@ -120,6 +126,7 @@ impl fmt::Display for FileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.path.display();
         match &self.problem {
+            Problem::Invalid(why) => write!(f, "{path} {why}"),
             Problem::Io(error) => write!(f, "can't read {path}: {error}"),
             Problem::NotText => write!(f, "{path} is not a text file"),
             Problem::OpenToAll { mode, is_read_only } => {

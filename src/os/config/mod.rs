@@ -9,7 +9,7 @@ mod protection;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-pub use password::{Password, PasswordError};
+pub use password::Password;
 pub use protection::Protection;
 
 use base::members::{MemberAddress, Members, MembersError};

@@ -1,9 +1,6 @@
 //! The password of a user, read from a file.
 
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-};
+use std::{fmt, path::Path};
 
 use crate::text_file::{self, FileError};
 
@@ -22,7 +19,7 @@ impl Password {
     /// # Errors
     ///
     /// If the file cannot be read, does not hold a valid password, or is readable by every user of the machine.
-    pub fn read(path: &Path) -> Result<Self, PasswordError> {
+    pub fn read(path: &Path) -> Result<Self, FileError> {
         let text = text_file::read_private(path)?;
         let password = text.trim_end_matches('\n');
         let reason = match password.len() {
@@ -43,7 +40,7 @@ impl Password {
             }
             _ => "has more than 512 characters",
         };
-        Err(PasswordError::Invalid(path.to_owned(), reason))
+        Err(FileError::invalid(path, format!("{reason}; it must hold one line with the password")))
     }
 
     pub const fn as_bytes(&self) -> &[u8] {
@@ -56,32 +53,6 @@ impl fmt::Debug for Password {
         f.write_str("Password(..)")
     }
 }
-
-/// Why a password could not be read from a file.
-#[derive(Debug)]
-pub enum PasswordError {
-    File(FileError),
-    Invalid(PathBuf, &'static str),
-}
-
-impl From<FileError> for PasswordError {
-    fn from(error: FileError) -> Self {
-        Self::File(error)
-    }
-}
-
-impl fmt::Display for PasswordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(error) => error.fmt(f),
-            Self::Invalid(path, reason) => {
-                write!(f, "{} {reason}; it must hold one line with the password", path.display())
-            }
-        }
-    }
-}
-
-impl std::error::Error for PasswordError {}
 
 #[cfg(test)]
 mod tests {

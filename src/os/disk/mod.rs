@@ -5,7 +5,7 @@
 //!    | append(batch) ----------> write, sync                     |
 //!    | (collects the next batch)    |                            |
 //!    | <---- done + wake ----------'                             |
-//!    | write_image(part) ------------------------------------> write
+//!    | write_snapshot(part) ---------------------------------> write
 //!    | <---- done + wake ---------------------------------------'
 //! ```
 //!
@@ -55,9 +55,9 @@ const CHECKPOINT_PARTS_MAX: usize = 8;
 
 /// The event loop's handle to the log thread and the checkpoint thread.
 pub(super) struct DiskThreads {
-    log: Option<Sender<LogJob>>,
+    log: Sender<LogJob>,
     writer: Arc<Mutex<LogWriter>>,
-    checkpoint: Option<Sender<CheckpointJob>>,
+    checkpoint: Sender<CheckpointJob>,
     reports: Receiver<Result<Report, DiskError>>,
     reporter: Reporter,
     threads: Vec<JoinHandle<()>>,
@@ -137,9 +137,9 @@ impl DiskThreads {
             }
         })?;
         Ok(Self {
-            log: Some(log),
+            log,
             writer,
-            checkpoint: Some(checkpoint),
+            checkpoint,
             reports,
             reporter,
             threads: vec![log_thread, checkpoint_thread],
@@ -179,12 +179,12 @@ impl DiskThreads {
     }
 
     /// Closes the log for a graceful shutdown and waits for both threads. A checkpoint in progress is left unfinished.
-    pub(super) fn close(mut self) -> Result<(), DiskError> {
+    pub(super) fn close(self) -> Result<(), DiskError> {
         self.free_space.stop_waiting();
         self.send_log_job(LogJob::Close);
-        self.log = None;
-        self.checkpoint = None;
-        for thread in self.threads.drain(..) {
+        drop(self.log);
+        drop(self.checkpoint);
+        for thread in self.threads {
             if let Err(panicked) = thread.join() {
                 std::panic::resume_unwind(panicked);
             }
@@ -206,17 +206,13 @@ impl DiskThreads {
     }
 
     fn send_log_job(&self, job: LogJob) {
-        if let Some(log) = &self.log {
-            // If the thread has ended, it has reported why.
-            let _ = log.send(job);
-        }
+        // If the thread has ended, it has reported why.
+        let _ = self.log.send(job);
     }
 
     fn send_checkpoint_job(&mut self, job: CheckpointJob) {
         self.parts += 1;
-        if let Some(checkpoint) = &self.checkpoint {
-            let _ = checkpoint.send(job);
-        }
+        let _ = self.checkpoint.send(job);
     }
 }
 

@@ -15,7 +15,7 @@ use base::{
 const EXPIRY_CHECK_EVERY: Millis = Millis(3_600_000);
 
 pub(crate) struct Encryption {
-    options: TlsOptions,
+    pub(super) options: TlsOptions,
     members: Members,
     /// The members of all shards.
     shards: Vec<MemberAddress>,

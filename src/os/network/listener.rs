@@ -15,6 +15,7 @@ use mio::{
     Interest, Registry, Token,
     net::{TcpListener, TcpStream},
 };
+use rustix::io::Errno;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 use tracing::{debug, warn};
 
@@ -78,11 +79,8 @@ impl Listeners {
         for address in more {
             let own_port = if address.port() == 0 { port } else { address.port() };
             let address = SocketAddr::new(address.ip(), own_port);
-            let has = |other: &Listener| {
-                let (has, wanted) = (other.address, address);
-                let all = has.ip().is_unspecified() && has.is_ipv4() == wanted.is_ipv4();
-                has.port() == wanted.port() && (has.ip() == wanted.ip() || all)
-            };
+            let has =
+                |other: &Listener| other.address.port() == own_port && other.covers(address.ip());
             if !listeners.iter().any(has) {
                 listeners.push(Listener::bind(address)?);
             }
@@ -115,9 +113,7 @@ impl Listeners {
         ips.sort_by_key(|ip| !ip.is_unspecified());
         let mut added: Vec<Listener> = Vec::new();
         for ip in ips {
-            let covers =
-                |has: IpAddr| has == ip || (has.is_unspecified() && has.is_ipv4() == ip.is_ipv4());
-            if !added.iter().any(|other| covers(other.address.ip())) {
+            if !added.iter().any(|other| other.covers(ip)) {
                 let listener = Listener::bind(SocketAddr::new(ip, port))?;
                 port = listener.address.port();
                 added.push(listener);
@@ -227,9 +223,7 @@ impl Listeners {
 
 /// Whether this process or the machine has no descriptor left.
 fn is_out_of_files(error: &io::Error) -> bool {
-    const ENFILE: i32 = 23;
-    const EMFILE: i32 = 24;
-    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+    matches!(Errno::from_io_error(error), Some(Errno::NFILE | Errno::MFILE))
 }
 
 /// Sends an error to a client that exceeds the limit, and keeps no state for it. Bytes that the client has already sent
@@ -242,6 +236,12 @@ pub(crate) fn refuse(mut stream: &TcpStream) {
 }
 
 impl Listener {
+    /// Whether the socket listens on `ip`, or on all addresses of its family.
+    fn covers(&self, ip: IpAddr) -> bool {
+        let own = self.address.ip();
+        own == ip || (own.is_unspecified() && own.is_ipv4() == ip.is_ipv4())
+    }
+
     fn bind(address: SocketAddr) -> Result<Self, BindError> {
         let open = || {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;

@@ -5,7 +5,6 @@
 //!
 //! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`exit_on_signals`].
 
-use std::fmt;
 use std::io;
 use std::sync::{
     Arc, LazyLock,
@@ -49,9 +48,10 @@ pub fn defer_sighup() -> io::Result<()> {
 }
 
 /// Stops one reactor, from any thread. Clones stop the same one.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Stopper(Arc<Shared>);
 
+#[derive(Debug)]
 struct Shared {
     is_requested: AtomicBool,
     waker: Waker,
@@ -78,12 +78,6 @@ impl Stopper {
 
     pub(crate) fn is_stop_requested(&self) -> bool {
         self.0.is_requested.load(Ordering::Acquire)
-    }
-}
-
-impl fmt::Debug for Stopper {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Stopper").field(&self.is_stop_requested()).finish()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     fmt::Write as _,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use super::recovery::Recovering;
@@ -33,12 +33,11 @@ pub(crate) struct Loading {
 
 impl Loading {
     pub(crate) fn begin(clock: Clock) -> Self {
-        let since_s =
-            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let now = clock.now();
         Self {
-            since: clock.mono(),
+            since: now.mono,
             clock,
-            since_s,
+            since_s: now.wall_ms / 1000,
             bytes: AtomicU64::new(0),
             bytes_total: AtomicU64::new(0),
             is_over: AtomicBool::new(false),

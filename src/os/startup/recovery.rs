@@ -13,7 +13,7 @@ use crate::{
     disk::{directory::Directory, log_end::LogEnd},
     tls::TlsError,
 };
-use base::{members::Members, time::Now};
+use base::{members::Members, slot::SLOTS, time::Now};
 use log::{
     Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
     Report, RunInfo, header::Kind,
@@ -120,7 +120,6 @@ impl From<DiskError> for NodeError {
 pub(crate) fn open(
     options: &DataOptions,
     members: &Members,
-    slots: u32,
     now: Now,
     node: &mut Node,
     on_progress: &mut dyn FnMut(Recovering),
@@ -130,7 +129,7 @@ pub(crate) fn open(
         return Err(failed(OpenError::Empty));
     }
     let mut directory = Directory::own(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
-    let home = Home::of(members, slots);
+    let home = Home::of(members, SLOTS);
     let mode = if options.repair {
         Mode::Repair { suffix: now.wall_ms.to_string() }
     } else {

@@ -170,7 +170,7 @@ impl Link {
         self.is_node = is_node(&hello);
         self.begun_with = Arc::downgrade(&tls.node_verifier);
         let config = if self.is_node {
-            tls.for_node()
+            Arc::clone(&tls.nodes)
         } else {
             let name = hello.server_name().map_or_else(|| local.to_string(), str::to_owned);
             tls.for_client(&name)

@@ -40,11 +40,10 @@ pub struct Tls {
     /// The configuration for clients. Each gets a clone with the certificate for the name that it uses.
     clients: ServerConfig,
     /// The configuration for nodes that connect to this one.
-    nodes: Arc<ServerConfig>,
+    pub(super) nodes: Arc<ServerConfig>,
     pub(super) dials: Arc<ClientConfig>,
     pub(super) node_verifier: Arc<NodeVerifier>,
     client_verifier: Arc<dyn ClientCertVerifier>,
-    refuses_plain: bool,
     pub(crate) has_secret: bool,
     pub ends: CertificateEnds,
 }
@@ -62,13 +61,13 @@ impl Tls {
                 let secrets = Secret::read(path)?;
                 let signer = Signer::new(&secrets, members, &options.names, &provider)?;
                 let nodes = roots(&secrets, Role::Nodes)?;
-                let verifier = NodeVerifier::of_cluster(provider.clone(), nodes);
+                let verifier = NodeVerifier::new(provider.clone(), nodes, None);
                 (Identity::Cluster(Box::new(signer)), verifier, roots(&secrets, Role::Clients)?)
             }
             TlsFiles::Provided { certificate, key, authorities } => {
                 let own = ProvidedFiles::read(certificate, key, authorities, &provider)?;
                 let verifier =
-                    NodeVerifier::of_members(provider.clone(), own.roots.clone(), members);
+                    NodeVerifier::new(provider.clone(), own.roots.clone(), Some(members));
                 own.check(&verifier, members)?;
                 ends = own.ends(UnixTime::now().as_secs());
                 (Identity::Provided(Arc::new(own.certified)), verifier, own.roots)
@@ -93,7 +92,6 @@ impl Tls {
             node_verifier,
             ends,
             identity,
-            refuses_plain: options.refuses_plain(),
             has_secret: matches!(options.files, TlsFiles::Secret(_)),
         };
         tls.set_shard_hosts(options, &[]);
@@ -115,21 +113,10 @@ impl Tls {
             .set_shard_hosts(members.iter().flat_map(names_of).chain(named).collect());
     }
 
-    /// Whether clients that do not use TLS are refused.
-    #[must_use]
-    pub const fn refuses_plain(&self) -> bool {
-        self.refuses_plain
-    }
-
     /// Checks whether a client that presented this chain would still be accepted. An empty chain passes.
     pub(super) fn check_client(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let Some((own, intermediates)) = chain.split_first() else { return Ok(()) };
         self.client_verifier.verify_client_cert(own, intermediates, UnixTime::now()).map(drop)
-    }
-
-    /// Returns the configuration for a node that connects to this one.
-    pub(super) fn for_node(&self) -> Arc<ServerConfig> {
-        self.nodes.clone()
     }
 
     /// Returns the configuration for a client that has reached this node by `name`.

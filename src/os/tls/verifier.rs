@@ -59,27 +59,15 @@ pub(super) struct NodeVerifier {
 }
 
 impl NodeVerifier {
-    /// Creates a verifier for authorities that belong to this cluster alone, so host names are not checked.
-    pub(super) const fn of_cluster(
+    /// Creates a verifier. With `members`, a certificate must name the host of one of them, because the authorities
+    /// also sign for others. Without, host names are not checked.
+    pub(super) fn new(
         provider: Arc<CryptoProvider>,
         authorities: RootCertStore,
+        members: Option<&Members>,
     ) -> Self {
-        Self { provider, authorities, hosts: None, shard_hosts: Mutex::new(Vec::new()) }
-    }
-
-    /// Creates a verifier for authorities that also sign for others, so a certificate must name a member's host.
-    pub(super) fn of_members(
-        provider: Arc<CryptoProvider>,
-        authorities: RootCertStore,
-        members: &Members,
-    ) -> Self {
-        let hosts = members.addresses().flat_map(names_of).collect();
-        Self {
-            provider,
-            authorities,
-            hosts: Some(Mutex::new(hosts)),
-            shard_hosts: Mutex::default(),
-        }
+        let hosts = members.map(|members| members.addresses().flat_map(names_of).collect());
+        Self { provider, authorities, hosts: hosts.map(Mutex::new), shard_hosts: Mutex::default() }
     }
 
     pub(super) fn set_members(&self, members: &Members) {

@@ -28,7 +28,7 @@ const REFUSED_BY_SHARD: &str = "it refuses this node's certificate; it needs the
 impl Sockets {
     /// Reads from an accepted link for the first time.
     pub(super) fn read_first(&mut self, link: LinkId) -> Read<'_> {
-        let only_tls = self.encryption.as_ref().is_some_and(|all| all.tls.refuses_plain());
+        let only_tls = self.encryption.as_ref().is_some_and(|all| all.options.refuses_plain());
         match self.first_byte(link) {
             None => return self.read_plain(link),
             Some(TLS_BYTE) => return self.begin_tls(link),

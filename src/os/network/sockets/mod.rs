@@ -212,21 +212,12 @@ impl Sockets {
         if self.dial_next(peer) { LinkEvent::None } else { LinkEvent::DialFailed(peer) }
     }
 
-    /// The number of links with something unread.
-    pub(crate) fn ready_len(&self) -> usize {
-        self.ready.len()
-    }
-
-    /// Returns the ready link at index `at`. The order does not change until [`Sockets::update_ready`].
-    pub(crate) fn ready(&self, at: usize) -> LinkId {
-        self.ready[at]
-    }
-
     /// Moves the ready links before index `at` to the end.
     pub(crate) fn begin_ready_at(&mut self, at: usize) {
         self.ready.rotate_left(at);
     }
 
+    /// The links with something unread. Their order does not change until [`Sockets::update_ready`].
     pub(crate) fn all_ready(&self) -> &[LinkId] {
         &self.ready
     }

@@ -45,7 +45,7 @@ impl Fixture {
                     return change;
                 }
             }
-            if self.sockets.ready_len() > 0 {
+            if !self.sockets.all_ready().is_empty() {
                 return LinkEvent::None;
             }
         }
@@ -75,7 +75,7 @@ fn bytes_then_the_end_then_never_again() {
     let mut read = Vec::new();
     loop {
         assert_eq!(fixture.wait(), LinkEvent::None);
-        assert_eq!(fixture.sockets.ready(0), link);
+        assert_eq!(fixture.sockets.all_ready()[0], link);
         let end = match fixture.sockets.read(link) {
             Read::Bytes(bytes) => {
                 read.extend_from_slice(bytes);
@@ -90,7 +90,7 @@ fn bytes_then_the_end_then_never_again() {
         }
     }
     assert_eq!(read, b"pong");
-    assert_eq!(fixture.sockets.ready_len(), 0);
+    assert_eq!(fixture.sockets.all_ready().len(), 0);
     assert_eq!(fixture.sockets.send(link, b"late"), 4, "a half-closed link still takes bytes");
 }
 
