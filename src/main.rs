@@ -14,7 +14,7 @@
 //!   system  -> handle_measured, set_settings (reactor only) --+     |
 //!                                                                   v
 //!   finish_turn:  1. end_inputs                -> evictions; answers and frames into their links
-//!                 2. poll_append, poll_image   -> log and checkpoint
+//!                 2. poll_append, _checkpoint  -> log and checkpoint
 //!                    poll_log_read             -> entries from the disk, for a follower that is far behind
 //!                 3. output, consume           -> sockets; replies that show what is not durable wait
 //!                 4. poll_action               -> dial, close
@@ -96,7 +96,7 @@
 //! | assignment | the list of shards, and which of them should own each slot |
 //! | origin, serving node | a node that relays its clients' requests to a shard; the member that executes them |
 //! | catalog | the users and settings that all shards share, as the first shard has logged them |
-//! | data loss | the state of a member that is recovering: it may have lost what it acknowledged, so its answers don't count |
+//! | data loss | of a recovering member: it may have lost what it acknowledged, so its answers don't count |
 //! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests, repair and shards |
 //! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
 //! | old table, ballot | database 0 as a release before Raft has left it; what that release had for a term |

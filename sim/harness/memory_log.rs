@@ -223,7 +223,7 @@ impl Storage for MemoryLog {
         !self.saving
     }
 
-    fn write_snapshot(&mut self, part: CheckpointPart<'_>) {
+    fn write_checkpoint(&mut self, part: CheckpointPart<'_>) {
         match part {
             CheckpointPart::Begin { .. } => {
                 self.image = Checkpoint { entries: Vec::new(), replaces: self.segment }

@@ -33,8 +33,13 @@ const LONG_FROM: u64 = 5000;
 /// its deletion (one seed in 8000), so a unit test covers it.
 const RARE_HOOKS: [Hook; 1] = [Hook::BelowWatermarkRefused];
 /// Hooks that only membership changes reach.
-const CONFIGURATION_HOOKS: [Hook; 5] =
-    [Hook::MapAdopted, Hook::MapChosen, Hook::MapJoint, Hook::MapProposed, Hook::MapRescued];
+const CONFIGURATION_HOOKS: [Hook; 5] = [
+    Hook::ConfigurationAdopted,
+    Hook::ConfigurationChosen,
+    Hook::ConfigurationJoint,
+    Hook::ConfigurationProposed,
+    Hook::ConfigurationRescued,
+];
 /// A batch of cases with membership changes must reach all `CONFIGURATION_HOOKS` if it has at least this many seeds.
 const CONFIGURATIONS_FROM: u64 = 300;
 /// A batch of cases with shards must have every class of faults that its cases enable, and every event in

@@ -77,7 +77,7 @@ pub trait Storage {
 
     /// Writes a part of a checkpoint. After the last part, the driver calls [`Node::handle_saved`] or
     /// [`Node::handle_not_saved`].
-    fn write_snapshot(&mut self, part: CheckpointPart<'_>);
+    fn write_checkpoint(&mut self, part: CheckpointPart<'_>);
 
     /// Begins to read a part of the log, and returns whether [`Node::handle_log_read`] will follow. With a disk that
     /// can't do that, followers that are far behind get a snapshot.
@@ -139,7 +139,7 @@ where
         }
     }
     if let Some(part) = node.poll_checkpoint(storage.has_checkpoint_room()) {
-        storage.write_snapshot(part);
+        storage.write_checkpoint(part);
     }
     if node.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
         node.handle_log_read(Ok(log::Chunk::default()));

@@ -85,7 +85,7 @@ impl Follower {
             index = index.next();
             if let Payload::Name { member, incarnation } = entry.payload
                 && member == local.me
-                && (incarnation == local.incarnation || planted(Mutant::AnyNameUnmarks))
+                && (incarnation == local.incarnation || planted(Mutant::AnyNameEndsRecovery))
             {
                 self.recovery_entry.get_or_insert(index);
             }
@@ -153,7 +153,7 @@ impl Follower {
 /// recovery (L10).
 pub(crate) fn has_recovered(local: &Local, recovery_entry: Index) -> bool {
     recovery_entry <= local.log.durable()
-        && (recovery_entry <= local.log.commit() || planted(Mutant::UnmarksUncommitted))
+        && (recovery_entry <= local.log.commit() || planted(Mutant::RecoversUncommitted))
 }
 
 /// Ends this member's recovery. It may have voted in this term and forgotten it, so it votes only from the next term

@@ -152,7 +152,7 @@ impl Leader {
         configuration: &Configuration,
     ) -> Result<Index, Refused> {
         let next = Voters::of(Arc::new(configuration.clone()));
-        let is_safe = local.voters.may_precede(&next) || planted(Mutant::SkipsJointMap);
+        let is_safe = local.voters.may_precede(&next) || planted(Mutant::SkipsJointConsensus);
         if configuration.epoch != local.voters.configuration().epoch + 1 || !is_safe {
             return Err(Refused::NotNext);
         }

@@ -25,7 +25,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(crate) fn add(&mut self, member: NodeId, data_loss: DataLoss) {
-        let counts = data_loss == DataLoss::None || planted(Mutant::MarkedCounts);
+        let counts = data_loss == DataLoss::None || planted(Mutant::RecoveringCounts);
         if counts { &mut self.intact } else { &mut self.recovering }.add(member);
     }
 

@@ -60,7 +60,7 @@ impl Storage for NoDisk {
         false
     }
 
-    fn write_snapshot(&mut self, _part: CheckpointPart<'_>) {}
+    fn write_checkpoint(&mut self, _part: CheckpointPart<'_>) {}
 
     fn set_recovered(&mut self) {}
 }

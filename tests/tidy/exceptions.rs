@@ -14,17 +14,13 @@ pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("src/data: Requests", 4),
     ("src/data: Store", 4),
     ("src/data: Tx", 6),
-    ("src/node: Exchange", 4),
     ("src/node: Node", 15),
-    ("src/node: Peers", 5),
     ("src/node: Shards", 6),
-    ("src/node: View", 8),
     ("src/raft: Raft", 5),
 ];
 
 /// Crates whose top-level modules import each other, with the number of modules in such cycles.
-pub(super) const FOLDER_CYCLES: &[(&str, usize)] =
-    &[("sim/src", 6), ("src/data", 5), ("src/node", 8)];
+pub(super) const FOLDER_CYCLES: &[(&str, usize)] = &[("sim/src", 6), ("src/data", 5)];
 
 /// Top-level modules whose files import each other, with the number of files in such cycles. A cycle that spans
 /// several is listed under its crate.

@@ -46,7 +46,7 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "committed",
     ),
     (
-        Mutant::SkipsJointMap,
+        Mutant::SkipsJointConsensus,
         "3/5 stand:0 only:034 members:034 only:12 stand:1",
         "lacks a committed",
     ),
@@ -61,7 +61,7 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "a read misses",
     ),
     (
-        Mutant::MarkedCounts,
+        Mutant::RecoveringCounts,
         "3/3 stand:0 only:01 write:0 only:12 wipe:1 crash:1 stand:2",
         "lacks a committed",
     ),
@@ -71,12 +71,12 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "a read misses",
     ),
     (
-        Mutant::AnyNameUnmarks,
+        Mutant::AnyNameEndsRecovery,
         "3/4 only:012 stand:0 wipe:1 beat:0 only:12 stand:2 write:2 only:01 wipe:1 beat:0",
         "was replaced",
     ),
     (
-        Mutant::UnmarksUncommitted,
+        Mutant::RecoversUncommitted,
         "3/3 stand:0 only:12 stand:2 write:2 only:01 wipe:1 beat:0",
         "was replaced",
     ),
@@ -208,7 +208,7 @@ const SEARCHES: &[(Setup<'_>, Mutant)] = &[
             events: &[(1, Event::Wipe(DataLoss::Lost)), (2, Event::Stand)],
             slow: &[],
         },
-        Mutant::MarkedCounts,
+        Mutant::RecoveringCounts,
     ),
     (
         Setup {

@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn other_wrong_claims_are_found() {
-        let claim = Claim { db: 2, key: b"k".to_vec(), version: 26, says: Says::Observed };
+        let claim = Claim { db: 2, key: b"k".to_vec(), version: 26, says: Says::Replied };
         assert_eq!(check_shown_to_client(1, &claim, false), Ok(()));
         assert!(
             check_shown_to_client(1, &claim, true)

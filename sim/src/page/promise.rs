@@ -89,7 +89,7 @@ mod tests {
             include_str!("../oracle/atomic_batch.rs"),
             include_str!("../oracle/wait.rs"),
             include_str!("../oracle/backup.rs"),
-            include_str!("../oracle/maps.rs"),
+            include_str!("../oracle/configurations.rs"),
             include_str!("../oracle/raft_log.rs"),
             include_str!("../oracle/serial.rs"),
         ];

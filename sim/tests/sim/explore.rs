@@ -64,7 +64,7 @@ mod planted {
         (Mutant::AcksMemory, "slow disks"),
         (Mutant::CountsOwnMemory, "slow disks"),
         (Mutant::FollowsDeposedLeader, "old leader returns"),
-        (Mutant::MarkedCounts, "leader loses data"),
+        (Mutant::RecoveringCounts, "leader loses data"),
         (Mutant::ReadIndexBeforeCommit, "takeover"),
         (Mutant::VotesForAnyLog, "takeover"),
     ];

@@ -64,15 +64,15 @@ named! {
         /// A write is in doubt.
         InDoubt => "in_doubt",
         /// A node adopts a configuration.
-        MapAdopted => "map_adopted",
+        ConfigurationAdopted => "map_adopted",
         /// A node finds that a configuration is committed.
-        MapChosen => "map_chosen",
+        ConfigurationChosen => "map_chosen",
         /// A node adopts a joint configuration.
-        MapJoint => "map_joint",
+        ConfigurationJoint => "map_joint",
         /// A leader appends a configuration.
-        MapProposed => "map_proposed",
+        ConfigurationProposed => "map_proposed",
         /// A node adopts the configuration of a rescue.
-        MapRescued => "map_rescued",
+        ConfigurationRescued => "map_rescued",
         /// A link was refused because it did not authenticate as a member.
         MemberRefused => "member_refused",
         /// A request found no leader in time.

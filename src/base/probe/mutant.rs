@@ -26,7 +26,7 @@ named! {
         /// Undo leaves the edits of a large collection in place.
         EditNotUndone => "edit_not_undone",
         /// A checkpoint or snapshot contains edits of a large collection that were made after it was taken.
-        ImageSeesEdits => "image_sees_edits",
+        SnapshotSeesEdits => "image_sees_edits",
         /// A node that has lost its leader tells a blocked client that nothing was popped for it.
         WaitEndedAlone => "wait_ended_alone",
         /// The client that blocked last is served first.
@@ -117,19 +117,19 @@ named! {
         /// A follower commits entries that it has not compared with the leader's.
         CommitsUnmatched => "commits_unmatched",
         /// The voters change without joint consensus.
-        SkipsJointMap => "skips_joint_map",
+        SkipsJointConsensus => "skips_joint_map",
         /// L5: a leader gives a read index before it has committed in its term.
         ReadIndexBeforeCommit => "read_index_before_commit",
         /// L5: a leader gives a read index without confirming its leadership.
         ReadIndexUnconfirmed => "read_index_unconfirmed",
         /// L10: the answers of a recovering member count for quorums.
-        MarkedCounts => "marked_counts",
+        RecoveringCounts => "marked_counts",
         /// L10: a leader accepts a late acknowledgement from an earlier incarnation.
         OldAcksCount => "old_acks_count",
         /// L10: the `Name` entry of an earlier incarnation ends a member's recovery.
-        AnyNameUnmarks => "any_name_unmarks",
+        AnyNameEndsRecovery => "any_name_unmarks",
         /// L10: a member's recovery ends before its `Name` entry is committed.
-        UnmarksUncommitted => "unmarks_uncommitted",
+        RecoversUncommitted => "unmarks_uncommitted",
         /// L11: two voters have no quorum while one of them is recovering.
         PairNeedsBoth => "pair_needs_both",
         /// L12: a disaster recovery start may choose any log, not only the most up-to-date one.

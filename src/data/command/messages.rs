@@ -108,9 +108,6 @@ impl Spec {
     }
 }
 
-/// The parser of the commands that go through the Raft log. Only a transaction in database 1 or 2 calls it, so it
-/// always fails.
-
 const fn checked(topic: Topic, name: &[u8]) -> Result<&[u8], CommandError<'_>> {
     match topic {
         Topic::Pattern if name.len() > PATTERN_SIZE_MAX => Err(Fixed(LONG_PATTERN)),

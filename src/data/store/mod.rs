@@ -214,18 +214,13 @@ impl Store {
     }
 
     /// Prefetches the records of the first [`PREFETCH_MAX`] keys into the CPU cache. A lookup waits for memory three
-    /// times: for the slot, the bucket and the record. Here all keys take each of those steps together. `also` is
-    /// called with each hashed key, so that the caller can keep it or prefetch something else for its slot.
-    pub fn prefetch<'k>(
-        &self,
-        keys: impl Iterator<Item = (Db, &'k [u8])>,
-        mut also: impl FnMut(Key<'k>),
-    ) {
+    /// times: for the slot, the bucket and the record. Here all keys take each of those steps together.
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (Db, &'k [u8])>) {
         let mut places = SmallVec::<[_; PREFETCH_MAX]>::new();
         for (db, key) in keys.take(PREFETCH_MAX) {
             let (Database { slots, arena, .. }, key) = (self.database(db), self.key(key));
             prefetch_index(slots, key.slot.index());
-            also(key);
+
             places.push((&slots[key.slot.index()].table, key.hash, arena));
         }
         places.iter().for_each(|(table, hash, _)| table.prefetch(*hash));
@@ -246,7 +241,7 @@ impl Store {
         let mut ahead = keys.clone().map_while(move |key| Some((db, key?)));
         keys.enumerate().map(move |(at, key)| {
             if at % PREFETCH_MAX == 0 {
-                self.prefetch(&mut ahead, |_| {});
+                self.prefetch(&mut ahead);
             }
             key
         })

@@ -7,6 +7,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
+//! | `executor` | running a command on database 1 or 2 |
 //! | `requests` | a batch of one client's requests, as they are queued and forwarded |
 //! | `replies` | the replies to such a batch |
 //! | `excerpt` | the part of a long reply that is written in slices |
@@ -21,6 +22,7 @@
 mod access;
 mod due;
 mod excerpt;
+mod executor;
 mod judge;
 mod listing;
 mod replies;
@@ -31,12 +33,11 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{
-    Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Performed, RecordExecutor, Records, Rights, Tx,
-};
+pub use access::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Performed, Records, Rights, Tx};
 pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
+pub use executor::RecordExecutor;
 pub use listing::Listing;
 pub use replies::{Apart, Replies};
 pub use requests::{Context, Extent, Requests, Watched};

@@ -7,7 +7,7 @@
 //!
 //! A removed value may be a write that no other member ever had, so it is [saved](super::unmerged).
 
-use super::GarbageCollector;
+use super::state::GarbageCollector;
 use crate::{Quorum, Replica, Requester, replica::horizon::Step, stream::repair::Dead};
 use base::{
     probe::{Hook, Mutant, planted, reached},

@@ -7,8 +7,6 @@
 //!
 //! This file handles the peers' frames that concern garbage collection, which include those of repair passes.
 
-use std::hash::{Hash, Hasher};
-
 use crate::{
     PeerError, Quorum, Refused, Replica, Requester, Route,
     replica::{horizon::Round, is_possible, watermark::Watermark},
@@ -20,37 +18,17 @@ use base::{
     time::{Instant, Now},
 };
 use net::wire::{self, Frame};
-use rounds::Attempt;
-use sweep::Sweeper;
-use unmerged::Unmerged;
+
+pub use state::GarbageCollector;
 
 mod catch_up;
 mod rounds;
+mod state;
 mod sweep;
 mod unmerged;
 
-#[derive(Clone, Debug, Default)]
-pub struct GarbageCollector {
-    pub sweeper: Sweeper,
-    unmerged: Unmerged,
-    /// This node's part in a round that raises the horizon.
-    attempt: Option<Attempt>,
-    /// Whether a repair pass has started towards each connected peer since this node's links last changed. Those passes
-    /// and the streams carry everything that this node must send for a round.
-    has_started_passes: bool,
-    /// The earliest time at which this node may start a round.
-    next_round_at: Instant,
-    /// When to continue a round, or catching up.
-    due_at: Option<Instant>,
-}
-
-/// Nothing is hashed, because the exhaustive search (`sim/explore`) has no tombstones.
-impl Hash for GarbageCollector {
-    fn hash<H: Hasher>(&self, _state: &mut H) {}
-}
-
 impl GarbageCollector {
-    /// Returns when [`GarbageCollector::run`] or [`Sweeper::look_for_expired`] is due.
+    /// Returns when [`GarbageCollector::run`] or [`sweep::Sweeper::look_for_expired`] is due.
     pub fn next_timer(&self) -> Option<Instant> {
         self.due_at.into_iter().chain(self.sweeper.next_timer()).min()
     }

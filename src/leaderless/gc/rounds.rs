@@ -9,7 +9,10 @@
 //! out. It does not wait for the coordinator, which may be gone. Instead it accepts the record, pauses database 1, and
 //! coordinates a higher round, which overrides either outcome.
 
-use super::{GarbageCollector, catch_up::maybe_resume_quorum};
+use super::{
+    catch_up::maybe_resume_quorum,
+    state::{Attempt, GarbageCollector},
+};
 use crate::{
     Quorum, Replica, Requester, Route,
     replica::horizon::{COVERED, Prepared, Round},
@@ -19,23 +22,9 @@ use base::{
     members::Votes,
     probe::{Hook, reached},
     record::NodeId,
-    time::{Instant, Now},
+    time::Now,
 };
 use net::wire::Frame;
-
-/// This node's part in a round, until it is prepared or has decided.
-#[derive(Clone, Debug)]
-pub(super) struct Attempt {
-    round: Round,
-    /// The end position of the stream to each peer when this node joined the round.
-    ends: Vec<(NodeId, u64)>,
-    /// The members that are waiting for the decision. On the coordinator these are all prepared members. On other
-    /// members it is the coordinator, once that has sent all its records.
-    ready: Votes,
-    /// When the coordinator last sent its request, if that is another member. A coordinator that gives up does not
-    /// announce it.
-    asked_at: Instant,
-}
 
 impl GarbageCollector {
     /// Continues a round or catching up, and starts a round if one is needed.

@@ -133,7 +133,7 @@ impl<T: Requester> Quorum<T> {
         for (numbers, shown) in tasks.chunks(PREFETCH_MAX).zip(shown.chunks(PREFETCH_MAX)) {
             let tasks = numbers.iter().filter_map(|number| self.tasks.get(*number));
             let keys = tasks.filter(|task| task.is_querying()).map(|task| (Db::QUORUM, task.key()));
-            replica.store.prefetch(keys, |_| {});
+            replica.store.prefetch(keys);
             for (number, shown) in numbers.iter().zip(shown) {
                 self.on_report(now, replica, from, *number, *shown);
             }

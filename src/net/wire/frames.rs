@@ -58,7 +58,9 @@ frames! {
             cluster: u64, member: NodeId, incarnation: u64, origin_id: u64, forwarder: NodeId, origin: u64, number: u64
         },
         /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
-        59 Joined { from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, configuration: &'a [u8] as Rest },
+        59 Joined {
+            from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, configuration: &'a [u8] as Rest
+        },
     }
 
     /// The dialer's stream. `pos` is the byte position in the stream at which the frame starts.

@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use super::copies::Copies;
+use crate::peers::Peers;
 use crate::{
     LinkId,
     connections::{Connections, state::Caller},
     wire::{FRAME_SIZE_MAX, Frame},
 };
 use base::{
+    members::Members,
     members::Votes,
     record::NodeId,
     time::{Instant, Millis},
@@ -42,15 +43,14 @@ struct PendingList {
 
 impl ClientLists {
     /// Asks the connected members for their named clients. `lines` holds the lines of this node's clients.
-    pub(crate) fn begin(&mut self, caller: Caller, lines: String, copies: &mut Copies<'_>) {
+    pub(crate) fn begin(&mut self, now: Instant, caller: Caller, lines: String, peers: &mut Peers) {
         self.last_id += 1;
         let (id, mut missing) = (self.last_id, Votes::default());
-        for peer in copies.peers.iter_mut().filter(|peer| peer.links.is_live()) {
+        for peer in peers.iter_mut().filter(|peer| peer.links.is_live()) {
             peer.ask(&Frame::ListClients { id });
             missing.add(peer.id);
         }
-        self.open
-            .insert(id, PendingList { caller, until: copies.now.mono + TIMEOUT, missing, lines });
+        self.open.insert(id, PendingList { caller, until: now + TIMEOUT, missing, lines });
     }
 
     pub(crate) fn on_answer(&mut self, from: NodeId, id: u64, lines: &[u8]) {
@@ -62,12 +62,12 @@ impl ClientLists {
 
     /// Replies to requests that are complete or have timed out.
     #[inline]
-    pub(crate) fn run(&mut self, copies: &Copies<'_>, table: &mut Connections) {
+    pub(crate) fn run(&mut self, now: Instant, is_stopping: bool, table: &mut Connections) {
         if self.open.is_empty() {
             return;
         }
         let is_over = |_: &u64, open: &mut PendingList| {
-            open.missing.count() == 0 || open.until <= copies.now.mono || copies.stops
+            open.missing.count() == 0 || open.until <= now || is_stopping
         };
         for (_, PendingList { caller, lines, .. }) in self.open.extract_if(.., is_over) {
             table.reply(caller, |reply| reply.lines(&lines));
@@ -89,13 +89,13 @@ impl ClientLists {
 }
 
 /// Answers a member with the lines of this node's named clients.
-pub(super) fn answer((to, id): (NodeId, u64), own: &str, copies: &mut Copies<'_>) {
-    let (me, mut lines) = (copies.members.me(), String::new());
+pub(crate) fn answer(to: NodeId, id: u64, own: &str, members: &Members, peers: &mut Peers) {
+    let (me, mut lines) = (members.me(), String::new());
     for (number, rest) in own.lines().filter_map(|line| line.strip_prefix("id=")?.split_once(' ')) {
         let number = number.parse().unwrap_or(0) + IDS_PER_MEMBER * (u64::from(me.0) + 1);
         let before = lines.len();
         // Writing to a string can't fail.
-        let _ = writeln!(lines, "id={number} {rest} node={}", copies.members.name(me));
+        let _ = writeln!(lines, "id={number} {rest} node={}", members.name(me));
         if lines.len() > LINES_SIZE_MAX {
             lines.truncate(before);
             tracing::warn!(
@@ -105,5 +105,5 @@ pub(super) fn answer((to, id): (NodeId, u64), own: &str, copies: &mut Copies<'_>
         }
     }
     let answer = Frame::Clients { id, lines: lines.as_bytes() };
-    copies.peers.get_mut(to).into_iter().for_each(|peer| peer.say(&answer));
+    peers.get_mut(to).into_iter().for_each(|peer| peer.say(&answer));
 }

@@ -91,7 +91,7 @@ impl FanOuts {
 /// write has failed, the error is INDOUBT, because NOREPLICAS promises that nothing was written.
 pub(crate) fn combined_error(errors: &[String], count: usize, writes: bool) -> Option<String> {
     let in_doubt = errors.iter().find(|error| error.starts_with("INDOUBT"));
-    let error = in_doubt.or(errors.first())?;
+    let error = in_doubt.or_else(|| errors.first())?;
     if in_doubt.is_some() || !writes || errors.len() == count {
         return Some(error.clone());
     }

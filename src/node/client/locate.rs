@@ -3,13 +3,14 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use super::copies::Copies;
+use crate::peers::Peers;
 use crate::{
     LinkId,
     connections::{Connections, state::Caller},
     wire::{Frame, SILENT, TOMBSTONE},
 };
 use base::{
+    members::Members,
     record::{Db, NodeId, Version},
     time::{Instant, Millis},
 };
@@ -46,23 +47,24 @@ pub(crate) struct Holding {
 }
 
 impl Locates {
+    /// Asks the peers which version of a key they hold. `own` is this node's answer, which may be sent when the batch
+    /// `wait` is durable.
     pub(crate) fn begin(
         &mut self,
+        now: Instant,
         caller: Caller,
-        (db, strong_db): (Db, StrongDb),
-        key: &[u8],
-        copies: &mut Copies<'_>,
+        ((db, strong_db), key): ((Db, StrongDb), &[u8]),
+        own: (NodeId, Holding),
+        wait: Option<Batch>,
+        peers: &mut Peers,
     ) {
-        let own = Holding::own(copies.replica, copies.votes, (db, strong_db), key);
         self.last_id += 1;
         let (id, mut missing) = (self.last_id, 0);
-        for peer in copies.peers.iter_mut().filter(|peer| peer.links.is_live()) {
+        for peer in peers.iter_mut().filter(|peer| peer.links.is_live()) {
             peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
             missing += 1;
         }
-        let wait = copies.replica.group_commit.wait_for_key(db, key);
-        let (until, held) =
-            (copies.now.mono + TIMEOUT, BTreeMap::from([(copies.members.me(), own)]));
+        let (until, held) = (now + TIMEOUT, BTreeMap::from([own]));
         self.open.insert(id, Locate { caller, db, until, wait, missing, held });
     }
 
@@ -76,16 +78,24 @@ impl Locates {
 
     /// Replies to requests that are complete or have timed out.
     #[inline]
-    pub(crate) fn run(&mut self, copies: &Copies<'_>, table: &mut Connections) {
+    pub(crate) fn run(
+        &mut self,
+        now: Instant,
+        is_stopping: bool,
+        replica: &Replica,
+        members: &Members,
+        leader: Option<NodeId>,
+        table: &mut Connections,
+    ) {
         if self.open.is_empty() {
             return;
         }
         let over = self.open.extract_if(.., |_, locate| {
-            copies.is_durable(locate.wait)
-                && (locate.missing == 0 || locate.until <= copies.now.mono || copies.stops)
+            locate.wait.is_none_or(|batch| replica.group_commit.is_durable(batch))
+                && (locate.missing == 0 || locate.until <= now || is_stopping)
         });
         for (_, locate) in over {
-            table.reply(locate.caller, |writer| writer.lines(&locate.show(copies)));
+            table.reply(locate.caller, |writer| writer.lines(&locate.show(members, leader)));
         }
     }
 
@@ -126,11 +136,11 @@ impl Holding {
 }
 
 impl Locate {
-    fn show(&self, copies: &Copies<'_>) -> String {
+    fn show(&self, members: &Members, leader: Option<NodeId>) -> String {
         let mut text = String::new();
-        for member in copies.members.ids() {
-            let name = copies.members.name(member);
-            let leads = self.db == Db::STRONG && copies.strong.raft().leader() == Some(member);
+        for member in members.ids() {
+            let name = members.name(member);
+            let leads = self.db == Db::STRONG && leader == Some(member);
             let leads = if leads { ", leads" } else { "" };
             let holding = self.held.get(&member).copied();
             let what = holding

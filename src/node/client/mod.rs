@@ -24,7 +24,6 @@ use base::{
     members::Members,
     probe::{Hook, Mutant, planted, reached},
     proto::Workspace,
-    record::NodeId,
     time::{Earliest, Now},
 };
 use data::{
@@ -36,9 +35,7 @@ use log::Batch;
 
 pub(crate) mod background;
 
-mod client_lists;
-
-mod copies;
+pub(crate) mod client_lists;
 
 pub(crate) mod fan_out;
 
@@ -54,7 +51,7 @@ mod unblock;
 pub(crate) mod wait;
 
 pub(crate) use crate::conn::Input;
-pub(crate) use {copies::Copies, locate::Holding};
+pub(crate) use locate::Holding;
 
 /// Figures about the connections of clients.
 #[derive(Clone, Copy, Debug)]
@@ -185,31 +182,22 @@ impl Clients {
         false
     }
 
-    /// Answers a member that asks for this node's named clients.
-    pub(crate) fn send_client_list(
-        &self,
-        asker: (NodeId, u64),
-        monitors: &Monitors,
-        copies: &mut Copies<'_>,
-    ) {
-        let lines = self.lines(None, (monitors, copies), |_, client| !client.name().is_empty());
-        client_lists::answer(asker, &lines, copies);
-    }
-
     /// Returns the CLIENT LIST lines of the wanted connections. `asker` is the requesting client, if it is on this
     /// node.
     pub(crate) fn lines(
         &self,
+        now: Now,
         asker: Option<LinkId>,
-        (monitors, copies): (&Monitors, &Copies<'_>),
+        monitors: &Monitors,
+        strong: &::strong::Engine,
         wanted: impl Fn(LinkId, &Connection) -> bool,
     ) -> String {
         let state = |at| match at {
             _ if monitors.is_monitor(at) => list::State::Monitor,
-            _ if copies.strong.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
+            _ if strong.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
             _ => list::State::Usual,
         };
-        list::lines((copies.now, asker), &self.table, state, wanted)
+        list::lines((now, asker), &self.table, state, wanted)
     }
 
     pub(crate) fn on_rewritten(&mut self, outcome: &Result<(), String>) {

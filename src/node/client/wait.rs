@@ -13,7 +13,6 @@
 //!
 //! For a write that another shard has run, this node knows only that a majority of that shard holds it.
 
-use super::copies::Copies;
 use crate::{
     LinkId,
     connections::{
@@ -22,6 +21,7 @@ use crate::{
     },
 };
 use base::{
+    members::{Members, Votes},
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
@@ -32,9 +32,6 @@ use leaderless::{Replica, Stream};
 use log::Batch;
 use raft::{Index, Question};
 use strong::{Engine, Replication};
-
-const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
-    before they are on disk; start the nodes with --fsync always";
 
 /// WAIT requests in progress. Each counts among its connection's open requests.
 #[derive(Clone, Debug, Default, Hash)]
@@ -100,8 +97,26 @@ enum LocalCondition {
     Batch(Option<Batch>),
 }
 
+/// The state of the node that decides when a wait ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Status {
+    pub(crate) now: Instant,
+    /// Number of members in a majority.
+    pub(crate) quorum: usize,
+    /// The peers to which this node has a live link.
+    pub(crate) in_reach: Votes,
+    /// Whether every batch of the log is synced, rather than only on demand.
+    pub(crate) is_synced: bool,
+    /// Whether the node is stopping, in which case nothing waits for other members.
+    pub(crate) is_stopping: bool,
+}
+
+fn is_durable(replica: &Replica, batch: Option<Batch>) -> bool {
+    batch.is_none_or(|batch| replica.group_commit.is_durable(batch))
+}
+
 impl LocalWait {
-    fn new(needed: bool, wrote: Wrote, Copies { members, strong, .. }: &mut Copies<'_>) -> Self {
+    fn new(needed: bool, wrote: Wrote, members: &Members, strong: &mut Engine) -> Self {
         let holds = if wrote.is_relayed {
             LocalCondition::Perhaps
         } else if members.quorum() == members.len() || !(wrote.majority || wrote.strong) {
@@ -156,27 +171,33 @@ fn stream_ends(replica: &Replica) -> Vec<StreamEnd> {
 
 impl Waiting {
     /// Replies if the request is complete or has timed out, and returns whether it has replied.
-    fn maybe_reply(&mut self, copies: &mut Copies<'_>, table: &mut Connections) -> bool {
+    fn maybe_reply(
+        &mut self,
+        status: Status,
+        replica: &mut Replica,
+        strong: &Engine,
+        table: &mut Connections,
+    ) -> bool {
         if let Some(local) = &mut self.local {
-            local.advance(copies.strong, &mut copies.replica.group_commit, !copies.synced);
+            local.advance(strong, &mut replica.group_commit, !status.is_synced);
         }
-        let (count, can_grow) = self.count(copies.replica, copies.strong, copies.members.quorum());
-        let late = self.until.is_some_and(|until| until <= copies.now.mono);
+        let (count, can_grow) = self.count(replica, strong, status.quorum);
+        let late = self.until.is_some_and(|until| until <= status.now);
         let enough = count >= self.replicas || !can_grow;
         let is_here = |local: LocalWait| match local.holds {
-            LocalCondition::Batch(batch) => copies.is_durable(batch),
+            LocalCondition::Batch(batch) => is_durable(replica, batch),
             _ => false,
         };
         let waits = self.local.is_some_and(|local| {
             local.needed && local.holds != LocalCondition::Perhaps && !is_here(local)
         });
-        let ends = (enough && !waits) || late || copies.stops;
+        let ends = (enough && !waits) || late || status.is_stopping;
         if ends {
             table.reply(self.caller, |writer| {
                 let Some(local) = self.local else { return writer.integer(count as i64) };
                 writer.array(2);
                 writer.integer(i64::from(is_here(local)));
-                writer.integer(if copies.synced { count as i64 } else { 0 });
+                writer.integer(if status.is_synced { count as i64 } else { 0 });
             });
         }
         ends
@@ -220,26 +241,24 @@ impl Waiting {
 }
 
 impl Waits {
-    /// Starts a WAIT or WAITAOF. With `--fsync everysec` an acknowledged write need not be on any disk. So for WAITAOF
-    /// this node syncs its log, and other nodes can't be counted.
+    /// Starts a WAIT or WAITAOF.
     pub(crate) fn begin(
         &mut self,
+        now: Instant,
         caller: Caller,
         Wanted { wrote, local, replicas, timeout }: Wanted,
-        copies: &mut Copies<'_>,
-        table: &mut Connections,
+        members: &Members,
+        replica: &Replica,
+        strong: &mut Engine,
     ) {
-        if local.is_some() && replicas > 0 && !copies.synced {
-            return table.reply(caller, |writer| writer.error(NOT_SYNCED));
-        }
-        let abroad = copies.strong.routed_replication(caller.0);
+        let abroad = strong.routed_replication(caller.0);
         let local = local.map(|needed| match abroad {
             Some(_) => LocalWait { needed, holds: LocalCondition::Perhaps },
-            None => LocalWait::new(needed, wrote, copies),
+            None => LocalWait::new(needed, wrote, members, strong),
         });
-        table.change(caller.0, |client| client.wrote.is_doubted = false);
-        let until = timeout.map(|timeout| copies.now.mono + timeout);
-        let (entry, stream_ends) = (copies.strong.acknowledged(), stream_ends(copies.replica));
+
+        let until = timeout.map(|timeout| now + timeout);
+        let (entry, stream_ends) = (strong.acknowledged(), stream_ends(replica));
         self.open.push(Waiting {
             caller,
             local,
@@ -250,32 +269,43 @@ impl Waits {
             abroad,
             stream_ends,
         });
-        self.run(copies, table);
     }
 
-    /// Answers once the connected peers have all writes so far, or after a heartbeat: a client may send its next
-    /// request to another node.
+    /// Answers once the connected peers have all writes so far, or at `until`: a client may send its next request to
+    /// another node.
     pub(crate) fn answer_when_replicated(
         &mut self,
         caller: Caller,
         answer: Answer<'static>,
-        copies: &Copies<'_>,
+        replica: &Replica,
+        until: Instant,
     ) {
-        let (batch, stream_ends) =
-            (copies.replica.group_commit.wait_for_all(), stream_ends(copies.replica));
-        let until = Some(copies.now.mono + copies.timing.heartbeat);
-        self.replicating.push(Replicating { caller, answer, batch, until, stream_ends });
+        let (batch, stream_ends) = (replica.group_commit.wait_for_all(), stream_ends(replica));
+
+        self.replicating.push(Replicating {
+            caller,
+            answer,
+            batch,
+            until: Some(until),
+            stream_ends,
+        });
     }
 
     /// Replies to requests that are complete or have timed out.
+    pub(crate) fn run(
+        &mut self,
+        status: Status,
+        replica: &mut Replica,
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
+        self.answer_replicated(status, replica, table);
+        self.open.retain_mut(|waiting| !waiting.maybe_reply(status, replica, strong, table));
+    }
+
     #[inline]
-    pub(crate) fn run(&mut self, copies: &mut Copies<'_>, table: &mut Connections) {
-        if !self.replicating.is_empty() {
-            self.answer_replicated(copies, table);
-        }
-        if !self.open.is_empty() {
-            self.open.retain_mut(|waiting| !waiting.maybe_reply(copies, table));
-        }
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.replicating.is_empty()
     }
 
     /// Marks all clients' writes to database 2 as doubtful. Called when this node is behind a horizon, because peers
@@ -306,17 +336,17 @@ impl Waits {
         self.replicating.retain(|waiting| waiting.caller.0 != link);
     }
 
-    fn answer_replicated(&mut self, copies: &Copies<'_>, table: &mut Connections) {
+    fn answer_replicated(&mut self, status: Status, replica: &Replica, table: &mut Connections) {
         let lacks = |awaited: &StreamEnd| {
-            let is_live = copies.peers.in_reach().contains(awaited.peer);
-            copies.replica.stream(awaited.peer).filter(|_| is_live).is_some_and(|stream| {
+            let is_live = status.in_reach.contains(awaited.peer);
+            replica.stream(awaited.peer).filter(|_| is_live).is_some_and(|stream| {
                 stream.generation() == awaited.generation && stream.outbox().acked() < awaited.end
             })
         };
         let over =
             self.replicating.extract_if(.., |Replicating { batch, until, stream_ends, .. }| {
-                until.take_if(|until| *until <= copies.now.mono || !stream_ends.iter().any(lacks));
-                until.is_none() && copies.is_durable(*batch)
+                until.take_if(|until| *until <= status.now || !stream_ends.iter().any(lacks));
+                until.is_none() && is_durable(replica, *batch)
             });
         for Replicating { caller, answer, .. } in over {
             table.reply(caller, |writer| answer.write(writer));

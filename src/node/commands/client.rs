@@ -112,9 +112,8 @@ pub(super) fn list<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
         (_, 2) => {
             // The full list includes the named clients of other nodes.
             let (own, caller) = (lines(call, |_, _| true), call.defer_alone(args));
-            let (clients, _, copies) = &mut call.node.copies(call.now);
-            clients.named.begin(caller, own, copies);
-            clients.named.run(copies, &mut clients.table);
+            call.node.clients.named.begin(call.now.mono, caller, own, &mut call.node.peers);
+            call.node.run_waiting_requests(call.now);
         }
         (b"type", 4) => {
             let kind = ClientType::parse(word(args, 3))?;
@@ -338,8 +337,14 @@ impl<'a> KillFilter<'a> {
 
 /// Returns the CLIENT LIST lines of the wanted connections to this node.
 fn lines(call: &mut Call<'_>, wanted: impl Fn(LinkId, &Connection) -> bool) -> String {
-    let (clients, monitors, copies) = &call.node.copies(call.now);
-    clients.lines(Some(call.link), (monitors, copies), wanted)
+    let node = &*call.node;
+    node.clients.lines(
+        call.now,
+        Some(call.link),
+        &node.monitoring.observer.monitors,
+        &node.strong,
+        wanted,
+    )
 }
 
 fn is_on<'a>(word: &[u8]) -> Result<bool, CommandError<'a>> {

@@ -71,8 +71,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     } else if events.is_some() {
         // The leader must have the new `notify-keyspace-events` before the client's next write.
         let caller = call.defer_alone(args);
-        let (clients, _, copies) = &mut call.node.copies(call.now);
-        clients.waits.answer_when_replicated(caller, Answer::Ok, copies);
+        call.node.answer_when_replicated(call.now, caller, Answer::Ok);
     } else if *call.node.clients.table.limits() != limits_before {
         // The client's next request waits for the end of the turn, so that it is parsed under the new limits.
         let caller = call.defer_alone(args);

@@ -15,7 +15,10 @@ use super::{
     call::{Call, Outcome, Reply},
     leaderless,
 };
-use crate::{Node, client::wait::Wanted, conn::Role, ports::directory::Mode};
+use crate::{
+    Node, client::Holding, client::wait::Wanted, conn::Role, connections::state::Caller,
+    ports::directory::Mode,
+};
 use base::{
     proto::{Args, integer},
     record::NodeId,
@@ -26,18 +29,15 @@ use data::command::{
     args::{checked_key, number, word},
 };
 
+const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
+    before they are on disk; start the nodes with --fsync always";
+
 pub(super) fn wait<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     // As in Redis, a negative number of replicas is satisfied at once.
     let replicas = u64::try_from(number(args, 1)?).unwrap_or(0);
     let timeout = timeout(call, word(args, 2))?;
     let (wrote, caller) = (call.client().wrote, call.defer(args));
-    let (clients, _, copies) = &mut call.node.copies(call.now);
-    clients.waits.begin(
-        caller,
-        Wanted { wrote, local: None, replicas, timeout },
-        copies,
-        &mut clients.table,
-    );
+    begin_wait(call, caller, Wanted { wrote, local: None, replicas, timeout });
     Ok(())
 }
 
@@ -50,24 +50,33 @@ pub(super) fn wait_aof<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
     };
     let replicas = u64::try_from(replicas)
         .map_err(|_| Fixed("ERR value is out of range, must be positive"))?;
+    // With `--fsync everysec` an acknowledged write need not be on any disk. This node can sync its own log, but it
+    // can't count other nodes.
+    if replicas > 0 && !call.node.settings().synced {
+        return Err(Fixed(NOT_SYNCED));
+    }
     let (wrote, caller) = (call.client().wrote, call.defer_alone(args));
-    let (clients, _, copies) = &mut call.node.copies(call.now);
-    clients.waits.begin(
-        caller,
-        Wanted { wrote, local, replicas, timeout },
-        copies,
-        &mut clients.table,
-    );
+    begin_wait(call, caller, Wanted { wrote, local, replicas, timeout });
     Ok(())
+}
+
+fn begin_wait(call: &mut Call<'_>, caller: Caller, wanted: Wanted) {
+    call.client().wrote.is_doubted = false;
+    let Node { clients, members, replica, strong, .. } = &mut *call.node;
+    clients.waits.begin(call.now.mono, caller, wanted, members, replica, strong);
+    call.node.run_waiting_requests(call.now);
 }
 
 pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let key = checked_key(word(args, 1))?;
     leaderless::check_served_here(call, key)?;
     let (db, caller) = (call.connection().selected(), call.defer(args));
-    let (clients, _, copies) = &mut call.node.copies(call.now);
-    clients.locates.begin(caller, db, key, copies);
-    clients.locates.run(copies, &mut clients.table);
+    let own =
+        (call.node.members.me(), Holding::own(&call.node.replica, call.node.votes(), db, key));
+    let Node { clients, replica, peers, .. } = &mut *call.node;
+    let wait = replica.group_commit.wait_for_key(db.0, key);
+    clients.locates.begin(call.now.mono, caller, (db, key), own, wait, peers);
+    call.node.run_waiting_requests(call.now);
     Ok(())
 }
 

@@ -210,6 +210,5 @@ fn answer_when_replicated(
         return answer.write(reply);
     }
     let caller = call.defer(args);
-    let (clients, _, copies) = &mut call.node.copies(call.now);
-    clients.waits.answer_when_replicated(caller, answer, copies);
+    call.node.answer_when_replicated(call.now, caller, answer);
 }

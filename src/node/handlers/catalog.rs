@@ -101,9 +101,8 @@ impl Node {
         }
         let Some(shards) = &mut self.shards else { return };
         for (caller, answer) in shards.run_catalog_changes(&mut catalog_writer!(self, now)) {
-            let (clients, _, copies) = &mut self.copies(now);
-            clients.accounts.changing.remove(&caller.0);
-            clients.waits.answer_when_replicated(caller, answer, copies);
+            self.clients.accounts.changing.remove(&caller.0);
+            self.answer_when_replicated(now, caller, answer);
         }
     }
 

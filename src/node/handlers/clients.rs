@@ -7,10 +7,10 @@ use crate::{
     accounts::{admission::HAS_SHARDS, default_user, is_local},
     admin::diagnosis,
     capacity,
-    client::{self, Clients, Copies, Holding, Input},
+    client::{self, Clients, Holding, Input, wait},
     commands::Call,
     conn::{Ticket, Wait},
-    monitoring::monitor::Monitors,
+    connections::state::Caller,
     peers::{hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     wire::{Frame, PEER_BYTE},
@@ -22,7 +22,11 @@ use base::{
     time::Now,
 };
 
-use data::{acl::Passwords, command::parameters::Settings, store::strong::StrongDb};
+use data::{
+    acl::Passwords,
+    command::{op::Answer, parameters::Settings},
+    store::strong::StrongDb,
+};
 use strong::Unblock;
 
 /// Connections to the sentinel port, which need no login, may use at most the client limit divided by this number.
@@ -35,7 +39,7 @@ impl Node {
     pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
         let keys = inputs
             .filter_map(|(link, bytes)| self.clients.table.get(link)?.connection.first_key(bytes));
-        self.replica.store.prefetch(keys, drop);
+        self.replica.store.prefetch(keys);
     }
 
     /// Whether an overloaded driver may leave a link unread for some turns, which is true only for RESP clients. Other
@@ -314,8 +318,11 @@ impl Node {
     }
 
     pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {
-        let (clients, monitors, copies) = &mut self.copies(now);
-        clients.send_client_list((from, id), monitors, copies);
+        let monitors = &self.monitoring.observer.monitors;
+        let named = self
+            .clients
+            .lines(now, None, monitors, &self.strong, |_, client| !client.name().is_empty());
+        client::client_lists::answer(from, id, &named, &self.members, &mut self.peers);
     }
 
     pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
@@ -346,14 +353,30 @@ impl Node {
         }
     }
 
-    /// Borrows the clients, the MONITOR feed, and the replication state that requests consult while they wait for other
-    /// members.
+    /// Sends `answer` once the connected peers have all writes so far, or after a heartbeat.
+    pub(crate) fn answer_when_replicated(
+        &mut self,
+        now: Now,
+        caller: Caller,
+        answer: Answer<'static>,
+    ) {
+        let until = now.mono + self.setup.timing.heartbeat;
+        self.clients.waits.answer_when_replicated(caller, answer, &self.replica, until);
+    }
+
+    /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.
     #[inline]
-    pub(crate) const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Monitors, Copies<'_>) {
-        let (votes, synced) = (self.votes(), self.settings().synced);
-        let (timing, stops) = (&self.setup.timing, self.stopping.draining.is_some());
-        let Self { clients, monitoring, members, replica, peers, strong, .. } = self;
-        let copies = Copies { now, members, replica, peers, strong, timing, votes, synced, stops };
-        (clients, &mut monitoring.observer.monitors, copies)
+    pub(crate) fn run_waiting_requests(&mut self, now: Now) {
+        let (is_synced, is_stopping) = (self.settings().synced, self.stopping.draining.is_some());
+        let Self { clients, members, peers, replica, strong, .. } = self;
+        let Clients { waits, locates, named, sleeps, table, .. } = clients;
+        if !waits.is_empty() {
+            let (quorum, in_reach) = (members.quorum(), peers.in_reach());
+            let status = wait::Status { now: now.mono, quorum, in_reach, is_synced, is_stopping };
+            waits.run(status, replica, strong, table);
+        }
+        locates.run(now.mono, is_stopping, replica, members, strong.raft().leader(), table);
+        named.run(now.mono, is_stopping, table);
+        sleeps.run(now, is_stopping, table);
     }
 }

@@ -15,9 +15,9 @@ use leaderless::Replica;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
 use raft::DataLoss;
 
-const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, which may \
-    have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with --cold-start: it \
-    then compares its slots with the other shards, and deletes the keys of those that they own";
+const MAY_HAVE_LOST_SHARD_STATE: &str = "this node is the only member of a shard and has lost a part of its log, \
+    which may have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with \
+    --cold-start: it then compares its slots with the other shards, and deletes the keys of those that they own";
 const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
     these have keys; start without it, and run `quorate strong-databases all`, which says what happens to \
     the keys";

@@ -82,15 +82,6 @@ impl Node {
         self.run_recovery(now);
     }
 
-    /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.
-    fn run_waiting_requests(&mut self, now: Now) {
-        let (clients, _, mut copies) = self.copies(now);
-        clients.waits.run(&mut copies, &mut clients.table);
-        clients.locates.run(&copies, &mut clients.table);
-        clients.named.run(&copies, &mut clients.table);
-        clients.sleeps.run(now, copies.stops, &mut clients.table);
-    }
-
     /// Applies changed users before any reply is sent, so that no client of a deleted user gets another one.
     fn update_accounts(&mut self, now: Now) {
         if !planted(Mutant::UsersNotReread) {
@@ -384,7 +375,7 @@ impl Node {
             self.checkpoint.want();
         }
         if self.strong.raft().committed_configuration().epoch > self.configuration().epoch {
-            reached(Hook::MapChosen);
+            reached(Hook::ConfigurationChosen);
             self.adopt(now, self.strong.raft().committed_configuration().clone());
         }
     }

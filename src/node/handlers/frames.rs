@@ -448,6 +448,6 @@ fn prefetch(store: &Store, frames: &[u8], limit: usize) -> usize {
         }
         _ => None,
     });
-    store.prefetch(keys, drop);
+    store.prefetch(keys);
     size
 }

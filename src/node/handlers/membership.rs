@@ -208,11 +208,12 @@ impl Node {
             .members
             .iter()
             .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
-        tracing::info!(epoch = configuration.epoch, stage = ?configuration.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
-        reached(Hook::MapAdopted);
+        let (epoch, members) = (configuration.epoch, all.collect::<Vec<_>>().join(", "));
+        tracing::info!(epoch, stage = ?configuration.stage, "members: {members}");
+        reached(Hook::ConfigurationAdopted);
         match configuration.stage {
-            Stage::Joint => reached(Hook::MapJoint),
-            Stage::Rescued => reached(Hook::MapRescued),
+            Stage::Joint => reached(Hook::ConfigurationJoint),
+            Stage::Rescued => reached(Hook::ConfigurationRescued),
             Stage::Steady => {}
         }
         let bytes = configuration.encode();

@@ -98,8 +98,7 @@ impl Node {
             return self.send_change(now, caller, change);
         }
         let answer = catalog_writer!(self, now).carry_out(&change, usize::MAX);
-        let (clients, _, copies) = &mut self.copies(now);
-        clients.waits.answer_when_replicated(caller, answer, copies);
+        self.answer_when_replicated(now, caller, answer);
     }
 
     /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that

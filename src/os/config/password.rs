@@ -38,7 +38,7 @@ impl Password {
                 }
                 return Ok(Self(password.to_owned()));
             }
-            _ => "has more than 512 characters",
+            _ => "has more than 512 bytes",
         };
         Err(FileError::invalid(path, format!("{reason}; it must hold one line with the password")))
     }

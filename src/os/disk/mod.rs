@@ -5,7 +5,7 @@
 //!    | append(batch) ----------> write, sync                     |
 //!    | (collects the next batch)    |                            |
 //!    | <---- done + wake ----------'                             |
-//!    | write_snapshot(part) ---------------------------------> write
+//!    | write_checkpoint(part) -------------------------------> write
 //!    | <---- done + wake ---------------------------------------'
 //! ```
 //!
@@ -247,7 +247,7 @@ impl Storage for DiskThreads {
         self.parts < CHECKPOINT_PARTS_MAX && !self.has_failed
     }
 
-    fn write_snapshot(&mut self, part: CheckpointPart<'_>) {
+    fn write_checkpoint(&mut self, part: CheckpointPart<'_>) {
         match part {
             CheckpointPart::Begin { is_urgent } => {
                 let start = self.segment.expect("a checkpoint begins after its segment");

@@ -372,7 +372,7 @@ impl RaftLog {
     /// those of the current members.
     pub(crate) fn propose_configuration(&mut self, configuration: &Configuration) {
         if self.import().is_done() && self.raft.propose_configuration(configuration).is_ok() {
-            reached(Hook::MapProposed);
+            reached(Hook::ConfigurationProposed);
         }
     }
 

@@ -18,8 +18,13 @@ use base::{probe::Hook, time::Millis};
 
 mod scenarios;
 
-const STEP_HOOKS: [Hook; 5] =
-    [Hook::MapProposed, Hook::MapChosen, Hook::MapChosen, Hook::MapAdopted, Hook::MapJoint];
+const STEP_HOOKS: [Hook; 5] = [
+    Hook::ConfigurationProposed,
+    Hook::ConfigurationChosen,
+    Hook::ConfigurationChosen,
+    Hook::ConfigurationAdopted,
+    Hook::ConfigurationJoint,
+];
 
 impl Case {
     pub fn draw_members(seed: u64) -> Self {
@@ -378,7 +383,7 @@ impl<'a> Changes<'a> {
         }
         let (hook, nth) = (schedule.chance.pick(&STEP_HOOKS), schedule.chance.pick(&[1, 1, 2, 3]));
         // Any node may be the coordinator.
-        let coordinates = matches!(hook, Hook::MapProposed | Hook::MapChosen);
+        let coordinates = matches!(hook, Hook::ConfigurationProposed | Hook::ConfigurationChosen);
         for node in if coordinates { 0..self.next_id } else { node..node + 1 } {
             let when = When::OnNth { node, hook: hook.name().to_owned(), nth };
             schedule.add(when, for_ms, kind(node));

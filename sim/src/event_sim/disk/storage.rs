@@ -39,7 +39,7 @@ impl Storage for Drive {
         self.parts.len() < PARTS_MAX
     }
 
-    fn write_snapshot(&mut self, part: CheckpointPart<'_>) {
+    fn write_checkpoint(&mut self, part: CheckpointPart<'_>) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(match part {
             CheckpointPart::Begin { .. } => Part::Begin,

@@ -89,7 +89,6 @@ fn any<'a>(name: &'static str, text: &[u8], scale: i64, absolute: bool) -> Check
 }
 
 /// Parses EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT. `scale` is the number of milliseconds per unit.
-
 pub(in crate::command) fn expire_options<'a>(
     name: &'static str,
     args: Args<'a>,

@@ -175,7 +175,7 @@ impl Snapshot {
                 match (current.record(), tree_of(&current.record())) {
                     (record, tree)
                         if record.version > self.version
-                            && !(tree.is_some() && planted(Mutant::ImageSeesEdits)) => {}
+                            && !(tree.is_some() && planted(Mutant::SnapshotSeesEdits)) => {}
                     (record, Some(number)) => self.trees.push_back(Unfolding::new(
                         db,
                         &record,

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     command::{
         CommandError,
-        op::{Action, Expiry, Held},
+        op::{Action, Answer, Expiry, Held, Op},
     },
     messages::{Audience, Events, Topics},
     store::{
@@ -36,8 +36,8 @@ mod shards;
 
 pub(super) use options::ShardScope;
 pub use options::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Rights};
-use records::RecordAccess;
-pub use records::{Performed, RecordExecutor, Records};
+pub(super) use records::RecordAccess;
+pub use records::{Performed, Records};
 
 /// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
 /// system call that it would need in a pipeline.
@@ -76,7 +76,7 @@ pub(super) struct Before {
 pub struct Tx<'a> {
     tables: &'a mut Tables,
     /// Set if the command runs on database 1 or 2 instead of the tables.
-    records: Option<RecordAccess<'a>>,
+    pub(super) records: Option<RecordAccess<'a>>,
     /// The log entry that is being built.
     pub(crate) changes: &'a mut Vec<u8>,
     pub(crate) rng: &'a mut Rng,
@@ -633,5 +633,46 @@ impl<'a> Tx<'a> {
         self.work.0 += 1;
         self.saw = Version::from_bits(self.tables.version().max(floor).to_bits() + 1);
         Some(self.saw)
+    }
+}
+
+/// Commands on database 1 or 2.
+impl Tx<'_> {
+    /// Whether the command runs on database 1 or 2.
+    #[inline(always)]
+    pub(crate) const fn is_leaderless(&self) -> bool {
+        self.records.is_some()
+    }
+
+    /// Performs an operation on database 1 or 2.
+    ///
+    /// # Panics
+    /// If the command runs on a strong database.
+    #[inline(never)]
+    pub(crate) fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
+        let RecordAccess { records, performed } =
+            self.records.as_mut().expect("the command runs on database 1 or 2");
+        let answer = records.perform(op);
+        performed.operations += 1;
+        if let Answer::Error(error) = &answer {
+            performed.errors.push(error.to_string());
+        }
+        answer
+    }
+
+    /// Sets a key of database 1 or 2. A relative expiry counts from when the write gets its version.
+    pub(crate) fn set_record(&mut self, key: Key<'_>, value: &[u8], expiry: Expiry) {
+        self.perform(&Op { key: key.bytes, value, action: Action::Set { expiry } });
+    }
+
+    /// Reads the value of a key of database 1 or 2. Its expiry and version are not read.
+    fn read_record(&mut self, key: Key<'_>) -> Option<Held<'_>> {
+        let value = self.perform(&Op::new(key.bytes, Action::Get)).borrowed_bulk()?;
+        Some(Held { value, expires_at_ms: None, version: Version::NONE })
+    }
+
+    /// Performs an operation on database 1 or 2 that answers whether its key existed.
+    fn test_record(&mut self, key: Key<'_>, action: Action) -> bool {
+        self.perform(&Op::new(key.bytes, action)) == Answer::Integer(1)
     }
 }

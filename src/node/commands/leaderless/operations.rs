@@ -116,7 +116,7 @@ fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> 
         && called.is_split()
     {
         let step = called.keys.first().map_or(1, |keys| keys.step);
-        replica.store.prefetch(args.iter().skip(1).step_by(step).map(|key| (db, key)), drop);
+        replica.store.prefetch(args.iter().skip(1).step_by(step).map(|key| (db, key)));
     }
     let wall_ms = replica.wall_clock.shown_ms(now.mono);
     let traffic = &mut monitoring.stats.traffic;
@@ -155,7 +155,7 @@ fn submit_all(call: &mut Call<'_>, work: Work<'_>, ops: &[KeptOp]) -> usize {
             None
         }
         _ => {
-            call.node.replica.store.prefetch(ops.iter().map(|op| (db, op.op().key)), drop);
+            call.node.replica.store.prefetch(ops.iter().map(|op| (db, op.op().key)));
             Some(begin_fan_out(call, work, ops))
         }
     };

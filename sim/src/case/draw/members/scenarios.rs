@@ -104,7 +104,7 @@ impl Changes<'_> {
     fn loss_while_joint(&mut self, node: usize, leaver: usize) {
         let (chance, at_ms) = (&mut self.schedule.chance, self.schedule.at_ms);
         let (other, on_hook) = (chance.pick(&[leaver, self.next_id]), chance.percent(50));
-        let joint = When::OnNth { node, hook: Hook::MapJoint.name().to_owned(), nth: 1 };
+        let joint = When::OnNth { node, hook: Hook::ConfigurationJoint.name().to_owned(), nth: 1 };
         let when = if on_hook { joint } else { When::At(at_ms + chance.below(2 * self.change_ms)) };
         let cut = chance.pick(&[
             FaultKind::Partition { a: node, b: other },

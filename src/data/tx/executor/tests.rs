@@ -1,12 +1,12 @@
 //! Tests of the operations that commands perform in databases 1 and 2, and of the errors for invalid requests.
 
 use super::*;
-use crate::command::op::{KeptOp, Refusal};
+use crate::command::op::{Action, Answer, Expiry, Held, KeptOp, Op, Refusal};
 use base::{
     buffer::OutBuf,
     limits::Limits,
     proto::{Dialect, Progress, Step, Style, Workspace, next_request},
-    record::KEY_SIZE_MAX,
+    record::{KEY_SIZE_MAX, Version},
 };
 
 /// A database in which every key that starts with `k` has the value `v`, and operations on the key `bad` fail.

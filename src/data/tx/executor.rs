@@ -1,0 +1,98 @@
+//! Runs the functions of commands on database 1 or 2.
+//!
+//! These databases have no atomic requests. A command uses them through [operations](crate::command::op), each of which
+//! reads, sets or deletes one key. Any other access to a key means that the command reads before it writes, and needs a
+//! strong database.
+
+use std::hash::{Hash, Hasher};
+
+use super::access::{Mode, Options, Performed, RecordAccess, Records, Tx};
+use crate::{
+    command::{
+        CommandError, Eval, Spec,
+        spec::{Function, Group, Run},
+    },
+    store::strong::Tables,
+};
+use base::{
+    limits::RequestLimits,
+    proto::{Args, reply::ReplyWriter},
+    record::VALUE_SIZE_MAX,
+    rng::Rng,
+};
+
+const BETWEEN_DATABASES: &str =
+    "ERR this needs two strong databases; use 0 or 3 to 15, or run quorate strong-databases all";
+const PUBSUB_NEEDS_STRONG: &str =
+    "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI";
+const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
+
+/// Runs commands on database 1 or 2.
+#[derive(Clone, Debug, Default)]
+pub struct RecordExecutor {
+    /// The strong tables that each [`Tx`] needs. They stay empty, and are created for the first command.
+    tables: Option<Box<Tables>>,
+}
+
+/// Hashes nothing, because an executor keeps no state between commands.
+impl Hash for RecordExecutor {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl RecordExecutor {
+    /// Runs a command on named keys, or one without keys that a transaction may contain. `wall_ms` is the current time.
+    ///
+    /// # Errors
+    /// If the arguments are invalid, or the command needs a strong database. Then no operation was performed and no
+    /// reply was written.
+    #[inline]
+    pub fn run<'a>(
+        &mut self,
+        records: &mut dyn Records,
+        wall_ms: u64,
+        called: &'static Spec,
+        args: Args<'a>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<Performed, CommandError<'a>> {
+        let function = function_of(called, args)?;
+        let tables = self.tables.get_or_insert_with(|| Box::new(Tables::new(1, 0)));
+        let limits = RequestLimits { value_size_max: VALUE_SIZE_MAX, ..RequestLimits::DEFAULT };
+        let options = Options { limits, ..Options::new(Mode::Keyless, wall_ms) };
+        let (mut changes, mut rng, mut performed) = (Vec::new(), Rng::new(0), Performed::default());
+        let mut tx = Tx::new(tables, &mut changes, &mut rng, options);
+        if called.is_leaderless {
+            tx.records = Some(RecordAccess { records, performed: &mut performed });
+        }
+        let start = reply.mark();
+        let outcome = function(&mut tx, args, reply);
+        // In this mode, `needs_leader` means that the command has used a key of the strong tables.
+        if tx.needs_leader {
+            reply.rewind(start);
+            return Err(CommandError::NeedsStrong { name: called.title() });
+        }
+        outcome.map(|()| performed)
+    }
+}
+
+/// Returns the function of a command, unless the command is refused whatever the function would do.
+#[inline]
+fn function_of<'a>(called: &'static Spec, args: Args<'a>) -> Result<Function, CommandError<'a>> {
+    match called.run {
+        Run::Function(function) if called.is_leaderless => Ok(function),
+        _ if called.needs_types => Err(CommandError::StringsOnly),
+        _ if matches!(called.name, "move" | "swapdb") => {
+            Err(CommandError::Fixed(BETWEEN_DATABASES))
+        }
+        _ if called.is_about_messages => Err(CommandError::Fixed(PUBSUB_NEEDS_STRONG)),
+        // The function checks the arguments before it finds that it needs a strong database.
+        Run::Function(function) if called.group == Group::Data => Ok(function),
+        Run::Inside(function) => Ok(function),
+        Run::Script => {
+            Eval::parse(called, args).and(Err(CommandError::NeedsStrong { name: "EVAL" }))
+        }
+        Run::Function(_) | Run::Never => Err(CommandError::Fixed(NOT_IN_TRANSACTION)),
+    }
+}
+
+#[cfg(test)]
+mod tests;
