@@ -29,7 +29,7 @@ pub use process::{
     memory::avoid_huge_pages,
     open_files::links_max,
     service::Configuration,
-    stop::{Stopper, defer_sighup, exit_on_signals, on_signals_caught},
+    stop::{Stopper, catch_stop_signals, defer_sighup, exit_on_signals, on_signals_caught},
 };
 pub use reactor::Reactor;
 pub use startup::{

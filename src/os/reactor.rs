@@ -234,6 +234,9 @@ impl Reactor {
                 // A signal that interrupted the poll is delivered as an event.
                 Ok(()) | Err(_) => {}
             }
+            if self.stopper.is_killed() {
+                break;
+            }
             let now = self.clock.now();
             self.turn(now, &events)?;
             match self.phase {

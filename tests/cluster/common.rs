@@ -95,9 +95,13 @@ impl Process {
     }
 
     /// Starts a command that replaces itself with the binary by `exec`.
-    pub(crate) fn spawn(mut command: Command) -> Self {
+    pub(crate) fn spawn(command: Command) -> Self {
+        Self::spawn_with_input(command, Stdio::null())
+    }
+
+    pub(crate) fn spawn_with_input(mut command: Command, input: Stdio) -> Self {
         command.env("QUORATE_LOG", "debug");
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary starts");
         let stdout = read_in_background(child.stdout.take().expect("it is piped"));
         let stderr = read_in_background(child.stderr.take().expect("it is piped"));

@@ -4,7 +4,7 @@ pub(crate) mod can_stop;
 pub(crate) mod certificates;
 pub(crate) mod failover;
 pub(crate) mod members;
-mod request;
+pub(crate) mod request;
 pub(crate) mod shards;
 pub(crate) mod status;
 pub(crate) mod strong_databases;

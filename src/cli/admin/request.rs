@@ -60,7 +60,7 @@ pub(super) fn with_json_error(json: bool, outcome: Result<(), Failure>) -> Resul
 }
 
 /// Sends STATUS or STATUSJSON, and returns the reply.
-pub(super) fn fetch_status(
+pub(crate) fn fetch_status(
     node: &Target,
     connection: &mut Connection,
     command: &str,

@@ -41,6 +41,17 @@ pub fn on_signals_caught() {
     UNCAUGHT.store(false, Ordering::SeqCst);
 }
 
+/// Catches the signals that stop a reactor without a configuration, and returns a flag that they set. This is for a
+/// process that goes on while none of its reactors runs.
+pub fn catch_stop_signals() -> io::Result<Arc<AtomicBool>> {
+    let is_signalled = Arc::default();
+    for signal in [SIGTERM, SIGINT].into_iter().chain((!ignores_sighup()).then_some(SIGHUP)) {
+        flag::register(signal, Arc::clone(&is_signalled))?;
+    }
+    on_signals_caught();
+    Ok(is_signalled)
+}
+
 /// Defers a SIGHUP until the reactor catches signals. It must not be dropped, because the files that it asks to reload
 /// may have been read before it arrived.
 pub fn defer_sighup() -> io::Result<()> {
@@ -54,13 +65,14 @@ pub struct Stopper(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     is_requested: AtomicBool,
+    is_killed: AtomicBool,
     waker: Waker,
 }
 
 impl Stopper {
     pub(crate) fn new(registry: &Registry, token: Token) -> io::Result<Self> {
         let waker = Waker::new(registry, token)?;
-        Ok(Self(Arc::new(Shared { is_requested: AtomicBool::new(false), waker })))
+        Ok(Self(Arc::new(Shared { is_requested: false.into(), is_killed: false.into(), waker })))
     }
 
     /// Stops the reactor as SIGTERM does. Further calls change nothing.
@@ -69,11 +81,21 @@ impl Stopper {
         self.wake();
     }
 
+    /// Stops the reactor before its next turn, without telling peers or clients. To them it looks like a crash.
+    pub fn kill(&self) {
+        self.0.is_killed.store(true, Ordering::Release);
+        self.wake();
+    }
+
     /// Wakes the loop.
     pub(crate) fn wake(&self) {
         if let Err(error) = self.0.waker.wake() {
             error!("can't wake the event loop: {error}");
         }
+    }
+
+    pub(crate) fn is_killed(&self) -> bool {
+        self.0.is_killed.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_stop_requested(&self) -> bool {

@@ -2,21 +2,20 @@
 //!
 //! Each node has its own thread, reactor and data directory, and reaches the others through sockets, as if they were
 //! separate processes. All ports are bound before any node starts. A signal stops all nodes, and so does the failure of
-//! one. SHUTDOWN stops only the node that receives it, so that a failover can be tried.
+//! one. SHUTDOWN and the commands on the standard input stop and start single nodes, so that a failover can be tried.
+
+mod input;
+mod nodes;
 
 use std::{
-    fs::Permissions, os::unix::fs::PermissionsExt as _, panic, path::PathBuf, sync::mpsc, thread,
+    fs::Permissions,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    thread,
 };
 
-use base::limits::Timing;
 use clap::Args;
-use node::{ClusterOptions, SentinelOptions};
-use os::{
-    AccessOptions, DataOptions, Listeners, PRIVATE_DIR_MODE, Reactor, Stopper,
-    config::{AddressOptions, Config, Fsync},
-    links_max,
-};
-use tracing::info_span;
+use os::{Listeners, PRIVATE_DIR_MODE, links_max};
 
 use crate::cli::{
     admin::shards::ShardsClient,
@@ -25,6 +24,7 @@ use crate::cli::{
     output::print,
     settings::flags::sentinel::DEFAULT_NAME,
 };
+use nodes::{Event, NodeSettings, Nodes};
 
 /// The smallest cluster that survives the loss of a node.
 const NODES: u16 = 3;
@@ -71,7 +71,7 @@ pub(crate) struct Demo {
 
 impl Demo {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (bound, links_max) = (self.bind()?, links_max(u64::from(NODES * self.shards)));
+        let is_signalled = os::catch_stop_signals()?;
         let mut temporary = None;
         let data = match &self.data {
             Some(data) => data.clone(),
@@ -83,71 +83,72 @@ impl Demo {
                 temporary.insert(created).path().to_owned()
             }
         };
-        let mut reactors = Vec::new();
-        let (mut sentinels, mut clusters) = (Vec::new(), Vec::new());
-        for (at, (mut listeners, config)) in (0..).zip(bound) {
-            let mut add = |first: u16| {
-                listeners.add_port(first.saturating_add(at)).or_else(|_| listeners.add_port(0))
-            };
-            let (second, third) = (add(self.sentinel_port)?, add(self.cluster_port)?);
-            sentinels.push(second);
-            clusters.push(third);
-            let sentinel = Some(SentinelOptions::new(second, DEFAULT_NAME));
-            let cluster = Some(ClusterOptions { port: third, advertise: None });
-            let port = listeners.port();
-            let members = config.into_members(port);
-            let name = members.name(members.me()).to_owned();
-            let path = data.join(format!("quorate-{port}"));
-            let options = DataOptions {
-                path,
-                fsync: Fsync::Always,
-                repair: false,
-                disaster_start: false,
-                strong_databases: node::StrongDatabases::Auto,
-            };
-            let (timing, access) =
-                (Timing::DEFAULT, AccessOptions { sentinel, cluster, ..AccessOptions::default() });
-            let mut reactor =
-                Reactor::new(listeners, members, links_max, timing, access, &options, &mut |_| {})?;
-            reactor.catch_signals(None)?;
-            reactors.push((name, reactor));
-        }
-        let text = self.welcome_text(&sentinels, &clusters);
-        let stop_all = StopAll(reactors.iter().map(|(_, reactor)| reactor.stopper()).collect());
-        let (first, shards, (sender, failed)) = (self.port, self.shards, mpsc::channel());
-        // This thread is not joined, because a signal may stop the nodes before it is done.
-        thread::Builder::new().spawn(move || {
-            let mut stop_all = stop_all;
-            match add_shards(first, shards) {
-                Ok(()) => {
-                    print(format_args!("{text}"));
-                    stop_all.disarm();
-                }
-                Err(failure) => drop(sender.send(failure)),
-            }
-        })?;
-        run_all(reactors)?;
-        failed.try_recv().map_or(Ok(()), Err)
+        let mut nodes = Nodes::new();
+        let outcome = self
+            .start(&data, &mut nodes)
+            .and_then(|()| nodes.serve(&is_signalled, &self.commands_text()));
+        let stopped = nodes.stop_all();
+        outcome.and(stopped)
     }
 
-    fn bind(&self) -> Result<Vec<(Listeners, Config)>, Failure> {
+    /// Starts all nodes, and a thread that adds the shards and then prints the welcome text.
+    fn start(&self, data: &Path, nodes: &mut Nodes) -> Result<(), Failure> {
+        let (mut opened, mut sentinels, mut clusters) = (Vec::new(), Vec::new(), Vec::new());
+        for (mut settings, mut listeners) in self.bind(data)? {
+            for port in [&mut settings.sentinel_port, &mut settings.cluster_port] {
+                *port = listeners.add_port(*port).or_else(|_| listeners.add_port(0))?;
+            }
+            sentinels.push(settings.sentinel_port);
+            clusters.push(settings.cluster_port);
+            opened.push((settings.open(listeners)?, settings));
+        }
+        opened.into_iter().try_for_each(|(reactor, settings)| nodes.add(settings, reactor))?;
+        let text = self.welcome_text(&sentinels, &clusters);
+        let (first, shards, events) = (self.port, self.shards, nodes.sender());
+        // This thread is not joined, because a signal may stop the nodes before it is done.
+        thread::Builder::new().spawn(move || {
+            let outcome = add_shards(first, shards).inspect(|()| print(format_args!("{text}")));
+            _ = events.send(Event::Ready(outcome));
+        })?;
+        Ok(())
+    }
+
+    /// Binds the main port of each node.
+    fn bind(&self, data: &Path) -> Result<Vec<(NodeSettings, Listeners)>, Failure> {
         let count = NODES * self.shards;
         let too_high = || Failure::Refused(format!("{count} nodes need a lower --port"));
         let ports =
             Vec::from_iter(self.port..=self.port.checked_add(count - 1).ok_or_else(too_high)?);
-        let mut bound = Vec::new();
+        let (mut bound, links_max) = (Vec::new(), links_max(count.into()));
         for shard in ports.chunks(NODES.into()) {
-            let peers: Vec<String> = shard.iter().map(|port| format!("localhost:{port}")).collect();
             for &port in shard {
-                let config = Config::new(AddressOptions {
+                let settings = NodeSettings {
                     port,
-                    peers: &peers,
-                    ..AddressOptions::default()
-                })?;
-                bound.push((Listeners::bind(port, config.listen())?, config));
+                    sentinel_port: self.sentinel_port.saturating_add(port - self.port),
+                    cluster_port: self.cluster_port.saturating_add(port - self.port),
+                    peers: shard.iter().map(|port| format!("localhost:{port}")).collect(),
+                    path: data.join(format!("quorate-{port}")),
+                    links_max,
+                };
+                let listeners = settings.bind()?;
+                bound.push((settings, listeners));
             }
         }
         Ok(bound)
+    }
+
+    /// Returns the list of the commands that the demo reads.
+    fn commands_text(&self) -> String {
+        let port = self.port;
+        format!(
+            "To try a failover, type here:\n\
+             \n\
+             \x20   stop {port:<5}    stops that node in order\n\
+             \x20   kill {port:<5}    stops it without warning, like a crash\n\
+             \x20   start {port:<5}   starts it again, with its data\n\
+             \x20   status        shows which nodes run, and which one leads\n\
+             \x20   quit          ends the demo\n"
+        )
     }
 
     /// Returns the welcome text with commands to try.
@@ -155,7 +156,7 @@ impl Demo {
         let [sentinels, clusters] = [sentinels, clusters]
             .map(|ports| format!("{}, {} and {}", ports[0], ports[1], ports[2]));
         let (shards, first, last) = (self.shards, self.port, self.port + (NODES * self.shards - 1));
-        let second = first + 1;
+        let (second, commands) = (first + 1, self.commands_text());
         let data = match &self.data {
             Some(path) => format!("in {}", path.display()),
             None => "in a temporary directory, which is removed at the end".to_owned(),
@@ -185,6 +186,7 @@ impl Demo {
              \x20   nc localhost {second}     then type: GET name\n\
              \x20   nc localhost {last}     then type: DEL name\n\
              {more}\n\
+             {commands}\n\
              Clients in Sentinel mode ask for {DEFAULT_NAME} on ports {sentinels}.\n\
              Clients in cluster mode use ports {clusters}.\n\
              A write is acknowledged once a majority has it. Ctrl-C stops all {all}nodes.\n"
@@ -208,42 +210,4 @@ fn add_shards(first: u16, shards: u16) -> Result<(), Failure> {
         }
     }
     outcome
-}
-
-/// Runs each reactor on its own thread until all have ended.
-fn run_all(reactors: Vec<(String, Reactor)>) -> Result<(), Failure> {
-    let stoppers: Vec<Stopper> = reactors.iter().map(|(_, reactor)| reactor.stopper()).collect();
-    let mut threads = Vec::new();
-    for (name, reactor) in reactors {
-        let mut stop_all = StopAll(stoppers.clone());
-        let node = move || {
-            let _names_the_node_in_logs = info_span!("node", %name).entered();
-            reactor.run().inspect(|()| stop_all.disarm())
-        };
-        threads.push(thread::Builder::new().spawn(node)?);
-    }
-    let mut outcome = Ok(());
-    for thread in threads {
-        match thread.join() {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => outcome = Err(Failure::Node(error)),
-            Err(panicked) => panic::resume_unwind(panicked),
-        }
-    }
-    outcome
-}
-
-/// Stops all nodes when it is dropped, unless `disarm` was called. This ends the demo when a node fails or panics.
-struct StopAll(Vec<Stopper>);
-
-impl StopAll {
-    fn disarm(&mut self) {
-        self.0.clear();
-    }
-}
-
-impl Drop for StopAll {
-    fn drop(&mut self) {
-        self.0.iter().for_each(Stopper::stop);
-    }
 }

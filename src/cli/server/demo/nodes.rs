@@ -1,0 +1,291 @@
+//! The nodes of the demo, and the loop that stops and starts them.
+
+use std::{
+    panic,
+    path::PathBuf,
+    sync::{
+        atomic::{AtomicBool, Ordering},
+        mpsc::{self, Receiver, Sender},
+    },
+    thread::{self, JoinHandle, ThreadId},
+    time::Duration,
+};
+
+use base::limits::Timing;
+use node::{ClusterOptions, SentinelOptions};
+use os::{
+    AccessOptions, DataOptions, Listeners, NodeError, Reactor, Stopper,
+    config::{AddressOptions, Config, Fsync},
+};
+use tracing::info_span;
+
+use super::input::{self, Command};
+use crate::cli::{
+    admin::request::fetch_status,
+    client::{ConnectOptions, Targets},
+    failure::Failure,
+    output::print,
+    settings::flags::sentinel::DEFAULT_NAME,
+};
+
+/// How often the loop checks for a signal.
+const SIGNAL_CHECK: Duration = Duration::from_millis(50);
+/// How long `status` waits for each node.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a node needs for each of its starts.
+pub(super) struct NodeSettings {
+    pub(super) port: u16,
+    pub(super) sentinel_port: u16,
+    pub(super) cluster_port: u16,
+    pub(super) peers: Vec<String>,
+    pub(super) path: PathBuf,
+    pub(super) links_max: usize,
+}
+
+impl NodeSettings {
+    /// Binds the node's main port.
+    pub(super) fn bind(&self) -> Result<Listeners, Failure> {
+        Ok(Listeners::bind(self.port, self.config()?.listen())?)
+    }
+
+    /// Recovers the node's data. `listeners` must have all three ports.
+    pub(super) fn open(&self, listeners: Listeners) -> Result<Reactor, Failure> {
+        let data = DataOptions {
+            path: self.path.clone(),
+            fsync: Fsync::Always,
+            repair: false,
+            disaster_start: false,
+            strong_databases: node::StrongDatabases::Auto,
+        };
+        let access = AccessOptions {
+            sentinel: Some(SentinelOptions::new(self.sentinel_port, DEFAULT_NAME)),
+            cluster: Some(ClusterOptions { port: self.cluster_port, advertise: None }),
+            ..AccessOptions::default()
+        };
+        let (members, timing) = (self.config()?.into_members(self.port), Timing::DEFAULT);
+        let mut reactor =
+            Reactor::new(listeners, members, self.links_max, timing, access, &data, &mut |_| {})?;
+        reactor.catch_signals(None)?;
+        Ok(reactor)
+    }
+
+    fn reopen(&self) -> Result<Reactor, Failure> {
+        let mut listeners = self.bind()?;
+        listeners.add_port(self.sentinel_port)?;
+        listeners.add_port(self.cluster_port)?;
+        self.open(listeners)
+    }
+
+    fn config(&self) -> Result<Config, Failure> {
+        let Self { port, peers, .. } = self;
+        Ok(Config::new(AddressOptions { port: *port, peers, ..AddressOptions::default() })?)
+    }
+}
+
+pub(super) enum Event {
+    /// The cluster is set up, or that has failed.
+    Ready(Result<(), Failure>),
+    Line(String),
+    EndOfInput,
+    /// The thread of a node is about to end.
+    Ended(ThreadId),
+}
+
+/// Sends [`Event::Ended`] when it is dropped, so that a panic is noticed too.
+struct EndGuard(Sender<Event>);
+
+impl Drop for EndGuard {
+    fn drop(&mut self) {
+        // This fails only if the demo has ended.
+        _ = self.0.send(Event::Ended(thread::current().id()));
+    }
+}
+
+struct Running {
+    stopper: Stopper,
+    thread: JoinHandle<Result<(), NodeError>>,
+}
+
+impl Running {
+    fn start(port: u16, reactor: Reactor, events: Sender<Event>) -> Result<Self, Failure> {
+        let (stopper, name) = (reactor.stopper(), format!("localhost:{port}"));
+        let thread = thread::Builder::new().spawn(move || {
+            let _reports_the_end = EndGuard(events);
+            let _names_the_node_in_logs = info_span!("node", %name).entered();
+            reactor.run()
+        })?;
+        Ok(Self { stopper, thread })
+    }
+
+    fn join(self) -> Result<(), Failure> {
+        Ok(self.thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))?)
+    }
+}
+
+struct DemoNode {
+    settings: NodeSettings,
+    running: Option<Running>,
+}
+
+impl DemoNode {
+    /// Waits until the node's thread has ended, and tells the user.
+    fn await_stop(&mut self) -> Result<(), Failure> {
+        self.running.take().map_or(Ok(()), Running::join)?;
+        let port = self.settings.port;
+        print(format_args!("Node {port} has stopped. To start it again, type: start {port}\n"));
+        Ok(())
+    }
+
+    fn stop(&mut self, how: fn(&Stopper)) -> Result<(), Failure> {
+        let Some(running) = &self.running else {
+            print(format_args!("Node {} is not running.\n", self.settings.port));
+            return Ok(());
+        };
+        how(&running.stopper);
+        self.await_stop()
+    }
+
+    /// Starts the node again. If that fails, as when another program has taken its port, the demo goes on.
+    fn start(&mut self, events: Sender<Event>) {
+        let port = self.settings.port;
+        if self.running.is_some() {
+            return print(format_args!("Node {port} is already running.\n"));
+        }
+        match self.settings.reopen().and_then(|reactor| Running::start(port, reactor, events)) {
+            Ok(running) => {
+                self.running = Some(running);
+                print(format_args!("Node {port} is running again.\n"));
+            }
+            Err(failure) => print(format_args!("Node {port} can't start: {failure}\n")),
+        }
+    }
+
+    fn state(&self) -> &'static str {
+        if self.running.is_none() {
+            return "stopped";
+        }
+        let Some(status) = self.fetch_status() else { return "running, but does not answer" };
+        match &status["leader"] {
+            _ if status["majority"]["reached"] != true => "running, without a majority",
+            serde_json::Value::Null => "running, without a leader",
+            leader if *leader == status["node"] => "leader",
+            _ => "follower",
+        }
+    }
+
+    fn fetch_status(&self) -> Option<serde_json::Value> {
+        let targets = Targets::parse(&format!("localhost:{}", self.settings.port)).ok()?;
+        let (node, mut connection) =
+            targets.connect_any(&ConnectOptions::default(), STATUS_TIMEOUT).ok()?;
+        serde_json::from_str(&fetch_status(&node, &mut connection, "STATUSJSON").ok()?).ok()
+    }
+}
+
+/// All nodes of the demo, in the order of their ports.
+pub(super) struct Nodes {
+    nodes: Vec<DemoNode>,
+    sender: Sender<Event>,
+    events: Receiver<Event>,
+}
+
+impl Nodes {
+    pub(super) fn new() -> Self {
+        let (sender, events) = mpsc::channel();
+        Self { nodes: Vec::new(), sender, events }
+    }
+
+    pub(super) fn sender(&self) -> Sender<Event> {
+        self.sender.clone()
+    }
+
+    /// Runs a node on a thread of its own.
+    pub(super) fn add(&mut self, settings: NodeSettings, reactor: Reactor) -> Result<(), Failure> {
+        let running = Some(Running::start(settings.port, reactor, self.sender())?);
+        self.nodes.push(DemoNode { settings, running });
+        Ok(())
+    }
+
+    /// Handles events until a signal, `quit` or a failure. Also returns if no node runs and none can be started any
+    /// more.
+    pub(super) fn serve(&mut self, is_signalled: &AtomicBool, help: &str) -> Result<(), Failure> {
+        let mut has_input = true;
+        while has_input || self.nodes.iter().any(|node| node.running.is_some()) {
+            let event = self.events.recv_timeout(SIGNAL_CHECK);
+            if is_signalled.load(Ordering::SeqCst) {
+                break;
+            }
+            match event {
+                Ok(Event::Ready(outcome)) => outcome.and_then(|()| self.read_input())?,
+                Ok(Event::Line(line)) => match Command::parse(&line) {
+                    Some(Ok(command)) if !self.execute(command, help)? => break,
+                    Some(Err(mistake)) => print(format_args!("{mistake}\n")),
+                    Some(Ok(_)) | None => {}
+                },
+                Ok(Event::EndOfInput) => has_input = false,
+                Ok(Event::Ended(id)) => {
+                    // No node matches if a command has stopped it, and has joined its thread.
+                    let has_ended = |running: &Running| running.thread.thread().id() == id;
+                    let mut nodes = self.nodes.iter_mut();
+                    let node = nodes.find(|node| node.running.as_ref().is_some_and(has_ended));
+                    node.map_or(Ok(()), DemoNode::await_stop)?;
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops all nodes and waits for them. Returns the first failure.
+    pub(super) fn stop_all(self) -> Result<(), Failure> {
+        let running: Vec<Running> =
+            self.nodes.into_iter().filter_map(|node| node.running).collect();
+        running.iter().for_each(|node| node.stopper.stop());
+        let outcomes: Vec<_> = running.into_iter().map(Running::join).collect();
+        outcomes.into_iter().collect()
+    }
+
+    /// Starts the thread that reads commands. It is never joined, because it may wait for input forever.
+    fn read_input(&self) -> Result<(), Failure> {
+        let sender = self.sender();
+        let mut events = input::lines().map(Event::Line).chain([Event::EndOfInput]);
+        thread::Builder::new().spawn(move || events.all(|event| sender.send(event).is_ok()))?;
+        Ok(())
+    }
+
+    /// Returns whether the demo goes on.
+    fn execute(&mut self, command: Command, help: &str) -> Result<bool, Failure> {
+        let events = self.sender();
+        match command {
+            Command::Stop(port) => {
+                self.find(port).map_or(Ok(()), |node| node.stop(Stopper::stop))?
+            }
+            Command::Kill(port) => {
+                self.find(port).map_or(Ok(()), |node| node.stop(Stopper::kill))?
+            }
+            Command::Start(port) => {
+                if let Some(node) = self.find(port) {
+                    node.start(events);
+                }
+            }
+            Command::Status => {
+                for node in &self.nodes {
+                    print(format_args!("{}  {}\n", node.settings.port, node.state()));
+                }
+            }
+            Command::Help => print(format_args!("{help}")),
+            Command::Quit => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Returns the node on `port`, or tells the user that there is none.
+    fn find(&mut self, port: u16) -> Option<&mut DemoNode> {
+        let (first, last) = (self.nodes.first()?.settings.port, self.nodes.last()?.settings.port);
+        let node = self.nodes.iter_mut().find(|node| node.settings.port == port);
+        if node.is_none() {
+            print(format_args!("No node has port {port}. The ports are {first} to {last}.\n"));
+        }
+        node
+    }
+}
