@@ -1,9 +1,8 @@
-# Three nodes on one machine, with a secret and a password that the first start makes. See docs/install.md.
-#   docker compose up --wait
+# Three nodes on one machine, with a secret and a password that the first start makes.
+#   ./build-static --image quorate && docker compose up --wait
 name: quorate
 
 x-confined: &confined
-  image: quorate
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -18,6 +17,7 @@ x-settings: &settings
 
 x-node: &node
   <<: *confined
+  image: quorate
   pull_policy: never
   depends_on:
     secrets: { condition: service_completed_successfully }
@@ -27,26 +27,27 @@ x-node: &node
   networks:
     # One name with the addresses of all nodes that run.
     default: { aliases: [quorate] }
-  # /readyz, so that `--wait` and `service_healthy` wait for a majority. Compose restarts nothing for its health.
+  # A read, so that `--wait` and `service_healthy` wait for a majority. Compose restarts nothing for its health.
   healthcheck:
-    test:
-      - CMD
-      - bash
-      - -c
-      - exec 3<>/dev/tcp/127.0.0.1/9121 && printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3 && grep -q '^HTTP/1.1 200' <&3
+    test: [CMD, quorate, cli, --password-file, /secrets/client.password, EXISTS, health-check]
     interval: 2s
     start_period: 10m
 
 services:
-  # Builds the image, makes the files that are missing, and ends.
+  # Makes the files that are missing, and ends.
   secrets:
     <<: *confined
-    build: { context: ../.., dockerfile: src/deploy/Containerfile }
+    # Only this service needs a shell, which the image of the nodes lacks.
+    build:
+      context: .
+      dockerfile_inline: |
+        FROM quorate
+        COPY --from=docker.io/library/busybox:1.37-musl /bin /bin
     network_mode: none
     healthcheck: { disable: true }
     # A new volume gets the owner that the image has at this path.
     volumes: ["secrets:/data"]
-    entrypoint: [bash, -euc]
+    entrypoint: [sh, -euc]
     command:
       - |
         cd /data

@@ -135,7 +135,7 @@ class Container:
         spec = self.spec
         user = [f"--reuid={spec.user}", f"--regid={spec.groups[0]}", f"--groups={','.join(map(str, spec.groups))}"]
         limits = ["--no-new-privs", "--bounding-set=-all"] if spec.is_confined else []
-        variables = [f"{name}={value}" for name, value in {"PATH": PATH, **spec.environment}.items()]
+        variables = [f"{name}={value}" for name, value in spec.environment.items()]
         return ["setpriv", *user, *limits, "env", "-i", *variables, *command]
 
     def pid(self) -> int:

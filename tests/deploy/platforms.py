@@ -29,16 +29,17 @@ def only(part: Yaml, replayed: str, ignored: str = "") -> Yaml:
 
 
 class Image:
-    """The last stage of the container file."""
+    """What the container file sets."""
 
     def __init__(self) -> None:
-        text = (DEPLOY / "Containerfile").read_text().rsplit("\nFROM ", 1)[1].replace("\\\n", "")
+        text = (DEPLOY / "Containerfile").read_text().replace("\\\n", "")
         stage = dict(re.findall(r"(?m)^([A-Z]+) (.*)", text))
         self.environment: dict[str, str] = dict(pair.split("=", 1) for pair in stage["ENV"].split())
         self.user, self.group = map(int, stage["USER"].split(":"))
         self.entrypoint: list[str] = json.loads(stage["ENTRYPOINT"])
         self.arguments: list[str] = json.loads(stage["CMD"])
         self.volume: str = stage["VOLUME"]
+        self.health_check: list[str] = json.loads(stage["HEALTHCHECK"].split(" CMD ")[1])
 
     def command(self, entrypoint: list[str] | None, arguments: list[str] | None) -> list[str]:
         return (entrypoint or self.entrypoint) + (arguments or ([] if entrypoint else self.arguments))
@@ -150,11 +151,11 @@ class Compose(Platform):
 
     def is_ready(self, container: Container) -> bool:
         kind, *command = self.services[container.spec.name]["healthcheck"]["test"]
-        assert kind == "CMD"
+        assert (kind, command[0]) == ("CMD", "quorate"), "the image has no other command"
         return container.execute(*command).returncode == 0
 
     def is_alive(self, container: Container) -> bool:
-        return not container.has_ended()
+        return container.execute(*self.image.health_check).returncode == 0
 
 
 class Kubernetes(Platform):

@@ -1,4 +1,4 @@
-"""Three nodes live through what Compose or Kubernetes does to them, started as the files in docs/deploy say.
+"""Three nodes live through what Compose or Kubernetes does to them, started as the files in src/deploy say.
 
     python3 -B tests/deploy/replay.py PROGRAM compose|kubernetes
 """
@@ -58,6 +58,7 @@ class Cluster:
         container = self.running[node] = self.platform.engine.start(self.platform.spec(node), address)
         wait(f"{node} runs", lambda: container.has_ended() or "listening" in container.log.read_text())
         assert not container.has_ended(), f"{node} has ended"
+        assert container.spec.command[0] == "quorate", "the image has no other command"
         # Caches differ. At worst the node that an update stops next is the only one that knows the new address.
         nodes = self.platform.nodes
         for asker in nodes:
@@ -288,7 +289,7 @@ def new_password(cluster: Cluster, platform: Kubernetes) -> None:
     secret = (cluster.secrets / "cluster.secret").read_text()
     platform.project({"cluster.secret": secret, "client.password": "another\n"})
     for node, container in cluster.running.items():
-        assert container.execute("bash", "-c", "kill -HUP 1").returncode == 0
+        os.kill(container.pid(), signal.SIGHUP)
         wait("the files are read again", lambda: "configuration reloaded" in container.log.read_text())
         assert "3 of 3 nodes vote" in cluster.quorate(node, "status")
 
