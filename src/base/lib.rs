@@ -3,6 +3,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | [`time`], [`rng`] | time and randomness, which are always passed as arguments |
+//! | [`duration`] | durations as people write them |
 //! | [`buffer`] | output that waits for a socket |
 //! | [`probe`] | hooks and planted bugs for simulations, which cost nothing without their features |
 //! | [`slot`], [`record`] | the slot of a key; a key's version and value |
@@ -17,6 +18,7 @@
 pub mod address;
 pub mod buffer;
 pub mod deadlines;
+pub mod duration;
 pub mod limits;
 pub mod members;
 pub mod probe;

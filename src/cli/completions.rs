@@ -14,7 +14,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Completions {
-    /// Print the script for this shell
+    /// Print the script for this shell: bash, elvish, fish, powershell or zsh
     shell: Shell,
 }
 

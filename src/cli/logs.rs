@@ -64,15 +64,19 @@ const MODULE_ALIASES: [(&str, &str); 7] = [
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Logs")]
 pub(super) struct LogFlags {
-    /// Log at this level: off, error, warn, info, debug, trace, or a filter like quorate::os=debug
+    /// Log at this level, such as warn or debug
+    ///
+    /// The levels are off, error, warn, info, debug and trace. A filter like quorate::os=debug works too.
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = validate_filter)]
     log: String,
 
-    /// Write each event as one line in this format: text or json
+    /// Write each event as one line of text or json
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     log_format: Format,
 
-    /// Append the log to this file; SIGHUP reopens it, so it can be rotated [default: stderr]
+    /// Append the log to this file [default: stderr]
+    ///
+    /// SIGHUP reopens it, so it can be rotated.
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
 }

@@ -26,11 +26,15 @@ impl Manual {
     pub(crate) fn run(self, command: Command) -> Result<(), Failure> {
         let mut command = command.disable_help_subcommand(true);
         command.build();
-        command.get_subcommands().chain([&command]).try_for_each(|one| self.write(one)).map_err(
-            |error| {
-                Failure::Refused(format!("can't write to {}: {error}", self.directory.display()))
-            },
-        )
+        self.write_all(&command).map_err(|error| {
+            Failure::Refused(format!("can't write to {}: {error}", self.directory.display()))
+        })
+    }
+
+    /// Writes the page of a command, and those of its subcommands.
+    fn write_all(&self, command: &Command) -> std::io::Result<()> {
+        self.write(command)?;
+        command.get_subcommands().try_for_each(|subcommand| self.write_all(subcommand))
     }
 
     fn write(&self, command: &Command) -> std::io::Result<()> {

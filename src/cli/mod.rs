@@ -12,6 +12,7 @@
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
 //! | [`client`] | connections to nodes: addresses, login, TLS and replies |
+//! | [`config_file`] | reading the file of `--config`, and advice for a redis.conf |
 //! | [`files`] | paths, and input and output files |
 //!
 //! Results go to stdout, errors and logs to stderr. A separate thread writes the logs; it drops lines rather than make
@@ -24,8 +25,11 @@ mod bench;
 mod check;
 mod client;
 mod completions;
+mod config_file;
+mod durations;
 mod failure;
 mod files;
+mod help;
 mod import;
 mod loader;
 mod logs;
@@ -51,16 +55,16 @@ Examples:
   quorate 9000                                             run a single node
   quorate 9000 --peers localhost:9001,localhost:9002       run one node of three
   quorate 9003 --join localhost:9000                       add a node to a running cluster
-  quorate 9000 --data /var/lib/quorate --fsync everysec    choose the directory; sync once a second
+  quorate 9000 --data /srv/quorate --fsync everysec        choose the directory; sync each second
   quorate --config /etc/quorate/quorate.toml               take the port and flags from a file
   nc localhost 9000                                        type SET name john, then GET name
   quorate cli -p 9000                                      the same with history and completion
   quorate status localhost:9000                            show the cluster as that node sees it
   quorate backup --from localhost:9000 monday.backup       copy the data of a running cluster
 
-Each command has its own --help with examples. Logs go to stderr: QUORATE_LOG=off, error, warn, info,
-debug or trace sets the level (default: info; warn for the demo). A node's flags can also be set by variables:
-QUORATE_PEERS is --peers, and so on.";
+Each command has its own --help; `man quorate` has the details. A node's flags can also be variables
+or keys of the --config file: --max-memory is QUORATE_MAX_MEMORY and max-memory. Times take units,
+like 500ms, 2s, 5m, 1h or 1d. Logs go to stderr; QUORATE_LOG sets the level for all commands.";
 
 /// A replicated key-value store: as easy as netcat, as familiar as Redis.
 #[derive(Debug, Parser)]
@@ -79,7 +83,7 @@ struct Cli {
 enum Command {
     /// Backs up a running cluster, or one node, to a file
     Backup(backup::Backup),
-    /// Measures throughput and latency of a running cluster, alone or against another server
+    /// Measures throughput and latency of a cluster, alone or against another server
     Bench(bench::Bench),
     /// Prints the CA certificates that clients need for a cluster that uses a secret
     Ca(admin::certificates::Ca),
@@ -87,13 +91,13 @@ enum Command {
     CanStop(admin::can_stop::CanStop),
     /// Creates a client certificate for a user
     Certificate(admin::certificates::Certificate),
-    /// Sends test traffic to a running cluster and checks that database 0 is linearizable
+    /// Sends test traffic to a cluster and checks that database 0 is linearizable
     Check(check::Check),
     /// Sends commands to a node: interactively, as arguments, or from a file
     Cli(shell::Cli),
     /// Prints a shell completion script
     Completions(completions::Completions),
-    /// Prints the settings that a node would have, each with its origin, and checks them
+    /// Prints and checks the settings that a node would have, each with its origin
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(server::demo::Demo),
@@ -103,7 +107,7 @@ enum Command {
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
-    /// Shows the members of a cluster, or adds, replaces or removes one without downtime
+    /// Shows the members, or adds, replaces or removes one without downtime
     Members(admin::members::Members),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
@@ -113,9 +117,9 @@ enum Command {
     Shards(admin::shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
     Status(admin::status::Status),
-    /// Makes databases 1 and 2 of a running cluster strong, or restores their weaker levels
+    /// Makes databases 1 and 2 strong, or restores their weaker levels
     StrongDatabases(admin::strong_databases::StrongDatabases),
-    /// Shows load, latency, lag and memory of all nodes, and updates them until you press q
+    /// Shows load, latency, lag and memory of all nodes, until you press q
     Top(admin::top::Top),
     /// Checks a data directory or a backup for damage, without changing it
     Verify(backup::verify::Verify),
@@ -124,6 +128,7 @@ enum Command {
 /// Returns the clap definition of the subcommands and of the flags of a node.
 fn command_line() -> clap::Command {
     settings::Flags::add_to(Cli::command())
+        .mut_subcommands(|command| help::with_note(command, "cacert", client::login::NOTE))
 }
 
 /// Runs the command that the arguments name.
@@ -135,7 +140,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     if is_node {
         arguments::refuse_passwords(&arguments)?;
     }
-    let matches = command_line().try_get_matches_from(&arguments);
+    let matches = help::without_details(command_line()).try_get_matches_from(&arguments);
     let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
         Err(answer) if !answer.use_stderr() => {

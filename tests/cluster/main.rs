@@ -65,3 +65,4 @@ mod traffic;
 mod transactions;
 mod upgrade;
 mod url_databases;
+mod usability;

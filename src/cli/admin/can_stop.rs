@@ -10,6 +10,7 @@ use clap::Args;
 use super::request::fetch_status;
 use crate::cli::{
     client::{Login, Targets},
+    durations,
     failure::Failure,
     output::print,
 };
@@ -22,7 +23,7 @@ const RETRY: Duration = Duration::from_millis(250);
 const EXAMPLES: &str = "\
 Examples:
   quorate can-stop && systemctl stop quorate     stop the node at localhost:9000 if that is safe
-  quorate can-stop db2:9000 --wait 300           wait for the node that was restarted before it
+  quorate can-stop db2:9000 --wait 5m            wait for the node that was restarted before it
 
 A node can be stopped if the remaining members form a majority that votes, is connected, has caught
 up, and has working disks. With shards, that is a majority of the node's own shard.
@@ -36,9 +37,9 @@ pub(crate) struct CanStop {
     #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
     node: String,
 
-    /// Keep asking for up to this long, until the node can be stopped
-    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
-    wait: u32,
+    /// Keep asking for up to this long, like 5m
+    #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = durations::seconds)]
+    wait: Duration,
 
     #[command(flatten)]
     login: Login,
@@ -52,7 +53,7 @@ impl CanStop {
         let nodes = Targets::parse(&self.node)?;
         let (node, mut connection) =
             nodes.connect_any(&self.login.options()?.for_targets(&nodes)?, TIMEOUT)?;
-        let deadline = Instant::now() + Duration::from_secs(self.wait.into());
+        let deadline = Instant::now() + self.wait;
         loop {
             let status = fetch_status(&node, &mut connection, "STATUSJSON")?;
             let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();

@@ -4,6 +4,7 @@
 
 use std::{io, path::PathBuf};
 
+use base::duration::{self, DurationError, Unit};
 use clap::Args;
 use os::tls::{Secret, authorities, client_certificate};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
@@ -15,12 +16,14 @@ use crate::cli::{
 
 /// Maximum number of characters in a user name, which is the limit for the common name of a certificate.
 const USER_LEN_MAX: usize = 64;
+/// The longest validity of a certificate in days: a century.
+const DAYS_MAX: u64 = 36_500;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  quorate secret > cluster.secret                          create it once, and copy the file to all nodes
-  quorate 9000 --secret-file cluster.secret                start a node with it")]
+  quorate secret > cluster.secret              create it once, and copy the file to all nodes
+  quorate 9000 --secret-file cluster.secret    start a node with it")]
 pub(crate) struct NewSecret;
 
 impl NewSecret {
@@ -60,12 +63,12 @@ pub(crate) struct Certificate {
     #[arg(long, value_name = "FILE")]
     secret_file: PathBuf,
 
-    /// The user that the client authenticates as, on nodes with --tls-clients
+    /// The user that the client logs in as, on nodes with --tls-clients
     #[arg(long, value_name = "NAME")]
     user: String,
 
-    /// How long the certificate is valid
-    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36500))]
+    /// How long the certificate is valid, in whole days
+    #[arg(long, default_value_t = 365, value_parser = days)]
     days: u32,
 }
 
@@ -88,6 +91,10 @@ impl Certificate {
         );
         Ok(())
     }
+}
+
+fn days(text: &str) -> Result<u32, DurationError> {
+    duration::count(text, Unit::DAY, 1..=DAYS_MAX).map(|days| days as u32)
 }
 
 /// Prints a secret. If stdout is a file, it is first made readable by its owner only.

@@ -12,11 +12,11 @@ Examples:
   quorate failover db1:9000 --to db2:9000    make db2 the leader
   quorate failover db1:9000 --to 2           the same by its id in quorate members
 
-Any member can be asked. With several shards, the leader of that member's shard changes. No write is lost, and no
-request fails.
+Any member can be asked. With several shards, the leader of that member's shard changes. No write is
+lost, and no request fails.
 
-Exit code 0: the new leader serves. 1: the node or a majority did not answer, or no member took over within 5 seconds.
-2: refused. The default --timeout is 10 seconds, and 5 to connect.";
+Exit code 0: the new leader serves. 1: the node or a majority did not answer, or no member took over
+within 5 seconds. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -25,7 +25,9 @@ pub(crate) struct Failover {
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: String,
 
-    /// Make this member the leader; nothing changes if it already is [default: the follower with the longest log]
+    /// Make this member the leader [default: the most up-to-date follower]
+    ///
+    /// That is the follower with the longest log. Nothing changes if the member already leads.
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
 

@@ -21,10 +21,11 @@ Examples:
   quorate members localhost:9000                      show the members, and the progress of a change
   quorate 9003 --join localhost:9000                  add a node
   quorate members remove 2 --at db1:9000 --wait       remove member 2, and wait until it is gone
-  quorate members replace 2 --with db4:9000 --dead    replace a dead machine; then start db4 with --join
+  quorate members replace 2 --with db4:9000 --dead    replace a dead one; then start db4 with --join
 
-Any member can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the node or a
-majority did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
+Any member can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the
+node or a majority did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to
+connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
@@ -42,7 +43,7 @@ pub(crate) struct Members {
 
 #[derive(Debug, Subcommand)]
 enum Change {
-    /// Adds a node that is then started with --join. Needed only if you use your own certificates
+    /// Adds a node that is then started with --join; needed only with your own certificates
     Add {
         /// The address of the new node
         #[arg(value_name = "HOST:PORT")]
@@ -50,7 +51,9 @@ enum Change {
     },
     /// Removes a member, which transfers its data and stops
     Remove(LeavingMember),
-    /// Adds a node that is then started with --join, and removes a member once the new one has all data
+    /// Adds a node that is then started with --join, and removes a member
+    ///
+    /// The member is removed once the new one has all data.
     Replace {
         #[command(flatten)]
         member: LeavingMember,
@@ -68,7 +71,7 @@ enum Change {
         /// The members that will never come back
         #[arg(long, value_name = "ID,...", required = true)]
         dead: Vec<String>,
-        /// Proceed, accepting the loss that the command describes without this flag
+        /// Proceed, accepting the loss that is described without this flag
         #[arg(long)]
         accept_loss: bool,
     },
@@ -78,7 +81,9 @@ enum Change {
 struct LeavingMember {
     /// The member's id in the list of members
     id: String,
-    /// The member will never come back. Writes to database 2 that only it has are lost
+    /// The member will never come back; some writes may be lost
+    ///
+    /// Those are the writes to database 2 that only it has.
     #[arg(long)]
     dead: bool,
 }

@@ -15,18 +15,19 @@ Examples:
   quorate strong-databases all db1:9000          make databases 1 and 2 strong, if they are empty
   quorate strong-databases all db1:9000 --yes    the same if they have keys
 
-The cluster stores the value, for all members and shards and across restarts. It takes precedence over the flag
---strong-databases. Clients that have selected database 1 or 2 are disconnected, so that they select it again.
+The cluster stores the value, for all members and shards and across restarts. It takes precedence
+over the flag --strong-databases. Clients that have selected database 1 or 2 are disconnected, so
+that they select it again.
 
-No key is deleted or moved, but the numbers 1 and 2 then name other databases. If they have keys, the command says how
-to reach those afterwards, and changes nothing without --yes.
+No key is deleted or moved, but the numbers 1 and 2 then name other databases. If they have keys,
+the command says how to reach those afterwards, and changes nothing without --yes.
 
 Exit code 0: the cluster has the value. 1: a node did not answer. 2: refused.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct StrongDatabases {
-    /// Choose which databases are strong
+    /// Choose which databases are strong: all or default
     #[arg(value_enum)]
     which: Mode,
 

@@ -58,15 +58,16 @@ Examples:
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
 With --from, any node of the cluster will do: it lists the others. The file has every write that was
-acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15, are
-one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all. If too
-many are down, no file is written and the exit code is 1. With several shards the file has all of them,
-even while slots move, and each slot is consistent in itself. The user needs the ACL rules
-%R~* alldbs +info +status +select +snapshot +records.
+acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15,
+are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all.
+If too many are down, no file is written and the exit code is 1. With several shards the file has
+all of them, even while slots move, and each slot is consistent in itself. The user needs the ACL
+rules %R~* alldbs +info +status +select +snapshot +records.
 
 With DIR, the file has the data of this one node, which may lack writes that the cluster has
 acknowledged. The strong databases include what its log knows to be committed. The output says how
-much may be missing. If the cluster has several shards, the file has only the slots of this node's shard.
+much may be missing. If the cluster has several shards, the file has only the slots of this node's
+shard.
 
 The backup is compressed. The file appears only when it is complete.
 The default --timeout is 60 seconds, and 5 to connect.";
@@ -78,7 +79,9 @@ pub(crate) struct Backup {
     /// Copy this data directory of a node
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     dir: Option<PathBuf>,
-    /// Write the backup to this new file, or with - to standard output; an existing file is never overwritten
+    /// Write the backup to this new file, or with - to standard output
+    ///
+    /// An existing file is never overwritten.
     #[arg(required = true)]
     file: PathBuf,
 
@@ -86,7 +89,9 @@ pub(crate) struct Backup {
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
-    /// Copy only these databases, where 0 stands for all strong ones; needs --from [default: all]
+    /// Copy only these of the databases 0, 1 and 2 [default: all]
+    ///
+    /// 0 stands for all strong ones. It needs --from.
     #[arg(
         long,
         value_enum,

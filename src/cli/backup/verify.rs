@@ -32,8 +32,9 @@ Examples:
   quorate verify ./quorate-9000
   quorate verify monday.backup
 
-With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node may
-be running. Damage is listed with its file and offset. To repair it, start the node with --repair.";
+With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node
+may be running. Damage is listed with its file and offset. To repair it, start the node with
+--repair.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

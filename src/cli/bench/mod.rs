@@ -16,6 +16,7 @@ use clap::Args;
 
 use super::{
     client::{ConnectOptions, Connection, Level, Login, Target, Targets},
+    durations,
     failure::Failure,
     output::{count, print, warn},
     progress::Progress,
@@ -32,6 +33,9 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a value, in bytes.
 const SIZE_MAX: usize = 1024 * 1024;
 
+/// The heading of the flags for the other server.
+const COMPARISON: &str = "Comparison";
+
 const EXAMPLES: &str = "\
 Examples:
   quorate bench localhost:9000,localhost:9001,localhost:9002
@@ -40,23 +44,27 @@ Examples:
   quorate bench --rate 2000 --seconds 20                     send 2000 requests a second
   quorate bench --zipf --keys 1000000 --value-size 100-4000 --pipeline 16 --json
 
-Without --rate, each client sends its next request when it has an answer (a closed loop). A node that
-stalls then gets fewer requests, and the percentiles hide a part of the stall (coordinated omission).
-With --rate, requests are due at fixed times (an open loop): latency counts from then, to about
-0.1 ms, and requests that could not be sent are reported.
+Without --rate, each client sends its next request when it has an answer (a closed loop). A node
+that stalls then gets fewer requests, and the percentiles hide a part of the stall
+(coordinated omission). With --rate, requests are due at fixed times (an open loop): latency counts
+from then, to about 0.1 ms, and requests that could not be sent are reported.
 
-It writes keys named bench:... and leaves them there. A password can be given with -a or the variable
-QUORATE_PASSWORD. Exit code 1: for one of the servers or levels, no request succeeded.
-The default --timeout is 5 seconds. Nodes that do not answer at the start are left out with a warning.";
+It writes keys named bench:... and leaves them there. Exit code 1: for one of the servers or levels,
+no request succeeded. The default --timeout is 5 seconds. Nodes that do not answer at the start are
+left out with a warning.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Bench {
-    /// Measure these nodes of one cluster; the clients are spread over them
+    /// Measure these nodes of one cluster
+    ///
+    /// The clients are spread over them.
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: Vec<String>,
 
-    /// Measure these levels: strong, quorum, eventual
+    /// Measure strong, quorum or eventual
+    ///
+    /// Several levels are compared with each other.
     #[arg(
         long,
         value_enum,
@@ -67,42 +75,43 @@ pub(crate) struct Bench {
     #[arg(hide_possible_values = true)]
     level: Vec<Level>,
 
-    /// Compare with this server, which speaks the Redis protocol, or with the nodes of another cluster
-    #[arg(long, value_name = "HOST:PORT,...")]
+    /// Compare with this Redis server or other cluster
+    ///
+    /// Any server that speaks the Redis protocol will do.
+    #[arg(long, value_name = "HOST:PORT,...", help_heading = COMPARISON)]
     against: Vec<String>,
 
     /// Use this database of the --against server [default: 0]
-    #[arg(long, value_name = "DB", requires = "against")]
+    #[arg(long, value_name = "DB", requires = "against", help_heading = COMPARISON)]
     against_db: Option<u16>,
 
-    /// Log in to the --against server with this password [default: none]
-    #[arg(long, value_name = "PASSWORD", requires = "against")]
+    /// Log in to the --against server with this password
+    #[arg(long, value_name = "PASSWORD", requires = "against", help_heading = COMPARISON)]
     against_password: Option<String>,
-
-    #[command(flatten)]
-    login: Login,
 
     /// Open this many connections
     #[arg(short, long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     clients: u64,
 
-    /// Keep up to this many requests in flight on each connection
+    /// Requests in flight on each connection
     #[arg(short = 'P', long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pipeline: u64,
 
-    /// Measure for this many seconds in each round
-    #[arg(short, long, default_value_t = 5.0, value_parser = positive)]
-    seconds: f64,
+    /// Measure for this long in each round
+    #[arg(short, long, default_value = "5", value_parser = durations::positive_seconds)]
+    seconds: Duration,
 
-    /// Send this many requests in each round, instead of --seconds
+    /// Send this many requests in each round, not for --seconds
     #[arg(short = 'N', long, conflicts_with_all = ["seconds", "rate"])]
     requests: Option<u64>,
 
-    /// Measure this many rounds [default: 1, or 3 to compare several levels or servers]
+    /// Measure this many rounds [default: 1, or 3 to compare]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
     rounds: Option<u64>,
 
-    /// Send this many requests a second, from all clients together [default: as many as are answered]
+    /// Send this many requests a second [default: no limit]
+    ///
+    /// The rate is that of all clients together.
     #[arg(short, long, value_parser = positive)]
     rate: Option<f64>,
 
@@ -110,15 +119,15 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "PERCENT", default_value_t = 50.0, value_parser = percent)]
     reads: f64,
 
-    /// Read this many keys at a time, with MGET [default: one, with GET]
+    /// Read this many keys with MGET [default: one, with GET]
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     mget: Option<u16>,
 
-    /// Send WAIT for this many replicas after each batch of requests
+    /// Send WAIT for this many replicas after each batch
     #[arg(long, value_name = "REPLICAS")]
     wait: Option<u8>,
 
-    /// Use this command for the writes
+    /// Write with this command: set or incr
     #[arg(long, value_enum, default_value_t = workload::Write::Set)]
     write: workload::Write,
 
@@ -126,12 +135,14 @@ pub(crate) struct Bench {
     #[arg(short, long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     keys: u64,
 
-    /// Choose some keys more often, by Zipf's law with this exponent or 0.99 [default: uniformly]
+    /// Prefer some keys, by Zipf's law [default: uniformly]
+    ///
+    /// The exponent is 0.99 unless it is given.
     #[arg(long, value_name = "EXPONENT", num_args = 0..=1, default_missing_value = "0.99")]
     #[arg(require_equals = true, value_parser = positive)]
     zipf: Option<f64>,
 
-    /// Write values of this many bytes, or of a range like 16-1024
+    /// Bytes in a value, or a range like 16-1024
     #[arg(short = 'd', long, default_value = "64", value_parser = sizes)]
     value_size: (usize, usize),
 
@@ -139,7 +150,9 @@ pub(crate) struct Bench {
     #[arg(long, default_value = "bench:")]
     prefix: String,
 
-    /// Generate the requests from this random seed; the same seed gives the same requests
+    /// Generate the requests from this random seed
+    ///
+    /// The same seed gives the same requests.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 
@@ -150,6 +163,9 @@ pub(crate) struct Bench {
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    login: Login,
 }
 
 /// What is measured: a consistency level of the cluster, or another server.
@@ -264,7 +280,7 @@ impl Bench {
     fn load_options(&self) -> LoadOptions {
         let end = match self.requests {
             Some(count) => End::Requests(count),
-            None => End::After(Duration::from_secs_f64(self.seconds)),
+            None => End::After(self.seconds),
         };
         let pipeline = self.pipeline as usize;
         LoadOptions { clients: self.clients, pipeline, rate: self.rate, wait: self.wait, end }
@@ -298,7 +314,7 @@ impl Bench {
         };
         let length = match self.requests {
             Some(count) => format!("{count} requests"),
-            None => format!("{} s", self.seconds),
+            None => format!("{} s", self.seconds.as_secs_f64()),
         };
         format!(
             "{} clients, nodes: {nodes}, pipeline: {}; {} % reads; {} keys, {keys}; values of {sizes} \

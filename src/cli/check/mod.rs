@@ -27,6 +27,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     client::{ConnectOptions, Connection, Login, Target, Targets},
+    durations,
     failure::Failure,
     output::{escape_controls, print},
     progress::Progress,
@@ -43,8 +44,8 @@ Kill, stop and restart nodes while it runs: the answers must still be those of a
 data, in which each command and transaction is one step. Exit code 0: they are. Exit code 1: they
 are not, or no node answered.
 
-It writes keys named check:... to database 0, or to the database in the URL, and leaves them there. The
-default --timeout is 5 seconds, and 1 to connect; after it, a client tries the next node.";
+It writes keys named check:... to database 0, or to the database in the URL, and leaves them there.
+The default --timeout is 5 seconds, and 1 to connect; after it, a client tries the next node.";
 
 /// How long a client pauses after it fails to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -58,23 +59,29 @@ pub(crate) struct Check {
     #[arg(value_name = "HOST:PORT,...", required = true)]
     nodes: Vec<String>,
 
-    /// Send requests for this many seconds
-    #[arg(long, default_value_t = 10)]
-    seconds: u64,
+    /// Send requests for this long
+    #[arg(long, default_value = "10", value_parser = durations::seconds)]
+    seconds: Duration,
 
     /// Run this many clients at the same time
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=256))]
     clients: u64,
 
-    /// Use this many keys at the same time; with fewer keys, clients conflict more often
+    /// Use this many keys at the same time
+    ///
+    /// With fewer keys, clients conflict more often.
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     keys: u64,
 
-    /// Also use this many groups of three keys, with MSET, MGET, MULTI and the like
+    /// Also use this many groups of three keys
+    ///
+    /// They are used with MSET, MGET, MULTI and the like.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(..=100_000))]
     groups: u64,
 
-    /// Write all requests and answers to this file, one JSON object per line [default: none]
+    /// Write all requests and answers to this file [default: none]
+    ///
+    /// Each line is a JSON object.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
@@ -93,7 +100,7 @@ impl Check {
         let seed = since.as_nanos() as u64 ^ u64::from(process::id());
         let keys = Keys::new(format!("check:{seed:x}"), self.keys, self.groups);
         let began = Instant::now();
-        let until = began + Duration::from_secs(self.seconds);
+        let until = began + self.seconds;
         let events = self.run_clients(&nodes, &keys, seed, began, until);
         let took = began.elapsed();
         if let Some(path) = &self.history {

@@ -8,20 +8,37 @@ use std::{
 use clap::Args;
 use os::config::Password;
 
-use super::{ConnectOptions, TimeoutFlag, TlsFlags};
+use super::{ConnectOptions, TimeoutFlag, TlsFlags, defaults::Defaults};
 use crate::cli::{failure::Failure, output::warn};
 
 /// The environment variable for the password, which keeps it out of process listings.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 
+/// The end of the help of each subcommand that has these flags.
+pub(crate) const NOTE: &str = "\
+Login flags can also be variables, which override --config: QUORATE_USER, QUORATE_PASSWORD,
+QUORATE_PASSWORD_FILE, QUORATE_CACERT, QUORATE_CERT, QUORATE_KEY, QUORATE_SNI and QUORATE_CONFIG.
+Times take units, like 500ms, 2s or 5m. The man page has the details of each flag.";
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Login and TLS")]
 pub(crate) struct Login {
-    /// Log in with this password [default: the variable QUORATE_PASSWORD]
+    /// Take the CA and the password from this TOML file, such as a node's
+    ///
+    /// In a node's file, secret-file or tls-ca gives the CA, and password-file the default user's password. Their
+    /// variables, such as QUORATE_SECRET_FILE, work too. A file that no node reads may also have the keys user, cacert,
+    /// cert, key and sni. A CA turns TLS on. The file's password is not used if a flag or a variable names another user
+    /// or a client certificate. The address to connect to is not taken from the file.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// Log in with this password
     #[arg(short = 'a', long, visible_alias = "pass", allow_hyphen_values = true)]
     password: Option<String>,
 
-    /// Log in with the password in this file, which keeps it out of the process list
+    /// Log in with the password in this file
+    ///
+    /// This keeps it out of the process list.
     #[arg(long, value_name = "FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
 
@@ -45,37 +62,58 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Returns the credentials and connection settings. Takes the password from a flag, a file or the environment, or
-    /// prompts for it.
+    /// Returns the credentials and connection settings for the cluster. Flags override variables, which override the
+    /// file of `--config`.
     pub(crate) fn options(&self) -> Result<ConnectOptions, Failure> {
-        let password = if let Some(password) = &self.password {
+        let variables = Defaults::from_variables()?;
+        let file = Defaults::from_file(self.config.as_deref())?;
+        let mut tls = self.tls.clone();
+        variables.complete(&mut tls);
+        let user = self.user.clone().or_else(|| variables.text("user"));
+        // The password in the file belongs to the user in the file.
+        let file_user = file.text("user");
+        let is_file_user = match &user {
+            Some(user) => user == file_user.as_deref().unwrap_or("default"),
+            None => tls.cert.is_none(),
+        };
+        let password_file = variables
+            .path("password-file")
+            .or_else(|| file.path("password-file").filter(|_| is_file_user));
+        let user = user.or_else(|| file_user.filter(|_| is_file_user));
+        file.complete(&mut tls);
+        let password = match self.password(password_file.as_deref())? {
+            // Prompt if a user has no password: otherwise the default user would be used silently.
+            None if user.is_some() => Some(prompt_password()?),
+            password => password,
+        };
+        let options = password.map(|password| ConnectOptions::with_password(user, password));
+        Ok(options.unwrap_or_default().with_tls(tls).with_timeout(self.wait.timeout))
+    }
+
+    /// Returns the password that a flag gives, or else the one in [`PASSWORD_VARIABLE`], or else the one in `fallback`.
+    fn password(&self, fallback: Option<&Path>) -> Result<Option<String>, Failure> {
+        if let Some(password) = &self.password {
             if !self.no_auth_warning {
                 warn(format_args!(
                     "other users may see a password on the command line; --askpass, --password-file and \
                      {PASSWORD_VARIABLE} hide it"
                 ));
             }
-            Some(password.clone())
-        } else if let Some(file) = &self.password_file {
-            Some(read_password(file)?)
-        } else if self.askpass {
-            Some(prompt_password()?)
-        } else {
-            let password = env::var(PASSWORD_VARIABLE).ok();
-            // Prompt if --user has no password: otherwise the default user would be used silently.
-            if password.is_none() && self.user.is_some() {
-                Some(prompt_password()?)
-            } else {
-                password
-            }
-        };
-        let options =
-            password.map(|password| ConnectOptions::with_password(self.user.clone(), password));
-        Ok(options.unwrap_or_default().with_tls(self.tls.clone()).with_timeout(self.wait.timeout))
+            return Ok(Some(password.clone()));
+        }
+        if self.askpass {
+            return prompt_password().map(Some);
+        }
+        let variable = env::var(PASSWORD_VARIABLE).ok();
+        let fallback = fallback.filter(|_| variable.as_ref().is_none_or(String::is_empty));
+        match self.password_file.as_deref().or(fallback) {
+            Some(file) => read_password(file).map(Some),
+            None => Ok(variable),
+        }
     }
 
     /// Returns the credentials and connection settings for a server outside the cluster. It gets only `password`, and
-    /// uses TLS only if its URL asks for that.
+    /// uses TLS only if its URL asks for that. The variables and `--config` are for the cluster, and never apply.
     pub(crate) fn for_other_server(&self, password: Option<String>) -> ConnectOptions {
         let options = password.map(|password| ConnectOptions::with_password(None, password));
         options

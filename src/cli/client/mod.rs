@@ -1,6 +1,7 @@
 //! A RESP client, for the commands that talk to nodes.
 
 mod connection;
+mod defaults;
 mod json;
 mod level;
 pub(crate) mod login;
@@ -13,6 +14,7 @@ mod tls;
 mod value;
 
 pub(super) use connection::{Connection, append_request};
+pub(super) use defaults::is_login_variable;
 pub(super) use json::to_json;
 pub(super) use level::Level;
 pub(super) use login::Login;

@@ -2,7 +2,10 @@
 
 use std::{io, time::Duration};
 
+use base::duration::DurationError;
 use clap::Args;
+
+use crate::cli::durations;
 
 /// The default timeout of subcommands that must outlast a busy node. A node answers nobody while it runs a script,
 /// which may take 30 seconds by default, and as long again to be undone.
@@ -14,27 +17,18 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct TimeoutFlag {
-    /// Give up on a node that is silent for this long, like 2, 0.5, 500ms or 1m; 0 means no limit [default: see below]
+    /// Give up on a silent node after this long
+    ///
+    /// Give a time like 2, 500ms or 1m. 0 means no limit. The notes of each command give its default.
     #[arg(short, long, value_name = "SECONDS", value_parser = parse, help_heading = None)]
     pub(crate) timeout: Option<Duration>,
 }
 
-fn parse(text: &str) -> Result<Duration, &'static str> {
-    let text = text.trim().to_ascii_lowercase();
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match &text[number.len()..] {
-        "ms" => Some(0.001),
-        "" | "s" => Some(1.0),
-        "m" | "min" => Some(60.0),
-        "h" => Some(3600.0),
-        _ => None,
-    };
-    let seconds = number.trim_end().parse::<f64>().ok().zip(unit).map(|(n, unit)| n * unit);
-    match seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) {
-        Some(Duration::ZERO) => Ok(TIMEOUT_MAX),
-        Some(timeout) => Ok(timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX)),
-        None => Err("it must be a time like 2, 0.5, 500ms or 1m"),
-    }
+fn parse(text: &str) -> Result<Duration, DurationError> {
+    Ok(match durations::seconds(text)? {
+        Duration::ZERO => TIMEOUT_MAX,
+        timeout => timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX),
+    })
 }
 
 /// Returns the error for a server that did not reply within `waited`.

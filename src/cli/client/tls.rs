@@ -1,19 +1,28 @@
 //! TLS for client connections: the flags for trusted authorities and the client certificate, and error messages that
 //! suggest a fix.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    net::IpAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
 use os::tls::{
-    ClientCertificate, bare_name, certificate_problem,
+    ClientCertificate, Secret, bare_name, certificate_problem,
     files::{Authorities, certified_key},
     provider,
 };
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore,
-    client::danger::{ServerCertVerified, ServerCertVerifier},
+    client::{
+        danger::{ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
     crypto::CryptoProvider,
-    pki_types::{CertificateDer, ServerName, UnixTime},
+    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject as _},
+    server::ParsedCertificate,
     sign::SingleCertAndKey,
 };
 
@@ -25,25 +34,33 @@ pub(crate) struct TlsFlags {
     #[arg(long)]
     pub(super) tls: bool,
 
-    /// Trust the certificate authorities in this PEM file [default: those that this system trusts]
+    /// Trust the CAs in this PEM file [default: those of this system]
     #[arg(long, value_name = "FILE")]
-    cacert: Option<PathBuf>,
+    pub(super) cacert: Option<PathBuf>,
 
     /// Present the client certificate in this PEM file to the server
     #[arg(long, value_name = "FILE", requires = "key")]
-    cert: Option<PathBuf>,
+    pub(super) cert: Option<PathBuf>,
 
     /// Use this private key, which belongs to --cert
     #[arg(long, value_name = "FILE", requires = "cert")]
-    key: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
 
-    /// Expect a certificate for this host name [default: the host of the address]
+    /// Expect a certificate for this name [default: the address's host]
     #[arg(long, value_name = "NAME")]
-    sni: Option<String>,
+    pub(super) sni: Option<String>,
 
     /// Accept every certificate; an attacker can then impersonate the server
     #[arg(long)]
     insecure: bool,
+
+    /// The cluster's secret, from which the authorities are derived if there is no `cacert`.
+    #[arg(skip)]
+    pub(super) secret_file: Option<PathBuf>,
+
+    /// The certificate of the node on this machine.
+    #[arg(skip)]
+    pub(super) local_cert: Option<PathBuf>,
 }
 
 impl TlsFlags {
@@ -51,6 +68,7 @@ impl TlsFlags {
     pub(super) const fn are_set(&self) -> bool {
         self.tls
             || self.cacert.is_some()
+            || self.secret_file.is_some()
             || self.cert.is_some()
             || self.sni.is_some()
             || self.insecure
@@ -63,6 +81,8 @@ pub(crate) struct Tls {
     config: Arc<ClientConfig>,
     /// The name to expect in the server's certificate, if it is not the host of the address.
     name: Option<String>,
+    /// The certificate of the node on this machine, if it is known.
+    local_cert: Option<CertificateDer<'static>>,
 }
 
 impl Tls {
@@ -72,17 +92,18 @@ impl Tls {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions().map_err(Failure::refused)?;
         let mut authorities = Authorities::default();
-        let builder = match &flags.cacert {
+        let builder = match (&flags.cacert, &flags.secret_file) {
             _ if flags.insecure => {
                 let verifier = Arc::new(NoVerification { provider: Arc::clone(&provider) });
                 builder.dangerous().with_custom_certificate_verifier(verifier)
             }
-            Some(file) => {
+            (Some(file), _) => {
                 let roots;
                 (authorities, roots) = Authorities::read(file).map_err(Failure::refused)?;
                 builder.with_root_certificates(roots)
             }
-            None => builder.with_root_certificates(system_roots()?),
+            (None, Some(file)) => builder.with_root_certificates(roots_of_secret(file)?),
+            (None, None) => builder.with_root_certificates(system_roots()?),
         };
         let config = match (&flags.cert, &flags.key) {
             (Some(cert), Some(key)) => {
@@ -98,7 +119,11 @@ impl Tls {
             }
             (_, _) => builder.with_no_client_auth(),
         };
-        Ok(Self { config: Arc::new(config), name: flags.sni.clone() })
+        // Without this certificate, a connection fails only if the name differs, and that error says what to do.
+        let local_cert = flags.local_cert.as_ref().and_then(|file| {
+            CertificateDer::from_pem_slice(os::text_file::read(file).ok()?.as_bytes()).ok()
+        });
+        Ok(Self { config: Arc::new(config), name: flags.sni.clone(), local_cert })
     }
 
     /// Returns the client state for a new TLS connection to `host`.
@@ -108,8 +133,34 @@ impl Tls {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::other(format!("{host:?} is not a valid name for a certificate; use --sni"))
         })?;
+        let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let local_cert = self.local_cert.as_ref().filter(|_| is_local && self.name.is_none());
+        let name = local_cert.and_then(|cert| other_name(cert, &name)).unwrap_or(name);
         ClientConnection::new(Arc::clone(&self.config), name).map_err(io::Error::other)
     }
+}
+
+/// Returns a name that `cert` has, if it lacks `name`. Subcommands connect to localhost by default, for which few
+/// authorities issue certificates.
+fn other_name(cert: &CertificateDer<'_>, name: &ServerName<'_>) -> Option<ServerName<'static>> {
+    let error = verify_server_name(&ParsedCertificate::try_from(cert).ok()?, name).err()?;
+    let Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) =
+        error
+    else {
+        return None;
+    };
+    // Any label matches a wildcard.
+    presented.iter().find_map(|name| ServerName::try_from(bare_name(name).replace('*', "any")).ok())
+}
+
+/// Returns the authorities of a cluster with the secret in `file`: those that `quorate ca` prints.
+fn roots_of_secret(file: &Path) -> Result<RootCertStore, Failure> {
+    let pem = Secret::read(file).and_then(|secrets| os::tls::authorities(&secrets));
+    let (pem, mut store) = (pem.map_err(Failure::refused)?, RootCertStore::empty());
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+        store.add(certificate.map_err(Failure::refused)?).map_err(Failure::refused)?;
+    }
+    Ok(store)
 }
 
 /// Returns the certificate authorities that this system trusts.

@@ -48,41 +48,48 @@ Examples:
   quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
   redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
 
-Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and replace
-keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
+Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
+replace keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
 strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
-levels and only strings unless the nodes run with --strong-databases all. A file is checked to its end
-before the first key is written.
+levels and only strings unless the nodes run with --strong-databases all. A file is checked to its
+end before the first key is written.
 
-Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first deletes
-all keys of the databases that are imported into.
+Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
+deletes all keys of the databases that are imported into.
 
 Any node of a Redis Cluster stands for all its primaries.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
 
-The login flags apply to the cluster. Give the source's password in its URL or with
---source-password-file. The source uses TLS, with the TLS flags, if its URL begins with rediss://.
---timeout applies to both; the default is 60 seconds, and 5 to connect.";
+The login flags, their variables and --config apply to the cluster. Give the source's password in
+its URL or with --source-password-file. The source uses TLS, with the TLS flags but not their
+variables, if its URL begins with rediss://. --timeout applies to both; the default is 60 seconds,
+and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
 pub(crate) struct Import {
-    /// Import this RDB file (- is standard input), or the server at this redis:// or rediss:// URL
+    /// Import this RDB file (- is standard input), or this redis:// or rediss:// URL
     source: PathBuf,
 
-    /// Write to a running cluster through one of these nodes
+    /// Write through these nodes
+    ///
+    /// Any one node of the running cluster is enough.
     #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
-    /// Import these Redis databases, each into database TO (0 to 15), or else that of --to, or else 0
-    /// [default: the database in the source URL, or all that are strong here]
+    /// Import these Redis databases [default: all strong here]
+    ///
+    /// Each goes into database TO (0 to 15), or else that of --to, or else 0. If the source URL names a database, that
+    /// is the default.
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     db: Vec<(u64, Option<Destination>)>,
 
-    /// First delete all keys of the databases that are imported into, so that they have only those of the source
+    /// First delete all keys of the databases that are imported into
+    ///
+    /// They then have only the keys of the source.
     #[arg(long)]
     replace_all: bool,
 
@@ -94,11 +101,13 @@ pub(crate) struct Import {
     #[arg(long)]
     allow_stale: bool,
 
-    /// Import only the node in the URL, not all primaries of its Redis Cluster
+    /// Import only the node in the URL, not its whole Redis Cluster
     #[arg(long)]
     one_node: bool,
 
-    /// List all keys that are left out in this new file: database, reason and key, separated by tabs
+    /// List all keys that are left out in this new file
+    ///
+    /// Each line has the database, the reason and the key, separated by tabs.
     #[arg(long, value_name = "FILE")]
     left_out: Option<PathBuf>,
 

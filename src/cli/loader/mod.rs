@@ -38,11 +38,13 @@ const RESUME_FILE_SIZE_MAX: u64 = 128;
 
 #[derive(Debug, Args)]
 pub(super) struct ResumeFlags {
-    /// Continue where an interrupted run with the same file, --to and databases stopped
+    /// Continue where an interrupted run stopped
+    ///
+    /// The file, --to and the databases must be the same.
     #[arg(long)]
     pub(super) resume: bool,
 
-    /// Record the progress in this file [default: the name of the input with .resume added]
+    /// Record the progress in this file [default: INPUT.resume]
     #[arg(long, value_name = "FILE")]
     pub(super) resume_file: Option<PathBuf>,
 }

@@ -44,18 +44,18 @@ Examples:
   quorate 9000 --peers ... --data ./new-9000           cluster with it; the other nodes start empty
   quorate restore monday.backup --to localhost:9000    write the keys to a running cluster
   quorate restore monday.backup --to localhost:9000 --db 0,2
-  quorate restore monday.backup --to localhost:9000 --only-db 3        restore database 3 and no other
+  quorate restore monday.backup --to localhost:9000 --only-db 3        restore only database 3
   quorate restore monday.backup --to localhost:9000 --only-db 0=5      restore database 0 into 5
   quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
 
 The whole backup is checked before anything is written.
 
-With --data, one restored directory is enough for a new cluster: it serves once all nodes have connected. If
-several nodes start from backups, the strong databases are those of the newest backup, and in
-databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and no --join.
-A restored node refuses nodes that still have their old data; to restore into a cluster that has data,
-use --to.
+With --data, one restored directory is enough for a new cluster: it serves once all nodes have
+connected. If several nodes start from backups, the strong databases are those of the newest backup,
+and in databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and
+no --join. A restored node refuses nodes that still have their old data; to restore into a cluster
+that has data, use --to.
 
 With --to, each key of the backup goes to the database of its number, and overwrites the key of the
 same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
@@ -77,7 +77,9 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
-    /// Restore only these databases, where 0 stands for all strong ones; needs --to [default: all]
+    /// Restore only these of the databases 0, 1 and 2 [default: all]
+    ///
+    /// 0 stands for all strong ones. It needs --to.
     #[arg(
         long,
         value_enum,
@@ -88,7 +90,9 @@ pub(crate) struct Restore {
     )]
     db: Vec<DbFlag>,
 
-    /// Restore only these databases, each into database TO, or else the URL's, or else the same one; needs --to
+    /// Restore only these databases, each into database TO
+    ///
+    /// Without TO, each goes into the database of the URL, or else the same one. It needs --to.
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     #[arg(requires = "to", conflicts_with_all = ["data", "db"])]
     only_db: Vec<(Destination, Option<Destination>)>,

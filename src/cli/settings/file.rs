@@ -11,13 +11,16 @@ use std::{
 use clap::{Arg, Command};
 use os::text_file;
 use tempfile::NamedTempFile;
-use toml_edit::{Document, DocumentMut, Item, Value};
+use toml_edit::{DocumentMut, Item, Value};
 
-use super::{
-    redis_names::{self, Alternative},
-    setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of},
+use super::setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of};
+use crate::cli::{
+    config_file::{
+        self,
+        redis_names::{self, Alternative},
+    },
+    failure::Failure,
 };
-use crate::cli::failure::Failure;
 
 /// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and no log file (as
 /// in redis.conf).
@@ -27,29 +30,12 @@ pub(super) fn read<'a>(
     path: &Path,
     command: &'a Command,
 ) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
-    let text = text_file::read(path).map_err(Failure::refused)?;
-    let origin = |span: Option<std::ops::Range<usize>>| {
-        let before = text.bytes().take(span.unwrap_or_default().start);
-        Origin::File {
-            path: path.to_owned(),
-            line: before.filter(|byte| *byte == b'\n').count() + 1,
-        }
-    };
-    // Don't quote the line: the path may name the wrong file, which could contain a secret.
-    let document = Document::parse(&text).map_err(|error| {
-        let (origin, why) = (origin(error.span()), error.message());
-        let before = text.get(..error.span().unwrap_or_default().start).unwrap_or_default();
-        let key = before.rsplit('\n').next().and_then(|line| line.split_whitespace().next());
-        let of_redis = key.and_then(|key| Some((key, advice_for_redis(key, command)?)));
-        let advice = of_redis.map(|(key, advice)| format!("; in place of {key}, {advice}"));
-        Failure::Refused(format!(
-            "{origin}: this is not TOML: {why}; lines look like fsync = \"always\"{}",
-            advice.unwrap_or_default()
-        ))
-    })?;
+    let document = config_file::read(path)?;
     let mut settings = Vec::new();
     for (name, item) in document.iter() {
-        let origin = origin(document.key(name).and_then(toml_edit::Key::span));
+        let span = document.key(name).and_then(toml_edit::Key::span);
+        let line = config_file::line_of(document.raw(), span);
+        let origin = Origin::File { path: path.to_owned(), line };
         let refuse = |why: String| Failure::Refused(format!("{origin}: {why}"));
         let flag = flag_of(name, item, command).map_err(refuse)?;
         let value =
@@ -84,13 +70,6 @@ fn flag_of<'a>(name: &str, item: &Item, command: &'a Command) -> Result<&'a Arg,
             None => format!("there is no setting {name:?}; the nearest is {nearest}"),
         }
     })
-}
-
-/// Returns advice on what to use instead of a redis.conf directive. `None` if the key is unknown or also one of our
-/// settings.
-fn advice_for_redis(key: &str, command: &Command) -> Option<String> {
-    let is_ours = command.get_arguments().any(|flag| name_of(flag) == key);
-    Some(redis_names::alternative(key).filter(|_| !is_ours)?.advice(str::to_owned))
 }
 
 /// Converts a TOML value to the text that would follow its flag. The error describes the expected type.

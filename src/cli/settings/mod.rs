@@ -6,7 +6,6 @@
 
 mod file;
 pub(crate) mod flags;
-mod redis_names;
 mod reload;
 mod setting;
 mod show;
@@ -26,9 +25,15 @@ use clap::{
 pub(super) use reload::LiveSettings;
 pub(super) use show::Show;
 
-use super::{arguments::refuse_passwords, failure::Failure, files::paths};
+use super::{
+    arguments::refuse_passwords,
+    client::is_login_variable,
+    config_file::{redis_names, variable},
+    failure::Failure,
+    files::paths,
+};
 pub(super) use flags::Flags;
-use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, variable};
+use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of};
 
 const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
@@ -120,9 +125,8 @@ impl LoadedSettings {
     pub(super) fn warn_of_mistakes(&self) {
         let known: Vec<String> = self.all.iter().map(|setting| variable(&setting.name)).collect();
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        for name in names.filter(|name| !known.contains(name)) {
-            // The subcommands read QUORATE_PASSWORD.
-            let of_redis = name.strip_prefix("QUORATE_").filter(|rest| *rest != "PASSWORD");
+        for name in names.filter(|name| !known.contains(name) && !is_login_variable(name)) {
+            let of_redis = name.strip_prefix("QUORATE_");
             if let Some(intended) =
                 known.iter().find(|known| strsim::osa_distance(known, &name) == 1)
             {

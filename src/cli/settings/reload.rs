@@ -55,7 +55,7 @@ impl LiveSettings {
         };
         for settings in [settings, &mut self.saved] {
             // The value is valid, but the system may allow fewer clients. The node reported that when it started.
-            if spec.set(settings, value.as_bytes()).is_err() {
+            if spec.set_from_flag(settings, &value).is_err() {
                 settings.clients_max = settings.clients_ceiling;
             }
         }

@@ -40,10 +40,6 @@ pub(super) fn name_of(flag: &Arg) -> &str {
     flag.get_long().unwrap_or(PORT)
 }
 
-pub(super) fn variable(name: &str) -> String {
-    format!("QUORATE_{}", name.to_uppercase().replace('-', "_"))
-}
-
 pub(super) fn is_switch(flag: &Arg) -> bool {
     !flag.get_action().takes_values()
 }

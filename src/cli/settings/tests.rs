@@ -10,6 +10,7 @@ use super::{
     flags::{Flags, parameters::spec_of},
     setting::{is_switch, name_of},
 };
+use crate::cli::help::with_units;
 
 const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");
 const BEGIN: &str =
@@ -42,9 +43,11 @@ fn tables() -> String {
 }
 
 fn row(flag: &Arg) -> String {
-    let help = flag.get_help().expect("every flag has help").to_string();
-    let (help, described_default) = help.split_once(" [default: ").unwrap_or((&help, ""));
-    let mut meaning = format!("{help}.");
+    let help = flag.get_long_help().or_else(|| flag.get_help()).expect("every flag has help");
+    let help = help.to_string();
+    let (summary, details) = help.split_once("\n\n").unwrap_or((&help, ""));
+    let (summary, described_default) = summary.split_once(" [default: ").unwrap_or((summary, ""));
+    let mut meaning = format!("{summary}. {}", details.replace("\n\n", " ")).trim_end().to_owned();
     for choice in flag.get_possible_values() {
         if let Some(help) = choice.get_help() {
             meaning += &format!(" `{}`: {help}.", choice.get_name());
@@ -67,13 +70,4 @@ fn row(flag: &Arg) -> String {
         "| {} |\n",
         [setting, default, meaning].map(|cell| cell.replace('|', "\\|")).join(" | ")
     )
-}
-
-/// Writes the multiples of a mebibyte in a value like `512mb`.
-fn with_units(value: &str) -> String {
-    let with_unit = |word: &str| match word.parse::<u64>() {
-        Ok(bytes @ 1..) if bytes.is_multiple_of(1 << 20) => format!("{}mb", bytes >> 20),
-        Ok(_) | Err(_) => word.to_owned(),
-    };
-    Vec::from_iter(value.split(' ').map(with_unit)).join(" ")
 }

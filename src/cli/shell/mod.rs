@@ -47,26 +47,28 @@ Examples:
   cat photo.jpg | quorate cli -x SET photo    take the last argument from stdin
   quorate cli < commands.txt                  send a file: one command per line, # begins a comment
 
-At a terminal, replies are shown with their types; elsewhere each is a bare line. Errors go to stderr
-with their line number. A file is checked first, and sent only if all lines are valid.
+At a terminal, replies are shown with their types; elsewhere each is a bare line. Errors go to
+stderr with their line number. A file is checked first, and sent only if all lines are valid.
 
-Without --timeout a node has 5 seconds to accept the connection, and a command may take 60 seconds, or as
-long as the node still answers a second connection. A command without an answer is never sent again.
+Without --timeout a node has 5 seconds to accept the connection, and a command may take 60 seconds,
+or as long as the node still answers a second connection. A command without an answer is never sent
+again.
 
 Exit code 0: all commands succeeded. 1: a command failed, or the node did not answer. 2: a line is
 invalid.
 
 With TLS: --cacert ca.pem, or a URL that begins with rediss://. `quorate ca` prints ca.pem.
 
-Variables: QUORATE_PASSWORD is the password. QUORATE_HISTORY is the history file (default:
-~/.quorate_history; empty: none). NO_COLOR turns colours off.";
+Variables: QUORATE_HISTORY is the history file (default: ~/.quorate_history; empty: none).
+NO_COLOR turns colours off.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, disable_help_flag = true)]
 #[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
 pub(crate) struct Cli {
-    /// Connect to this HOST, HOST:PORT, PORT, redis:// or rediss:// URL, or to one of a list
-    /// of them [default: localhost]
+    /// Connect to this address or URL [default: localhost]
+    ///
+    /// Give HOST, HOST:PORT, PORT, a redis:// or rediss:// URL, or a list of them, of which one is chosen.
     #[arg(short = 'h', long, short_alias = 'u')]
     host: Option<String>,
 
@@ -82,9 +84,6 @@ pub(crate) struct Cli {
     #[arg(long, value_enum, conflicts_with = "db", hide_possible_values = true)]
     #[arg(value_name = "strong|quorum|eventual")]
     level: Option<Level>,
-
-    #[command(flatten)]
-    login: Login,
 
     /// Use RESP2 [default: RESP3]
     #[arg(short = '2')]
@@ -110,9 +109,12 @@ pub(crate) struct Cli {
     #[arg(long, action = clap::ArgAction::Help)]
     help: Option<bool>,
 
-    /// Send this command; without one, commands are read from stdin, one per line
+    /// Send this command; without one, each line of stdin is a command
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<OsString>,
+
+    #[command(flatten)]
+    login: Login,
 }
 
 impl Cli {

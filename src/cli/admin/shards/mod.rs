@@ -26,16 +26,16 @@ const CROSS_SLOT_ERROR: &str = "requests have needed keys of several slots, and 
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate shards localhost:9000                       show the shards, and the progress of slot moves
-  quorate shards cross-slot                           show the requests that a second shard would refuse
+  quorate shards localhost:9000                       show the shards, and the progress of moves
+  quorate shards cross-slot                           show what a second shard would refuse
   quorate shards add db4:9000 --at db1:9000 --wait    make the empty cluster of db4 a shard
   quorate shards remove 1 --at db1:9000 --wait        move all keys off shard 1, and remove it
   quorate shards recover 1                            let shard 1 continue with its older data
   quorate shards stop                                 pause the slot moves
-  quorate shards balance --rate 20mb                  resume; each shard sends at most 20 MiB a second
+  quorate shards balance --rate 20mb                  resume, at up to 20 MiB/s from each shard
 
-Any node can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the node or
-shard 0 did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
+Any node can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the
+node or shard 0 did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
@@ -53,19 +53,24 @@ pub(crate) struct Shards {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Adds a new, empty cluster with the same secret as a shard, and moves its share of the slots there
+    /// Adds an empty cluster as a shard, and moves its share of the slots there
+    ///
+    /// The new cluster needs the same secret.
     Add {
         /// One of its nodes, as the nodes of this cluster reach it
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// Proceed although applications have sent requests that need several slots, which will fail
+        /// Proceed although requests that need several slots will fail
+        ///
+        /// It is needed if applications have sent such requests.
         #[arg(long)]
         yes: bool,
     },
-    /// Shows the requests that have needed keys of several slots, and would fail with a second shard
+    /// Shows the requests that needed several slots, and would fail with a second shard
     CrossSlot,
-    /// Lets a shard that was rolled back to older data continue without what it has lost, as the list of shards
-    /// explains
+    /// Lets a shard that was rolled back continue without what it has lost
+    ///
+    /// The list of shards explains when this is needed.
     Recover {
         /// The shard's number in the list of shards
         id: u16,
@@ -74,7 +79,9 @@ enum Action {
     Remove {
         /// The shard's number in the list of shards
         id: u16,
-        /// Proceed although its keys exceed the max-memory of the other shards, which must then evict
+        /// Proceed although the other shards must then evict keys
+        ///
+        /// That happens if its keys exceed their max-memory.
         #[arg(long)]
         yes: bool,
     },
@@ -82,7 +89,9 @@ enum Action {
     Stop,
     /// Lets slots move until each shard has its share
     Balance {
-        /// Let each shard send at most this much per second, like 20mb; 0 means no limit [default: unchanged]
+        /// Limit what each shard sends per second [default: unchanged]
+        ///
+        /// Give a size like 20mb. 0 means no limit.
         #[arg(long, value_name = "SIZE", value_parser = rate)]
         rate: Option<u64>,
     },

@@ -9,7 +9,9 @@ mod view;
 
 use std::{
     collections::BTreeMap,
-    io, thread,
+    io,
+    ops::RangeInclusive,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -17,6 +19,7 @@ use clap::Args;
 
 use crate::cli::{
     client::{ConnectOptions, Connection, Login, Target, Targets},
+    durations,
     failure::Failure,
     output::print_bytes,
 };
@@ -26,6 +29,10 @@ use view::NodeView;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// The default of `--interval`, its default with `--once`, and its range.
+const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL_ONCE: Duration = Duration::from_secs(1);
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(3600);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -35,24 +42,26 @@ Examples:
   quorate top --json              print one JSON object per line, for programs
 
 The columns fit the terminal; a wider one shows more of them. ops/s and syncs count since the last
-update. Latencies cover the last 10 to 20 seconds, from reading a request to having its reply. lag is
-how far a node is behind the leader's log and the writes of other nodes; \"repair\" means that it is
-catching up through a snapshot or a repair pass. term rises with each election. memory is the resident
-size of the process. - means unknown.
+update. Latencies cover the last 10 to 20 seconds, from reading a request to having its reply. lag
+is how far a node is behind the leader's log and the writes of other nodes; \"repair\" means that it
+is catching up through a snapshot or a repair pass. term rises with each election. memory is the
+resident size of the process. - means unknown.
 
-q, Ctrl-C or Ctrl-D ends it. A password can be given with -a or the variable QUORATE_PASSWORD.
+q, Ctrl-C or Ctrl-D ends it.
 The default --timeout is 1 second. Exit code 1: no node answers.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Top {
-    /// Show the cluster of these nodes; one is enough to find the others
+    /// Show the cluster of these nodes
+    ///
+    /// One is enough to find the others.
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: Vec<String>,
 
-    /// Update the statistics at this interval, in seconds [default: 2, or 1 with --once]
-    #[arg(short, long, value_name = "SECONDS")]
-    interval: Option<f64>,
+    /// Update at this interval [default: 2s, or 1s with --once]
+    #[arg(short, long, value_name = "SECONDS", value_parser = durations::seconds)]
+    interval: Option<Duration>,
 
     /// Print the statistics once
     #[arg(long)]
@@ -78,11 +87,11 @@ type Nodes = BTreeMap<String, Node>;
 
 impl Top {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let interval = self.interval.unwrap_or(if self.once { 1.0 } else { 2.0 });
-        if !(0.05..=3600.0).contains(&interval) {
-            return Err(Failure::Refused("the interval must be 0.05 to 3600 seconds".to_owned()));
+        let interval = self.interval.unwrap_or(if self.once { INTERVAL_ONCE } else { INTERVAL });
+        if !INTERVALS.contains(&interval) {
+            let text = "the interval must be 0.05 to 3600 seconds, like --interval 500ms";
+            return Err(Failure::Refused(text.to_owned()));
         }
-        let interval = Duration::from_secs_f64(interval);
         let targets = Targets::parse_with(&self.nodes, None)?;
         // Use the same credentials for the nodes that are discovered later.
         let options = self.login.options()?.for_targets(&targets)?;

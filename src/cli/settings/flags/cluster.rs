@@ -9,11 +9,15 @@ use crate::cli::failure::Failure;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in cluster mode")]
 pub(crate) struct ClusterFlags {
-    /// Act as a Redis Cluster node on this port, so that cluster clients connect to the leader [default: none]
+    /// Serve cluster clients on this port [default: none]
+    ///
+    /// The node acts as a Redis Cluster node there, so that cluster clients connect to the leader.
     #[arg(long, value_name = "PORT")]
     cluster_port: Option<u16>,
 
-    /// Direct cluster clients to this address [default: the node's host in the cluster, with the cluster port]
+    /// Direct cluster clients to this address
+    ///
+    /// By default it is the node's host in the cluster, with the cluster port.
     #[arg(long, value_name = "HOST[:PORT]", requires = "cluster_port")]
     cluster_advertise: Option<String>,
 }

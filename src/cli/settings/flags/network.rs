@@ -23,27 +23,35 @@ pub(crate) struct NetworkFlags {
         rustdoc::broken_intra_doc_links,
         reason = "this is the help, where [::] is an address"
     )]
-    /// Listen on these addresses too: IP addresses or names of this machine, or 0.0.0.0 or [::] for all
-    /// [default: localhost only]
+    /// Listen on these addresses too [default: localhost only]
+    ///
+    /// Give IP addresses or names of this machine, or 0.0.0.0 or [::] for all.
     #[arg(long, value_name = "ADDR[:PORT],...", value_delimiter = ',')]
     listen: Vec<String>,
 
-    /// Use this as the node's address in the cluster, as its peers list it [default: this machine's entry in --peers,
-    /// else the --listen address, else localhost]
+    /// Use this address in the cluster [default: detected]
+    ///
+    /// It must be as the peers list it. By default it is this machine's entry in --peers, else the --listen address,
+    /// else localhost.
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(crate) advertise: Option<String>,
 
-    /// Require the password in this file from clients, unless a command has changed the default user
+    /// Require the password in this file from clients
+    ///
+    /// It is ignored once a command has changed the default user.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// Let anyone who can reach this node read and change all data. Use it only on a private network, like WireGuard or
-    /// a pod network
+    /// Let anyone who can reach this node read and change all data
+    ///
+    /// Use it only on a private network, like WireGuard or a pod network.
     #[arg(long)]
     trust_network: bool,
 
-    /// Serve the status page, /metrics, /healthz and /readyz at this address, without a login; a port alone means
-    /// localhost. The node's main port serves them too, with a login
+    /// Serve the status page and /metrics here, without a login
+    ///
+    /// It serves /healthz and /readyz too. A port alone means localhost. The node's main port serves the same pages,
+    /// with a login.
     #[arg(long, value_name = "[IP:]PORT", value_parser = http_address)]
     http: Option<SocketAddr>,
 

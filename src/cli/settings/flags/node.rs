@@ -2,7 +2,12 @@
 
 use std::path::PathBuf;
 
-use base::{limits::Timing, members::MemberAddress, time::Millis};
+use base::{
+    duration::{self, Unit},
+    limits::Timing,
+    members::MemberAddress,
+    time::Millis,
+};
 use clap::{Args, ValueEnum};
 use os::{DataOptions, config::Fsync};
 
@@ -12,53 +17,72 @@ pub(crate) struct NodeFlags {
     #[arg(value_parser = port)]
     pub(crate) port: u16,
 
-    /// Read settings, including the port, from this TOML file, whose keys are the names of flags. SIGHUP reloads it
+    /// Read settings from this TOML file
+    ///
+    /// Its keys are the names of flags, and port. SIGHUP reloads it.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
-    /// Form a cluster with these nodes; the list may contain this node [default: none]
+    /// Form a cluster with these nodes [default: none]
+    ///
+    /// The list may contain this node.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub(crate) peers: Vec<String>,
 
-    /// Join a running cluster through one of these nodes; start with an empty directory [default: none]
+    /// Join a running cluster through these nodes [default: none]
+    ///
+    /// One of them is enough. Start with an empty directory.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = MemberAddress::parse)]
     pub(crate) join: Vec<MemberAddress>,
 
-    /// Keep this node's data in this directory [default: ./quorate-PORT]
+    /// Keep the data in this directory [default: ./quorate-PORT]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Choose when a write is durable and can be acknowledged
+    /// Sync to disk: always or everysec
+    ///
+    /// This decides when a write is durable and can be acknowledged.
     #[arg(long, value_enum, value_name = "WHEN", default_value_t = FsyncFlag::Always)]
     fsync: FsyncFlag,
 
-    /// Choose which databases are strong, unless the cluster has stored a value; auto is recommended
+    /// Strong databases: default, all or auto
+    ///
+    /// A value that the cluster has stored takes precedence. auto is recommended.
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
 
-    /// Consider another node down after this many milliseconds of silence, 100 to 60000; five heartbeats are sent in
-    /// that time
+    /// Consider a node down after this much silence
+    ///
+    /// The range is 100ms to 60s. Five heartbeats are sent in that time.
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.silence.0)]
-    #[arg(value_parser = clap::value_parser!(u64).range(SUSPECT_MS))]
+    #[arg(value_parser = |text: &str| duration::count(text, Unit::MILLISECOND, SUSPECT_MS))]
     suspect_timeout: u64,
 
-    /// Fail requests when a leader with a majority commits nothing for this many milliseconds, up to a day; it is
-    /// raised to at least 1800, and to four times the suspect timeout
+    /// Fail requests after this long without a commit
+    ///
+    /// It applies while the leader has a majority, and can be up to 1d. It is raised to at least 1800ms, and to four
+    /// times the suspect timeout.
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.progress.0)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=PROGRESS_MS_MAX))]
+    #[arg(value_parser = |text: &str| duration::count(text, Unit::MILLISECOND, 1..=PROGRESS_MS_MAX))]
     progress_timeout: u64,
 
-    /// Set damaged files aside, start with the intact data, and recover the rest from the peers
+    /// Set damaged files aside, and recover their data from the peers
+    ///
+    /// The node starts with the data that are intact.
     #[arg(long, help_heading = FOR_ONE_START)]
     repair: bool,
 
-    /// Allow disaster recovery: if too many nodes have lost writes, continue from what their disks have. The latest
-    /// writes may be lost. Use it on the nodes that `quorate status` names
+    /// Allow disaster recovery, which may lose the latest writes
+    ///
+    /// If too many nodes have lost writes, the cluster continues from what their disks have. Use it on the nodes that
+    /// `quorate status` names.
     #[arg(long = "cold-start", help_heading = FOR_ONE_START)]
     disaster_start: bool,
 
-    /// Regain access after a lost password or wrong rules: give the default user all permissions again, on all nodes,
-    /// with the password in --password-file. Other users are kept
+    /// Regain access after a lost password or wrong ACL rules
+    ///
+    /// The default user gets all permissions again, on all nodes, with the password in --password-file. Other users are
+    /// kept.
     #[arg(long, help_heading = FOR_ONE_START)]
     pub(crate) reset_default_user: bool,
 }

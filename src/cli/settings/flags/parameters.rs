@@ -8,6 +8,7 @@ pub(in crate::cli::settings) const DEFAULTS: Settings = Settings::new(&Limits::D
 
 pub(super) fn flags() -> impl Iterator<Item = Arg> {
     SETTINGS.iter().filter(|spec| !spec.flag.is_empty()).map(|spec| {
+        let details = format!("{}\n\n{}", spec.help, spec.details);
         Arg::new(spec.flag)
             .long(spec.flag)
             .value_name(spec.value_name)
@@ -15,6 +16,7 @@ pub(super) fn flags() -> impl Iterator<Item = Arg> {
             .default_value(spec.get(&DEFAULTS))
             .allow_negative_numbers(true)
             .help(spec.help)
+            .long_help(details)
             .help_heading("Limits (CONFIG SET and SIGHUP change them)")
     })
 }
@@ -26,6 +28,6 @@ pub(in crate::cli::settings) fn spec_of(flag: &str) -> Option<&'static SettingSp
 
 fn check(spec: &SettingSpec, text: &str) -> Result<(), String> {
     let mut settings = DEFAULTS;
-    spec.set(&mut settings, text.as_bytes())
+    spec.set_from_flag(&mut settings, text)
         .map_err(|why| if why == NO_MEMORY_VALUE { NOT_A_SIZE.into() } else { why.into_owned() })
 }

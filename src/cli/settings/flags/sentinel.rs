@@ -13,25 +13,34 @@ const NAME_SIZE_MAX: usize = 128;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in Sentinel mode")]
 pub(crate) struct SentinelFlags {
-    /// Act as a Redis Sentinel on this port, without a login, so that clients can find a live node [default: none]
+    /// Act as a Redis Sentinel on this port [default: none]
+    ///
+    /// Clients find a live node there, without a login.
     #[arg(long, value_name = "PORT")]
     sentinel_port: Option<u16>,
 
-    /// The master name that clients ask for; use the same on all nodes
+    /// The master name for clients
+    ///
+    /// Use the same on all nodes.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME, value_parser = name)]
     sentinel_name: String,
 
-    /// Direct clients to this node at this address [default: its address in the cluster]
+    /// Direct clients to this node at this address
+    ///
+    /// By default it is the node's address in the cluster.
     #[arg(long, value_name = "HOST[:PORT]", requires = "sentinel_port")]
     sentinel_advertise: Option<String>,
 
-    /// Announce this port for the node's sentinel, such as a container's published port [default: the sentinel port]
+    /// Announce this port for the node's sentinel
+    ///
+    /// Use it for a container's published port. By default it is the sentinel port.
     #[arg(long, value_name = "PORT", requires = "sentinel_port")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_announce_port: Option<u16>,
 
-    /// List the followers as replicas, and report role:slave while this node is a follower, for clients that read from
-    /// replicas; set it on all nodes
+    /// List the followers as replicas that clients can read from
+    ///
+    /// The node also reports role:slave while it is a follower. Set it on all nodes.
     #[arg(long, requires = "sentinel_port")]
     sentinel_replicas: bool,
 }

@@ -11,19 +11,24 @@ const HEADING: &str = "Encryption";
 
 #[derive(Debug, Default, Args)]
 pub(super) struct TlsFlags {
-    /// Encrypt links between nodes, and offer TLS to clients, using the cluster secret in this file, which is the same
-    /// on all nodes. Create it with: quorate secret > FILE. SIGHUP reloads it
+    /// Use TLS, with the cluster secret in this file
+    ///
+    /// It encrypts the links between nodes, and offers TLS to clients. The file is the same on all nodes. Create it
+    /// with: quorate secret > FILE. SIGHUP reloads it.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     #[arg(conflicts_with_all = ["tls_cert", "tls_key", "tls_ca"])]
     secret_file: Option<PathBuf>,
 
-    /// Add these names and IP addresses to the node's certificate, such as an alias or a load balancer, for clients
-    /// that do not send the server name (SNI)
+    /// Add these names and IP addresses to the node's certificate
+    ///
+    /// Use it for an alias or a load balancer, if clients do not send the server name (SNI).
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING)]
     tls_names: Vec<HostName>,
 
-    /// Use your own certificates instead of a secret. This PEM file has the node's certificate, then any intermediates.
-    /// It must name the host at which other nodes reach this one. SIGHUP reloads all three files
+    /// Use TLS, with this certificate instead of a secret
+    ///
+    /// This PEM file has the node's certificate, then any intermediates. It must name the host at which other nodes
+    /// reach this one. SIGHUP reloads it, with its key and the CA.
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
 
@@ -31,13 +36,16 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
 
-    /// The CA certificates that sign those of nodes and clients. Any intermediates of the node's certificate in this
-    /// file are sent with it
+    /// The CA certificates that sign those of nodes and clients
+    ///
+    /// Any intermediates of the node's certificate in this file are sent with it.
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_ca: Option<PathBuf>,
 
-    /// For a cluster with --tls-cert that is to become a shard: accept nodes with a certificate for one of these hosts,
-    /// the members of shard 0. Once it is a shard, it knows the hosts of all shards
+    /// Accept the nodes of shard 0 on these hosts
+    ///
+    /// This is for a cluster with --tls-cert that is to become a shard. Once it is a shard, it knows the hosts of all
+    /// shards.
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING, requires = "tls_cert")]
     tls_shard_hosts: Vec<HostName>,
 
@@ -45,7 +53,9 @@ pub(super) struct TlsFlags {
     #[arg(long, help_heading = HEADING)]
     tls_only: bool,
 
-    /// Ask clients for a certificate. Its common name is their user name. Create one with: quorate certificate
+    /// Ask clients for a certificate: optional or required
+    ///
+    /// Its common name is their user name. Create one with: quorate certificate.
     #[arg(long, value_name = "WHICH", value_enum, help_heading = HEADING)]
     tls_clients: Option<ClientAuthFlag>,
 }

@@ -238,7 +238,7 @@ mod tests {
             ),
             ("client-query-buffer-limit 1kb", "argument must be between 1048576 and"),
             ("max-reply-size 4gb", "argument must be between 1048576 and 3221225472 inclusive"),
-            ("script-timeout 0", "argument must be between 1 and"),
+            ("script-timeout 0", "it must be a time from 1ms to"),
             ("maxmemory-clients 200%", "percentage argument must be less or equal to 100"),
             ("maxmemory-clients x", "argument must be a memory or percent value"),
             ("save 60", "Invalid save parameters"),

@@ -16,6 +16,7 @@ use crate::{
     messages::Events,
 };
 use base::{
+    duration::{self, Unit},
     limits::{Limits, RequestLimits},
     record::STRONG_VALUE_SIZE_MAX,
     time::Millis,
@@ -29,9 +30,11 @@ const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
 /// have a large result.
 const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
 /// The longest `script-timeout` in milliseconds: a day.
-const SCRIPT_TIMEOUT_MAX: i64 = 24 * 3_600_000;
+const SCRIPT_TIMEOUT_MAX: u64 = 24 * 3_600_000;
 /// The log levels, by their Redis names.
 const LOG_LEVELS: [&str; 5] = ["debug", "verbose", "notice", "warning", "nothing"];
+
+type Conversion = fn(&str) -> Result<String, Reason>;
 
 /// One row of the table of settings.
 #[derive(Debug)]
@@ -41,7 +44,11 @@ pub struct SettingSpec {
     /// The flag without its dashes, and the placeholder for its value. Empty if the setting has no flag of its own.
     pub flag: &'static str,
     pub value_name: &'static str,
+    /// The line in `--help`, and the sentences that the man page adds to it.
     pub help: &'static str,
+    pub details: &'static str,
+    /// Converts the value of the flag to one for CONFIG SET.
+    from_flag: Option<Conversion>,
     format: fn(&Settings) -> String,
     parse: fn(&mut Settings, &[u8]) -> Result<(), Reason>,
 }
@@ -50,14 +57,17 @@ pub struct SettingSpec {
 ///
 /// A row begins with a new field, its type and its default, or with the path to a part of an existing field. The
 /// default may use `limits`, with which the node was started. `parse` may use the new value's `text` and the `current`
-/// settings. `format` is needed only if `Display` does not give the text for CONFIG GET.
+/// settings. `format` is needed only if `Display` does not give the text for CONFIG GET. `from_flag` is for a time in a
+/// parameter of Redis: its flag takes units, but CONFIG SET refuses them, as Redis does.
 macro_rules! settings {
+    (@option) => { None };
+    (@option $value:expr) => { Some($value) };
     (
         |$limits:ident, $text:ident, $current:ident|
         $(
             $field:ident $(.$part:ident)? $(: $type:ty = $default:expr)?,
             config $name:literal, $(flag $flag:literal $value_name:literal,)?
-            help $help:literal,
+            help $help:literal, $(details $details:literal,)? $(from_flag $from_flag:expr,)?
             parse $parse:expr $(, format $format:expr)?;
         )*
     ) => {
@@ -101,6 +111,8 @@ macro_rules! settings {
             flag: concat!($($flag)?),
             value_name: concat!($($value_name)?),
             help: $help,
+            details: concat!($($details)?),
+            from_flag: settings!(@option $($from_flag)?),
             format: |settings| $($format)?(settings.$field$(.$part)?).to_string(),
             parse: |$current, $text| $parse.map(|value| $current.$field$(.$part)? = value),
         }),*];
@@ -112,84 +124,104 @@ settings! {
 
     memory_max: u64 = 0,
         config "maxmemory", flag "max-memory" "SIZE",
-        help "Evict keys or refuse writes when the data use more memory than this, like 2gb; 0 means no limit",
+        help "Limit the memory for data, like 2gb",
+        details "Beyond it, keys are evicted or writes are refused. 0 means no limit.",
         parse memory_limit(text);
 
     policy: Policy = Policy::NONE,
         config "maxmemory-policy", flag "max-memory-policy" "POLICY",
-        help "Evict keys by this Redis policy: allkeys-lru, -lfu or -random; volatile-lru, -lfu, -random or -ttl",
+        help "Choose which keys to evict",
+        details "The policies are those of Redis: allkeys-lru, -lfu or -random; volatile-lru, -lfu, -random or \
+                 -ttl.",
         parse from_str(text);
 
     caches: Caches = Caches::DEFAULT,
         config "maxmemory-databases", flag "max-memory-databases" "DB,...",
-        help "Evict keys only from these databases: 0 means all strong ones, 1 quorum, and 2 eventual",
+        help "Evict only from these databases",
+        details "0 means all strong ones, 1 quorum, and 2 eventual.",
         parse from_str(text);
 
     clients_max: usize = limits.clients_max,
         config "maxclients", flag "max-clients" "N",
-        help "Accept at most this many client connections",
+        help "Limit the client connections",
+        details "Further clients are refused.",
         parse integer(text, 1..=current.clients_ceiling as i64);
 
     client_memory: ClientMemory = ClientMemory::Bytes(0),
         config "maxmemory-clients", flag "max-memory-clients" "SIZE",
-        help "Close the largest client when all client buffers together exceed this, like 1gb, or 10% of max-memory; \
-              0 selects a limit of up to 3gb",
+        help "Limit all client buffers together",
+        details "Beyond it, the largest client is closed. Give a size like 1gb, or a share of max-memory like 10%. \
+                 0 selects a limit of up to 3gb.",
         parse ClientMemory::parse(text);
 
     output_limits: OutputLimits = OutputLimits::new(limits),
         config "client-output-buffer-limit", flag "client-output-buffer-limit" "LIMITS",
-        help "Close a client whose unread output exceeds the hard limit, or the soft limit for that many seconds, like \
-              'pubsub 256mb 64mb 60'",
+        help "Limit a client's unread output",
+        details "A client is closed when it exceeds the hard limit, or the soft limit for that many seconds, like \
+                 'pubsub 256mb 64mb 60'.",
+        from_flag output_limits_in_seconds,
         parse current.output_limits.changed_by(text);
 
     requests.value_size_max,
         config "proto-max-bulk-len", flag "proto-max-bulk-len" "SIZE",
-        help "Refuse values and elements larger than this, 1mb to 512mb; databases 1 and 2 allow at most 16mb",
+        help "Refuse larger values and elements",
+        details "The range is 1mb to 512mb. Databases 1 and 2 allow at most 16mb.",
         parse size_limit(text, STRONG_VALUE_SIZE_MAX);
 
     request_size_max: usize = limits.request_size_max,
         config "client-query-buffer-limit", flag "client-query-buffer-limit" "SIZE",
-        help "Refuse requests and transactions larger than this, 1mb to 1gb; a higher value counts as 1gb",
+        help "Limit a request or transaction",
+        details "The range is 1mb to 1gb. A higher value counts as 1gb.",
         parse size_limit(text, i64::MAX as usize).map(|size| size.min(Limits::REQUEST_SIZE_CEILING));
 
     requests.reply_size_max,
         config "max-reply-size", flag "max-reply-size" "SIZE",
-        help "Refuse requests whose reply is larger than this, 1mb to 3gb",
+        help "Refuse requests with larger replies",
+        details "The range is 1mb to 3gb.",
         parse size_limit(text, RequestLimits::REPLY_SIZE_CEILING);
 
     requests.time_max,
         config "script-timeout", flag "script-timeout" "MS",
-        help "Roll back a script or a transaction that runs longer than this many milliseconds, up to a day",
-        parse integer(text, 1..=SCRIPT_TIMEOUT_MAX).map(Millis), format millis;
+        help "Roll back scripts that run longer",
+        details "It applies to transactions too, and can be up to 1d.",
+        parse script_timeout(text), format millis;
 
     slower_than_us: i64 = 10_000,
         config "slowlog-log-slower-than", flag "slowlog-log-slower-than" "US",
-        help "Record requests that take at least this many microseconds in SLOWLOG; -1 turns it off",
+        help "Record slower requests in SLOWLOG",
+        details "A number without a unit is in microseconds. -1 turns it off.",
+        from_flag |text| without_unit(text, Unit::MICROSECOND),
         parse integer(text, i64::MIN..=i64::MAX);
 
     slow_log_len: usize = 128,
         config "slowlog-max-len", flag "slowlog-max-len" "N",
-        help "Keep at most this many entries in SLOWLOG",
+        help "Keep this many entries in SLOWLOG",
+        details "The oldest are dropped first.",
         parse integer(text, 0..=SLOW_LOG_MAX);
 
     latency_threshold: Millis = Millis(0),
         config "latency-monitor-threshold", flag "latency-monitor-threshold" "MS",
-        help "Record events that take at least this many milliseconds for LATENCY; 0 turns it off",
+        help "Record slower events for LATENCY",
+        details "0 turns it off.",
+        from_flag |text| without_unit(text, Unit::MILLISECOND),
         parse integer(text, 0..=i64::MAX).map(Millis), format millis;
 
     acl_log_len: usize = 128,
         config "acllog-max-len", flag "acllog-max-len" "N",
-        help "Keep at most this many denied requests in ACL LOG",
+        help "Keep this many entries in ACL LOG",
+        details "It lists denied requests.",
         parse integer(text, 0..=i64::MAX);
 
     tracked_max: usize = 1_000_000,
         config "tracking-table-max-keys", flag "tracking-table-max-keys" "N",
-        help "Track at most this many keys for CLIENT TRACKING; 0 means as many as fit in 256 MiB",
+        help "Limit keys for CLIENT TRACKING",
+        details "0 means as many as fit in 256 MiB.",
         parse integer(text, 0..=i64::MAX);
 
     says_redis: bool = false,
         config "extended-redis-compatibility", flag "extended-redis-compatibility" "yes|no",
-        help "Report the server name redis in HELLO, for libraries that require it",
+        help "Report the name redis in HELLO",
+        details "Some libraries require that server name.",
         parse boolean(text), format yes_or_no;
 
     events: Events = Events::NONE,
@@ -216,6 +248,15 @@ impl SettingSpec {
         (self.parse)(settings, value)?;
         settings.requests.changes_size_max = (2 * settings.request_size_max).max(CHANGES_SIZE_MIN);
         Ok(())
+    }
+
+    /// Like [`Self::set`], for the value of a flag, a variable or a key of the configuration file.
+    ///
+    /// # Errors
+    /// If the value is invalid.
+    pub fn set_from_flag(&self, settings: &mut Settings, value: &str) -> Result<(), Reason> {
+        let converted = self.from_flag.map(|convert| convert(value)).transpose()?;
+        self.set(settings, converted.as_deref().unwrap_or(value).as_bytes())
     }
 }
 
@@ -244,6 +285,30 @@ fn memory_limit(text: &[u8]) -> Result<u64, Reason> {
     let is_decimal = text.iter().any(|byte| matches!(byte, b'.' | b','));
     let reason = if is_decimal { NOT_A_SIZE } else { NO_MEMORY_VALUE };
     Ok(values::bytes(text).ok_or(reason)? as u64)
+}
+
+fn script_timeout(text: &[u8]) -> Result<Millis, Reason> {
+    let text = String::from_utf8_lossy(text);
+    let count = duration::count(&text, Unit::MILLISECOND, 1..=SCRIPT_TIMEOUT_MAX);
+    count.map(Millis).map_err(|error| error.to_string().into())
+}
+
+/// Converts a time to a number of `unit`. An integer stays as it is, because a negative one may have a meaning.
+fn without_unit(text: &str, unit: Unit) -> Result<String, Reason> {
+    if text.parse::<i64>().is_ok() {
+        return Ok(text.to_owned());
+    }
+    let count = duration::count(text, unit, 0..=u64::MAX).map_err(|error| error.to_string())?;
+    Ok(count.to_string())
+}
+
+/// Converts the times in a value of `client-output-buffer-limit` to seconds.
+fn output_limits_in_seconds(text: &str) -> Result<String, Reason> {
+    let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+    for [_class, _hard, _soft, time] in words.as_chunks_mut::<4>().0 {
+        *time = without_unit(time, Unit::SECOND)?;
+    }
+    Ok(words.join(" "))
 }
 
 fn size_limit(text: &[u8], max: usize) -> Result<usize, Reason> {

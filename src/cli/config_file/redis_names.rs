@@ -4,7 +4,7 @@ use data::command::parameters::SETTINGS;
 
 /// What to use instead of a Redis setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Alternative {
+pub(crate) enum Alternative {
     /// The name of our equivalent setting, and a note on what differs, which may be empty.
     Setting(&'static str, &'static str),
     /// There is no equivalent, for this reason.
@@ -12,7 +12,7 @@ pub(super) enum Alternative {
 }
 
 /// Returns what to use instead of the Redis setting `name`, which has no leading dashes.
-pub(super) fn alternative(name: &str) -> Option<Alternative> {
+pub(crate) fn alternative(name: &str) -> Option<Alternative> {
     use Alternative::{Nothing, Setting};
     let name = name.to_ascii_lowercase().replace('_', "-");
     if let Some(spec) = SETTINGS.iter().find(|spec| spec.name == name && !spec.flag.is_empty()) {
@@ -63,7 +63,7 @@ pub(super) fn alternative(name: &str) -> Option<Alternative> {
 
 impl Alternative {
     /// Returns the advice for the user. `spell` formats the name of our setting as a flag, a variable or a key.
-    pub(super) fn advice(self, spell: impl Fn(&str) -> String) -> String {
+    pub(crate) fn advice(self, spell: impl Fn(&str) -> String) -> String {
         match self {
             Self::Setting(ours, more) => format!("use {}{more}", spell(ours)),
             Self::Nothing(why) => why.to_owned(),

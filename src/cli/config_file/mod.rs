@@ -1,0 +1,49 @@
+//! Reads the file of `--config` as TOML, for nodes and for the subcommands that connect to them.
+
+mod redis_conf;
+pub(crate) mod redis_names;
+
+use std::{ops::Range, path::Path};
+
+use os::text_file;
+use toml_edit::{Document, TomlError};
+
+use super::failure::Failure;
+use redis_names::Alternative;
+
+/// Reads and parses the file. Errors don't quote it: the path may name the wrong file, which could contain a secret.
+pub(crate) fn read(path: &Path) -> Result<Document<String>, Failure> {
+    let text = text_file::read(path).map_err(Failure::refused)?;
+    Document::parse(text.clone()).map_err(|error| {
+        let path = path.display();
+        Failure::Refused(match redis_conf::explain(&text) {
+            Some(explanation) => format!("{path} {explanation}"),
+            None => format!("{path}, {}", describe(&text, &error)),
+        })
+    })
+}
+
+/// Returns the number of the line on which `span` begins.
+pub(crate) fn line_of(text: &str, span: Option<Range<usize>>) -> usize {
+    let before = text.bytes().take(span.unwrap_or_default().start);
+    before.filter(|byte| *byte == b'\n').count() + 1
+}
+
+/// Returns the environment variable for a flag or a key of the file.
+pub(crate) fn variable(name: &str) -> String {
+    format!("QUORATE_{}", name.to_uppercase().replace('-', "_"))
+}
+
+fn describe(text: &str, error: &TomlError) -> String {
+    let (line, why) = (line_of(text, error.span()), error.message());
+    let before = text.get(..error.span().unwrap_or_default().start).unwrap_or_default();
+    let key = before.rsplit('\n').next().and_then(|line| line.split_whitespace().next());
+    let advice = key.and_then(|key| match redis_names::alternative(key)? {
+        Alternative::Setting(ours, _) if ours == key => None,
+        other => Some(format!("; in place of {key}, {}", other.advice(str::to_owned))),
+    });
+    format!(
+        "line {line}: this is not TOML: {why}; lines look like fsync = \"always\"{}",
+        advice.unwrap_or_default()
+    )
+}
