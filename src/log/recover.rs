@@ -57,7 +57,8 @@ pub struct Report {
     /// How much acknowledged data the node may have lost, as found in this start or an earlier one since
     /// [`super::recovered`].
     pub loss: Loss,
-    /// How much is missing at the end of the last incarnation's log. A repair can't find that data.
+    /// How much this start found missing from the end of the last incarnation's log. `--repair` sees only what is in
+    /// the files, so it can't find that data.
     pub lacks: Loss,
     /// The directory's incarnations, including the new one.
     pub history: History,

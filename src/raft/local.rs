@@ -60,7 +60,7 @@ pub(crate) struct Local {
     pub(crate) connected: Votes,
     /// The configuration by which quorums are counted: the newest among `known` and those in the log.
     pub(crate) voters: Voters,
-    /// The newest configuration that the application knows to be in force.
+    /// The newest configuration that the application has reported as committed, or as forced by an operator's rescue.
     known: Arc<Configuration>,
     /// The term, vote and data loss that were last handed to the disk. `synced` has those that were last synced.
     writing: Promise,

@@ -13,7 +13,8 @@ pub(crate) enum Rule {
     M3VoidCounted,
     /// A new configuration invalidates what the node has read from its own replica.
     M3VoidOwn,
-    /// The configuration before the last step is joint: it needs two majorities.
+    /// The last step of a membership change, which switches the voters or removes members, is preceded by a joint
+    /// configuration. That needs a majority of both the old and the new voters.
     M4Joint,
     /// The last step waits until a quorum has completed repair passes.
     M7Quorum,
@@ -33,7 +34,8 @@ pub(crate) enum Rule {
     M8Staying,
     /// A recovery starts over with each new configuration.
     M8StartOver,
-    /// A recovery that starts over picks a new donor.
+    /// A recovery that starts over picks a new donor: the first member that it copies from, whose watermark decides
+    /// which of the node's own records were deleted.
     M8NewDonor,
     /// A recovery that starts over drops the records written by nodes that are no longer members.
     M8DropGone,
@@ -47,7 +49,8 @@ pub(crate) enum Rule {
     M10SameMap,
     /// A mark counts only after a repair pass under that configuration.
     M10AfterPass,
-    /// A watermark covers the members that had already left when it was computed, but none that joined later.
+    /// The GC watermark applies to versions written by current and former members, but not to those written by members
+    /// that join after it was computed.
     M10NoLaterMembers,
     /// A node exchanges no messages with nodes that its configuration does not list.
     M11Unlisted,

@@ -84,7 +84,8 @@ pub(super) struct Drive {
     ended: u64,
     /// The node may have forgotten the versions that it assigned in incarnations up to this one.
     pub(super) forgotten: u64,
-    /// The length of the log, which the machine remembers while it runs.
+    /// The log's length, as kept in memory that survives a process restart but not a reboot. Startup compares it with
+    /// the log to detect a lost tail.
     pub(super) seen: Option<Extent>,
     /// The file and bit that were flipped, if no incarnation has started since.
     pub(super) rotten: Option<(String, usize)>,
@@ -196,7 +197,8 @@ impl Drive {
         (!append.sync && !append.rotate && !full).then_some(now_us)
     }
 
-    /// Writes the next part of a checkpoint. Returns whether the checkpoint is complete.
+    /// Performs the next queued operation: a checkpoint part, a metadata write or a log read. Returns true if it
+    /// completed a checkpoint.
     pub(super) fn work_on_checkpoint(&mut self) -> Result<bool, DiskError> {
         let worked = self.work_part();
         if worked.is_err() {

@@ -3,7 +3,7 @@
 named! {
     /// A planted bug.
     Mutant {
-        // The strong databases. The rules L1 to L12 are those of `docs/protocol.md`.
+        // The strong databases. The rules L1 to L14 are those of `docs/protocol.md`.
         /// L2: a deposed leader keeps the changes that were not committed.
         NoUndo => "no_undo",
         /// L3: a leader shows changes that are not committed.
@@ -60,7 +60,7 @@ named! {
         BoundNotAhead => "bound_not_ahead",
         /// A new connection resumes after what was sent, not after what was acknowledged.
         NoResend => "no_resend",
-        /// Repair leaves out the first differing slot of each span.
+        /// A repair pass skips the first differing slot in each range of slots that it compares.
         RepairSkipsSlot => "repair_skips_slot",
         // Deletions and flushes.
         /// Tombstones are removed though one member may not have seen them.

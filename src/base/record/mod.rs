@@ -43,7 +43,8 @@ const COLLECTION: u8 = 1 << 2;
 const DB_SHIFT: u8 = 4;
 const DB_MASK: u8 = 0b11 << DB_SHIFT;
 
-/// A database, which is a key space of its own.
+/// The kind of database that a record belongs to: strong, quorum, eventual or users. Records of all strong databases
+/// have `STRONG`; their SELECT number is a separate `StrongDb`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Db(u8);
 
@@ -57,7 +58,7 @@ impl Db {
     /// The internal database of the cluster's users. Clients can't select it. Its consistency is that of database 2.
     pub const USERS: Self = Self(3);
     pub const STORED_COUNT: usize = 4;
-    /// All databases that a node stores.
+    /// All values of `Db`: the three consistency levels, and the internal database of the users.
     pub const STORED: [Self; Self::STORED_COUNT] =
         [Self::STRONG, Self::QUORUM, Self::EVENTUAL, Self::USERS];
 
@@ -233,7 +234,7 @@ impl<'a> Record<'a> {
 /// What is wrong with an encoded record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// The flags are of a later format, or name a database that does not exist.
+    /// The flags have an unknown bit, or mark a collection that is a tombstone or is not in a strong database.
     Flags(u8),
     /// The version is 0, which no node assigns.
     NoVersion,

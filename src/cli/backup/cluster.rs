@@ -121,9 +121,9 @@ pub(super) fn copy_cluster(
     Ok(count)
 }
 
-/// Copies database 1 or 2 from all shards. A shard's records for a slot count only if the shard owned the slot, in the
-/// same epoch, before and after they were read. A shard's flushes and tombstones don't apply to other shards, so only
-/// values are copied.
+/// Copies database 1 or 2 from all shards. A shard's records for a slot are used only if the shard owned the slot both
+/// before and after they were read, and the slot's ownership epoch is unchanged, so it has not moved away and back. A
+/// shard's flushes and tombstones don't apply to other shards, so only values are copied.
 fn copy_level(
     shards: &mut Shards<'_>,
     db: Db,

@@ -49,7 +49,8 @@ pub enum CommandError<'a> {
     SetSyntax,
     /// A command on a type that databases 1 and 2 don't have.
     StringsOnly,
-    /// Too many arguments for a subcommand. Redis detects this only when it executes the request.
+    /// A subcommand with too many arguments or an invalid option. Unlike `Arity`, Redis detects this only when it
+    /// executes the request, not when MULTI queues it.
     SubcommandForm {
         /// The command in capital letters.
         command: &'static str,

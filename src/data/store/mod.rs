@@ -62,8 +62,9 @@ pub struct Store {
 struct Database {
     slots: Vec<SlotIndex>,
     arena: Arena,
-    /// For each slot, a lower bound on the hybrid logical clock values of its tombstones, and of the expired records
-    /// that a sweep has found. The bound can be too high only while a sweep is in the slot.
+    /// For each slot, a lower bound on the hybrid logical clock values of the tombstones of deleted keys, and of the
+    /// records that a sweep (`find_dead`) has found to be expired for at least `Search::kept_ms`. A sweep recomputes
+    /// the bound, so it can be too high until the sweep has finished the slot.
     oldest: Vec<u64>,
     /// A lower bound on all values in `oldest`.
     oldest_of_all: u64,
@@ -347,8 +348,9 @@ impl Store {
         })
     }
 
-    /// Overwrites a record of the same shape in place. `handle` and `end` are the location and the expiry time of the
-    /// old record. Nothing moves, and few counts change.
+    /// Overwrites a value in place with one of the same encoded layout: the same length and kind, and an expiry time in
+    /// both or neither (`Record::is_shaped_like`). `handle` and `end` are the location and the expiry time of the old
+    /// record. Of the counts, only the sum of the expiry times changes.
     #[inline(always)]
     fn replace(
         &mut self,

@@ -33,7 +33,7 @@ pub enum Stop {
     /// This shard does not currently serve the request's slots.
     Elsewhere,
 
-    /// The request can't be executed in this mode.
+    /// Only the leader can execute the request, and the `Tx` is not in `Mode::Leader`.
     NeedsLeader,
     /// The previous request has changed a key that a blocked client waits for, and that client must be served first.
     Ready,
@@ -167,8 +167,9 @@ impl Requests {
         Ok(())
     }
 
-    /// Checks whether request `at` may run here, on a shard that is one of several or that serves requests from nodes
-    /// outside it. Returns false if it has answered the request with an error.
+    /// Checks that this shard serves the slots of request `at`, and that the request adds no data while the shard is
+    /// out of memory or disk space. Called only if there are several shards, or if this one is full and the sender
+    /// could not know. Returns false if it has answered the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
         let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);

@@ -17,7 +17,7 @@ pub struct GarbageCollector {
     pub(super) has_started_passes: bool,
     /// The earliest time at which this node may start a round.
     pub(super) next_round_at: Instant,
-    /// When to continue a round, or catching up.
+    /// When `run` is next due: to continue a round, or this node's catch-up with a peer whose horizon is higher.
     pub(super) due_at: Option<Instant>,
 }
 
@@ -26,14 +26,16 @@ impl Hash for GarbageCollector {
     fn hash<H: Hasher>(&self, _state: &mut H) {}
 }
 
-/// This node's part in a round, until it is prepared or has decided.
+/// This node's state in a round, a two-phase commit that raises the horizon (see `rounds.rs`). A participant keeps it
+/// until it has prepared, the coordinator until it commits. Both drop it if the round is aborted.
 #[derive(Clone, Debug)]
 pub(super) struct Attempt {
     pub(super) round: Round,
     /// The end position of the stream to each peer when this node joined the round.
     pub(super) ends: Vec<(NodeId, u64)>,
-    /// The members that are waiting for the decision. On the coordinator these are all prepared members. On other
-    /// members it is the coordinator, once that has sent all its records.
+    /// The peers that have reported that they are ready to commit. On the coordinator: the participants that have
+    /// answered `Prepared`. On a participant: only the coordinator, once it has reported that its peers have
+    /// acknowledged all its records.
     pub(super) ready: Votes,
     /// When the coordinator last sent its request, if that is another member. A coordinator that gives up does not
     /// announce it.

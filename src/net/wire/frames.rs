@@ -260,7 +260,7 @@ crate::messages! {
         /// [`incarnations`](super::incarnations).
         pub incarnations: &'a [u8] as Short,
         /// How far the sender has applied each member's stream: one entry for each member, or empty. See
-        /// [`applied_clocks`](super::marks).
+        /// [`applied_clocks`](super::applied_clocks).
         pub row: &'a [u8] as Rest,
     }
 }

@@ -78,7 +78,9 @@ pub fn push_state(entries: &mut Vec<u8>, version: Version, is_record: bool) {
     Body::of(entries).version(version).flag(is_record);
 }
 
-/// Decodes a list of versions, each with whether it is the version of a record.
+/// Decodes a replica's answer to a version query: a version and a flag for each key. The flag is true if the replica
+/// has a record for the key; otherwise the version is that of the last flush (FLUSHDB). A query without keys gets two
+/// entries: the replica's clock and its flush version.
 pub fn states(entries: &[u8]) -> impl Iterator<Item = Option<(Version, bool)>> {
     list(entries, |fields| Some((fields.version()?, fields.flag()?)))
 }

@@ -1,4 +1,5 @@
-//! DEBUG SLEEP and wrong passwords: delays the reply to one client. All others are served meanwhile.
+//! Delays the reply to one client: for DEBUG SLEEP, after a wrong password, and until the end of the turn after a
+//! CONFIG SET that changes limits. All others are served meanwhile.
 
 use crate::{
     LinkId,

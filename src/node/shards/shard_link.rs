@@ -64,8 +64,9 @@ struct Connection {
     has_state: bool,
     /// Whether the last state shows that the link leads to the intended shard.
     is_known: bool,
-    /// Whether this node used a temporary name on this link. Such a link is closed once it turns out to lead to the
-    /// intended shard.
+    /// Whether this node sent a temporary origin ID in the handshake. It does so with a joining cluster, which may
+    /// already be a shard that it has a link to: two links with the same ID would close each other. Once the cluster
+    /// has become the intended shard, the node reconnects with its real ID.
     is_probe: bool,
     /// Number of unanswered batches for databases 1 and 2.
     parts: usize,

@@ -92,7 +92,8 @@ impl Sessions {
         post.send_with(leader, &message, |out| batch.requests.encode(batch.first, out));
     }
 
-    /// Returns the client of a forwarded batch whose replies are starting in the log.
+    /// Called when this node applies the log record that precedes the replies to its forwarded batch `number`. Stops
+    /// tracking the batch as sent, unblocks its client, and returns the client.
     pub(crate) fn on_found_in_log(&mut self, number: u64, now: Instant) -> Option<LinkId> {
         let client = self.sent.remove(&number)?;
         self.unblock(client, now);
@@ -178,12 +179,14 @@ impl Sessions {
         let Some(session) = self.get_mut(client) else { return false };
         let Some(batch) = session.batches.front() else { return false };
         if !session.is_routed {
-            // No other node could answer an export, so it keeps waiting.
+            // RECORDS and SNAPSHOT read this node's own tables, so they can't be routed. They wait until this shard
+            // serves again.
             if is_unverified && batch.class == Class::Export {
                 return true;
             }
-            // The router uses a different link to the leader, so the leader must first refuse the batch on this one
-            // (L7).
+            // If an earlier forwarded write is in doubt, this batch could overtake it, because the router uses a
+            // different link to the leader. So the leader must first refuse the batch on this link: after that, the
+            // write can no longer run (L7).
             let is_fenced = session.is_fenced && !leads && batch.class != Class::Copy;
             if is_fenced && (is_unverified || has_share_here(batch, tables)) {
                 return false;
@@ -238,8 +241,8 @@ impl Sessions {
 /// Whether another shard serves a request of the batch.
 fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: &Tables) -> bool {
     let Some(shard_state) = tables.sharded() else { return false };
-    // In these cases only the first request is checked. Later ones start a new attempt when this shard stops before
-    // them.
+    // If a write is in doubt, or the client addresses each shard itself, check only the first request. This shard then
+    // executes the batch up to the first request that belongs to another shard, and the rest becomes a new attempt.
     let is_in_order = is_fenced || requests.context.extent == Extent::Shard;
     let end = if is_in_order { first + 1 } else { requests.len() };
     (*first..end).any(|at| requests.verdict(at, shard_state) == Verdict::Elsewhere)

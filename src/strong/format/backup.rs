@@ -1,7 +1,8 @@
 //! The strong databases in a backup: a snapshot in [parts](crate::format::parts), from `backup` to `end`.
 //!
 //! An unfinished snapshot is discarded if another one starts. So a backup can continue with another node, although it
-//! is written in one pass. A `numbers` part may follow the snapshot.
+//! is written in one pass. If the cluster has `strong-databases = all`, a `Part::Numbers` after the snapshot records
+//! that setting.
 //!
 //! A string or a small collection is one put. A large collection is the put of an empty one, and edits that push its
 //! elements. Other puts may come between these, but the next large collection starts only after the last of them. A put
@@ -23,14 +24,16 @@ use data::store::{
 
 /// Maximum bytes of a part from [`BackupWriter`], unless a single unsplit change is larger.
 const PART_SIZE: usize = 32 * 1024;
-/// Maximum bytes of a part. A reply to SNAPSHOT may contain the largest unsplit element and two of the largest unsplit
-/// records, besides small ones.
+/// Maximum bytes of a part that the reader accepts. Each reply to the SNAPSHOT command is one part. Besides small
+/// records, it may contain one collection element and two records of up to about [`RECORD_SIZE_MAX`] each (larger ones
+/// are split into pieces).
 const PART_SIZE_MAX: usize = 5 * RECORD_SIZE_MAX;
 
 /// The decoded content of one part of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// Whether databases 1 and 2 were strong databases.
+    /// Whether the cluster had `strong-databases = all` when the backup was taken, which makes databases 1 and 2 strong
+    /// too.
     AllAreStrong(bool),
     /// A snapshot starts, and all earlier keys are discarded. No key has a higher version than this. Of two backups of
     /// one cluster, the newer one has the higher version.
@@ -270,7 +273,7 @@ impl BackupWriter {
         write(&part)
     }
 
-    /// Returns the part which says that databases 1 and 2 were strong databases.
+    /// Returns the part which records that the backed-up cluster had `strong-databases = all`.
     #[must_use]
     pub fn all_are_strong() -> Vec<u8> {
         let mut part = Vec::new();

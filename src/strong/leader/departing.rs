@@ -34,7 +34,8 @@ const WINDOW: usize = 8;
 /// Maximum bytes of unsent changes, besides those of the largest entry. Beyond that the other shard can't keep up, and
 /// the move restarts.
 const TAIL_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// Delay before retrying a shard that has no room, or disagrees.
+/// Delay before retrying a move that the other shard has refused, for example because it is full or its log contradicts
+/// this shard's. `Obstacle::Disturbed` uses the redial delay instead.
 const RETRY: Millis = Millis(1000);
 
 /// The outgoing moves of one term. One runs at a time.

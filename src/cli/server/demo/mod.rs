@@ -45,26 +45,36 @@ In another terminal: nc localhost 9000, quorate cli -p 9000, or quorate top.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Demo {
-    /// Start the first node on this port; the others take the next ones
+    /// Port of the first node
+    ///
+    /// The other nodes take the next ports.
     #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(1..=65533))]
     port: u16,
 
-    /// Act as Redis Sentinels on this port and the next ones; if one is taken, the system picks another
+    /// First port for Redis Sentinel clients
+    ///
+    /// The nodes act as Redis Sentinels on this port and the next ones. If one is taken, the system picks another.
     #[arg(long, value_name = "PORT", default_value_t = 26379)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     sentinel_port: u16,
 
-    /// Serve cluster clients on this port and the next ones; if one is taken, the system picks another
+    /// First port for Redis Cluster clients
+    ///
+    /// The nodes serve cluster clients on this port and the next ones. If one is taken, the system picks another.
     #[arg(long, value_name = "PORT", default_value_t = 19000)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     cluster_port: u16,
 
-    /// Spread the keys over this many shards, with three nodes each
+    /// Spread the keys over this many shards
+    ///
+    /// Each shard has three nodes.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=SHARDS_MAX))]
     shards: u16,
 
-    /// Keep the nodes' data in this directory [default: a temporary one, removed at the end]
+    /// Keep the nodes' data in this directory
+    ///
+    /// Without this flag, the demo uses a temporary directory and removes it at the end.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }

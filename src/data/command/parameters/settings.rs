@@ -76,8 +76,8 @@ macro_rules! settings {
         pub struct Settings {
             $($(#[doc = $help] pub $field: $type,)?)*
             pub requests: RequestLimits,
-            /// The highest value allowed for `maxclients`. The node has memory for only as many clients as it was
-            /// started with.
+            /// The highest value allowed for `maxclients`: its default, or less if the limit on open files at startup
+            /// was too low.
             pub clients_ceiling: usize,
             /// Whether the driver has a configuration file for CONFIG REWRITE.
             pub has_file: bool,

@@ -55,7 +55,8 @@ net::messages! {
     pub(super) enum Task {
         /// Counts the keys in as many of these slots as the serving node chooses.
         1 Count(slots: SlotSet),
-        /// Flushes the whole database, if the serving node serves one of these slots.
+        /// Flushes the database in the serving node's shard. `slots` are those not flushed yet. Refused if the shard
+        /// serves none of them or is moving slots. Fails with TRYAGAIN if it also serves a slot that is not among them.
         2 Flush(slots: SlotSet),
         0 Op(op: KeptOp as Operation),
         /// Scans one page, which stops before slot `end`.

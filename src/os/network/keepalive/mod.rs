@@ -89,8 +89,8 @@ impl Keepalive {
         }
     }
 
-    /// Calls `handle` with the newest frame that each connection has received since the last call, and with the
-    /// connection's route if this node dialed it.
+    /// Calls `handle` with the newest frame that each connection has received since the last call. If this node dialed
+    /// the connection, `handle` also gets the id of the member or shard that it dialed.
     pub(crate) fn take_frames(&self, handle: impl FnMut(Option<NodeId>, &Busy)) {
         self.shared.take_frames(handle);
     }

@@ -94,7 +94,8 @@ impl Cluster {
         (self.leader() + 1) % SIZE
     }
 
-    /// Drops all messages from and to one member, without closing its links. Replaces the links that were cut before.
+    /// Drops all messages from and to `member`, without closing its links. The previous isolation, if any, ends, and
+    /// both ends of that member's links see a disconnect. `None` only ends the isolation.
     pub(crate) fn isolate(&mut self, member: Option<usize>) {
         if let Some(old) = std::mem::replace(&mut self.isolated, member) {
             for other in (0..SIZE).filter(|other| *other != old) {
@@ -104,7 +105,7 @@ impl Cluster {
         }
     }
 
-    /// Stops a member in order, and starts it from its disk.
+    /// Shuts a member down cleanly, and restarts it from the log on its disk.
     pub(crate) fn restart(&mut self, at: usize) {
         self.members[at].engine.write_all();
         self.run(2);

@@ -92,7 +92,8 @@ impl<'a> Keyspace<'a> {
         }
     }
 
-    /// Performs one random action at `node`: subscribe, set a new key, or delete an old one.
+    /// At random, may add a subscriber at `node`, and may also send it one write: a SET of a new key or a DEL of an
+    /// existing one.
     pub(super) fn act(&mut self, world: &mut World<'_>, chance: &mut Chance, node: usize) {
         let old = chance.below(KEYS_MAX as u64) as usize;
         let may_delete = |key: &Key| (key.set, key.del) == (Write::Acknowledged, Write::Absent);
