@@ -15,9 +15,9 @@ use std::{
 use mio::{Events, Interest, Poll, Token, event::Event, net::TcpStream};
 
 use super::{
-    Subject,
     replies::{self, Reply},
     stats::Stats,
+    subject::Subject,
     workload::{RequestKind, Requests, Workload},
 };
 use crate::cli::client::{Stream, append_request};

@@ -8,28 +8,28 @@ mod load;
 mod replies;
 mod report;
 mod stats;
+mod subject;
 mod workload;
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use clap::Args;
 
 use super::{
-    client::{ConnectOptions, Connection, Level, Login, Target, Targets},
+    client::{Level, Login},
     durations,
     failure::Failure,
-    output::{count, print, warn},
+    output::{count, print},
     progress::Progress,
 };
 use load::{End, LoadOptions};
 use report::SubjectResults;
 use stats::Stats;
+use subject::Subject;
 use workload::Workload;
 
 /// The minimum pipeline depth while the keys get their initial values.
 const FILL_PIPELINE: usize = 16;
-/// How long a login may take.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a value, in bytes.
 const SIZE_MAX: usize = 1024 * 1024;
 
@@ -166,39 +166,6 @@ pub(crate) struct Bench {
 
     #[command(flatten)]
     login: Login,
-}
-
-/// What is measured: a consistency level of the cluster, or another server.
-#[derive(Clone)]
-struct Subject {
-    name: String,
-    /// The host and the address of each node.
-    nodes: Vec<(String, SocketAddr)>,
-    /// The database, as the argument of SELECT.
-    db: String,
-    options: ConnectOptions,
-}
-
-impl Subject {
-    /// Resolves the nodes in `lists`, and leaves out unreachable ones with a warning. A password or database in one
-    /// address applies to all of them.
-    fn find(lists: &[String], options: &ConnectOptions, db: Option<u16>) -> Result<Self, Failure> {
-        let targets = Targets::parse_with(lists, None)?;
-        let options = options.for_targets(&targets)?;
-        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
-        for target in targets.iter() {
-            match resolve(target, &options) {
-                Ok(node) => nodes.push(node),
-                Err(failure) => failures.push(failure.to_string()),
-            }
-        }
-        if nodes.is_empty() {
-            return Err(Failure::Remote(failures.join("\n")));
-        }
-        failures.iter().for_each(|failure| warn(format_args!("left out: {failure}")));
-        let db = db.or_else(|| targets.database()).unwrap_or(0).to_string();
-        Ok(Self { name: targets.to_string(), nodes, db, options })
-    }
 }
 
 impl Bench {
@@ -346,14 +313,6 @@ fn measure(
         });
     };
     Ok(load::run(workload, load_options, round, subject, &mut progress)?)
-}
-
-/// Logs in to a server, and returns its host name and socket address. A wrong password fails here, once, and not for
-/// each connection.
-fn resolve(target: &Target, options: &ConnectOptions) -> Result<(String, SocketAddr), Failure> {
-    let find = || Connection::connect(target, options, LOGIN_TIMEOUT)?.address();
-    let address = find().map_err(|error| target.unreachable(&error))?;
-    Ok((target.host.clone(), address))
 }
 
 fn positive(text: &str) -> Result<f64, String> {

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::{
     target::{Credentials, Target},
-    targets::Targets,
     tls::{Tls, TlsFlags},
 };
 use crate::cli::failure::Failure;
@@ -57,7 +56,7 @@ impl ConnectOptions {
 
     /// Returns the settings for all nodes of a cluster. What one URL specifies also applies to the addresses that are
     /// not URLs.
-    pub(crate) fn for_targets(&self, targets: &Targets) -> Result<Self, Failure> {
+    pub(crate) fn for_targets(&self, targets: &[Target]) -> Result<Self, Failure> {
         targets.iter().try_fold(self.clone(), |options, target| options.for_target(target))
     }
 

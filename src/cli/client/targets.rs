@@ -3,7 +3,7 @@
 //! The nodes are tried in order. Only the login and INFO are sent to choose one, so no request of the user is ever sent
 //! twice.
 
-use std::{fmt, io, time::Duration};
+use std::{fmt, io, ops::Deref, time::Duration};
 
 use base::address::split_list;
 
@@ -33,10 +33,6 @@ impl Targets {
             return Err(Failure::Refused("the URLs name different databases".to_owned()));
         }
         Ok(Self(all))
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Target> {
-        self.0.iter()
     }
 
     /// Returns the database that the URLs name, if any.
@@ -102,6 +98,14 @@ fn can_serve(connection: &mut Connection) -> io::Result<bool> {
     let text = info.lossy_text();
     let is_loading = info.error().is_some_and(|error| error.starts_with("LOADING"));
     Ok(!is_loading && !text.lines().any(|line| matches!(line, "majority_reached:0" | "loading:1")))
+}
+
+impl Deref for Targets {
+    type Target = [Target];
+
+    fn deref(&self) -> &[Target] {
+        &self.0
+    }
 }
 
 /// Omits the passwords.

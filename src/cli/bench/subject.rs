@@ -1,0 +1,57 @@
+//! The servers that a benchmark measures.
+
+use std::{net::SocketAddr, time::Duration};
+
+use crate::cli::{
+    client::{ConnectOptions, Connection, Target, Targets},
+    failure::Failure,
+    output::warn,
+};
+
+/// How long a login may take.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What is measured: a consistency level of the cluster, or another server.
+#[derive(Clone)]
+pub(super) struct Subject {
+    pub(super) name: String,
+    /// The host and the address of each node.
+    pub(super) nodes: Vec<(String, SocketAddr)>,
+    /// The database, as the argument of SELECT.
+    pub(super) db: String,
+    pub(super) options: ConnectOptions,
+}
+
+impl Subject {
+    /// Resolves the nodes in `lists`, and leaves out unreachable ones with a warning. A password or database in one
+    /// address applies to all of them.
+    pub(super) fn find(
+        lists: &[String],
+        options: &ConnectOptions,
+        db: Option<u16>,
+    ) -> Result<Self, Failure> {
+        let targets = Targets::parse_with(lists, None)?;
+        let options = options.for_targets(&targets)?;
+        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
+        for target in targets.iter() {
+            match resolve(target, &options) {
+                Ok(node) => nodes.push(node),
+                Err(failure) => failures.push(failure.to_string()),
+            }
+        }
+        if nodes.is_empty() {
+            return Err(Failure::Remote(failures.join("\n")));
+        }
+        failures.iter().for_each(|failure| warn(format_args!("left out: {failure}")));
+        let db = db.or_else(|| targets.database()).unwrap_or(0).to_string();
+        Ok(Self { name: targets.to_string(), nodes, db, options })
+    }
+}
+
+/// Logs in to a server, and returns its host name and socket address. A wrong password fails here, once, and not for
+/// each connection.
+fn resolve(target: &Target, options: &ConnectOptions) -> Result<(String, SocketAddr), Failure> {
+    let find = || Connection::connect(target, options, LOGIN_TIMEOUT)?.address();
+    let address = find().map_err(|error| target.unreachable(&error))?;
+    Ok((target.host.clone(), address))
+}
