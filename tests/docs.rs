@@ -1,5 +1,5 @@
-//! The documents match the program: their sessions are run on a cluster in memory, and the list of
-//! commands is compared with the command table.
+//! The manual matches the server: its sessions are run on a cluster in memory, and the list of
+//! commands is compared with the command table. Its links and its length are checked too.
 //!
 //! `UPDATE_DOCS=1 cargo test --test docs` updates both. Review the difference.
 
@@ -23,6 +23,29 @@ fn folder() -> PathBuf {
 
 fn readme() -> PathBuf {
     folder().join("../README.md")
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Returns the files below `folder` that have one of these extensions.
+fn files(folder: &Path, extensions: &[&str]) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).expect("a folder") {
+        let path = entry.expect("readable").path();
+        if path.is_dir() {
+            found.extend(files(&path, extensions));
+        } else if extensions.iter().any(|wanted| path.extension() == Some(wanted.as_ref())) {
+            found.push(path);
+        }
+    }
+    found
+}
+
+/// Returns all pages of the manual.
+fn pages() -> Vec<PathBuf> {
+    files(&folder(), &["md"])
 }
 
 fn update() -> bool {
@@ -100,16 +123,11 @@ impl TestCluster {
 #[test]
 fn sessions_print_what_the_documents_show() {
     let mut sessions = 0;
-    for name in [
-        "levels.md",
-        "locks.md",
-        "moving-from-redis.md",
-        "nodes.md",
-        "scripts.md",
-        "transactions.md",
-    ] {
-        let path = folder().join(name);
-        let text = fs::read_to_string(&path).expect("a readable document");
+    for path in pages() {
+        let text = read(&path);
+        if !text.contains("```session") {
+            continue;
+        }
         let (mut cluster, mut inside, mut played) = (TestCluster::new(), false, String::new());
         for line in text.lines() {
             if inside && line != "```" {
@@ -124,7 +142,7 @@ fn sessions_print_what_the_documents_show() {
         if update() {
             fs::write(&path, &played).expect("a writable document");
         } else {
-            println!("{name}");
+            println!("{}", path.display());
             assert_same(&played, &text);
         }
     }
@@ -148,7 +166,7 @@ fn run_in_shell(cluster: &mut TestCluster, command: &str) -> String {
 
 #[test]
 fn sessions_print_what_the_readme_shows() {
-    let text = fs::read_to_string(readme()).expect("a readable document");
+    let text = read(&readme());
     let (mut cluster, mut played) = (TestCluster::new(), String::new());
     let (mut commands, mut answered) = (0, false);
     for line in text.lines() {
@@ -211,8 +229,8 @@ fn settings() -> String {
 
 #[test]
 fn the_list_of_commands_is_current() {
-    let path = folder().join("compatibility.md");
-    let text = fs::read_to_string(&path).expect("a readable document");
+    let path = folder().join("reference/commands.md");
+    let text = read(&path);
     let (head, _) = text.split_once(BEGIN).expect("a place for the list");
     let current = format!("{head}{BEGIN}{}{}", commands(), settings());
     if update() {
@@ -230,80 +248,102 @@ fn assert_same(current: &str, written: &str) {
     assert_eq!(current.len(), written.len(), "one is longer");
 }
 
-/// The headings of a document, as in links.
+/// Returns the anchors that GitHub and mdBook give to the headings of a page.
 fn anchors(text: &str) -> BTreeSet<String> {
     let mut code = false;
     let outside = |line: &&str| {
-        code ^= line.starts_with("```");
+        code ^= line.trim_start().starts_with("```");
         !code
     };
     let headings = text.lines().filter(outside).filter_map(|line| line.strip_prefix('#'));
     let anchor = |heading: &str| {
         let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        words.replace(|c: char| !c.is_alphanumeric() && c != '-', "")
+        words.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
     };
     headings.map(anchor).collect()
 }
 
-/// Links between documents lead to existing documents and sections.
+/// Whether the file `page` exists and has this section. Every file has the empty section.
+fn has_section(page: &Path, section: &str) -> bool {
+    page.is_file() && (section.is_empty() || anchors(&read(page)).contains(section))
+}
+
+/// Returns the targets of the links in a page.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    text.split("](").skip(1).filter_map(|rest| rest.split(')').next())
+}
+
 #[test]
 fn links_lead_to_existing_sections() {
-    let pages = fs::read_dir(folder()).expect("a folder");
-    let pages = pages.map(|entry| entry.expect("readable").path()).filter(|path| path.is_file());
-    for path in pages.chain([readme()]) {
-        let text = fs::read_to_string(&path).expect("a readable document");
+    let mut broken = Vec::new();
+    for path in pages().into_iter().chain([readme()]) {
         let from = path.parent().expect("a folder");
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+        for link in links(&read(&path)) {
             let (target, section) = link.split_once('#').unwrap_or((link, ""));
             let target = if target.is_empty() { path.clone() } else { from.join(target) };
-            assert!(target.is_file(), "{}: {link}", path.display());
-            let found = section.is_empty()
-                || anchors(&fs::read_to_string(target).expect("text")).contains(section);
-            assert!(found, "{}: {link}", path.display());
+            if !has_section(&target, section) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
         }
     }
+    assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// All sources below a folder.
-fn sources(folder: &Path, found: &mut String) {
-    for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("readable").path();
-        if path.is_dir() {
-            sources(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            *found += &fs::read_to_string(path).expect("a readable source");
-        }
-    }
-}
-
-/// Comments cite existing sections of the protocol.
+/// Comments and alerts cite a section like `docs/start/how-it-works.md#glossary`.
 #[test]
-fn cited_sections_of_the_protocol_exist() {
+fn cited_sections_exist() {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut source = String::new();
-    ["src", "sim"].iter().for_each(|folder| sources(&home.join(folder), &mut source));
-    let page = fs::read_to_string(folder().join("protocol.md")).expect("a readable document");
-    let (sections, mut cited) = (anchors(&page), 0);
-    for rest in source.split("docs/protocol.md#").skip(1) {
-        let end = rest.find(|c: char| !c.is_alphanumeric() && c != '-').unwrap_or(rest.len());
-        assert!(
-            sections.contains(&rest[..end]),
-            "docs/protocol.md has no section {}",
-            &rest[..end]
-        );
-        cited += 1;
+    let kinds = ["rs", "yml", "yaml", "toml", "md"];
+    let (mut cited, mut broken) = (0, Vec::new());
+    for path in ["src", "sim"].iter().flat_map(|folder| files(&home.join(folder), &kinds)) {
+        for rest in read(&path).split("docs/").skip(1) {
+            let is_in_link = |c: char| c.is_alphanumeric() || "-_/.#".contains(c);
+            let link = rest.split(|c| !is_in_link(c)).next().unwrap_or_default();
+            let link = link.trim_end_matches('.');
+            let (page, section) = link.split_once('#').unwrap_or((link, ""));
+            if Path::new(page).extension() != Some("md".as_ref()) {
+                continue;
+            }
+            cited += 1;
+            if !has_section(&folder().join(page), section) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
     }
-    assert!(cited > 0, "sources cite the protocol");
+    assert!(cited > 50, "the citations were found");
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// mdBook leaves out a page that is not in `SUMMARY.md`.
+#[test]
+fn the_table_of_contents_lists_every_page() {
+    let summary = folder().join("SUMMARY.md");
+    let listed: BTreeSet<_> = links(&read(&summary)).map(|link| folder().join(link)).collect();
+    let unlisted: Vec<_> = pages().into_iter().filter(|page| !listed.contains(page)).collect();
+    assert_eq!(unlisted, [summary]);
+}
+
+#[test]
+fn the_manual_and_the_readme_stay_short() {
+    const MANUAL_WORDS_MAX: usize = 28_000;
+    const README_WORDS_MAX: usize = 900;
+    let words = |path: &Path| read(path).split_whitespace().count();
+    let uncounted = ["internals", "reference/commands.md", "reference/settings.md"];
+    let is_counted =
+        |page: &&PathBuf| !uncounted.iter().any(|path| page.starts_with(folder().join(path)));
+    let manual: usize = pages().iter().filter(is_counted).map(|page| words(page)).sum();
+    assert!(manual <= MANUAL_WORDS_MAX, "{manual} words: move corner cases to docs/internals");
+    assert!(words(&readme()) <= README_WORDS_MAX, "{} words in the README", words(&readme()));
 }
 
 #[test]
 fn claims_come_with_their_conditions() {
-    let read = |path: PathBuf| fs::read_to_string(path).expect("a readable document");
-    let readme = read(readme());
+    let readme = read(&readme());
     let row = readme.lines().find(|line| line.contains("beside Redis with")).expect("a figure");
     assert!(row.contains("three nodes") && row.contains("everysec"), "{row}");
     // Each page that says what a lost answer means also says that a client may repeat the write.
-    for page in ["levels.md", "scripts.md", "transactions.md"] {
-        assert!(read(folder().join(page)).contains("#clients-that-repeat-writes)"), "{page}");
+    for page in ["weaker-databases.md", "scripts.md", "transactions.md"] {
+        let text = read(&folder().join("develop").join(page));
+        assert!(text.contains("#clients-that-repeat-writes)"), "{page}");
     }
 }

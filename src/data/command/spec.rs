@@ -107,12 +107,12 @@ impl Group {
         (Self::Set, "set", "Sets"),
         (Self::SortedSet, "sorted-set", "Sorted sets"),
         (Self::Stream, "stream", "Streams"),
-        (Self::Geo, "geo", "Places"),
-        (Self::Bits, "bitmap", "Bits"),
+        (Self::Geo, "geo", "Geospatial indexes"),
+        (Self::Bits, "bitmap", "Bitmaps"),
         (Self::HyperLogLog, "hyperloglog", "HyperLogLog"),
-        (Self::Messages, "pubsub", "Messages"),
+        (Self::Messages, "pubsub", "Pub/Sub"),
         (Self::Connection, "connection", "Connections"),
-        (Self::Server, "server", "The server"),
+        (Self::Server, "server", "Server"),
     ];
 }
 
