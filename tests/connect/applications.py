@@ -1,4 +1,4 @@
-"""The applications: each is an example of docs/connect.md, and a program of this folder that imports it.
+"""The applications: each is an example in docs/develop, and a program of this folder that imports it.
 
 A program prints `acknowledged N` for each number that it has written or added as a job, and `done N` for each job
 that has run.
@@ -25,7 +25,9 @@ import packages
 from cluster import FAULTS, Cluster
 
 HERE = Path(__file__).resolve().parent
-PAGE = packages.ROOT / "docs" / "connect.md"
+PAGES = [
+    packages.ROOT / "docs" / "develop" / name for name in ("connecting.md", "sentinel-clients.md", "cluster-clients.md")
+]
 # The ports that the examples use: those of `quorate demo`, of the proxy, and of the name with three addresses.
 NODE_PORTS, SENTINEL_PORTS, PROXY_PORT, SHARED_PORT = (9000, 9001, 9002), (26379, 26380, 26381), 6379, 7000
 
@@ -116,9 +118,17 @@ class Place:
         return Place(ports, dict(ADDRESSES=" ".join(node.ip for node in cluster.nodes)), authority=cluster.authority)
 
 
+def section_below(heading: str) -> str:
+    """The text from a heading to the next one. The heading must occur exactly once in PAGES."""
+    found = [rest for page in PAGES for rest in re.split(rf"^##+ {heading}\n", page.read_text(), flags=re.M)[1:]]
+    if len(found) != 1:
+        raise LookupError(f"the manual has {len(found)} sections named {heading!r}, expected one")
+    return re.split(r"^##+ ", found[0], flags=re.M)[0]
+
+
 def examples(heading: str, place: Place) -> dict[str, str]:
     """The code below a heading by its language, with other addresses."""
-    section = re.split(r"^##+ ", re.split(rf"^##+ {heading}\n", PAGE.read_text(), flags=re.M)[1], flags=re.M)[0]
+    section = section_below(heading)
     for port, host in place.hosts.items():
         section = re.sub(rf"localhost(?=\W+{port}\b)", host, section)
     section = section.replace("{jobs}", f"{{{place.prefix}jobs}}")
