@@ -4,7 +4,7 @@ mod handbook;
 mod machines;
 mod shards;
 
-use std::{fs, time::Instant};
+use std::time::Instant;
 
 use machines::{Network, PATIENCE, ask, expect, is_inside};
 
@@ -51,18 +51,15 @@ fn three_machines_with_a_secret_and_a_password() {
     expect(ALL[0], "AUTH sesame\nGET moved", "1");
 }
 
-/// Runs every line of the section `Three machines` as it is written there.
+/// Runs every line of the section `Three machines without a package` as it is written there.
 #[test]
 fn the_docs_lead_to_the_first_set() {
     if !is_inside("the_docs_lead_to_the_first_set") {
         return;
     }
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/nodes.md");
-    let docs = fs::read_to_string(docs).expect("it is there");
     let section =
-        docs.split("\n## Three machines\n").nth(1).and_then(|rest| rest.split("\n## ").next());
-    let blocks: Vec<&str> =
-        section.expect("a section").split("\n```\n").skip(1).step_by(2).collect();
+        handbook::section("internals/member-operations.md", "Three machines without a package");
+    let blocks: Vec<&str> = section.split("\n```\n").skip(1).step_by(2).collect();
     let [prepare, start, use_it] = blocks[..] else { panic!("other steps: {blocks:?}") };
     let mut network = Network::new(3);
     for line in prepare.lines() {
