@@ -27,6 +27,17 @@ const FOREIGN: &[&str] = &[
     "workspace",
 ];
 
+/// Flags of the benchmark tools, which may appear only in [`FIGURES`].
+const OF_BENCHMARKS: &[&str] =
+    &["bench", "cluster", "only", "redis", "requests", "rounds", "seconds", "suite"];
+
+const GUIDE: &str = "docs/internals/simulator.md";
+const FAULTS: &str = "docs/internals/simulator-faults.md";
+const ORACLES: &str = "docs/internals/simulator-oracles.md";
+const SIMULATOR: [&str; 4] = [GUIDE, FAULTS, ORACLES, "docs/internals/simulator-shards.md"];
+const FIGURES: [&str; 2] = ["docs/internals/benchmarks.md", "docs/evidence/testing.md"];
+const DEVELOPMENT: &str = "docs/internals/development.md";
+
 const FOLDERS: [&str; 5] = ["docs/", "fuzz/", "sim/", "src/", "tests/"];
 
 fn home() -> PathBuf {
@@ -37,10 +48,6 @@ fn read(path: &str) -> String {
     fs::read_to_string(home().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-fn guide() -> String {
-    read("docs/simulator.md")
-}
-
 /// Returns the names of the long flags in a text, without their dashes.
 fn flags(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !(c.is_ascii_lowercase() || c == '-'));
@@ -49,12 +56,12 @@ fn flags(text: &str) -> BTreeSet<String> {
     names.filter(named).map(str::to_owned).collect()
 }
 
-/// Returns the rows of the Markdown table that begins with `head`, each as its first cell without backticks and the
+/// Returns the rows of all Markdown tables that begin with `head`, each as its first cell without backticks and the
 /// rest of the row.
-fn table<'t>(text: &'t str, head: &str) -> Vec<(&'t str, &'t str)> {
-    let lines = text.lines().skip_while(|line| !line.starts_with(head)).skip(2);
-    let rows = lines.take_while(|line| line.starts_with("| `"));
-    rows.filter_map(|line| line.strip_prefix("| `")?.split_once("` |")).collect()
+fn rows<'t>(text: &'t str, head: &str) -> Vec<(&'t str, &'t str)> {
+    let tables = text.split("\n\n").filter(|paragraph| paragraph.starts_with(head));
+    let lines = tables.flat_map(|table| table.lines().skip(2));
+    lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` |")).collect()
 }
 
 #[test]
@@ -63,12 +70,14 @@ fn flags_are_those_of_the_program() {
     let mut known = flags(&String::from_utf8_lossy(&output.stdout));
     known.retain(|name| !["help", "version"].contains(&&name[..]));
     assert!(known.len() > 20, "{known:?}");
-    let mut told = flags(&guide());
+    let mut told = flags(&SIMULATOR.map(read).concat());
     told.retain(|name| !FOREIGN.contains(&&name[..]));
-    assert_eq!(told, known, "in docs/simulator.md, and in sim --help");
-    let figures = flags(&read("docs/benchmarks.md"));
-    let unknown = |name: &&String| !known.contains(*name) && !FOREIGN.contains(&&name[..]);
-    assert_eq!(figures.iter().find(unknown), None, "a flag in docs/benchmarks.md");
+    assert_eq!(told, known, "in {SIMULATOR:?}, and in sim --help");
+    let is_foreign = |name: &str| FOREIGN.contains(&name) || OF_BENCHMARKS.contains(&name);
+    let unknown = |name: &&String| !known.contains(*name) && !is_foreign(name);
+    for page in FIGURES {
+        assert_eq!(flags(&read(page)).iter().find(unknown), None, "a flag in {page}");
+    }
 }
 
 /// Appends the text of each source file below a folder to `found`, without its unit tests.
@@ -105,15 +114,15 @@ fn oracles() -> BTreeSet<String> {
 
 #[test]
 fn the_table_of_oracles_is_complete() {
-    let text = guide();
-    let told = table(&text, "| oracle |").into_iter().map(|(name, _)| name.to_owned());
-    assert_eq!(told.collect::<BTreeSet<_>>(), oracles(), "in docs/simulator.md, in the source");
+    let text = read(ORACLES);
+    let told = rows(&text, "| Oracle |").into_iter().map(|(name, _)| name.to_owned());
+    assert_eq!(told.collect::<BTreeSet<_>>(), oracles(), "in {ORACLES}, in the source");
 }
 
 #[test]
 fn the_table_of_faults_is_complete() {
-    let text = guide();
-    let told: Vec<(&str, bool)> = table(&text, "| fault |")
+    let text = read(FAULTS);
+    let told: Vec<(&str, bool)> = rows(&text, "| Fault |")
         .into_iter()
         .map(|(name, rest)| (name, rest.trim_end().ends_with("| yes |")))
         .collect();
@@ -123,7 +132,7 @@ fn the_table_of_faults_is_complete() {
 
 #[test]
 fn all_exit_codes_are_documented() {
-    let text = guide();
+    let text = read(GUIDE);
     for kind in [Kind::Harness, Kind::Liveness, Kind::Nondeterminism, Kind::Safety] {
         let row = format!("\n| {} | {kind:?}: ", kind.exit_code());
         assert!(text.contains(&row), "{row}");
@@ -138,7 +147,7 @@ fn quoted(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn named_files_exist_and_have_what_is_named_with_them() {
     let (mut files, mut names) = (0, 0);
-    for document in ["docs/simulator.md", "docs/benchmarks.md"] {
+    for document in SIMULATOR.into_iter().chain(FIGURES).chain([DEVELOPMENT]) {
         // Joins the lines of each list item.
         let text = read(document).replace("\n  ", " ");
         for line in text.lines() {
@@ -164,15 +173,20 @@ fn named_files_exist_and_have_what_is_named_with_them() {
     assert!(files > 8 && names > 8, "{files} files, {names} names");
 }
 
-/// The README shows the faults and the result of a run, which must match the real output. `UPDATE_DOCS=1` updates the
-/// README.
 #[test]
-fn the_run_in_the_readme_is_real() {
-    let readme = read("README.md");
-    let (before, after) = readme.split_once("```output\n").expect("an output");
+fn the_runs_that_are_shown_are_real() {
+    check_run("README.md", "cargo run --release -p sim -- ");
+    check_run(GUIDE, "sim ");
+}
+
+/// The first output in a document has the faults and the result of a run, which must match the real output of the
+/// command before it. That command begins with `program`. `UPDATE_DOCS=1` updates the document.
+fn check_run(document: &str, program: &str) {
+    let text = read(document);
+    let (before, after) = text.split_once("```output\n").expect("an output");
     let (shown, rest) = after.split_once("```").expect("its end");
-    let command = before.lines().rfind(|line| line.contains("-p sim -- ")).expect("its command");
-    let (_, arguments) = command.split_once(" -- ").expect("its arguments");
+    let arguments =
+        before.lines().rev().find_map(|line| line.strip_prefix(program)).expect("its command");
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
     let output = sim.args(arguments.split(' ')).output().expect("it runs");
     let printed = String::from_utf8_lossy(&output.stdout);
@@ -183,9 +197,9 @@ fn the_run_in_the_readme_is_real() {
         faults.filter(|line| !between(line)).map(|line| format!("{line}\n")).collect();
     if env::var_os("UPDATE_DOCS").is_some() {
         let text = format!("{before}```output\n{lines}```{rest}");
-        fs::write(home().join("README.md"), text).expect("a writable document");
+        fs::write(home().join(document), text).expect("a writable document");
     } else {
-        assert_eq!(lines, shown, "{command}");
+        assert_eq!(lines, shown, "{document}: {program}{arguments}");
     }
     assert!(lines.lines().count() > 5, "{printed}");
 }
@@ -193,8 +207,8 @@ fn the_run_in_the_readme_is_real() {
 #[cfg(feature = "mutants")]
 #[test]
 fn the_failure_that_is_shown_is_real() {
-    let guide = guide();
-    let (before, after) = guide.split_once("```output\n").expect("an output");
+    let guide = read(GUIDE);
+    let (before, after) = guide.rsplit_once("```output\n").expect("an output");
     let command = before.lines().rfind(|line| line.starts_with("sim ")).expect("its command");
     let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
     let output =
