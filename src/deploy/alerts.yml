@@ -8,7 +8,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
-          runbook: docs/operations.md#one-node-lost
+          runbook: docs/operate/failures.md#one-node-lost
 
       - alert: QuorateMemberUnreachable
         expr: quorate_peer_up == 0
@@ -16,7 +16,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} can't reach {{ $labels.peer }}"
-          runbook: docs/operations.md#one-node-lost
+          runbook: docs/operate/failures.md#one-node-lost
 
       - alert: QuorateReplicationLag
         expr: quorate_peer_lag_seconds > 30 and quorate_peer_up == 1
@@ -24,7 +24,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.peer }} is more than 30 seconds behind {{ $labels.instance }}"
-          runbook: docs/operations.md#one-node-lost
+          runbook: docs/operate/failures.md#one-node-lost
 
       # One node that is cut off is no outage. Nodes that are all down report nothing.
       - alert: QuorateMajorityLost
@@ -35,7 +35,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No node of {{ $labels.job }} reports a working majority"
-          runbook: docs/operations.md#majority-lost
+          runbook: docs/operate/failures.md#majority-lost
 
       # An election that ends within the deadline of requests does not count.
       - alert: QuorateNoLeader
@@ -44,7 +44,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reaches a majority but no leader, and refuses strong requests"
-          runbook: docs/operations.md#majority-lost
+          runbook: docs/operate/failures.md#majority-lost
 
       # A node that is cut off itself is not ready, and does not count.
       - alert: QuorateShardDown
@@ -53,7 +53,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Nodes of {{ $labels.job }} reach no leader of a shard, and refuse requests for its slots"
-          runbook: docs/shards.md#failures
+          runbook: docs/operate/shards.md#failures
 
       - alert: QuorateShardBehind
         expr: max by (job) (quorate_problem{problem="shard_behind"}) == 1
@@ -61,7 +61,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A shard of {{ $labels.job }} has gone back to older data, and requests for its slots fail"
-          runbook: docs/shards.md#older-disks
+          runbook: docs/operate/shards.md#older-disks
 
       - alert: QuorateMoveStuck
         expr: max by (job) (quorate_problem{problem="move_stuck"}) == 1
@@ -69,7 +69,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Slots of {{ $labels.job }} should move, and don't"
-          runbook: docs/shards.md#failures
+          runbook: docs/operate/shards.md#failures
 
       # `for` outlasts a change of the setting, node by node.
       - alert: QuorateDatabasesDiffer
@@ -78,21 +78,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} and a peer disagree about strong-databases"
-          runbook: docs/configuration.md#strong-databases
+          runbook: docs/develop/weaker-databases.md#strong-databases
 
       - alert: QuorateDatabaseRefusals
         expr: quorate_problem{problem="database_refusals"} == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refuses commands in database 1 or 2, which are not strong"
-          runbook: docs/configuration.md#strong-databases
+          runbook: docs/develop/weaker-databases.md#strong-databases
 
       - alert: QuorateKeysDiffer
         expr: quorate_problem{problem="keys_differ"} == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has other keys than the leader"
-          runbook: docs/operations.md#keys-differ
+          runbook: docs/operate/failures.md#keys-differ
 
       - alert: QuorateDisplaced
         expr: quorate_problem{problem="displaced"} == 1
@@ -100,7 +100,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has a wrong data directory, and serves no data"
-          runbook: docs/nodes.md#a-wrong-directory
+          runbook: docs/operate/failures.md#a-wrong-directory
 
       - alert: QuorateDiskLow
         expr: quorate_problem{problem="disk_low"} == 1
@@ -108,14 +108,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is filling up"
-          runbook: docs/operations.md#disk-full
+          runbook: docs/operate/failures.md#disk-full
 
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, and it refuses writes"
-          runbook: docs/operations.md#disk-full
+          runbook: docs/operate/failures.md#disk-full
 
       - alert: QuorateDiskStalled
         expr: quorate_problem{problem="disk_stalled"} == 1
@@ -123,7 +123,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} has stalled, so that node does not store writes"
-          runbook: docs/operations.md#slow-disk
+          runbook: docs/operate/failures.md#slow-disk
 
       - alert: QuorateMemoryLow
         expr: quorate_problem{problem="memory_low"} == 1
@@ -131,21 +131,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses more than 90 % of its memory"
-          runbook: docs/operations.md#memory-full
+          runbook: docs/operate/failures.md#memory-full
 
       - alert: QuorateMemoryFull
         expr: quorate_problem{problem="memory_full"} == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is beyond max-memory, and refuses writes"
-          runbook: docs/operations.md#memory-full
+          runbook: docs/operate/failures.md#memory-full
 
       - alert: QuorateClockWrong
         expr: quorate_problem{problem="clock_wrong"} == 1
         labels: { severity: critical }
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong, and it refuses writes to databases 1 and 2"
-          runbook: docs/operations.md#clock-wrong
+          runbook: docs/operate/failures.md#clock-wrong
 
       - alert: QuorateClockOffset
         expr: abs(quorate_peer_clock_offset_seconds) > 1
@@ -153,7 +153,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by more than a second"
-          runbook: docs/operations.md#clock-wrong
+          runbook: docs/operate/failures.md#clock-wrong
 
       - alert: QuorateSlowDisk
         expr: histogram_quantile(0.99, rate(quorate_log_sync_duration_seconds_bucket[5m])) > 0.128
@@ -161,14 +161,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "More than 1 % of the syncs at {{ $labels.instance }} take over 128 ms"
-          runbook: docs/operations.md#slow-disk
+          runbook: docs/operate/failures.md#slow-disk
 
       - alert: QuorateWritesInDoubt
         expr: increase(quorate_errors_total{code="INDOUBT"}[5m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} could not tell clients whether their writes took effect"
-          runbook: docs/operations.md#slow-disk
+          runbook: docs/operate/failures.md#slow-disk
 
       # `for` outlasts the range, so the elections of one restart don't count.
       - alert: QuorateManyElections
@@ -177,21 +177,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps beginning elections"
-          runbook: docs/operations.md#slow-disk
+          runbook: docs/operate/failures.md#slow-disk
 
       - alert: QuorateFailedLogins
         expr: increase(quorate_access_denied_total{reason="auth"}[5m]) > 10
         labels: { severity: warning }
         annotations:
           summary: "More than 10 logins failed at {{ $labels.instance }} in 5 minutes"
-          runbook: docs/operations.md#change-a-password
+          runbook: docs/operate/security.md#change-a-password
 
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_time_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "A certificate of {{ $labels.instance }} has less than 14 days left"
-          runbook: docs/operations.md#renew-a-certificate
+          runbook: docs/operate/security.md#renew-a-certificate
 
       - alert: QuorateVersionsDiffer
         expr: count by (job) (count by (job, version) (quorate_info)) > 1
@@ -199,7 +199,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The nodes of {{ $labels.job }} run different versions"
-          runbook: docs/operations.md#upgrade
+          runbook: docs/operate/restarts-and-upgrades.md#upgrade
 
       # The nightly job writes this gauge for the textfile collector of node_exporter.
       - alert: QuorateBackupOld
@@ -207,4 +207,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The last backup at {{ $labels.instance }} is more than 26 hours old"
-          runbook: docs/operations.md#back-up-each-night
+          runbook: docs/operate/backups.md#back-up-each-night

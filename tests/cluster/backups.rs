@@ -438,7 +438,8 @@ fn the_rules_that_the_manual_and_a_refusal_name_allow_a_backup() {
         let (_, rules) =
             refused.stderr.trim_end().split_once("needs these ACL rules: ").expect("advice");
         assert!(
-            rules.starts_with("%R~* ") && include_str!("../../docs/backups.md").contains(rules)
+            rules.starts_with("%R~* ")
+                && include_str!("../../docs/operate/backups.md").contains(rules)
         );
         assert_eq!(admin.ask(&format!("ACL SETUSER saver reset on >sesame {rules}")), "OK");
         assert_eq!(json_of(&["backup", "--from", &from, &file])["records"], 4);
