@@ -52,8 +52,9 @@
 //!    waits for a majority.
 //! 6. The reply is sent when the log has the record, in database 1 the logs of a majority.
 //!
-//! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
-//! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/handlers/membership.rs` follow.
+//! The specification begins at `docs/internals/overview.md`. Comments cite its invariants and rules by number (I3, L7),
+//! and the rules of `docs/internals/membership.md` (M2), which `cluster/changes.rs` and `node/handlers/membership.rs`
+//! follow.
 //!
 //! # Crates
 //!

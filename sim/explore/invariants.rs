@@ -1,5 +1,5 @@
-//! Checks the invariants in each world (`docs/protocol.md#invariants`). Those that compare a node with earlier
-//! worlds are in [`history`](super::history).
+//! Checks the invariants in each world (`docs/internals/overview.md#invariants`). Those that compare a node with
+//! earlier worlds are in [`history`](super::history).
 
 use super::{history::position, host::Host, outcomes::OpState, world::World};
 use base::{

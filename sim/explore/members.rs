@@ -1,5 +1,5 @@
 //! One membership change: the client that requests it, the node that joins, and the configurations that it goes through
-//! (`docs/reconfiguration.md`). A host's index is its member id.
+//! (`docs/internals/membership.md`). A host's index is its member id.
 
 use std::rc::Rc;
 

@@ -10,7 +10,7 @@
 //!
 //! [`event_sim::shards`] has the clients and the oracles of the cases with several shards.
 //!
-//! [`mutants`] checks the oracles with planted bugs. `docs/simulator.md` is the manual.
+//! [`mutants`] checks the oracles with planted bugs. `docs/internals/simulator.md` is the manual.
 
 pub mod batch;
 pub mod case;

@@ -1,4 +1,4 @@
-//! Decides when a waiting request fails (`docs/protocol.md#deadlines`).
+//! Decides when a waiting request fails (`docs/internals/requests.md#deadlines`).
 //!
 //! A request waits for as long as the cluster makes progress, however slowly. It fails only if there has been no
 //! majority for [`Timing::request`], or if there is one but it has made no progress for [`Timing::progress`]. In the

@@ -1,4 +1,4 @@
-//! The bootstrap of the cluster, which happens once, before any member votes (`docs/protocol.md#formation`).
+//! The bootstrap of the cluster, which happens once, before any member votes (`docs/internals/bootstrap.md#bootstrap`).
 //!
 //! A node that has lost its data looks like one that never had any, and two of them could make up a majority that has
 //! forgotten acknowledged writes. So no member votes until all members have been connected with new data directories.

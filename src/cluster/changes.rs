@@ -1,4 +1,4 @@
-//! Membership changes (`docs/reconfiguration.md`): which configuration comes next, and when it may (M5 to M7).
+//! Membership changes (`docs/internals/membership.md`): which configuration comes next, and when it may (M5 to M7).
 //!
 //! The node that receives a request computes the next configuration, and suggests it to the leader until it is chosen.
 //! Members then report their progress, until the leader can propose the following step.

@@ -1,5 +1,5 @@
 //! Disaster recovery start: how a cluster continues when too many members at once may have lost what they acknowledged
-//! (`docs/protocol.md#disaster-recovery-start`).
+//! (`docs/internals/recovery.md#disaster-recovery-start`).
 //!
 //! To recover, a member needs a voting majority or, in a cluster of two, the other member. If too many are recovering
 //! at once, that never happens: the cluster is safe, but stuck. In that case *all* N members merge their disks while

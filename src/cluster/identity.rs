@@ -1,4 +1,4 @@
-//! Whether this node really is the member that it believes to be (`docs/protocol.md#identity`).
+//! Whether this node really is the member that it believes to be (`docs/internals/bootstrap.md#identity`).
 //!
 //! A node is fenced, and serves no data, in two cases:
 //! - Another cluster has a member at its address, and no quorum of its own cluster confirms it, so its directory may be

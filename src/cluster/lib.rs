@@ -25,7 +25,8 @@
 //! | `diagnosis` | its methods that explain why a node is refused, or why the cluster can't continue |
 //!
 //! Configurations are chosen by Raft, and lost records are copied by repair passes. Both happen elsewhere: this crate
-//! is only told their results. The rules are in `docs/protocol.md` and `docs/reconfiguration.md` (M1 to M11).
+//! is only told their results. The rules are in `docs/internals/overview.md` and `docs/internals/membership.md` (M1 to
+//! M11).
 
 pub use changes::{Objection, Pending, Progress};
 pub use cluster::{Cluster, IdentityError};

@@ -1,4 +1,5 @@
-//! Lets a node vote again after it may have lost something that it acknowledged (`docs/protocol.md#recovery`).
+//! Lets a node vote again after it may have lost something that it acknowledged
+//! (`docs/internals/recovery.md#recovery-from-data-loss`).
 //!
 //! A recovering node sends a request to the voting members. Each first logs that the node's earlier incarnations have
 //! ended, and tells all its peers. Acknowledgements from those incarnations then count for no open write of database 1.

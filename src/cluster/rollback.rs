@@ -1,4 +1,5 @@
-//! Detects that this node's directory has been rolled back to older data (`docs/protocol.md#recovery`).
+//! Detects that this node's directory has been rolled back to older data
+//! (`docs/internals/recovery.md#recovery-from-data-loss`).
 //!
 //! A log that was truncated between two frames looks complete, and so does a snapshot of the disk. But each peer
 //! remembers the last log position that this node has reported, and repeats it in its welcome. If the directory's

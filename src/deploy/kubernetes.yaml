@@ -1,4 +1,4 @@
-# Three nodes in any namespace. They need your image, and the secret `quorate`: see docs/install.md.
+# Three nodes in any namespace. They need your image, and the secret `quorate`: see docs/operate/install.md.
 
 # For clients: the nodes that are ready.
 apiVersion: v1

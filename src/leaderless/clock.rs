@@ -1,4 +1,5 @@
-//! Decides whether this node's wall clock is right, and which time the node uses (`docs/protocol.md#clocks`).
+//! Decides whether this node's wall clock is right, and which time the node uses
+//! (`docs/internals/peer-connections.md#clocks`).
 //!
 //! Members report their wall clocks with each heartbeat. Every clock is stored as its offset from this node's monotonic
 //! clock, which never jumps. So a jump of the local wall clock is noticed in the same turn, before anything depends on

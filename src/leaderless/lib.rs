@@ -13,7 +13,8 @@
 //! | [`Clock`] | whether this node's wall clock agrees with those of its peers |
 //!
 //! A write goes into the replica, the next batch of its log, and the stream to each peer. A *repair pass* compares two
-//! replicas by digests, and copies what a stream has not delivered. `docs/protocol.md` is the specification.
+//! replicas by digests, and copies what a stream has not delivered. `docs/internals/leaderless.md` is the
+//! specification.
 
 pub use crate::{
     clock::{Clock, millis},

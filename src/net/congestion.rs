@@ -1,4 +1,4 @@
-//! Detects that a member's heartbeats are queued behind other data (`docs/protocol.md#busy-nodes`).
+//! Detects that a member's heartbeats are queued behind other data (`docs/internals/peer-connections.md#busy-nodes`).
 //!
 //! Raft shares a link with the records of databases 1 and 2, and a slow link may spend longer than the election timeout
 //! on those records. Their bytes then count as a sign of life. They can't always count, because a member that has

@@ -1,4 +1,5 @@
-//! The frame with which a driver reports that its node is in a long turn (`docs/protocol.md#busy-nodes`).
+//! The frame with which a driver reports that its node is in a long turn
+//! (`docs/internals/peer-connections.md#busy-nodes`).
 
 use base::record::NodeId;
 use strong::RequestId;

@@ -1,4 +1,4 @@
-//! The strong databases, which share one Raft log (`docs/protocol.md#the-raft-log`).
+//! The strong databases, which share one Raft log (`docs/internals/raft.md#the-raft-log`).
 //!
 //! The leader runs a batch of requests on its tables at once, and logs their changes. It holds the replies until those
 //! changes are committed, and undoes them if it is deposed first. Followers only apply changes. A follower forwards

@@ -1,5 +1,5 @@
 //! The upgrade from a release before Raft: the *initial import*, which takes the first entries of every log
-//! (`docs/protocol.md#founding`).
+//! (`docs/internals/bootstrap.md#the-initial-import`).
 //!
 //! A directory of such a release, or of a backup that it made, has an *old table*: the records of database 0 with their
 //! versions. A leader that has merged the old tables of enough members appends the result, slot by slot, before it runs

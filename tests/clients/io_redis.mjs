@@ -86,7 +86,7 @@ await run('locks by script', async (c) => {
   assert.equal(await c.unlock('lock', 'mine'), 0);
 }, 'EVAL');
 
-// What docs/levels.md says of a connection that breaks before the answer.
+// What docs/develop/weaker-databases.md says of a connection that breaks before the answer.
 for (const [what, options, count] of [
   ['repeats an unanswered write', {}, '2'],
   ['does not repeat it if told so', { autoResendUnfulfilledCommands: false, maxRetriesPerRequest: 0 }, '1'],

@@ -1,4 +1,5 @@
-//! How nodes find the leaders of other shards, and the assignment (`docs/protocol.md#links-between-shards`).
+//! How nodes find the leaders of other shards, and the assignment
+//! (`docs/internals/shards.md#connections-between-shards`).
 
 use crate::stage::Stage;
 use base::shards::ShardId;

@@ -1,4 +1,4 @@
-//! The rules of shards (`docs/protocol.md#shards`). Each scene shows what clients see.
+//! The rules of shards (`docs/internals/shards.md#slot-ownership`). Each scene shows what clients see.
 
 use crate::stage::Stage;
 use base::{

@@ -1,5 +1,5 @@
 //! Nodes, sets of nodes, and cluster configurations (`Configuration`) with their quorums
-//! (`docs/reconfiguration.md#the-map`).
+//! (`docs/internals/membership.md#the-cluster-configuration`).
 
 use std::ops::{BitAnd, BitOr, Index, IndexMut, Sub};
 

@@ -2,7 +2,7 @@
 
 use crate::configuration::{Configuration, Epoch, Set};
 
-/// A clause of a rule of `docs/reconfiguration.md`.
+/// A clause of a rule of `docs/internals/membership.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     /// A node receives a configuration before any message that was sent under it.

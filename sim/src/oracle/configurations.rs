@@ -1,5 +1,5 @@
 //! Checks that each epoch has one membership configuration (`Configuration`), which follows from the previous one (M1
-//! and M4 of `docs/reconfiguration.md`).
+//! and M4 of `docs/internals/membership.md`).
 
 use base::members::{Configuration, Member, Stage};
 

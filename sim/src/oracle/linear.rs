@@ -1,6 +1,6 @@
-//! Checks that databases 0 and 1 are linearizable, key by key (docs/protocol.md#invariants, I15), and that the final
-//! value on each majority of the replicas is one that a read may return (I16). In database 1 concurrent DELs of a key
-//! may all report that they deleted it.
+//! Checks that databases 0 and 1 are linearizable, key by key (docs/internals/overview.md#invariants, I15), and that
+//! the final value on each majority of the replicas is one that a read may return (I16). In database 1 concurrent DELs
+//! of a key may all report that they deleted it.
 //!
 //! In database 0 a value expires at a single moment, determined by a leader's clock. In database 1 each reader uses the
 //! clock of its node: as soon as any clock may show that the value has expired, some readers may find it and others

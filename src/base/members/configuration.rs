@@ -1,4 +1,4 @@
-//! The cluster configuration (`Configuration`): the list of members in one epoch (`docs/reconfiguration.md`). Its
+//! The cluster configuration (`Configuration`): the list of members in one epoch (`docs/internals/membership.md`). Its
 //! encoding:
 //!
 //! ```text

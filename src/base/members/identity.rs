@@ -1,5 +1,5 @@
 //! The cluster identity, which distinguishes a cluster from another one that was founded at the same addresses
-//! (`docs/protocol.md#identity`).
+//! (`docs/internals/bootstrap.md#identity`).
 
 use std::fmt;
 

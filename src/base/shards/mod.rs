@@ -1,4 +1,4 @@
-//! Shards, and which of them owns which slots (`docs/protocol.md#shards`).
+//! Shards, and which of them owns which slots (`docs/internals/shards.md#slot-ownership`).
 //!
 //! A shard is a cluster with a Raft log of its own. This module has the values that shards log and send to each other.
 //!

@@ -1,4 +1,4 @@
-//! The table of settings in `docs/configuration.md` matches the flags.
+//! The table of settings in `docs/reference/settings.md` matches the flags.
 //!
 //! `UPDATE_DOCS=1 cargo test --bin quorate` rewrites it. Review the difference.
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::cli::help::with_units;
 
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configuration.md");
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/settings.md");
 const BEGIN: &str =
     "<!-- The rest of this file is written by `UPDATE_DOCS=1 cargo test --bin quorate`. -->\n";
 

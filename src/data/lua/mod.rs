@@ -1,4 +1,4 @@
-//! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/scripts.md`).
+//! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/develop/scripts.md`).
 //!
 //! [`Engine::run`] takes a script with its keys and arguments, and an executor for its commands. Leaders, versions and
 //! replication are left to the caller.

@@ -1,5 +1,5 @@
 //! Database 1: a register per key that every node reads and writes through a majority
-//! (`docs/protocol.md#quorum-operations`).
+//! (`docs/internals/leaderless.md#quorum-operations`).
 //!
 //! This is the algorithm of Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems" (1995),
 //! with the multi-writer extension of Lynch and Shvartsman (1997), using hybrid logical clocks for versions. A write or

@@ -1,4 +1,4 @@
-//! This node's replica of the data, and the versions that it assigns (`docs/protocol.md#clocks`).
+//! This node's replica of the data, and the versions that it assigns (`docs/internals/peer-connections.md#clocks`).
 //!
 //! In databases 1 and 2, versions are timestamps of a hybrid logical clock (Kulkarni et al., 2014). A new version is
 //! above the wall clock, above every version that this node has assigned or seen, and above the record that it

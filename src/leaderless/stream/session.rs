@@ -1,4 +1,5 @@
-//! The exchange of the records of databases 1 and 2 with one peer, in both directions (`docs/protocol.md#sessions`).
+//! The exchange of the records of databases 1 and 2 with one peer, in both directions
+//! (`docs/internals/peer-connections.md#sessions`).
 //!
 //! A session is one unbroken stream of writes over any number of links. It ends when either side restarts or the outbox
 //! overflows. Each new session of an incarnation has a higher generation number, and starts with a repair pass.

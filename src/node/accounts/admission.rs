@@ -1,4 +1,5 @@
-//! Decides whether this node knows the cluster's users well enough to admit clients (`docs/protocol.md#users`).
+//! Decides whether this node knows the cluster's users well enough to admit clients
+//! (`docs/internals/users.md#replication-of-acl-users`).
 //!
 //! Each member sends its peers a digest of its users, and how far it trusts them. A node that starts, or that was cut
 //! off, makes its clients wait until repair has made its digest equal to that of its peers. If it reaches no peer, it

@@ -1,4 +1,4 @@
-//! Distinguishes a busy node from a dead one (`docs/protocol.md#busy-nodes`).
+//! Distinguishes a busy node from a dead one (`docs/internals/peer-connections.md#busy-nodes`).
 //!
 //! A turn of the event loop lasts as long as the request that it runs, and the node sends nothing meanwhile. So the
 //! driver sends [`Busy`] frames on its behalf, on separate connections. The frames delay elections and deadlines at the

@@ -1,4 +1,4 @@
-//! A node's part in membership changes (`docs/reconfiguration.md`). The crate `cluster` decides their steps.
+//! A node's part in membership changes (`docs/internals/membership.md`). The crate `cluster` decides their steps.
 //!
 //! The node that receives a command keeps suggesting the next configuration (a `Configuration`) to the leader. The
 //! leader appends it to the log, and every node adopts it once it is committed. Members then report their progress,

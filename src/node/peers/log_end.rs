@@ -1,4 +1,5 @@
-//! How members detect that a node's directory has been rolled back to older data (`docs/protocol.md#recovery`).
+//! How members detect that a node's directory has been rolled back to older data
+//! (`docs/internals/recovery.md#recovery-from-data-loss`).
 //!
 //! A log that was truncated between two frames looks complete, and so does a snapshot of the disk. So before a node
 //! acknowledges or answers anything to a peer, it sends the number of the last durable frame of its log. The peer

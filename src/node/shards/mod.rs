@@ -1,6 +1,6 @@
-//! A node's dealings with other shards (`docs/protocol.md#shards`). The node has a link to the leader of each shard,
-//! its own included. On these links it relays the requests of its clients, learns which shard owns which slots, and as
-//! a leader moves slots.
+//! A node's dealings with other shards (`docs/internals/shards.md#slot-ownership`). The node has a link to the leader
+//! of each shard, its own included. On these links it relays the requests of its clients, learns which shard owns which
+//! slots, and as a leader moves slots.
 //!
 //! A node has none of this state until its cluster is given a shard, or is asked to become one.
 //!

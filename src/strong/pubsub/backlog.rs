@@ -1,6 +1,6 @@
 //! The Pub/Sub messages of recently committed entries. Each member keeps them for a while, so that any later leader can
 //! resume the stream to the nodes of other shards where the previous one stopped
-//! (`docs/protocol.md#messages-between-shards`).
+//! (`docs/internals/shards-pubsub.md#pubsub-between-shards`).
 //!
 //! ```text
 //!   kind 20, shard u16, its entry u64, the entry of this note u64      see [`Succession`]

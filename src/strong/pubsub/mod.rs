@@ -1,4 +1,4 @@
-//! What the log does for Pub/Sub and client-side caching (`docs/protocol.md#messages`).
+//! What the log does for Pub/Sub and client-side caching (`docs/internals/pubsub.md#pubsub-in-the-log`).
 //!
 //! | module | what it owns |
 //! |---|---|

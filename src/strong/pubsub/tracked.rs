@@ -1,6 +1,6 @@
-//! The keys that clients at other shards may have cached (`docs/protocol.md#caches-across-shards`). Only a leader has
-//! this state, for one term and one link of each origin node. It examines no entries
-//! while no origin node has registered anything.
+//! The keys that clients at other shards may have cached
+//! (`docs/internals/shards-pubsub.md#client-side-caching-across-shards`). Only a leader has this state, for one term
+//! and one link of each origin node. It examines no entries while no origin node has registered anything.
 
 use super::{
     notices::{Interest, Notice},

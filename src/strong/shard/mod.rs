@@ -1,5 +1,5 @@
-//! What every member keeps when its cluster is one of several shards (`docs/protocol.md#shards`). The crate knows
-//! nothing of the links between shards: the node passes it incoming messages, and takes the outgoing ones.
+//! What every member keeps when its cluster is one of several shards (`docs/internals/shards.md#slot-ownership`). The
+//! crate knows nothing of the links between shards: the node passes it incoming messages, and takes the outgoing ones.
 //!
 //! | module | what it owns |
 //! |---|---|

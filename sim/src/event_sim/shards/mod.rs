@@ -1,4 +1,5 @@
-//! The clients and the oracles of a case with several shards, between which slots move (`docs/simulator.md#shards`).
+//! The clients and the oracles of a case with several shards, between which slots move
+//! (`docs/internals/simulator-shards.md`).
 //!
 //! The nodes run on the hosts, the network and the disks of the event simulator, with its faults. Unlike the clients of
 //! a single cluster, these clients react to the run: they send most of their requests while slots move. Times are in

@@ -1,8 +1,8 @@
 //! The flags of a node, one file for each heading of `--help`.
 //!
 //! A setting that is read only at startup is one field of these structs. Its comment and attributes give the flag, the
-//! environment variable, the key of the configuration file and the line in `docs/configuration.md`. A setting that can
-//! change while the node runs is a row of [`data::command::parameters::SETTINGS`] instead.
+//! environment variable, the key of the configuration file and the line in `docs/reference/settings.md`. A setting that
+//! can change while the node runs is a row of [`data::command::parameters::SETTINGS`] instead.
 
 mod cluster;
 mod network;

@@ -1,7 +1,7 @@
 //! The settings that can be changed while a node runs.
 //!
 //! Each is one row of the table below. The row declares the field of [`Settings`], and gives the parameter of CONFIG,
-//! the flag, the environment variable, the key of the configuration file and the line in `docs/configuration.md`.
+//! the flag, the environment variable, the key of the configuration file and the line in `docs/reference/settings.md`.
 //!
 //! A setting that is read only at startup is a flag in `src/cli/settings/flags` instead.
 

@@ -1,5 +1,5 @@
 //! State that all shards share: users, scripts and the keyspace event setting
-//! (`docs/protocol.md#users-of-several-shards`).
+//! (`docs/internals/shards.md#users-and-scripts`).
 //!
 //! The first shard owns this state. Its leader makes all changes, and logs the users as part of the assignment (the
 //! *catalog*). Each node receives the assignment on its link to that leader, and fetches the scripts from it.

@@ -1,6 +1,6 @@
-//! The subscriber's side of Pub/Sub across shards (`docs/protocol.md#messages-between-shards`). A node sends its
-//! subscription counts to the leader of each other shard, and asks each new leader to resume after the last entry
-//! received.
+//! The subscriber's side of Pub/Sub across shards (`docs/internals/shards-pubsub.md#pubsub-between-shards`). A node
+//! sends its subscription counts to the leader of each other shard, and asks each new leader to resume after the last
+//! entry received.
 //!
 //! A node does none of this before its first client subscribes.
 

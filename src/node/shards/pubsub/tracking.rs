@@ -1,6 +1,6 @@
 //! Client-side caching across shards: this node asks the leaders of other shards to report changes of the keys that its
-//! clients cache (`docs/protocol.md#caches-across-shards`). Everything registered with a leader lasts for one link and
-//! one term.
+//! clients cache (`docs/internals/shards-pubsub.md#client-side-caching-across-shards`). Everything registered with a
+//! leader lasts for one link and one term.
 
 use super::message::PubSubRequest;
 use crate::{

@@ -1,4 +1,5 @@
-//! The keepalive thread, which tells other nodes that this one is busy and not dead (`docs/protocol.md#busy-nodes`).
+//! The keepalive thread, which tells other nodes that this one is busy and not dead
+//! (`docs/internals/peer-connections.md#busy-nodes`).
 //!
 //! The reactor sends nothing while a turn lasts, and its links may be in the middle of a frame. So the thread has
 //! connections of its own, which carry only [`Busy`] frames, in both directions. It holds no state of the node.

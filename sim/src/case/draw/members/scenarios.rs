@@ -1,5 +1,5 @@
 //! Short scenarios that produce situations which random faults rarely reach. Each tests one rule of
-//! `docs/reconfiguration.md`.
+//! `docs/internals/membership.md`.
 
 use base::{probe::Hook, time::Millis};
 
