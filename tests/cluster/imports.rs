@@ -104,3 +104,14 @@ fn a_running_redis_is_imported() {
     // The expiry is read with PTTL, so it is off by the duration of that request.
     assert!(client.ask("PEXPIRETIME expiring").starts_with("4102444"));
 }
+
+#[test]
+fn a_dry_run_asks_the_cluster_which_databases_are_strong() {
+    let nodes = Nodes::start_with(1, &["--strong-databases", "all"]);
+    let file = fixture("rdb/redis-8.8");
+    let args = ["import", &file, "--dry-run", "--db", "0=2", "--to", &address(&nodes)];
+    let told = run(&args).stdout;
+    assert!(told.contains("importable") && !told.contains("for database 2"), "{told}");
+    assert!(run(&args[..5]).stdout.contains("type set for database 2"));
+    assert!(!nodes.client(0).info("keyspace").contains("keys="), "nothing is written");
+}

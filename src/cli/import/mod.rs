@@ -37,6 +37,8 @@ use left_out::LeftOut;
 use scan::{ScanResult, Server};
 use source_state::SourceState;
 
+const DEFAULT_NODE: &str = "localhost:9000";
+
 /// Number of bytes that are read from a file at a time.
 const READ_SIZE: usize = 64 * 1024;
 
@@ -74,11 +76,11 @@ pub(crate) struct Import {
     /// Import this RDB file (- is standard input), or this redis:// or rediss:// URL
     source: PathBuf,
 
-    /// Write through these nodes
+    /// Write through these nodes [default: localhost:9000]
     ///
     /// Any one node of the running cluster is enough.
-    #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
-    to: String,
+    #[arg(long, value_name = "HOST:PORT,...")]
+    to: Option<String>,
 
     /// Import these Redis databases [default: all strong here]
     ///
@@ -94,6 +96,8 @@ pub(crate) struct Import {
     replace_all: bool,
 
     /// Only read the source and report; no cluster is needed
+    ///
+    /// With --to, it asks the cluster whether databases 1 and 2 are strong. Otherwise it assumes that they are not.
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
     dry_run: bool,
 
@@ -158,12 +162,12 @@ impl Import {
         // mistyped URL.
         let url = self.source.to_str().filter(|text| text.contains(':') && !self.source.exists());
         let server = url.map(Target::parse).transpose()?;
-        let to = Targets::parse(&self.to)?;
+        let to = Targets::parse(self.to.as_deref().unwrap_or(DEFAULT_NODE))?;
         let source_database = server.as_ref().and_then(|server| server.database);
         let target_database = Destination::from_url(&to)?;
         let databases = self.databases(source_database, target_database)?;
         let left_out = LeftOut::new(self.left_out.as_deref())?;
-        let run = ImportState {
+        let mut run = ImportState {
             begun: Instant::now(),
             to,
             databases,
@@ -178,6 +182,12 @@ impl Import {
             denied: 0,
             left_out,
         };
+        if self.dry_run && self.to.is_some() {
+            if let Err(failure) = self.connect(&mut run) {
+                warn(format_args!("{failure}; assuming that its databases 1 and 2 are not strong"));
+            }
+            run.loader = None;
+        }
         match server {
             Some(server) => self.import_server(&server, run),
             None => self.import_file(&self.source, run),

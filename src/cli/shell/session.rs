@@ -64,6 +64,12 @@ pub(super) fn starts_stream(words: &[Vec<u8>]) -> bool {
         .is_some_and(|name| endless.iter().any(|one| name.eq_ignore_ascii_case(one.as_bytes())))
 }
 
+/// Whether `error` is how a server confirms the request: it answers SHUTDOWN by closing the connection.
+fn confirms_shutdown(words: &[Vec<u8>], error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
+        && words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"shutdown"))
+}
+
 impl Session {
     pub(super) fn new(
         targets: Targets,
@@ -185,6 +191,11 @@ impl Session {
                 Ok(reply) => {
                     self.update_state(words.as_ref(), &reply);
                     replies.push(Ok(as_report(words.as_ref(), reply)));
+                }
+                Err(error) if unsent.is_none() && confirms_shutdown(words.as_ref(), &error) => {
+                    replies.push(Ok(Value::Simple("OK".to_owned())));
+                    self.targets.demote(target);
+                    self.disconnect();
                 }
                 Err(error) => {
                     let error = unsent.take().unwrap_or(error);
@@ -403,6 +414,16 @@ mod tests {
         call(&mut session, "SELECT 1").expect("it answers");
         (0..2).for_each(|_| session.fetch_levels());
         assert_eq!(session.prompt(), format!("{}[1]> ", session.targets));
+    }
+
+    #[test]
+    fn a_closed_connection_confirms_shutdown() {
+        let mut session = session(&["+OK\r\n", "-NOPERM no\r\n", ""]);
+        let reply = call(&mut session, "SHUTDOWN").expect("it answers");
+        assert_eq!(reply, Value::Error("NOPERM no".to_owned()));
+        let reply = call(&mut session, "shutdown nosave").expect("it closes");
+        assert_eq!(reply, Value::Simple("OK".to_owned()));
+        assert_eq!(session.prompt(), "not connected> ");
     }
 
     #[test]
