@@ -24,19 +24,22 @@ pub(super) const ROWS: &[Spec] = &specs! {
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "shards|add" -3 Server [] "admin noscript loading stale" ""
-        "SHARDS ADD host:port [YES]" "Begin to make the empty cluster of that node a shard, and return its number"
+        "SHARDS ADD host:port [YES]"
+        "Start adding the empty cluster at this address as a shard, and return the shard's number"
         => Function(add);
     "shards|balance" -2 Server [] "admin noscript loading stale" ""
-        "SHARDS BALANCE [bytes per second]" "Let slots move until each shard has its share; 0 is no limit"
+        "SHARDS BALANCE [bytes per second]" "Move slots until each shard has its share; a rate of 0 means no limit"
         => Function(balance);
     "shards|crossslot" -2 Server [] "admin noscript loading stale" ""
-        "SHARDS CROSSSLOT [JSON]" "Show the requests at this node that a second shard would refuse";
+        "SHARDS CROSSSLOT [JSON]"
+        "Show the requests at this node that would fail with CROSSSLOT if there were several shards";
     "shards|help" 2 Server [] "loading stale" ""
         "SHARDS HELP" "Print this help";
     "shards|json" 2 Server [] "loading stale" ""
         "SHARDS JSON" "Show the shards and the progress of moves as JSON";
     "shards|recover" 2 Server [] "admin noscript loading stale" ""
-        "SHARDS RECOVER" "At the leader of a shard that has gone back to older data: go on without what it has lost";
+        "SHARDS RECOVER"
+        "Let a shard that restarted from older data continue and accept the loss; send it to its leader";
     "shards|remove" 3 Server [] "admin noscript loading stale" ""
         "SHARDS REMOVE id" "Move all slots of a shard to the others, and then remove it"
         => Function(remove);

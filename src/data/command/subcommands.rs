@@ -35,7 +35,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "acl|whoami" 2 Server [] "noscript loading stale" ""
         "ACL WHOAMI" "Return the user of this connection";
     "client|caching" 3 Connection [] "noscript loading stale" "connection"
-        "CLIENT CACHING YES|NO" "Say whether the keys of the next command are tracked";
+        "CLIENT CACHING YES|NO" "Choose whether the keys of the next command are tracked";
     "client|getname" 2 Connection [] "noscript loading stale" "connection"
         "CLIENT GETNAME" "Return the name of this connection";
     "client|getredir" 2 Connection [] "noscript loading stale" "connection"
@@ -50,7 +50,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CLIENT KILL addr | [ID n] [ADDR a] [LADDR a] [TYPE t] [USER u] [SKIPME yes|no] [MAXAGE s]"
         "Close the connections that match and return how many";
     "client|list" -2 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT LIST [TYPE t] [ID n ...]" "List the connections to this node, and the named ones of other nodes";
+        "CLIENT LIST [TYPE t] [ID n ...]" "List this node's connections, and those of other nodes that have a name";
     "client|no-evict" 3 Connection [] "admin noscript loading stale" "connection"
         "CLIENT NO-EVICT ON|OFF" "Do nothing: clients are never evicted";
     "client|no-touch" 3 Connection [] "noscript loading stale" "connection"
@@ -63,11 +63,11 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CLIENT SETNAME name" "Name this connection";
     "client|tracking" -3 Connection [] "noscript loading stale" "connection"
         "CLIENT TRACKING ON|OFF [REDIRECT id] [BCAST] [PREFIX p ...] [OPTIN] [OPTOUT] [NOLOOP]"
-        "Be told when keys change that this client has read";
+        "Turn invalidation messages for client-side caching on or off";
     "client|trackinginfo" 2 Connection [] "noscript loading stale" "connection"
         "CLIENT TRACKINGINFO" "Show the options of CLIENT TRACKING";
     "client|unblock" -3 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT UNBLOCK id [TIMEOUT|ERROR]" "End the wait of a blocking command of another client of this node";
+        "CLIENT UNBLOCK id [TIMEOUT|ERROR]" "Unblock a client of this node that waits in a blocking command";
     "client|unpause" 2 Connection [] "admin noscript loading stale" "connection"
         "CLIENT UNPAUSE" "Do nothing: clients are never paused";
     "cluster|countkeysinslot" 3 Server [] "stale" ""
@@ -172,9 +172,10 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "members|replace" -4 Server [] "admin noscript loading stale" ""
         "MEMBERS REPLACE id host:port [DEAD]" "Add a node and remove a member in one step";
     "members|rescue" -3 Server [] "admin noscript loading stale" ""
-        "MEMBERS RESCUE id,... [ACCEPT-LOSS]" "Go on without a majority that is gone for good";
+        "MEMBERS RESCUE id,... [ACCEPT-LOSS]"
+        "Continue with the surviving members after a majority is permanently lost";
     "members|stop" 2 Server [] "admin noscript loading stale" ""
-        "MEMBERS STOP" "Take back the change that is under way";
+        "MEMBERS STOP" "Cancel the membership change in progress";
     "memory|doctor" 2 Server [] "" ""
         "MEMORY DOCTOR" "Explain what uses more memory than it should";
     "memory|help" 2 Server [] "loading stale" ""

@@ -60,10 +60,11 @@ const ROWS: &[Spec] = &specs! {
         "GETEX key [EX|PX|EXAT|PXAT t|PERSIST]" "Return the value and change when the key expires"
         leaderless => Function(run::strings::getex);
     "delex" -2 Data [1 0 1 Delete] "write fast" "string"
-        "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]" "Delete the key if its value or digest matches; 1 if deleted, else 0"
+        "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]"
+        "Delete the key if the condition on its value or digest holds; 1 if deleted, else 0"
         leaderless => Function(run::strings::delex);
     "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
-        "DIGEST key" "Return the XXH3 hash of the value, as IFDEQ and IFDNE take it"
+        "DIGEST key" "Return the XXH3 hash of the value, for use with IFDEQ and IFDNE"
         leaderless => Function(|t, a, r| read(t, a, Action::Digest, r));
     "mget" -2 Data [1 -1 1 Read] "readonly fast" "string"
         "MGET key [key ...]" "Get the values of several keys"
@@ -170,7 +171,7 @@ const ROWS: &[Spec] = &specs! {
         "EXPIRETIME key" "Return the Unix time in seconds at which a key expires; -1 never, -2 no such key"
         leaderless => Function(|t, a, r| read(t, a, expiry::ttl(false, true), r));
     "pexpiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
-        "PEXPIRETIME key" "Return the same time in milliseconds"
+        "PEXPIRETIME key" "Like EXPIRETIME, but in milliseconds"
         leaderless => Function(|t, a, r| read(t, a, expiry::ttl(true, true), r));
     "persist" 2 Data [1 0 1 Change] "write fast" "keyspace"
         "PERSIST key" "Make a key never expire; 1 if it had an expiry, else 0"
@@ -185,7 +186,7 @@ const ROWS: &[Spec] = &specs! {
         => Function(run::keys::keys);
     "scan" -2 Data [] "readonly" "keyspace"
         "SCAN cursor [MATCH p] [COUNT n] [TYPE t]"
-        "List some keys in this node's copy, after the cursor for the next call"
+        "Return the next cursor and some keys from this node's copy"
         => Function(run::keys::scan);
     "randomkey" 1 Data [] "readonly" "keyspace"
         "RANDOMKEY" "Return a random key from this node's copy"
@@ -218,10 +219,10 @@ const ROWS: &[Spec] = &specs! {
         "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
         => Run::Script;
     "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "EVAL_RO script numkeys [key ...] ..." "Run a script that may not write"
+        "EVAL_RO script numkeys [key ...] ..." "Run a read-only script"
         => Run::Script;
     "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a script that may not write by its SHA-1"
+        "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a read-only script by its SHA-1"
         => Run::Script;
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL function numkeys ..." "Return an error: there are no functions"
@@ -245,11 +246,11 @@ const ROWS: &[Spec] = &specs! {
         "SELECT 0..15|strong|quorum|eventual" "Choose the database, and with it the consistency level"
         leaderless => Inside(run::databases::select);
     "readonly" 1 Connection [] "loading stale fast" "connection"
-        "READONLY" "Let this node's copy answer strong reads on this connection";
+        "READONLY" "Let this connection read possibly stale data from this node's copy";
     "readwrite" 1 Connection [] "loading stale fast" "connection"
         "READWRITE" "Undo READONLY";
     "asking" 1 Connection [] "fast" "connection"
-        "ASKING" "On the cluster port: do nothing, for no reply is ever ASK";
+        "ASKING" "On the cluster port: do nothing, because quorate never replies with ASK";
     "wait" 3 Connection [] "noscript" "connection"
         "WAIT replicas milliseconds" "Wait until this many other nodes have what this connection wrote";
     "ping" -1 Connection [] "fast" "connection"
@@ -263,11 +264,11 @@ const ROWS: &[Spec] = &specs! {
     "quit" -1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
         "QUIT" "Close the connection";
     "help" -1 Server [] "loading stale" ""
-        "HELP [command]" "Show the commands, those of a type such as @list, or one";
+        "HELP [command]" "List all commands or a group such as @list, or describe one command";
     "status" 1 Server [] "loading stale" ""
         "STATUS" "Show the state of this node and its peers";
     "statusjson" 1 Server [] "loading stale" ""
-        "STATUSJSON" "Show that state, the load and all problems as JSON";
+        "STATUSJSON" "Like STATUS, but as JSON and with the load and all problems";
     "members" -1 Server [] "loading stale" ""
         "MEMBERS [ADD|REMOVE|REPLACE|STOP|...]" "Show the members of the cluster, or change them";
     "info" -1 Server [] "loading stale" "dangerous"
@@ -279,9 +280,10 @@ const ROWS: &[Spec] = &specs! {
     "lastsave" 1 Server [] "loading stale fast" "admin dangerous"
         "LASTSAVE" "Return the Unix time of the last complete checkpoint";
     "records" 4 Server [] "readonly" "keyspace dangerous"
-        "RECORDS slot layout place" "Return part of this node's copy with versions; quorate backup uses it";
+        "RECORDS slot layout place" "For quorate backup: return some of this node's keys, with values and versions";
     "snapshot" -1 Server [] "readonly" "keyspace dangerous"
-        "SNAPSHOT [first last]" "Return more of a copy of the strong databases, or of some slots, for quorate backup";
+        "SNAPSHOT [first last]"
+        "For quorate backup: return the next part of a snapshot of the strong databases, or of some slots";
     "config" -2 Server [] "" ""
         "CONFIG GET pattern | SET name value ..." "Show or set parameters by their Redis names";
     "command" -1 Server [] "loading stale" "connection"
@@ -290,7 +292,7 @@ const ROWS: &[Spec] = &specs! {
         "TIME" "Return the Unix time in seconds and microseconds by this node's clock"
         => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
-        "ROLE" "Return master if this node serves: every node accepts writes";
+        "ROLE" "Return master if this node is serving requests, since every node accepts writes";
     "slowlog" -2 Server [] "" ""
         "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply";
     "latency" -2 Server [] "" ""
@@ -304,9 +306,9 @@ const ROWS: &[Spec] = &specs! {
     "shutdown" -1 Server [] "admin noscript loading stale no_multi allow_busy" ""
         "SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]" "Finish open requests, bring peers up to date and stop the node";
     "failover" -1 Server [] "admin noscript stale" ""
-        "FAILOVER [TO host port] [options]" "Let another member lead; options: TIMEOUT ms, FORCE, ABORT";
+        "FAILOVER [TO host port] [options]" "Transfer leadership to another member; options: TIMEOUT ms, FORCE, ABORT";
     "strongdatabases" 2 Server [] "admin noscript no_multi" ""
-        "STRONGDATABASES ALL|DEFAULT" "Choose for the cluster whether 1 and 2 are strong; moves no keys";
+        "STRONGDATABASES ALL|DEFAULT" "Set whether databases 1 and 2 are strong, cluster-wide; moves no keys";
     "acl" -2 Server [] "" ""
         "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do";
     "cluster" -2 Server [] "" ""

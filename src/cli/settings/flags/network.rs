@@ -31,8 +31,8 @@ pub(crate) struct NetworkFlags {
 
     /// Use this address in the cluster [default: detected]
     ///
-    /// It must be as the peers list it. By default it is this machine's entry in --peers, else the --listen address,
-    /// else localhost.
+    /// It must match the address that the other nodes list for this one. By default it is this machine's entry in
+    /// --peers, else the --listen address, else localhost.
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(crate) advertise: Option<String>,
 

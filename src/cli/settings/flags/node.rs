@@ -19,7 +19,7 @@ pub(crate) struct NodeFlags {
 
     /// Read settings from this TOML file
     ///
-    /// Its keys are the names of flags, and port. SIGHUP reloads it.
+    /// Its keys are the flag names, plus "port". SIGHUP reloads the file.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
@@ -31,7 +31,7 @@ pub(crate) struct NodeFlags {
 
     /// Join a running cluster through these nodes [default: none]
     ///
-    /// One of them is enough. Start with an empty directory.
+    /// Naming one member is enough. The data directory must be empty at the first start.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = MemberAddress::parse)]
     pub(crate) join: Vec<MemberAddress>,
 
@@ -47,7 +47,7 @@ pub(crate) struct NodeFlags {
 
     /// Strong databases: default, all or auto
     ///
-    /// A value that the cluster has stored takes precedence. auto is recommended.
+    /// If the cluster has already stored this setting, the stored value overrides the flag. auto is recommended.
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
 
@@ -60,8 +60,8 @@ pub(crate) struct NodeFlags {
 
     /// Fail requests after this long without a commit
     ///
-    /// It applies while the leader has a majority, and can be up to 1d. It is raised to at least 1800ms, and to four
-    /// times the suspect timeout.
+    /// It applies while the leader has a majority, and can be up to 1d. The effective value is at least 1800ms, and at
+    /// least four times --suspect-timeout.
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.progress.0)]
     #[arg(value_parser = |text: &str| duration::count(text, Unit::MILLISECOND, 1..=PROGRESS_MS_MAX))]
     progress_timeout: u64,
@@ -74,8 +74,8 @@ pub(crate) struct NodeFlags {
 
     /// Allow disaster recovery, which may lose the latest writes
     ///
-    /// If too many nodes have lost writes, the cluster continues from what their disks have. Use it on the nodes that
-    /// `quorate status` names.
+    /// If too many nodes have lost writes, the cluster continues with the data that is left on disk. Use it on the
+    /// nodes that `quorate status` names.
     #[arg(long = "cold-start", help_heading = FOR_ONE_START)]
     disaster_start: bool,
 
@@ -96,9 +96,9 @@ const PROGRESS_MS_MAX: u64 = 24 * 3_600_000;
 /// [`Fsync`] as a flag.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum FsyncFlag {
-    /// When it is synced to disk: it survives a power failure
+    /// Acknowledge a write after fsync; it survives a power failure
     Always,
-    /// When it is written: it survives a crash of the node; synced about once a second
+    /// Acknowledge before fsync, which runs about once a second; a write survives a process crash
     Everysec,
 }
 
@@ -108,7 +108,7 @@ enum StrongDatabases {
     Default,
     /// 0 to 15, as Redis applications expect; SELECT quorum and SELECT eventual reach the other levels
     All,
-    /// All for a new cluster; an existing one keeps what it has, and new members, shards and restores follow it
+    /// Like all for a new cluster; an existing one keeps its setting, which new members, shards and restores adopt
     Auto,
 }
 

@@ -15,25 +15,26 @@ const NAME_SIZE_MAX: usize = 128;
 pub(crate) struct SentinelFlags {
     /// Act as a Redis Sentinel on this port [default: none]
     ///
-    /// Clients find a live node there, without a login.
+    /// Sentinel clients ask this port for a live node. It needs no login.
     #[arg(long, value_name = "PORT")]
     sentinel_port: Option<u16>,
 
     /// The master name for clients
     ///
-    /// Use the same on all nodes.
+    /// Sentinel clients ask for this name. Use the same name on all nodes.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME, value_parser = name)]
     sentinel_name: String,
 
     /// Direct clients to this node at this address
     ///
-    /// By default it is the node's address in the cluster.
+    /// Sentinels give clients this address for the node. By default it is the node's address in the cluster.
     #[arg(long, value_name = "HOST[:PORT]", requires = "sentinel_port")]
     sentinel_advertise: Option<String>,
 
     /// Announce this port for the node's sentinel
     ///
-    /// Use it for a container's published port. By default it is the sentinel port.
+    /// Use it if clients reach the sentinel on another port, such as a container's published port. By default it is
+    /// --sentinel-port.
     #[arg(long, value_name = "PORT", requires = "sentinel_port")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_announce_port: Option<u16>,

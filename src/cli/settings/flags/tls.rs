@@ -21,7 +21,7 @@ pub(super) struct TlsFlags {
 
     /// Add these names and IP addresses to the node's certificate
     ///
-    /// Use it for an alias or a load balancer, if clients do not send the server name (SNI).
+    /// Use it if clients connect through an alias or a load balancer, and do not send the server name (SNI).
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING)]
     tls_names: Vec<HostName>,
 
@@ -36,16 +36,16 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
 
-    /// The CA certificates that sign those of nodes and clients
+    /// The CA certificates for verifying nodes and clients
     ///
-    /// Any intermediates of the node's certificate in this file are sent with it.
+    /// If this file has intermediates of the node's certificate, the node sends them with its certificate.
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_ca: Option<PathBuf>,
 
     /// Accept the nodes of shard 0 on these hosts
     ///
-    /// This is for a cluster with --tls-cert that is to become a shard. Once it is a shard, it knows the hosts of all
-    /// shards.
+    /// Set it on a cluster that uses --tls-cert before you add it as a shard. Afterwards the cluster knows the hosts of
+    /// all shards.
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING, requires = "tls_cert")]
     tls_shard_hosts: Vec<HostName>,
 
@@ -55,7 +55,7 @@ pub(super) struct TlsFlags {
 
     /// Ask clients for a certificate: optional or required
     ///
-    /// Its common name is their user name. Create one with: quorate certificate.
+    /// The certificate's common name is the client's user name. Create one with: quorate certificate.
     #[arg(long, value_name = "WHICH", value_enum, help_heading = HEADING)]
     tls_clients: Option<ClientAuthFlag>,
 }

@@ -138,7 +138,7 @@ settings! {
     caches: Caches = Caches::DEFAULT,
         config "maxmemory-databases", flag "max-memory-databases" "DB,...",
         help "Evict only from these databases",
-        details "0 means all strong ones, 1 quorum, and 2 eventual.",
+        details "0 stands for all strong databases, 1 for the quorum database, and 2 for the eventual one.",
         parse from_str(text);
 
     clients_max: usize = limits.clients_max,
@@ -150,15 +150,15 @@ settings! {
     client_memory: ClientMemory = ClientMemory::Bytes(0),
         config "maxmemory-clients", flag "max-memory-clients" "SIZE",
         help "Limit all client buffers together",
-        details "Beyond it, the largest client is closed. Give a size like 1gb, or a share of max-memory like 10%. \
-                 0 selects a limit of up to 3gb.",
+        details "Beyond it, the client with the largest buffers is closed. Give a size like 1gb, or a share of \
+                 max-memory like 10%. With 0, the node chooses a limit of up to 3gb.",
         parse ClientMemory::parse(text);
 
     output_limits: OutputLimits = OutputLimits::new(limits),
         config "client-output-buffer-limit", flag "client-output-buffer-limit" "LIMITS",
         help "Limit a client's unread output",
-        details "A client is closed when it exceeds the hard limit, or the soft limit for that many seconds, like \
-                 'pubsub 256mb 64mb 60'.",
+        details "Give a client class, a hard limit, a soft limit and seconds, like 'pubsub 256mb 64mb 60'. A client is \
+                 closed when it exceeds the hard limit, or stays above the soft limit for that many seconds.",
         from_flag output_limits_in_seconds,
         parse current.output_limits.changed_by(text);
 
@@ -188,8 +188,8 @@ settings! {
 
     slower_than_us: i64 = 10_000,
         config "slowlog-log-slower-than", flag "slowlog-log-slower-than" "US",
-        help "Record slower requests in SLOWLOG",
-        details "A number without a unit is in microseconds. -1 turns it off.",
+        help "Set the threshold for SLOWLOG",
+        details "Requests that take longer are recorded. A number without a unit is in microseconds. -1 turns it off.",
         from_flag |text| without_unit(text, Unit::MICROSECOND),
         parse integer(text, i64::MIN..=i64::MAX);
 
@@ -201,8 +201,8 @@ settings! {
 
     latency_threshold: Millis = Millis(0),
         config "latency-monitor-threshold", flag "latency-monitor-threshold" "MS",
-        help "Record slower events for LATENCY",
-        details "0 turns it off.",
+        help "Set the threshold for LATENCY",
+        details "Events that take longer are recorded. 0 turns it off.",
         from_flag |text| without_unit(text, Unit::MILLISECOND),
         parse integer(text, 0..=i64::MAX).map(Millis), format millis;
 

@@ -14,7 +14,7 @@ use crate::command::spec::{Spec, rows};
 pub(in crate::command) const ROWS: &[Spec] = rows! { Bits
     "bitfield" -2 [1 0 1 Update] "write denyoom" "bitmap"
         "BITFIELD key [operation ...]"
-        "Use integers in a string: GET u8 offset, SET i5 offset n, INCRBY u8 #index n, OVERFLOW WRAP|SAT|FAIL"
+        "Read or write bit fields: GET u8 offset, SET i5 offset n, INCRBY u8 #index n, OVERFLOW WRAP|SAT|FAIL"
         fields::bitfield::<true>, fields::find_keys;
     "bitfield_ro" -2 [1 0 1 Read] "readonly fast" "bitmap"
         "BITFIELD_RO key [GET type offset ...]" "Like BITFIELD, but it only reads"
@@ -23,6 +23,6 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Bits
         "BITOP AND|OR|XOR|NOT destination key ..." "Combine strings bit by bit, store the result and return its size"
         bitop::bitop;
     "bitpos" -3 [1 0 1 Read] "readonly" "bitmap"
-        "BITPOS key 0|1 [start [end [BYTE|BIT]]]" "Return the position of the first such bit"
+        "BITPOS key 0|1 [start [end [BYTE|BIT]]]" "Return the position of the first bit with the given value"
         bitop::bitpos;
 };

@@ -35,7 +35,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Data
         dump;
     "restore" -4 [1 0 1 Overwrite] "write denyoom" "keyspace dangerous"
         "RESTORE key milliseconds payload [options]"
-        "Create a key from a DUMP; 0 is no expiry; options: REPLACE, ABSTTL"
+        "Create a key from a DUMP; a TTL of 0 means no expiry; options: REPLACE, ABSTTL"
         restore;
 };
 

@@ -23,25 +23,27 @@ const MEMBER: SearchCommand = SearchCommand::Member { may_store: true };
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Geo
     "geoadd" -5 [1 0 1 Change] "write denyoom" "geo"
-        "GEOADD key [options] lon lat member ..." "Add places to a sorted set; options: NX, XX, CH"
+        "GEOADD key [options] lon lat member ..." "Add members to a geospatial index; options: NX, XX, CH"
         locations::geoadd;
     "geopos" -2 [1 0 1 Read] "readonly" "geo"
-        "GEOPOS key [member ...]" "Return the longitude and latitude of places"
+        "GEOPOS key [member ...]" "Return the longitude and latitude of members"
         locations::geopos;
     "geohash" -2 [1 0 1 Read] "readonly" "geo"
-        "GEOHASH key [member ...]" "Return the geohashes of places"
+        "GEOHASH key [member ...]" "Return the geohashes of members"
         locations::geohash;
     "geodist" -4 [1 0 1 Read] "readonly" "geo"
-        "GEODIST key member member [M|KM|FT|MI]" "Return the distance between two places"
+        "GEODIST key member member [M|KM|FT|MI]" "Return the distance between two members"
         locations::geodist;
     "geosearch" -7 [1 0 1 Read] "readonly" "geo"
-        "GEOSEARCH key centre shape [options]" "Find places around FROMMEMBER or FROMLONLAT, BYRADIUS or BYBOX"
+        "GEOSEARCH key centre shape [options]"
+        "Find members in an area; centre is FROMMEMBER or FROMLONLAT, shape is BYRADIUS or BYBOX"
         |tx, args, reply| search(tx, args, SearchCommand::Search, reply);
     "geosearchstore" -8 [1 0 1 Overwrite, 2 0 1 Read] "write denyoom" "geo"
-        "GEOSEARCHSTORE to from centre shape ..." "Like GEOSEARCH, but store the places or, with STOREDIST, distances"
+        "GEOSEARCHSTORE to from centre shape ..."
+        "Like GEOSEARCH, but store the members; STOREDIST stores their distances as scores"
         |tx, args, reply| search(tx, args, SearchCommand::SearchStore, reply);
     "georadius" -6 [1 0 1 Read, 6 0 1 Overwrite "STORE", 6 0 1 Overwrite "STOREDIST"] "write denyoom movablekeys" "geo"
-        "GEORADIUS key lon lat radius unit ..." "Find the places around a point, and perhaps STORE them"
+        "GEORADIUS key lon lat radius unit ..." "Find the members within a radius of a point; STORE saves them in a key"
         |tx, args, reply| search(tx, args, RADIUS, reply), |args| RADIUS.keys(args);
     "georadius_ro" -6 [1 0 1 Read] "readonly" "geo"
         "GEORADIUS_RO key lon lat radius unit ..." "Like GEORADIUS, but without STORE"

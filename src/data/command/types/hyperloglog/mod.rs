@@ -24,7 +24,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { HyperLogLog
         "PFCOUNT key [key ...]" "Estimate how many different elements were added to these keys"
         commands::pfcount;
     "pfmerge" -2 [1 0 1 Update, 2 -1 1 Read] "write denyoom" "hyperloglog"
-        "PFMERGE destination [source ...]" "Add all that the sources have counted to the destination"
+        "PFMERGE destination [source ...]" "Merge the source HyperLogLogs into the destination"
         commands::pfmerge;
     "pfdebug" 3 [2 0 1 Update] "write denyoom admin" "hyperloglog"
         "PFDEBUG subcommand key" "Inspect a HyperLogLog: ENCODING, DECODE, GETREG or TODENSE"

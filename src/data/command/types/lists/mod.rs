@@ -74,7 +74,8 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { List
         "LINSERT key BEFORE|AFTER pivot element" "Add an element beside another one and return the length"
         middle::linsert;
     "lrem" 4 [1 0 1 Remove] "write" "list"
-        "LREM key count element" "Remove so many equal elements, from the right if negative, all if 0"
+        "LREM key count element"
+        "Remove count occurrences of an element; from the right if count is negative, all if it is 0"
         middle::lrem;
     "ltrim" 4 [1 0 1 Remove] "write" "list"
         "LTRIM key start stop" "Keep only the elements in a range of indexes"

@@ -50,7 +50,8 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Set
         "SRANDMEMBER key [count]" "Return random members; with a negative count they may repeat"
         single::srandmember;
     "sscan" -3 [1 0 1 Read] "readonly" "set"
-        "SSCAN key cursor [MATCH glob] [COUNT n]" "Return some members and the next cursor; start and end with 0"
+        "SSCAN key cursor [MATCH glob] [COUNT n]"
+        "Return some members and the next cursor; a scan starts and ends at cursor 0"
         single::sscan;
     "sinter" -2 [1 -1 1 Read] "readonly" "set"
         "SINTER key [key ...]" "Return the members that all these sets have"

@@ -52,7 +52,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { SortedSet
         "ZINCRBY key amount member" "Add to the score of a member and return it"
         adding::zadd::<true>;
     "zrem" -3 [1 0 1 Remove] "write fast" "sortedset"
-        "ZREM key member [member ...]" "Remove members and return how many there were"
+        "ZREM key member [member ...]" "Remove members and count those that existed"
         adding::zrem;
     "zcard" 2 [1 0 1 Look] "readonly fast" "sortedset"
         "ZCARD key" "Count the members of a sorted set"
@@ -97,10 +97,10 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { SortedSet
         "ZREVRANGEBYLEX key max min [options]" "Same as ZRANGE with BYLEX REV"
         ranges::zrange_by::<LEX, true>;
     "zcount" 4 [1 0 1 Read] "readonly fast" "sortedset"
-        "ZCOUNT key min max" "Count the members between two scores; ( excludes an end"
+        "ZCOUNT key min max" "Count the members between two scores; ( makes a bound exclusive"
         ranges::zcount::<SCORE>;
     "zlexcount" 4 [1 0 1 Read] "readonly fast" "sortedset"
-        "ZLEXCOUNT key min max" "Count the members between two names; an end is [name, (name, - or +"
+        "ZLEXCOUNT key min max" "Count the members in a lexicographic range; a bound is [name, (name, - or +"
         ranges::zcount::<LEX>;
     "zremrangebyrank" 4 [1 0 1 Remove] "write" "sortedset"
         "ZREMRANGEBYRANK key start stop" "Remove the members between two ranks"
@@ -109,7 +109,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { SortedSet
         "ZREMRANGEBYSCORE key min max" "Remove the members between two scores"
         ranges::zremrange::<SCORE>;
     "zremrangebylex" 4 [1 0 1 Remove] "write" "sortedset"
-        "ZREMRANGEBYLEX key min max" "Remove the members between two names"
+        "ZREMRANGEBYLEX key min max" "Remove the members in a lexicographic range"
         ranges::zremrange::<LEX>;
     "zpopmin" -2 [1 0 1 Take] "write fast" "sortedset"
         "ZPOPMIN key [count]" "Remove and return the members with the lowest scores"

@@ -56,14 +56,15 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
         "XLEN key" "Count the entries of a stream"
         reading::xlen;
     "xrange" -4 [1 0 1 Read] "readonly" "stream"
-        "XRANGE key start end [COUNT n]" "Return entries by ID; - and + are the ends, and ( leaves an ID out"
+        "XRANGE key start end [COUNT n]"
+        "Return a range of entries; - and + are the lowest and highest ID, and ( excludes a bound"
         reading::xrange::<false>;
     "xrevrange" -4 [1 0 1 Read] "readonly" "stream"
         "XREVRANGE key end start [COUNT n]" "Like XRANGE, but the newest entry first"
         reading::xrange::<true>;
     "xread" -4 [1 -1 1 Read "STREAMS"] "readonly blocking movablekeys" "stream"
         "XREAD [options] STREAMS key ... id ..."
-        "Return the entries behind IDs, or behind $ for now; options: COUNT n, BLOCK ms"
+        "Return the entries after the given IDs; $ means only new ones; options: COUNT n, BLOCK ms"
         reading::xread, request::find_keys;
     "xdel" -3 [1 0 1 Remove] "write fast" "stream"
         "XDEL key id [id ...]" "Delete entries and return how many existed"
@@ -78,22 +79,22 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
         "XGROUP subcommand [argument ...]" "Create and delete groups and consumers; see XGROUP HELP";
     "xreadgroup" -7 [4 -1 1 Read "STREAMS"] "write blocking movablekeys" "stream"
         "XREADGROUP GROUP group consumer ..."
-        "Go on as in XREAD: deliver new entries for the ID >, else pending ones; one more option: NOACK"
+        "Like XREAD, for a group: the ID > gets new entries, other IDs pending ones; extra option: NOACK"
         delivering::xreadgroup, request::find_keys;
     "xack" -4 [1 0 1 Change] "write fast" "stream"
         "XACK key group id [id ...]" "Acknowledge entries and return how many were pending"
         pending::xack;
     "xpending" -3 [1 0 1 Read] "readonly" "stream"
         "XPENDING key group [filter]"
-        "Sum up the pending entries, or list them by: [IDLE ms] start end count [consumer]"
+        "Summarize the pending entries, or list them with the filter [IDLE ms] start end count [consumer]"
         pending::xpending;
     "xclaim" -6 [1 0 1 Change] "write fast" "stream"
         "XCLAIM key group consumer ms id ..."
-        "Take over entries that are idle so long; options: IDLE, TIME, RETRYCOUNT, FORCE, JUSTID, LASTID"
+        "Claim pending entries idle for at least ms; options: IDLE, TIME, RETRYCOUNT, FORCE, JUSTID, LASTID"
         claiming::xclaim;
     "xautoclaim" -6 [1 0 1 Remove] "write fast" "stream"
         "XAUTOCLAIM key group consumer ms start"
-        "Like XCLAIM for the pending entries from an ID on; options: COUNT, JUSTID"
+        "Like XCLAIM, but scan the pending entries from the ID start; options: COUNT, JUSTID"
         claiming::xautoclaim;
     "xinfo" -2 [] "" ""
         "XINFO subcommand [argument ...]" "Describe a stream, its groups or their consumers; see XINFO HELP";
@@ -106,7 +107,7 @@ const BEHIND_XGROUP: &[&[Spec]] = &[HELP, XINFO];
 const XGROUP: &[Spec] = rows! { Stream
     "xgroup|create" -5 [2 0 1 Append] "write denyoom" "stream"
         "XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD n]"
-        "Create a group that delivers the entries behind an ID"
+        "Create a consumer group that delivers the entries after an ID"
         groups::create;
     "xgroup|createconsumer" 5 [2 0 1 Append] "write denyoom" "stream"
         "XGROUP CREATECONSUMER key group consumer" "Create a consumer and return whether it is new"
@@ -118,7 +119,7 @@ const XGROUP: &[Spec] = rows! { Stream
         "XGROUP DESTROY key group" "Delete a group and return whether it existed"
         groups::destroy;
     "xgroup|setid" -5 [2 0 1 Change] "write" "stream"
-        "XGROUP SETID key group id|$ [ENTRIESREAD n]" "Set the ID behind which a group delivers"
+        "XGROUP SETID key group id|$ [ENTRIESREAD n]" "Set the last delivered ID of a group"
         groups::set_id;
 };
 
