@@ -16,7 +16,7 @@
 //!
 //! From the thesis the crate also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint
 //! consensus, and the leader writes to its own disk while it sends. Beyond the thesis, a member may lose its disk: see
-//! [`DataLoss`]. Comments cite the rules L1 to L14 of `docs/internals/raft.md`.
+//! [`DataLoss`]. Comments cite the rules L1 to L14 of `docs/internals`.
 //!
 //! Deliberately left out: leases, so that no read depends on a clock; the contents of snapshots, which the application
 //! transfers; and any membership change that the application did not propose.

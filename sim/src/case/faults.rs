@@ -637,7 +637,7 @@ impl FaultKind {
             }
             Self::Move { node } => format!("n{node} moves to another address"),
             Self::OldSecret { node } => format!("n{node} has an old secret"),
-            Self::Pause { node } => format!("n{node} stands still"),
+            Self::Pause { node } => format!("n{node} is frozen"),
             Self::PowerLoss { node } => format!("n{node} has no power"),
             Self::SetBack { node } => format!("the disk of n{node} is set back by this time"),
             Self::ShorterLog { node, cut: false, .. } => {

@@ -158,7 +158,7 @@ function versionWords(version) {
 
 function roleCell(key, node, up) {
   if (!up) return make('td', '', 'down');
-  const paused = isPaused(node, state.cursor) ? 'stands still; ' : '';
+  const paused = isPaused(node, state.cursor) ? 'frozen; ' : '';
   if (key.db !== 0) return make('td', '', paused || 'up');
   const office = officeAt(node, state.cursor);
   if (!office) return make('td', '', `${paused}none yet`);
@@ -291,7 +291,7 @@ function showLegend() {
     ...run.groups.map((name, group) => [line(group), `message: ${name}`]),
     [lost, 'message that was lost'],
     [bar(0), 'request, answered'], [bar(1), 'failed: nothing was written'], [bar(2), 'unknown: may have happened'],
-    [fault('crash'), 'no process, no power'], [fault('net'), 'cut off, links broken'], [fault('pause'), 'stands still'],
+    [fault('crash'), 'no process, no power'], [fault('net'), 'cut off, links broken'], [fault('pause'), 'frozen'],
     [fault('disk'), 'disk fails'], [fault('slow'), 'slow, or clock jumps'], [fault('down'), 'down'],
     [mark('won'), 'election won'], [mark('commit'), 'commit by a leader'], [mark('vote'), 'votes, or no more'], [mark('hook'), 'something else is passed'],
   ];

@@ -161,7 +161,7 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
         let accepted = match parameter {
             Parameter::Fixed(_) => "only the current value",
             Parameter::Ignored(_) => "any value that Redis accepts; it has no effect",
-            Parameter::Immutable(_) => "nothing, as in Redis",
+            Parameter::Immutable(_) => "no value (read-only, as in Redis)",
             Parameter::Password | Parameter::Setting(_) => "any valid value",
         };
         (name, accepted)
