@@ -169,7 +169,11 @@ fn a_cluster_backup_has_writes_that_a_lagging_node_lacks() {
     expected.remove(&(0, "k9".to_owned()));
     let outcome = quorate(&["backup", "--from", &from, &refused, "--timeout", "5"]);
     let frozen = format!("localhost:{}: ", nodes.ports[0]);
-    expect_refusal(&outcome, 1, &["database 2 takes 3 of 3 nodes, reached 2", &frozen, "--db 0,1"]);
+    expect_refusal(
+        &outcome,
+        1,
+        &["eventual database takes 3 of 3 nodes, reached 2", &frozen, "--db 0,1"],
+    );
     assert!(fs::metadata(&refused).is_err(), "half a backup");
     run(&["backup", "--from", &from, &part, "--db", "0,1"]);
     let strong = expected.iter().filter(|((db, _), _)| *db < 2);

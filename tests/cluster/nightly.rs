@@ -37,7 +37,7 @@ fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
     nodes.kill(0);
     let root = nodes.data.path().join("one down");
     let (code, said) = run_job(&root, &settings);
-    assert!(code == Some(0) && said.contains("all databases but 2"), "{said}");
+    assert!(code == Some(0) && said.contains("all but the eventual database"), "{said}");
     let fresh = Nodes::start(1);
     let to = fresh.ports[0].to_string();
     for (link, databases) in [("latest", "0,1"), ("latest-node", "2")] {

@@ -348,14 +348,14 @@ impl Nodes {
 
     fn too_few(&self, db: Db, needed: usize) -> Failure {
         let (all, reached) = (self.all, self.all.saturating_sub(self.missing.len()));
-        let (number, missing) = (db.number(), self.missing.join("; "));
+        let (level, missing) = (db.name(), self.missing.join("; "));
         let advice = if db == Db::EVENTUAL && reached >= self.quorum {
-            "; start the missing nodes, or leave that database out with --db 0,1"
+            "; start the missing nodes, or add --db 0,1 to save everything else"
         } else {
             ""
         };
         Failure::Remote(format!(
-            "no backup was written: a complete copy of database {number} takes {needed} of {all} nodes, \
+            "no backup was written: a complete copy of the {level} database takes {needed} of {all} nodes, \
              reached {reached} ({missing}){advice}"
         ))
     }

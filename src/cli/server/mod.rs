@@ -149,7 +149,7 @@ fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
         _ if !members.own().is_voter => "it votes once it has all data".to_owned(),
         (1, _) => "it is a majority by itself".to_owned(),
         (2, _) => {
-            "a majority is 2 of 2: while one node is down, all databases but 2 refuse requests"
+            "a majority is 2 of 2: while one node is down, only the eventual database serves requests"
                 .to_owned()
         }
         (count, quorum) => format!("a majority is {quorum} of {count}"),
