@@ -52,11 +52,29 @@ impl<const N: usize> Index<N> {
 /// result is a hash whose highest byte is neither 0 nor 1.
 #[inline]
 const fn packed(name: &[u8]) -> u64 {
+    // GET and SET need no loop.
+    if let [first, second, third] = name {
+        return 1 << 24 | lower(*first) << 16 | lower(*second) << 8 | lower(*third);
+    }
     let (mut packed, mut rest) = (1_u64, name);
     while let [byte, later @ ..] = rest {
-        (packed, rest) = (packed.rotate_left(8) ^ byte.to_ascii_lowercase() as u64, later);
+        (packed, rest) = (packed.rotate_left(8) ^ lower(*byte), later);
     }
     if name.len() < 8 { packed } else { packed | 1 << 63 }
+}
+
+/// Converts a byte to lower case. A table takes fewer instructions than `to_ascii_lowercase`.
+#[inline]
+const fn lower(byte: u8) -> u64 {
+    const LOWER: [u8; 256] = {
+        let (mut table, mut at) = ([0; 256], 0);
+        while at < table.len() {
+            table[at] = (at as u8).to_ascii_lowercase();
+            at += 1;
+        }
+        table
+    };
+    LOWER[byte as usize] as u64
 }
 
 /// Returns the first bucket to probe for an encoded name.
