@@ -208,7 +208,16 @@ impl<'a> Record<'a> {
         Some((Self::decode(own).ok()?, rest))
     }
 
+    /// Returns the database and the key of an encoded record, without checking the rest of it.
+    #[inline]
+    #[must_use]
+    pub fn peek_key(bytes: &'a [u8]) -> Option<(Db, &'a [u8])> {
+        let Encoded { flags, key_at, value_at, .. } = Encoded::by_head(bytes)?;
+        Some((Db((flags & DB_MASK) >> DB_SHIFT), bytes.get(key_at..value_at)?))
+    }
+
     /// Reads a record that fills `bytes` exactly.
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Result<Self, RecordError> {
         let encoded = Encoded::by_head(bytes).ok_or(RecordError::Short)?;
         let (flags, value_size) = (encoded.flags, encoded.value_size);

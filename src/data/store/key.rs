@@ -22,6 +22,11 @@ impl<'a> Key<'a> {
         Self { bytes, slot: Slot::of(bytes, slots), hash: xxh3_64_with_seed(bytes, seed) }
     }
 
+    /// Returns a key that is good only for its bytes, and for a lookup in an empty store.
+    pub(crate) const fn unhashed(bytes: &'a [u8]) -> Self {
+        Self { bytes, slot: Slot(0), hash: 0 }
+    }
+
     /// Returns the key's hash, computed with the seed of its store.
     #[inline]
     #[must_use]

@@ -30,8 +30,9 @@ const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
 /// Runs commands on database 1 or 2.
 #[derive(Clone, Debug, Default)]
 pub struct RecordExecutor {
-    /// The strong tables that each [`Tx`] needs. They stay empty, and are created for the first command.
-    tables: Option<Box<Tables>>,
+    /// The strong tables and the random numbers that each [`Tx`] needs. No command of these databases uses them, so
+    /// the tables stay empty. Both are created for the first command.
+    unused: Option<Box<(Tables, Rng)>>,
 }
 
 /// Hashes nothing, because an executor keeps no state between commands.
@@ -55,11 +56,12 @@ impl RecordExecutor {
         reply: &mut ReplyWriter<'_>,
     ) -> Result<Performed, CommandError<'a>> {
         let function = function_of(called, args)?;
-        let tables = self.tables.get_or_insert_with(|| Box::new(Tables::new(1, 0)));
+        let (tables, rng) =
+            &mut **self.unused.get_or_insert_with(|| Box::new((Tables::new(1, 0), Rng::new(0))));
         let limits = RequestLimits { value_size_max: VALUE_SIZE_MAX, ..RequestLimits::DEFAULT };
         let options = Options { limits, ..Options::new(Mode::Keyless, wall_ms) };
-        let (mut changes, mut rng, mut performed) = (Vec::new(), Rng::new(0), Performed::default());
-        let mut tx = Tx::new(tables, &mut changes, &mut rng, options);
+        let (mut changes, mut performed) = (Vec::new(), Performed::default());
+        let mut tx = Tx::new(tables, &mut changes, rng, options);
         if called.is_leaderless {
             tx.records = Some(RecordAccess { records, performed: &mut performed });
         }

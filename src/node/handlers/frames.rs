@@ -443,9 +443,7 @@ fn prefetch(store: &Store, frames: &[u8], limit: usize) -> usize {
         Some(frame)
     });
     let keys = frames.filter_map(|frame| match frame {
-        Frame::Copy { record } | Frame::Record { record, .. } => {
-            Record::decode(record).ok().map(|record| (record.db, record.key))
-        }
+        Frame::Copy { record } | Frame::Record { record, .. } => Record::peek_key(record),
         _ => None,
     });
     store.prefetch(keys);

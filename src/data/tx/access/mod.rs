@@ -214,7 +214,10 @@ impl<'a> Tx<'a> {
     #[inline(always)]
     #[must_use]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
-        self.hint.and_then(|hint| hint.of(bytes)).unwrap_or_else(|| self.tables.key(bytes))
+        self.hint.and_then(|hint| hint.of(bytes)).unwrap_or_else(|| {
+            // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
+            if self.records.is_some() { Key::unhashed(bytes) } else { self.tables.key(bytes) }
+        })
     }
 
     /// Looks up a key of any type. Returns its type (`None` for a string) and the rest of its record, in which the

@@ -48,6 +48,9 @@ impl Work<'_> {
             let error = match executor.run(records, wall_ms, called, args, reply) {
                 Ok(performed) => {
                     counts.with_keys += u32::from(performed.operations > 0);
+                    if performed.errors.is_empty() {
+                        return None;
+                    }
                     combined_error(&performed.errors, performed.operations, called.may_write)?
                 }
                 Err(error) => {
@@ -76,6 +79,7 @@ impl Work<'_> {
 impl Counts {
     /// Adds the counts of a request that arrived at `since` to the node's statistics. Each command of a transaction
     /// counts as a call that took as long as EXEC.
+    #[inline]
     pub(super) fn add_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
         (0..self.needing_strong).for_each(|_| node.numbering.on_refusal(now));
         let micros = now.as_micros().saturating_sub(since.as_micros());
