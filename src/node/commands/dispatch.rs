@@ -66,9 +66,7 @@ fn route(call: &mut Call<'_>, request: Request<'_>) -> bool {
     if called.may_write {
         connection.stop_replica_reads();
     }
-    if called.is_leaderless && connection.db() != Db::STRONG && !connection.multi.is_open() {
-        return leaderless::execute(call, request);
-    }
+
     let row = table::row(called);
     if called.name == "exec" {
         transaction::exec(call, request)

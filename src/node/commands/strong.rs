@@ -46,6 +46,7 @@ pub(super) fn takes(
     let (is_strong, is_function) =
         (connection.db() == Db::STRONG, matches!(called.run, Run::Function(_)));
     match called.name {
+        _ if called.is_leaderless && !is_strong => None,
         "flushall" => Some(After::FlushAll),
         "records" => is_strong.then_some(After::Nothing),
         "snapshot" => Some(After::Nothing),
