@@ -324,7 +324,11 @@ impl<'a> Encoded<'a> {
             key: self.key(),
             version: Version::from_bits(u128::from_le_bytes(*version)),
             expires_at_ms: expiry.copied().map(u64::from_le_bytes),
-            value: (self.flags & TOMBSTONE == 0).then(|| &self.bytes()[self.value_at..]),
+            value: if self.flags & TOMBSTONE == 0 {
+                Some(&self.bytes()[self.value_at..])
+            } else {
+                None
+            },
             is_collection: self.flags & COLLECTION != 0,
         }
     }

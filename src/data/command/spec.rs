@@ -274,6 +274,7 @@ impl Spec {
 
     /// Whether the command treats each of its keys independently, so that it can be split among shards.
     #[must_use]
+    #[inline]
     pub const fn is_split(&self) -> bool {
         matches!(
             self.name.as_bytes(),

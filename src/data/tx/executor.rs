@@ -46,7 +46,7 @@ impl RecordExecutor {
     /// # Errors
     /// If the arguments are invalid, or the command needs a strong database. Then no operation was performed and no
     /// reply was written.
-    #[inline]
+    #[inline(always)]
     pub fn run<'a>(
         &mut self,
         records: &mut dyn Records,

@@ -95,12 +95,15 @@ impl<'n> Call<'n> {
     }
 
     /// Declares that the reply is written now and what it waits for, or that it is deferred.
-    #[inline]
+    #[inline(always)]
     pub(super) fn settle(&mut self, args: Args<'_>, done: Done) {
-        if let Done::Now(wait) = done {
-            self.running.wait = wait;
-            return;
+        match done {
+            Done::Now(wait) => self.running.wait = wait,
+            _ => self.settle_deferred(args, done),
         }
+    }
+
+    fn settle_deferred(&mut self, args: Args<'_>, done: Done) {
         let Running { style, counted_as, timed, .. } = self.running;
         self.running.is_deferred = true;
         let connection = self.connection();
@@ -217,7 +220,7 @@ impl Call<'_> {
     }
 
     /// Shows a request to the clients that run MONITOR.
-    #[inline]
+    #[inline(always)]
     pub(super) fn show_to_monitors(&mut self, called: &'static Spec, args: Args<'_>) {
         let monitors = &mut self.node.monitoring.observer.monitors;
         if monitors.is_on() {

@@ -103,9 +103,11 @@ impl<'a> Op<'a> {
     #[inline]
     #[must_use]
     pub fn kept(&self) -> KeptOp {
-        let mut bytes = ShortBytes::with_capacity(self.key.len() + self.value.len());
-        bytes.extend_from_slice(self.key);
-        bytes.extend_from_slice(self.value);
+        let bytes = if self.value.is_empty() {
+            ShortBytes::from_slice(self.key)
+        } else {
+            ShortBytes::from_vec([self.key, self.value].concat())
+        };
         KeptOp { bytes, key_size: self.key.len(), action: self.action }
     }
 }

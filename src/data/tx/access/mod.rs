@@ -214,10 +214,12 @@ impl<'a> Tx<'a> {
     #[inline(always)]
     #[must_use]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
-        self.hint.and_then(|hint| hint.of(bytes)).unwrap_or_else(|| {
+        match self.hint.and_then(|hint| hint.of(bytes)) {
+            Some(key) => key,
             // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
-            if self.records.is_some() { Key::unhashed(bytes) } else { self.tables.key(bytes) }
-        })
+            None if self.records.is_some() => Key::unhashed(bytes),
+            None => self.tables.key(bytes),
+        }
     }
 
     /// Looks up a key of any type. Returns its type (`None` for a string) and the rest of its record, in which the

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    records::{Answers, Collector, OnReplica},
+    records::{Answers, Collector, KeptOps, OnReplica},
     work::Work,
 };
 use crate::{
@@ -62,7 +62,12 @@ pub(super) fn start(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -
     call.node.monitoring.stats.load.on_begun(db, 1);
     if is_long {
         let fan_out = begin_fan_out(call, work, &ops);
-        let job = Job::Operations(Operations::new(db, is_local && may_read_replica, fan_out, ops));
+        let job = Job::Operations(Operations::new(
+            db,
+            is_local && may_read_replica,
+            fan_out,
+            ops.into_vec(),
+        ));
         let caller = call.next_caller();
         call.node.clients.background.begin(caller, job);
         return Done::Alone(0);
@@ -138,7 +143,7 @@ fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> 
 }
 
 /// Returns the operations of a request, and leaves `reply` as it was.
-fn collect(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Vec<KeptOp> {
+fn collect(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> KeptOps {
     let (mut collector, start) = (Collector::default(), reply.mark());
     work.run(&mut call.node.clients.executor, &mut collector, 0, reply);
     reply.rewind(start);

@@ -8,6 +8,10 @@ use data::{
 };
 use leaderless::Replica;
 use log::Batch;
+use smallvec::SmallVec;
+
+/// The operations of a request. Most requests have one.
+pub(super) type KeptOps = SmallVec<[KeptOp; 1]>;
 
 /// Performs each operation at once on this node's replica.
 pub(super) struct OnReplica<'a> {
@@ -38,7 +42,7 @@ impl Records for OnReplica<'_> {
 
 /// Only collects the operations, and answers as if no key existed.
 #[derive(Default)]
-pub(super) struct Collector(pub(super) Vec<KeptOp>);
+pub(super) struct Collector(pub(super) KeptOps);
 
 impl Records for Collector {
     fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {

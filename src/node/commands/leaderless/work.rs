@@ -43,32 +43,16 @@ impl Work<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Counts {
         let mut counts = Counts::default();
-        let mut run_one = |called: &'static Spec, args, reply: &mut ReplyWriter<'_>| {
-            let start = reply.mark();
-            let error = match executor.run(records, wall_ms, called, args, reply) {
-                Ok(performed) => {
-                    counts.with_keys += u32::from(performed.operations > 0);
-                    if performed.errors.is_empty() {
-                        return None;
-                    }
-                    combined_error(&performed.errors, performed.operations, called.may_write)?
-                }
-                Err(error) => {
-                    counts.needing_strong += u32::from(error.needs_strong_database());
-                    error.in_style(reply.style())
-                }
-            };
-            reply.rewind(start);
-            reply.error(&error);
-            error_code(error.as_bytes(), Style::Plain)
-        };
         match self {
-            Self::Command(called, args) => _ = run_one(called, args, reply),
+            Self::Command(called, args) => {
+                _ = counts.run_one(executor, records, wall_ms, (called, args), reply)
+            }
             Self::Transaction(queued) => {
                 reply.array(queued.len());
                 for args in queued.iter() {
                     let called = Spec::of(args).expect("only commands are queued");
-                    counts.queued.push((called, run_one(called, args, reply)));
+                    let failed = counts.run_one(executor, records, wall_ms, (called, args), reply);
+                    counts.queued.push((called, failed));
                 }
             }
         }
@@ -77,10 +61,46 @@ impl Work<'_> {
 }
 
 impl Counts {
+    /// Runs and counts one command. Returns its error code if it failed.
+    #[inline(always)]
+    fn run_one(
+        &mut self,
+        executor: &mut RecordExecutor,
+        records: &mut dyn Records,
+        wall_ms: u64,
+        (called, args): (&'static Spec, Args<'_>),
+        reply: &mut ReplyWriter<'_>,
+    ) -> Option<&'static str> {
+        let start = reply.mark();
+        let error = match executor.run(records, wall_ms, called, args, reply) {
+            Ok(performed) => {
+                self.with_keys += u32::from(performed.operations > 0);
+                if performed.errors.is_empty() {
+                    return None;
+                }
+                combined_error(&performed.errors, performed.operations, called.may_write)?
+            }
+            Err(error) => {
+                self.needing_strong += u32::from(error.needs_strong_database());
+                error.in_style(reply.style())
+            }
+        };
+        reply.rewind(start);
+        reply.error(&error);
+        error_code(error.as_bytes(), Style::Plain)
+    }
+
     /// Adds the counts of a request that arrived at `since` to the node's statistics. Each command of a transaction
     /// counts as a call that took as long as EXEC.
-    #[inline]
+    #[inline(always)]
     pub(super) fn add_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
+        // Most requests are one command that has worked, which is counted already.
+        if self.needing_strong > 0 || !self.queued.is_empty() {
+            self.add_all_to(node, db, since, now);
+        }
+    }
+
+    fn add_all_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
         (0..self.needing_strong).for_each(|_| node.numbering.on_refusal(now));
         let micros = now.as_micros().saturating_sub(since.as_micros());
         for (called, failed) in self.queued {
