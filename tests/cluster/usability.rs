@@ -123,11 +123,31 @@ fn tools_log_in_with_flags_then_variables_then_the_file() {
     assert_eq!(who(&[config, ("QUORATE_CACERT", "/none")], &["--cacert", &ca]), "default\n");
     let pem = quorate(&["certificate", "--secret-file", &secret_file, "--user", "ann"]).stdout;
     assert_eq!(who(&[config, ("QUORATE_CERT", &write("ann.pem", &pem))], &[]), "ann\n");
+    // A node's variables give the CA, and its password does not replace the user of a certificate.
+    let (pem, password) = (write("ann.pem", &pem), write("node-password", "sesame"));
+    let of_node = [
+        ("QUORATE_SECRET_FILE", secret_file.as_str()),
+        ("QUORATE_PASSWORD_FILE", &password),
+        ("QUORATE_TLS_ONLY", "yes"),
+    ];
+    assert_eq!(who(&of_node, &[]), "default\n");
+    assert_eq!(who(&of_node, &["--cert", &pem, "--key", &pem]), "ann\n");
+    let misnamed = write("misnamed.toml", "password-file = 'word'\nca-file = 'ca'\n");
+    assert!(who(&[], &["--config", &misnamed]).contains("no setting \"ca-file\""));
     write("word", "word");
     let own = write("ann.toml", "cacert = 'ca'\nuser = 'ann'\npassword-file = 'word'\n");
     assert_eq!(who(&[], &["--config", &own]), "ann\n");
     let typo = write("typo.toml", "cacrt = 'ca'\n");
     assert!(who(&[], &["--config", &typo]).contains("line 1: there is no setting \"cacrt\""));
+}
+
+#[test]
+fn the_variables_of_a_node_that_allows_plain_connections_break_no_tool() {
+    let nodes = Nodes::start(1);
+    let variables = [("QUORATE_SECRET_FILE", "/none"), ("QUORATE_PASSWORD_FILE", "/none")];
+    let done = with_variables(&variables, &["cli", &super::backups::address(&nodes), "PING"]);
+    assert_eq!((done.code, done.stdout.as_str()), (Some(0), "PONG\n"), "{}", done.stderr);
+    assert!(done.stderr.contains("/none"), "{}", done.stderr);
 }
 
 #[test]

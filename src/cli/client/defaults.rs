@@ -12,21 +12,16 @@ use std::{
 
 use super::tls::TlsFlags;
 use crate::cli::{
-    config_file::{self, variable},
+    config_file::{self, LOGIN_KEYS, SWITCH_WORDS, variable},
     failure::Failure,
     files::paths,
+    settings,
 };
 
-/// The keys that are read. The others in a node's file are ignored.
-const KEYS: [&str; 9] =
-    ["user", "password-file", "cacert", "cert", "key", "sni", "secret-file", "tls-ca", "tls-cert"];
+/// The keys that say how a node uses TLS.
+const NODE_TLS_KEYS: [&str; 3] = ["secret-file", "tls-ca", "tls-cert"];
 /// The keys whose values are not paths.
 const TEXT_KEYS: [&str; 2] = ["user", "sni"];
-
-/// Whether subcommands read this variable for their login.
-pub(crate) fn is_login_variable(name: &str) -> bool {
-    KEYS.iter().chain(&["password"]).any(|key| variable(key) == name)
-}
 
 /// The values from one place: the environment or the file.
 #[derive(Debug, Default)]
@@ -35,7 +30,11 @@ pub(super) struct Defaults(BTreeMap<&'static str, OsString>);
 impl Defaults {
     pub(super) fn from_variables() -> Result<Self, Failure> {
         let mut defaults = Self::default();
-        for key in KEYS {
+        // A node's variables are often set where a tool runs. They turn TLS on only if the node requires it.
+        let is_on = |word: String| SWITCH_WORDS[0].contains(&word.trim().to_lowercase().as_str());
+        let is_tls_only = env::var(variable("tls-only")).is_ok_and(is_on);
+        for key in LOGIN_KEYS.into_iter().filter(|key| is_tls_only || !NODE_TLS_KEYS.contains(key))
+        {
             if let Some(value) = read_variable(key)? {
                 defaults.0.insert(key, value);
             }
@@ -107,14 +106,16 @@ fn resolve(key: &str, value: OsString, base: &Path) -> Result<OsString, &'static
     paths::resolve(value.as_ref(), base).map(PathBuf::into_os_string)
 }
 
-/// Returns the key if it is one of [`KEYS`]. Refuses a misspelled one: without its CA, a password would be sent
-/// unencrypted.
+/// Returns the key if it is one of [`LOGIN_KEYS`], and `None` for another setting of a node. Refuses any other key,
+/// which may be a misnamed CA: without that, the password would be sent unencrypted.
 fn known_key(name: &str) -> Result<Option<&'static str>, String> {
     let typed = if name == "password" { "password-file".to_owned() } else { name.to_lowercase() };
-    match KEYS.into_iter().find(|key| strsim::osa_distance(key, &typed) <= 1) {
-        Some(key) if key != name => {
-            Err(format!("there is no setting {name:?}; the nearest is {key}"))
-        }
-        found => Ok(found),
+    match LOGIN_KEYS.into_iter().find(|key| strsim::osa_distance(key, &typed) <= 1) {
+        Some(key) if key == name => Ok(Some(key)),
+        _ if settings::is_setting(name) => Ok(None),
+        Some(key) => Err(format!("there is no setting {name:?}; the nearest is {key}")),
+        None => Err(format!(
+            "there is no setting {name:?}; besides those of a node, there are user, cacert, cert, key and sni"
+        )),
     }
 }

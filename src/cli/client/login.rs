@@ -9,10 +9,7 @@ use clap::Args;
 use os::config::Password;
 
 use super::{ConnectOptions, TimeoutFlag, TlsFlags, defaults::Defaults};
-use crate::cli::{failure::Failure, output::warn};
-
-/// The environment variable for the password, which keeps it out of process listings.
-pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+use crate::cli::{config_file::PASSWORD_VARIABLE, failure::Failure, output::warn};
 
 /// The end of the help of each subcommand that has these flags.
 pub(crate) const NOTE: &str = "\
@@ -25,10 +22,11 @@ Times take units, like 500ms, 2s or 5m. The man page has the details of each fla
 pub(crate) struct Login {
     /// Take the CA and the password from this TOML file, such as a node's
     ///
-    /// In a node's file, secret-file or tls-ca gives the CA, and password-file the default user's password. Their
-    /// variables, such as QUORATE_SECRET_FILE, work too. A file that no node reads may also have the keys user, cacert,
-    /// cert, key and sni. A CA turns TLS on. The file's password is not used if a flag or a variable names another user
-    /// or a client certificate. The address to connect to is not taken from the file.
+    /// In a node's file, secret-file or tls-ca gives the CA, and password-file the default user's password. A
+    /// node's variables, such as QUORATE_SECRET_FILE, give the CA too if QUORATE_TLS_ONLY is on. A file that no node
+    /// reads may also have the keys user, cacert, cert, key and sni. A CA turns TLS on. The file's password is not used
+    /// if a flag or a variable names another user or a client certificate. The address to connect to is not taken from
+    /// the file.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -76,8 +74,15 @@ impl Login {
             Some(user) => user == file_user.as_deref().unwrap_or("default"),
             None => tls.cert.is_none(),
         };
+        // Likewise, the variable may be a node's, and then its password must not replace a login that flags
+        // name.
+        let is_variable_user = match &self.user {
+            Some(user) => user == variables.text("user").as_deref().unwrap_or("default"),
+            None => self.tls.cert.is_none(),
+        };
         let password_file = variables
             .path("password-file")
+            .filter(|_| is_variable_user)
             .or_else(|| file.path("password-file").filter(|_| is_file_user));
         let user = user.or_else(|| file_user.filter(|_| is_file_user));
         file.complete(&mut tls);
@@ -106,9 +111,13 @@ impl Login {
         }
         let variable = env::var(PASSWORD_VARIABLE).ok();
         let fallback = fallback.filter(|_| variable.as_ref().is_none_or(String::is_empty));
-        match self.password_file.as_deref().or(fallback) {
-            Some(file) => read_password(file).map(Some),
-            None => Ok(variable),
+        match (&self.password_file, fallback) {
+            (Some(file), _) => read_password(file).map(Some),
+            // The server may need no password, or its URL may have one.
+            (None, Some(file)) => {
+                Ok(read_password(file).inspect_err(|failure| warn(format_args!("{failure}"))).ok())
+            }
+            (None, None) => Ok(variable),
         }
     }
 

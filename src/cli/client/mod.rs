@@ -14,7 +14,7 @@ mod tls;
 mod value;
 
 pub(super) use connection::{Connection, append_request};
-pub(super) use defaults::is_login_variable;
+
 pub(super) use json::to_json;
 pub(super) use level::Level;
 pub(super) use login::Login;

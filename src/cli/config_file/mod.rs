@@ -11,6 +11,15 @@ use toml_edit::{Document, TomlError};
 use super::failure::Failure;
 use redis_names::Alternative;
 
+/// The environment variable for the password, which keeps it out of process listings.
+pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+/// The keys that subcommands read for their login, from the file or from variables.
+pub(crate) const LOGIN_KEYS: [&str; 9] =
+    ["user", "password-file", "cacert", "cert", "key", "sni", "secret-file", "tls-ca", "tls-cert"];
+/// The words that turn a switch on, and those that turn it off.
+pub(crate) const SWITCH_WORDS: [[&str; 5]; 2] =
+    [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
+
 /// Reads and parses the file. Errors don't quote it: the path may name the wrong file, which could contain a secret.
 pub(crate) fn read(path: &Path) -> Result<Document<String>, Failure> {
     let text = text_file::read(path).map_err(Failure::refused)?;
@@ -32,6 +41,11 @@ pub(crate) fn line_of(text: &str, span: Option<Range<usize>>) -> usize {
 /// Returns the environment variable for a flag or a key of the file.
 pub(crate) fn variable(name: &str) -> String {
     format!("QUORATE_{}", name.to_uppercase().replace('-', "_"))
+}
+
+/// Whether subcommands read this variable for their login.
+pub(crate) fn is_login_variable(name: &str) -> bool {
+    name == PASSWORD_VARIABLE || LOGIN_KEYS.iter().any(|key| variable(key) == name)
 }
 
 fn describe(text: &str, error: &TomlError) -> String {

@@ -27,7 +27,7 @@ pub(super) use show::Show;
 
 use super::{
     arguments::refuse_passwords,
-    client::is_login_variable,
+    config_file::{SWITCH_WORDS, is_login_variable},
     config_file::{redis_names, variable},
     failure::Failure,
     files::paths,
@@ -35,8 +35,10 @@ use super::{
 pub(super) use flags::Flags;
 use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of};
 
-const SWITCH_WORDS: [[&str; 5]; 2] =
-    [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
+/// Whether a node's file may have this key.
+pub(super) fn is_setting(name: &str) -> bool {
+    Flags::add_to(Command::new("quorate")).get_arguments().any(|flag| name_of(flag) == name)
+}
 
 /// Converts a clap error in the flags of a node into a failure. Adds a hint for users who type the flags of
 /// redis-server.

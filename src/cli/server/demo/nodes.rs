@@ -1,6 +1,7 @@
 //! The nodes of the demo, and the loop that stops and starts them.
 
 use std::{
+    io::{self, IsTerminal as _},
     panic,
     path::PathBuf,
     sync::{
@@ -209,12 +210,14 @@ impl Nodes {
     /// Handles events until a signal, `quit` or a failure. Also returns if no node runs and none can be started any
     /// more.
     pub(super) fn serve(&mut self, is_signalled: &AtomicBool, help: &str) -> Result<(), Failure> {
-        let mut has_input = true;
+        // A pipe that has sent no command belongs to a script, which expects SHUTDOWN of all nodes to end the demo.
+        let mut has_input = io::stdin().is_terminal();
         while has_input || self.nodes.iter().any(|node| node.running.is_some()) {
             let event = self.events.recv_timeout(SIGNAL_CHECK);
             if is_signalled.load(Ordering::SeqCst) {
                 break;
             }
+            has_input |= matches!(event, Ok(Event::Line(_)));
             match event {
                 Ok(Event::Ready(outcome)) => outcome.and_then(|()| self.read_input())?,
                 Ok(Event::Line(line)) => match Command::parse(&line) {

@@ -14,7 +14,7 @@ use os::{
 use tracing::warn;
 
 use super::{node::NodeFlags, tls::TlsFlags};
-use crate::cli::{client::login::PASSWORD_VARIABLE, failure::Failure};
+use crate::cli::{config_file::PASSWORD_VARIABLE, failure::Failure};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]
