@@ -28,7 +28,7 @@ mod sweep;
 mod unmerged;
 
 impl GarbageCollector {
-    /// Returns when [`GarbageCollector::run`] or [`sweep::Sweeper::look_for_expired`] is due.
+    /// Returns when [`GarbageCollector::run`] or `Sweeper::look_for_expired` is due.
     pub fn next_timer(&self) -> Option<Instant> {
         self.due_at.into_iter().chain(self.sweeper.next_timer()).min()
     }

@@ -87,7 +87,7 @@ pub enum Outcome {
 /// identifies one value (I1). So the newest reported version is at least that of any reply sent before the query. This
 /// does not depend on clocks, which only keep versions close to real time.
 ///
-/// A flush acts as a deletion of every key (see [`Report::version`]), so the argument holds for flushes too.
+/// A flush acts as a deletion of every key (see `Report::version`), so the argument holds for flushes too.
 #[derive(Clone, Debug, Hash)]
 pub struct Quorum<T> {
     me: NodeId,

@@ -49,7 +49,7 @@ pub struct Stream {
     pub(crate) epoch: u32,
 }
 
-/// How much of a peer's [old table](crate::old_table) this node has merged.
+/// How much of a peer's old table (see the module `old_table`) this node has merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum OldTableMerged {
     No,
