@@ -21,10 +21,12 @@
 //! 5. The header says that the backup covers only a part of a cluster. A full backup is still written in format 4.
 //! 6. Format 4 with values in pieces.
 //! 7. Format 5 with values in pieces.
+//! 8. Format 6 with hash fields that expire, or with function libraries.
+//! 9. Format 7 with the same.
 //!
-//! A writer finds out only while writing whether a backup has pieces. So it writes format 4 or 5, and the number is
-//! [raised](format_with_pieces) afterwards if the output allows that. The checksums always cover the lower number. A
-//! backup that went through a pipe keeps the lower number, and earlier releases reject it at its first piece.
+//! A writer finds out only while writing which [`Extension`] a backup needs. So it writes format 4 or 5, and the number
+//! is raised afterwards if the output allows that. The checksums always cover the lower number. A backup that went
+//! through a pipe keeps the lower number, and earlier releases reject it at the first change that they can't read.
 
 use std::{
     fmt::Display,
@@ -43,8 +45,6 @@ use base::record::{
 pub const MAGIC: &[u8] = b"quorabak";
 const FORMAT: u16 = 4;
 const FORMAT_OF_PART: u16 = 5;
-/// Added to format 4 or 5 if the backup has pieces.
-const RAISE_FOR_PIECES: u16 = 2;
 /// The offset of the format number in the header.
 pub const FORMAT_OFFSET: u64 = MAGIC.len() as u64;
 /// The limit on the header's `part` field: far more than the shard state of the largest cluster takes.
@@ -59,17 +59,31 @@ const BLOCK_SIZE: usize = 64 * 1024;
 /// The largest entry. An element that is not split into pieces may have two strings of 16 MiB, and a little more.
 const ENTRY_SIZE_MAX: usize = 2 * RECORD_SIZE_MAX + 4 * 1024 * 1024;
 
-/// Returns the bytes to write at [`FORMAT_OFFSET`] of a backup that has pieces. `is_part` says whether the backup
-/// covers only a part of its cluster.
-#[must_use]
-pub const fn format_with_pieces(is_part: bool) -> [u8; 2] {
-    (RAISE_FOR_PIECES + if is_part { FORMAT_OF_PART } else { FORMAT }).to_le_bytes()
+/// What a backup has beyond formats 4 and 5, and how much that adds to the number. A release that reads an extension
+/// also reads those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extension {
+    Pieces = 2,
+    FieldExpiryOrLibraries = 4,
 }
 
-/// Whether a backup in this format must have pieces.
-#[must_use]
-pub const fn has_pieces(format: u16) -> bool {
-    format > FORMAT_OF_PART
+impl Extension {
+    /// Returns what a backup in this format must have.
+    #[must_use]
+    pub const fn of(format: u16) -> Option<Self> {
+        match format {
+            6 | 7 => Some(Self::Pieces),
+            8 | 9 => Some(Self::FieldExpiryOrLibraries),
+            _ => None,
+        }
+    }
+
+    /// Returns the number to write at [`FORMAT_OFFSET`]. `is_part` says whether the backup covers only a part of its
+    /// cluster.
+    #[must_use]
+    pub const fn format(self, is_part: bool) -> u16 {
+        self as u16 + if is_part { FORMAT_OF_PART } else { FORMAT }
+    }
 }
 
 /// Bytes of a backup.
@@ -191,12 +205,12 @@ impl<R: Read> Reader<R> {
         let mut fields = Fields::of(reader.block.strip_prefix(MAGIC).unwrap_or_default());
         let (format, begun_ms) =
             fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
-        let newest = FORMAT_OF_PART + RAISE_FOR_PIECES;
+        let newest = Extension::FieldExpiryOrLibraries.format(true);
         if !(FORMAT_WITHOUT_SNAPSHOT..=newest).contains(&format) {
             let known = format!("this version of quorate reads formats 1 to {newest}");
             return Err(invalid(0, format_args!("in format {format}; {known}")));
         }
-        let written = if has_pieces(format) { format - RAISE_FOR_PIECES } else { format };
+        let written = format - Extension::of(format).map_or(0, |extension| extension as u16);
         reader.block.splice(MAGIC.len()..MAGIC.len() + size_of::<u16>(), written.to_le_bytes());
         let part = (written == FORMAT_OF_PART).then(|| reader.read_part()).transpose()?;
         let (offset, checksum) = (reader.block.len() as u64, xxh3_64(&reader.block));

@@ -32,7 +32,8 @@
 //!   with the configuration in Base64. The log may have a later configuration.
 //! - The format is 4, with or without `configuration`, once the log has Raft records, 5 once it has had a collection,
 //!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
-//!   In format 7 a line `shards yes` after the history says that the cluster was given a shard.
+//!   It is 8 once the log has had a hash with expiring fields or a library of functions. From format 7 on, a line
+//!   `shards yes` after the history says that the cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -75,33 +76,43 @@ pub enum Format {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
+    /// Hashes with expiring fields, or libraries of functions.
+    FieldExpiryOrLibraries {
+        /// Whether the directory also has shard state, as in [`Format::Shards`].
+        has_shards: bool,
+    },
 }
 
 impl Format {
-    const NEWEST: u16 = 7;
+    const NEWEST: u16 = 8;
 
     const fn number(self) -> u16 {
         match self {
             Self::Raft => 4,
             Self::Collections => 5,
             Self::Shards => 6,
-            Self::Pieces { .. } => Self::NEWEST,
+            Self::Pieces { .. } => 7,
+            Self::FieldExpiryOrLibraries { .. } => Self::NEWEST,
         }
     }
 
     /// Whether the cluster of the directory was ever given a shard.
     #[must_use]
     pub const fn has_shards(self) -> bool {
-        matches!(self, Self::Shards | Self::Pieces { has_shards: true })
+        match self {
+            Self::Raft | Self::Collections => false,
+            Self::Shards => true,
+            Self::Pieces { has_shards } | Self::FieldExpiryOrLibraries { has_shards } => has_shards,
+        }
     }
 
     /// Returns the format of a directory that has the features of both formats.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
+        let has_shards = self.has_shards() || other.has_shards();
         match self.max(other) {
-            Self::Pieces { .. } => {
-                Self::Pieces { has_shards: self.has_shards() || other.has_shards() }
-            }
+            Self::Pieces { .. } => Self::Pieces { has_shards },
+            Self::FieldExpiryOrLibraries { .. } => Self::FieldExpiryOrLibraries { has_shards },
             newer => newer,
         }
     }
@@ -347,7 +358,7 @@ impl Identity {
         let fsync = if self.run_info.everysec { EVERYSEC } else { ALWAYS };
         let boot = if self.run_info.boot.is_empty() { NO_BOOT } else { &self.run_info.boot };
         let ended = self.ended.map(|last| format!("ended {last}\n")).unwrap_or_default();
-        let has_shards = self.format == Some(Format::Pieces { has_shards: true });
+        let has_shards = self.format.is_some_and(|format| format > Format::Shards && format.has_shards());
         let shards = if has_shards { "shards yes\n" } else { "" };
         let text = format!(
             "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
@@ -403,7 +414,8 @@ impl Identity {
                 Some(history) => History::parse(history)?,
                 None => History::of_earlier_release(unheard, incarnation),
             };
-            let pieces = Format::Pieces { has_shards: value("shards").is_some() };
+            let has_shards = value("shards").is_some();
+            let later = [Format::Pieces { has_shards }, Format::FieldExpiryOrLibraries { has_shards }];
             Some(Self {
                 home,
                 incarnation,
@@ -413,8 +425,7 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                format: [Format::Raft, Format::Collections, Format::Shards, pieces]
-                    .into_iter()
+                format: [Format::Raft, Format::Collections, Format::Shards].into_iter().chain(later)
                     .find(|known| known.number() == format),
             })
         };

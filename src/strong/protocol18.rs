@@ -16,7 +16,10 @@ use base::{
     record::VALUE_SIZE_MAX,
     time::{Instant, Millis},
 };
-use data::{command::Spec, tx::Requests};
+use data::{
+    command::{Spec, has_new_stream_option},
+    tx::{NEEDS_UPGRADE, Requests},
+};
 
 const ARGS_MAX: usize = 65_536;
 const REQUEST_SIZE_MAX: usize = 32 * 1024 * 1024;
@@ -24,6 +27,12 @@ const QUEUED_MAX: usize = 16_384;
 const QUEUED_SIZE_MAX: usize = 8 * 1024 * 1024;
 const WATCHED_MAX: usize = 1024;
 const SCRIPT_SIZE_MAX: usize = 128 * 1024;
+/// The prefixes of the commands and categories that protocol 18 does not accept in ACL rules. `ar` is for arrays.
+const NEW_IN_RULES: [&str; 6] = ["@array", "ar", "hotkeys", "increx", "xidmprecord", "xnack"];
+/// The commands that a leader of protocol 18 does not know. It would close the link on which one arrives.
+const NEW_COMMANDS: &str = "delifeq increx msetex xackdel xdelex hexpire hexpireat hexpiretime hgetdel hgetex \
+    hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl fcall fcall_ro function|delete function|dump \
+    function|flush function|list function|load function|restore function|stats";
 
 /// How long a leader may be silent after [`Message::Busy`]. Followers may need as long to apply its changes.
 pub(crate) const FIXED_NOTICE: Millis = Millis(2000);
@@ -130,6 +139,7 @@ pub fn limits_while_mixed(own: RequestLimits) -> RequestLimits {
         // The largest entry that such a node can put into a checkpoint.
         changes_size_max: own.changes_size_max.min(58 << 20),
         time_max: own.time_max.min(Millis(1800)),
+        has_field_expiry: false,
     }
 }
 
@@ -148,6 +158,22 @@ pub fn check_request(request: &Submission<'_>) -> Result<(), String> {
     commands.iter().try_for_each(check_command)
 }
 
+/// Whether request `at` has a command or an option that a leader of protocol 18 does not know.
+#[cold]
+pub fn is_too_new(requests: &Requests, at: usize) -> bool {
+    let mut commands = requests.commands(at).chain([requests.args(at)]);
+    commands.any(|args| check_command(args).is_err_and(|error| error == NEEDS_UPGRADE))
+}
+
+/// Whether a node of protocol 18 can read a user with these rules, which are in their stored form.
+#[must_use]
+pub fn can_read_rules(rules: &[u8]) -> bool {
+    !rules.split(|byte| *byte == b' ').any(|rule| match rule {
+        [b'+' | b'-', name @ ..] => NEW_IN_RULES.iter().any(|new| name.starts_with(new.as_bytes())),
+        _ => false,
+    })
+}
+
 /// Refuses a script that is too large for protocol 18.
 pub fn check_script(text: &[u8]) -> Result<(), String> {
     check(text.len(), SCRIPT_SIZE_MAX, "bytes of script")
@@ -157,6 +183,10 @@ fn check_command(args: Args<'_>) -> Result<(), String> {
     check(args.len(), ARGS_MAX, "arguments")?;
     check(args.size(), REQUEST_SIZE_MAX, "bytes")?;
     let script = match Spec::of(args).map(|called| called.name) {
+        Ok(name) if NEW_COMMANDS.split(' ').any(|new| new == name) => {
+            return Err(NEEDS_UPGRADE.to_owned());
+        }
+        Ok(name) if has_new_stream_option(name, args) => return Err(NEEDS_UPGRADE.to_owned()),
         Ok("eval" | "eval_ro") => args.get(1),
         Ok("script|load") => args.get(2),
         _ => None,
@@ -180,6 +210,12 @@ mod tests {
     use base::proto::Workspace;
 
     #[test]
+    fn rules_that_protocol_18_refuses_are_recognized() {
+        assert!(can_read_rules(b"on ~ar* +@all -append -msetex (~a -@all +get)"));
+        assert!(!can_read_rules(b"on +@all -@array") && !can_read_rules(b"(~a -@all +increx)"));
+    }
+
+    #[test]
     fn commands_are_refused_just_beyond_the_limits_of_protocol_18() {
         let refusal = |words: &[&[u8]]| {
             let mut request = Workspace::new();
@@ -193,5 +229,15 @@ mod tests {
         assert!(refusal(&[b"SCRIPT", b"LOAD", &text]).contains("131072 bytes of script"));
         assert_eq!(refusal(&keys[1..]), "");
         assert!(refusal(&keys).contains("65536 arguments"));
+        for (line, expected) in [
+            ("XADD k ACKED MAXLEN 1 * f v", NEEDS_UPGRADE),
+            ("XADD k * ACKED v", ""),
+            ("XREAD STREAMS k +", NEEDS_UPGRADE),
+            ("XREAD STREAMS + 0", ""),
+            ("XREADGROUP GROUP g c CLAIM 1 STREAMS k >", NEEDS_UPGRADE),
+        ] {
+            assert_eq!(refusal(&Vec::from_iter(line.split(' ').map(str::as_bytes))), expected);
+        }
+        assert_eq!(refusal(&[b"MSETEX", b"1", b"k", b"v"]), NEEDS_UPGRADE);
     }
 }

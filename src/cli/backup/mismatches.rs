@@ -42,6 +42,10 @@ impl MismatchCounter {
                 let summary = self.of(db).get_mut(key).filter(|(current, _)| *current == base)?;
                 *summary = (Base::of(version), steps.effect_on(summary.1)?.len);
             }
+            Change::Deadline { db, version, key, base, .. } => {
+                let summary = self.of(db).get_mut(key).filter(|(current, _)| *current == base)?;
+                summary.0 = Base::of(version);
+            }
             Change::Copy { db, version, key, from: (other, source, base) } => {
                 let (_, len) =
                     *self.of(other).get(source).filter(|(current, _)| *current == base)?;
@@ -55,7 +59,7 @@ impl MismatchCounter {
             Change::Swap { db, other, .. } => {
                 self.databases.swap(db.number().into(), other.number().into());
             }
-            Change::ShardState { .. } | Change::Note(_) => {}
+            Change::Library { .. } | Change::ShardState { .. } | Change::Note(_) => {}
         }
         Some(())
     }

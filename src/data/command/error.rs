@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::op::errors::TOO_LONG;
+use super::{missing, op::errors::TOO_LONG};
 use base::proto::{Style, reply::ReplyWriter};
 use base::{
     proto::{Args, typed},
@@ -27,6 +27,8 @@ pub enum CommandError<'a> {
         limit: usize,
     },
 
+    /// An argument of a command for expiring hash fields that is neither an option nor a field.
+    UnknownArgument(&'a [u8]),
     /// An expiry that is out of range, or not above zero where it must be.
     ExpireTime {
         name: &'static str,
@@ -76,6 +78,7 @@ pub enum CommandError<'a> {
     Words(&'static [&'static str; 3], &'a [u8], &'a [u8]),
 }
 
+const MISSING: &str = "this is a Redis command that quorate does not have";
 const USE_STRONG: &str = "use 0 or 3 to 15, or run quorate strong-databases all";
 
 impl<'a> CommandError<'a> {
@@ -83,6 +86,21 @@ impl<'a> CommandError<'a> {
     #[must_use]
     pub const fn needs_strong_database(&self) -> bool {
         matches!(self, Self::NeedsStrong { .. } | Self::StringsOnly)
+    }
+
+    /// If the error is about an unknown command or subcommand that Redis has, returns a sentence that says so.
+    pub(crate) fn missing_note(&self) -> Option<&'static str> {
+        let is_missing = match *self {
+            Self::UnknownCommand { args } => {
+                args.get(0).is_some_and(|name| !name.contains(&b'|') && missing::is_command(name))
+            }
+            Self::UnknownSubcommand { command, subcommand } => {
+                subcommand.len() <= QUOTED_SIZE_MAX
+                    && missing::is_command(&[command.as_bytes(), b"|", subcommand].concat())
+            }
+            _ => false,
+        };
+        is_missing.then_some(MISSING)
     }
 
     /// Writes the error as a reply. In the plain-text style, advice is added.
@@ -151,9 +169,14 @@ impl fmt::Display for CommandError<'_> {
                 let text = "unknown subcommand or wrong number of arguments for";
                 write!(f, "ERR {text} '{}'. Try {command} HELP.", quoted(subcommand))
             }
-            Self::UnknownCommand { args } => write_unknown(f, args),
+            Self::UnknownArgument(word) => write!(f, "ERR unknown argument: {}", quoted(word)),
+            Self::UnknownCommand { args } => {
+                write_unknown(f, args)?;
+                self.missing_note().map_or(Ok(()), |note| write!(f, "({note})"))
+            }
             Self::UnknownSubcommand { command, subcommand } => {
-                write!(f, "ERR unknown subcommand '{}'. Try {command} HELP.", quoted(subcommand))
+                write!(f, "ERR unknown subcommand '{}'. Try {command} HELP.", quoted(subcommand))?;
+                self.missing_note().map_or(Ok(()), |note| write!(f, " ({note})"))
             }
             Self::ValueSize { size, limit } => {
                 write!(f, "{TOO_LONG}: it has {size} bytes, the limit is {limit}")
@@ -189,7 +212,7 @@ impl fmt::Display for ForPeople<'_> {
                 let advice = if typed::is_prompt(name, args.get(1)) {
                     "this looks like a pasted prompt: leave it out"
                 } else {
-                    "try HELP"
+                    error.missing_note().unwrap_or("try HELP")
                 };
                 write!(f, "ERR unknown command '{}'; {advice}", quoted(name))
             }

@@ -3,7 +3,8 @@
 //! After a command has run, its changes show which keys it modified and the resulting state of each, and its name
 //! determines the event. Most events are named after their command, and this file lists the exceptions. Some stream
 //! commands publish their events themselves, because their changes don't show whether they trimmed the stream or added
-//! a consumer. XGROUP SETID and LTRIM have an event even if they change nothing.
+//! a consumer, and so do the commands for expiring hash fields. XGROUP SETID and LTRIM have an event even if they
+//! change nothing.
 
 use super::{Events, Message, Topic};
 use crate::{
@@ -40,7 +41,7 @@ struct KeyState<'a> {
 }
 
 /// Returns the encoded event messages for the changes of one command. `expired` has the sorted versions of the changes
-/// that deleted an expired key, which are skipped.
+/// that expired a key or its fields, which are skipped.
 pub(crate) fn of_command(
     events: Events,
     (called, args): (&Spec, Args<'_>),
@@ -52,8 +53,12 @@ pub(crate) fn of_command(
         encode(events, event, left.key, &mut out);
     };
     let own = match called.name {
+        "hexpire" | "hexpireat" | "hgetdel" | "hgetex" | "hpersist" | "hpexpire" | "hpexpireat"
+        | "hsetex" => return out,
         "flushall" | "flushdb" | "pfcount" | "xack" | "xadd" | "xautoclaim" | "xclaim"
-        | "xgroup|setid" | "xreadgroup" => return out,
+        | "xackdel" | "xdelex" | "xgroup|setid" | "xreadgroup" => return out,
+        // These publish their events themselves, because their changes don't show what became of an earlier expiry.
+        "increx" | "msetex" => return out,
         "move" => Some(("move_from", "move_to")),
         "rename" | "renamenx" => Some(("rename_from", "rename_to")),
         _ => None,

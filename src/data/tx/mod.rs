@@ -15,6 +15,7 @@
 //! | `judge` | which requests a second shard would refuse |
 //! | `run` | executing requests, each atomically |
 //! | `script` | the commands of a script |
+//! | `functions` | the subcommands of FUNCTION |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
@@ -23,6 +24,7 @@ mod access;
 mod due;
 mod excerpt;
 mod executor;
+mod functions;
 mod judge;
 mod listing;
 mod replies;
@@ -33,11 +35,14 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Performed, Records, Rights, Tx};
+pub use access::{Expired, 
+    Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
+};
 pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use executor::RecordExecutor;
+pub use functions::answer_without_libraries;
 pub use listing::Listing;
 pub use replies::{Apart, Replies};
 pub use requests::{Context, Extent, Requests, Watched};

@@ -5,20 +5,25 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use super::{
     keyspace::{Numbered, numbered},
     leader::{leader, slots_led, slots_vacant},
+    memory::write_overhead,
     shards::{cross_slot_requests, shard_figures},
     status::Part,
 };
 use crate::{
     Node, capacity,
+    client::client_pause::PauseMode,
     conn::Role,
-    monitoring::{lag::Behind, lines::line},
+    monitoring::{Monitoring, lag::Behind, lines::line},
     numbering,
+    peers::{Peer, Peers},
+    setup::Setup,
 };
 use base::time::Now;
-use base::{proto::Args, record::Db};
+use base::{members::Members, proto::Args, record::Db};
+use cluster::Cluster;
 use data::command::about::REDIS_VERSION;
 use data::messages::Topic;
-use leaderless::hlc_ms;
+use leaderless::{Clock, hlc_ms};
 
 /// When INFO is asked, and on which port.
 #[derive(Clone, Copy)]
@@ -29,13 +34,31 @@ pub(crate) struct Asker<'a> {
     pub(crate) speaks_cluster: bool,
 }
 
+/// The parts of a node that the Server section shows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Process<'a> {
+    pub(crate) setup: &'a Setup,
+    pub(crate) members: &'a Members,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) monitoring: &'a Monitoring,
+    pub(crate) clock: &'a Clock,
+    pub(crate) incarnation: u64,
+}
+
+impl<'a> Process<'a> {
+    fn of(Node { setup, members, cluster, monitoring, replica, .. }: &'a Node) -> Self {
+        let (clock, incarnation) = (&replica.wall_clock, replica.incarnation());
+        Self { setup, members, cluster, monitoring, clock, incarnation }
+    }
+}
+
 /// Writes the lines of one section.
 type Section = fn(&Node, Asker<'_>, &mut String);
 
 /// Returns the requested sections as `name:value` lines, or the default sections if none is named.
 pub(crate) fn render(node: &Node, asker: Asker<'_>, sections: Args<'_>) -> String {
-    let usual: [(&str, Section); 12] = [
-        ("Server", server),
+    let all: [(&str, Section); 13] = [
+        ("Server", |node, at, text| server(Process::of(node), at.now, at.speaks_cluster, text)),
         ("Clients", clients),
         ("Memory", memory),
         ("Persistence", persistence),
@@ -43,38 +66,45 @@ pub(crate) fn render(node: &Node, asker: Asker<'_>, sections: Args<'_>) -> Strin
         ("Load", load),
         ("Replication", replication),
         ("CPU", |node, _, text| node.monitoring.stats.load.write_processor(text)),
-        ("Cluster", cluster),
+        ("Cluster", |_, asker, text| cluster(asker.speaks_cluster, text)),
         ("Strong", strong),
         ("Errorstats", |node, _, text| node.monitoring.observer.write_errors(text)),
         ("Keyspace", keyspace),
+        ("Commandstats", |node, _, text| node.monitoring.observer.write_calls(text)),
     ];
-    let others: [(&str, Section); 1] =
-        [("Commandstats", |node, _, text| node.monitoring.observer.write_calls(text))];
-    let asked =
-        |word: &str| sections.iter().any(|section| section.eq_ignore_ascii_case(word.as_bytes()));
-    let all = asked("all") || asked("everything");
-    let default = all || asked("default") || sections.is_empty();
+    join(all, sections, |write, text| write(node, asker, text))
+}
+
+/// Joins those of `all` sections that the arguments of INFO ask for. `write` writes the lines of one.
+pub(super) fn join<'n, S>(
+    all: impl IntoIterator<Item = (&'n str, S)>,
+    sections: Args<'_>,
+    write: impl Fn(S, &mut String),
+) -> String {
+    let everything = is_named("all", sections) || is_named("everything", sections);
+    let default = is_named("default", sections) || sections.is_empty();
     let mut text = String::new();
-    let usual = usual.into_iter().map(|section| (section, default));
-    for ((name, write), wanted) in usual.chain(others.into_iter().map(|section| (section, all))) {
-        if wanted || asked(name) {
+    for (name, section) in all {
+        if everything || (default && name != "Commandstats") || is_named(name, sections) {
             if !text.is_empty() {
                 text.push_str("\r\n");
             }
             line(&mut text, format_args!("# {name}"));
-            write(node, asker, &mut text);
+            write(section, &mut text);
         }
     }
     text
 }
 
-fn server(node: &Node, Asker { now, speaks_cluster, .. }: Asker<'_>, text: &mut String) {
-    let members = &node.members;
-    let replica = &node.replica;
+pub(super) fn is_named(name: &str, sections: Args<'_>) -> bool {
+    sections.iter().any(|section| section.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+pub(super) fn server(node: Process<'_>, now: Now, speaks_cluster: bool, text: &mut String) {
+    let Process { members, clock, incarnation, .. } = node;
     let stats = &node.monitoring.stats;
-    let clock = &node.replica.wall_clock;
     let uptime = now.mono.since(stats.started).0 / 1000;
-    let (cluster, incarnation) = (members.cluster_id(), replica.incarnation());
+    let cluster = members.cluster_id();
     let me = members.name(members.me());
     line(text, format_args!("redis_version:{REDIS_VERSION}"));
     line(text, format_args!("quorate_version:{}", env!("CARGO_PKG_VERSION")));
@@ -109,7 +139,7 @@ fn host_and_port(name: &str) -> (&str, &str) {
     (host.trim_start_matches('[').trim_end_matches(']'), port)
 }
 
-fn clients(node: &Node, _: Asker<'_>, text: &mut String) {
+fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     line(text, format_args!("connected_clients:{}", node.clients.census(&node.strong).open));
     line(text, format_args!("blocked_clients:{}", node.clients.census(&node.strong).blocked));
     line(text, format_args!("pubsub_clients:{}", node.clients.listeners.subscribers.len()));
@@ -118,6 +148,14 @@ fn clients(node: &Node, _: Asker<'_>, text: &mut String) {
     let (all, until_deleted) = node.strong.blocking_keys();
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
+    // Redis does not report a pause, so these fields have Valkey's names.
+    let (actions, end) = match node.clients.client_pause.current() {
+        Some((PauseMode::All, end)) => ("all", end),
+        Some((PauseMode::Write, end)) => ("write", end),
+        None => ("none", now.mono),
+    };
+    line(text, format_args!("paused_actions:{actions}"));
+    line(text, format_args!("paused_timeout_milliseconds:{}", end.since(now.mono).0));
 }
 
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
@@ -135,9 +173,12 @@ fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     if let Some(resident) = node.monitoring.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
     }
+    write_overhead(node, text);
+    line(text, format_args!("active_defrag_running:0"));
+    line(text, format_args!("lazyfree_pending_objects:{}", store.garbage_count()));
 }
 
-fn cluster(_: &Node, Asker { speaks_cluster, .. }: Asker<'_>, text: &mut String) {
+pub(super) fn cluster(speaks_cluster: bool, text: &mut String) {
     line(text, format_args!("cluster_enabled:{}", u8::from(speaks_cluster)));
 }
 
@@ -150,6 +191,7 @@ fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
         .map(|no| if no { "err" } else { "ok" });
     // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot.
     line(text, format_args!("loading:0"));
+    line(text, format_args!("async_loading:0"));
     line(text, format_args!("rdb_changes_since_last_save:{}", node.strong.unsaved()));
     line(text, format_args!("rdb_bgsave_in_progress:{saving}"));
     line(text, format_args!("rdb_last_save_time:{}", checkpoint.completed_at_ms() / 1000));
@@ -159,6 +201,9 @@ fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("aof_rewrite_in_progress:{saving}"));
     line(text, format_args!("aof_last_bgrewrite_status:{saves}"));
     line(text, format_args!("aof_last_write_status:{writes}"));
+    line(text, format_args!("aof_rewrites:{}", checkpoint.completed()));
+    line(text, format_args!("aof_current_size:{}", checkpoint.log_size(group_commit.logged())));
+    line(text, format_args!("aof_buffer_length:{}", group_commit.gathered()));
     line(text, format_args!("log_bytes:{}", checkpoint.log_size(group_commit.logged())));
     line(text, format_args!("log_gathered_bytes:{}", group_commit.gathered()));
     line(text, format_args!("log_written_bytes:{}", group_commit.logged()));
@@ -175,7 +220,7 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
     let observer = &node.monitoring.observer;
     let strong = &node.strong;
     let removal = &node.gc.sweeper;
-    let expired = strong.expired() + removal.removed().expired;
+    let expired = strong.expired().keys + removal.removed().expired;
     line(text, format_args!("total_connections_received:{}", stats.connections));
     line(text, format_args!("total_commands_processed:{}", observer.calls()));
     stats.traffic.write(text);
@@ -186,7 +231,9 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
         format_args!("client_output_buffer_limit_disconnections:{}", stats.over_output_limit),
     );
     line(text, format_args!("evicted_clients:{}", stats.evicted_clients));
-    line(text, format_args!("expired_keys:{}", expired.saturating_sub(stats.expired_before)));
+    line(text, format_args!("expired_keys:{}", expired.saturating_sub(stats.expired_before.keys)));
+    let fields = strong.expired().fields.saturating_sub(stats.expired_before.fields);
+    line(text, format_args!("expired_subkeys:{fields}"));
     for (reason, count) in observer.acl_log.counts() {
         line(text, format_args!("acl_access_denied_{reason}:{count}"));
     }
@@ -199,8 +246,13 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
     line(text, format_args!("tracking_total_keys:{keys}"));
     line(text, format_args!("tracking_total_items:{items}"));
     line(text, format_args!("tracking_total_prefixes:{prefixes}"));
-    // There is no fork.
+    // A node never forks or defragments, and has no MIGRATE.
     line(text, format_args!("latest_fork_usec:0"));
+    line(text, format_args!("total_forks:0"));
+    line(text, format_args!("migrate_cached_sockets:0"));
+    for name in ["hits", "misses", "key_hits", "key_misses"] {
+        line(text, format_args!("active_defrag_{name}:0"));
+    }
     line(text, format_args!("stamps_refused_ahead:{}", stats.ahead));
     line(text, format_args!("total_error_replies:{}", observer.errors()));
 }
@@ -225,6 +277,7 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     } else {
         replicas(node, asker, text);
     }
+    replication_ids(node, text);
     line(text, format_args!("members:{}", node.members.len()));
     line(text, format_args!("peers_went_behind:{}", node.monitoring.stats.behind));
     removal(node, asker, text);
@@ -245,15 +298,29 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     }
 }
 
+pub(super) fn connected(peers: &Peers) -> impl Iterator<Item = &Peer> {
+    peers.iter().filter(|peer| peer.links.dialed().is_some() && peer.links.is_live())
+}
+
+/// Writes the ID of the shard's history. Unlike in Redis, a failover does not start a new one, so there is never a
+/// second ID. Zeros stand for none, which is also the first ID until the node knows the identity of its cluster.
+fn replication_ids(node: &Node, text: &mut String) {
+    let (high, low) = node.cluster.identity().map_or((0, 0), |identity| {
+        let bytes = identity.to_bits().to_le_bytes();
+        (xxh3_128_with_seed(&bytes, 1), xxh3_128_with_seed(&bytes, 2) as u32)
+    });
+    line(text, format_args!("master_replid:{high:032x}{low:08x}"));
+    line(text, format_args!("master_replid2:{:040}", 0));
+    line(text, format_args!("second_repl_offset:-1"));
+}
+
 /// Writes the connected members in the format in which a Redis master lists its replicas. A member's offset is this
 /// node's log offset minus the bytes that the member has not acknowledged.
 fn replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
-    let connected =
-        || node.peers.iter().filter(|peer| peer.links.dialed().is_some() && peer.links.is_live());
     let logged = node.replica.group_commit.logged();
     let offset = if node.members.len() > 1 { logged } else { 0 };
-    line(text, format_args!("connected_slaves:{}", connected().count()));
-    for (index, peer) in connected().enumerate() {
+    line(text, format_args!("connected_slaves:{}", connected(&node.peers).count()));
+    for (index, peer) in connected(&node.peers).enumerate() {
         let (host, port) = host_and_port(node.members.name(peer.id));
         let behind = Behind::of(peer.stream(&node.replica), &node.strong);
         let state = if behind.is_far { "send_bulk" } else { "online" };
@@ -367,8 +434,13 @@ fn log(node: &Node, text: &mut String) {
 
 fn keyspace(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     for db in numbered(&node.replica.store, node.strong.all_are_strong()) {
-        let Numbered { number, keys, expiring, average_end, .. } = db;
-        let left = average_end.saturating_sub(now.wall_ms);
-        line(text, format_args!("db{number}:keys={keys},expires={expiring},avg_ttl={left}"));
+        database(db, now, text);
     }
+}
+
+pub(super) fn database(db: Numbered, now: Now, text: &mut String) {
+    let Numbered { number, keys, expiring, average_end, with_deadline, .. } = db;
+    let left = average_end.saturating_sub(now.wall_ms);
+    let counts = format_args!("keys={keys},expires={expiring}");
+        line(text, format_args!("db{number}:{counts},avg_ttl={left},subexpiry={with_deadline}"));
 }

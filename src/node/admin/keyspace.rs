@@ -1,7 +1,10 @@
 //! Key counts for each database that clients can select by number.
 
 use base::record::Db;
-use data::store::{Store, strong::StrongDb};
+use data::store::{
+    Store,
+    strong::{StrongDb, Tables},
+};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Numbered {
@@ -11,6 +14,18 @@ pub(super) struct Numbered {
     pub(super) expiring: u64,
     /// Average expiry time of the `expiring` keys, in Unix milliseconds; 0 if there are none.
     pub(super) average_end: u64,
+    /// Number of hashes with expiring fields.
+    pub(super) with_deadline: u64,
+}
+
+impl Numbered {
+    pub(super) fn strong(tables: &Tables, db: StrongDb) -> Self {
+        let counts = tables.counts(db);
+        let (number, keys, expiring) = (db.number(), counts.keys, counts.expiring);
+        let average_end = counts.ends.checked_div(expiring.into()).unwrap_or(0) as u64;
+        let with_deadline = counts.with_deadline;
+        Self { number, level: Db::STRONG, keys, expiring, average_end, with_deadline }
+    }
 }
 
 /// Returns the counts of the databases that contain keys.
@@ -18,14 +33,12 @@ pub(super) fn numbered(store: &Store, all_are_strong: bool) -> impl Iterator<Ite
     let all = StrongDb::all().map(move |db| {
         let number = db.number();
         let level = Db::new(number).filter(|_| !all_are_strong).unwrap_or(Db::STRONG);
-        let (keys, expiring, average_end) = if level == Db::STRONG {
-            let counts = store.strong.counts(db);
-            let end = counts.ends.checked_div(counts.expiring.into()).unwrap_or(0);
-            (counts.keys, counts.expiring, end as u64)
-        } else {
-            (store.live(level), store.expiring(level), store.average_end(level))
-        };
-        Numbered { number, level, keys, expiring, average_end }
+        if level == Db::STRONG {
+            return Numbered::strong(&store.strong, db);
+        }
+        let (keys, expiring) = (store.live(level), store.expiring(level));
+        let average_end = store.average_end(level);
+        Numbered { number, level, keys, expiring, average_end, with_deadline: 0 }
     });
     all.filter(|db| db.keys > 0)
 }

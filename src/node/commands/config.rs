@@ -89,7 +89,9 @@ pub(super) fn reset_stat<'a>(
 ) -> Outcome<'a> {
     let node = &mut *call.node;
     node.monitoring.observer.reset();
-    node.monitoring.stats.reset(node.strong.expired() + node.gc.sweeper.removed().expired);
+    let mut expired = node.strong.expired();
+    expired.keys += node.gc.sweeper.removed().expired;
+    node.monitoring.stats.reset(expired);
     node.monitoring.stats.cross_slot = CrossSlot::new(call.now.mono, node.setup.slots);
     node.strong.lua_mut().crossings = Crossings::new();
     node.capacity.eviction.evicted = 0;
@@ -128,7 +130,9 @@ pub(super) fn strong_databases<'a>(
 fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
     let address = call.client().client_info.addresses.to;
     let Observer { settings, tuning, .. } = &mut call.node.monitoring.observer;
-    Parameters { settings, tuning, address }
+    let unix_socket = call.node.clients.unix_socket.as_ref();
+    let unix_socket = unix_socket.map(|socket| (socket.path.as_path(), socket.mode));
+    Parameters { settings, tuning, address, unix_socket }
 }
 
 /// Returns the change that `requirepass` makes to the default user. An empty password means that none is needed.

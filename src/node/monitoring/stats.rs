@@ -1,5 +1,6 @@
 //! Counters of a node.
 
+use data::tx::Expired;
 use std::hash::{Hash, Hasher};
 
 use super::{cross_slot::CrossSlot, lag::Lag, load::Load, problems::ProblemLog, traffic::Traffic};
@@ -13,8 +14,8 @@ pub(crate) struct Stats {
     /// Connections refused because there were too many.
     pub(crate) turned_away: u64,
     pub(crate) traffic: Traffic,
-    /// Number of values that had expired before the last CONFIG RESETSTAT.
-    pub(crate) expired_before: u64,
+    /// The keys and fields that had expired before the last CONFIG RESETSTAT.
+    pub(crate) expired_before: Expired,
     /// Clients that were closed because they did not read.
     pub(crate) stalled: u64,
     /// Clients that were closed by `client-output-buffer-limit`. `evicted_clients` counts those closed by
@@ -54,7 +55,7 @@ impl Stats {
 
     /// Resets the counters for CONFIG RESETSTAT. The number of connections stays, because it is also the ID of the last
     /// connection.
-    pub(crate) fn reset(&mut self, expired: u64) {
+    pub(crate) fn reset(&mut self, expired: Expired) {
         (self.turned_away, self.stalled, self.expired_before) = (0, 0, expired);
         (self.over_output_limit, self.evicted_clients) = (0, 0);
         self.traffic.reset();

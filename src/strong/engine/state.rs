@@ -27,6 +27,7 @@ use base::{
     rng::Rng,
     time::{Earliest, Instant, Millis},
 };
+use data::tx::Expired;
 use data::{
     lua,
     store::{Store, strong::Tables},
@@ -61,8 +62,8 @@ pub struct Engine {
     pub(super) connected: Votes,
     /// Whether work is left over that can continue at once, in another turn.
     pub(super) wants_turn: bool,
-    /// Number of expired keys that this node has deleted.
-    pub(super) expired: u64,
+    /// What this node has expired as the leader.
+    pub(super) expired: Expired,
     /// Number of elections that this node has started, not counting pre-votes.
     elections: Count,
     /// The term of the last election that this node has started.
@@ -104,7 +105,7 @@ impl Engine {
             is_new: false,
             connected: Votes::default(),
             wants_turn: false,
-            expired: 0,
+            expired: Expired::default(),
             elections: Count::default(),
             stood_in: Term::default(),
             served_in: None,
@@ -627,8 +628,8 @@ impl Engine {
         self.log.raft.size_after(Index(0))
     }
 
-    /// Returns the number of expired keys that this node has deleted.
-    pub const fn expired(&self) -> u64 {
+    /// Returns the numbers of keys and hash fields that this node has expired as the leader.
+    pub const fn expired(&self) -> Expired {
         self.expired
     }
 

@@ -1,4 +1,4 @@
-//! Deletes the expired keys that no request touches (L9).
+//! Deletes the expired keys and hash fields that no request touches (L9).
 
 use crate::{replication::raft_log::RaftLog, turn::Turn};
 use base::{
@@ -6,7 +6,7 @@ use base::{
     record::Version,
     time::{Instant, Millis},
 };
-use data::tx::{Options, Tx, Waiters};
+use data::tx::{Expired, Options, Tx, Waiters};
 
 /// How often a leader looks for expired keys.
 const PERIOD: Millis = Millis(100);
@@ -22,29 +22,31 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
-    /// Deletes some expired keys if that is due, and returns their number.
+    /// Deletes some expired keys and fields if that is due, and returns their numbers.
     pub(crate) fn run(
         &mut self,
         turn: &mut Turn<'_>,
         log: &mut RaftLog,
         waiters: &mut Waiters,
-    ) -> u64 {
-        let Some(mode) = log.leader_mode() else { return 0 };
-        let (now, mut expired) = (turn.now.mono, 0);
+    ) -> Expired {
+        let Some(mode) = log.leader_mode() else { return Expired::default() };
+        let (now, mut expired) = (turn.now.mono, Expired::default());
         let is_due = self.due_at.take_if(|at| *at <= now).is_some();
-        if is_due && log.takes_writes() {
+        if is_due && log.takes_writes() && !turn.is_paused {
             let mut found = Vec::new();
             let is_done = turn.tables.find_expired(turn.now.wall_ms, RECORDS_PER_TURN, &mut found);
-            self.due_at = (!is_done).then_some(now + Millis(1));
             let options = Options { waiters: Some(waiters), ..turn.options(mode) };
             let mut tx = Tx::new(turn.tables, &mut log.entry, turn.rng, options);
             for (db, key) in &found {
                 reached(Hook::ExpiredByLeader);
                 tx.select(*db);
-                // The lookup deletes the key.
+                // The lookup deletes the key, or its expired fields.
                 tx.meet(tx.key(key));
             }
-            expired = tx.finish().expired;
+            let outcome = tx.finish();
+            expired = outcome.expired;
+            // If the turn has done enough, a hash may have more expired fields to remove.
+            self.due_at = (!is_done || outcome.has_done_enough).then_some(now + Millis(1));
         }
         let version = turn.tables.version();
         let has_changed = self.checked.replace(version) != Some(version);

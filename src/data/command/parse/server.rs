@@ -6,6 +6,8 @@ use base::proto::{Args, integer};
 
 /// The default COUNT of SCAN, as in Redis.
 const SCAN_COUNT: u64 = 10;
+pub(in crate::command) const ONLY_IN_HSCAN: CommandError<'static> =
+    CommandError::Fixed("ERR NOVALUES option can only be used in HSCAN");
 const INVALID_CURSOR: CommandError<'_> = CommandError::Fixed("ERR invalid cursor");
 
 /// The arguments of SCAN.
@@ -29,6 +31,9 @@ pub fn scan_options(args: Args<'_>) -> Result<ScanOptions<'_>, CommandError<'_>>
     let (mut pattern, mut count, mut kind) = (None, SCAN_COUNT, None);
     let mut options = args.from(2).iter();
     while let Some(option) = options.next() {
+        if option.eq_ignore_ascii_case(b"novalues") {
+            return Err(ONLY_IN_HSCAN);
+        }
         let operand = options.next().ok_or(CommandError::Syntax)?;
         if option.eq_ignore_ascii_case(b"match") {
             pattern = Some(operand);

@@ -10,11 +10,11 @@ use super::words::{Checked, is, number, word};
 use crate::{
     command::{
         error::CommandError,
-        parse::server::cursor,
+        parse::server::{ONLY_IN_HSCAN, cursor},
         room::{FRAMING_SIZE, Room},
         time_limit::TimeLimit,
     },
-    store::sequence::Elements,
+    store::strong::Kind,
     tx::Tx,
 };
 use base::{proto::Args, rng::Rng};
@@ -33,26 +33,36 @@ pub(super) struct Scan<'a> {
     cursor: u64,
     pattern: Option<&'a [u8]>,
     count: usize,
+    /// Whether the reply has the value of each field of a hash.
+    pub(super) has_values: bool,
 }
 
 impl<'a> Scan<'a> {
     /// Parses only the cursor, which Redis validates before it looks up the key.
     pub(super) fn new(args: Args<'a>) -> Checked<'a, Self> {
-        Ok(Self { cursor: cursor(word(args, 2))?, pattern: None, count: 10 })
+        Ok(Self { cursor: cursor(word(args, 2))?, pattern: None, count: 10, has_values: true })
     }
 
     /// Parses the options, which Redis validates only if the key exists.
-    pub(super) fn with_options(mut self, args: Args<'a>) -> Checked<'a, Self> {
-        for at in (3..args.len()).step_by(2) {
-            match (word(args, at), args.get(at + 1)) {
-                (option, Some(pattern)) if is(option, "match") => self.pattern = Some(pattern),
-                (option, Some(_)) if is(option, "count") => {
+    pub(super) fn with_options(mut self, args: Args<'a>, kind: Kind) -> Checked<'a, Self> {
+        let mut at = 3;
+        while let Some(option) = args.get(at) {
+            match args.get(at + 1) {
+                _ if is(option, "novalues") => {
+                    (kind == Kind::Hash).then_some(()).ok_or(ONLY_IN_HSCAN)?;
+                    self.has_values = false;
+                    at += 1;
+                    continue;
+                }
+                Some(pattern) if is(option, "match") => self.pattern = Some(pattern),
+                Some(_) if is(option, "count") => {
                     let count =
                         usize::try_from(number(args, at + 1)?).ok().filter(|count| *count > 0);
                     self.count = count.ok_or(CommandError::Syntax)?.min(SCANNED_MAX);
                 }
                 _ => return Err(CommandError::Syntax),
             }
+            at += 2;
         }
         Ok(self)
     }
@@ -73,7 +83,7 @@ impl<'a> Scan<'a> {
 
     /// Returns the next page of `elements`, which start at [`Scan::start`], and the cursor after that page. Each
     /// element has its hash at byte `at`. Elements with the same hash stay on one page.
-    pub(super) fn page<'e>(&self, elements: Elements<'e>, at: usize) -> (Vec<&'e [u8]>, u64) {
+    pub(super) fn page<'e>(&self, elements: impl Iterator<Item = &'e [u8]>, at: usize) -> (Vec<&'e [u8]>, u64) {
         let hash_of = |element: &[u8]| {
             element
                 .get(at..)

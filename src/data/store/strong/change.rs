@@ -12,10 +12,15 @@
 //!                  7 edit    database u8, version u128, key, base u64, expiry u64 or 0, size u32, steps
 //!                  8 copy    database u8, version u128, key, base u64, database u8, key
 //!                  9 shard state  0 u8, version u128, size u32, the shard state as `base::shards` encodes it
+//!                 10 deadline  database u8, version u128, key, base u64, Unix milliseconds u64 or 0 for none
+//!                 11 library  0 u8, version u128, stamp u128, size u32, name, size u32, the library or nothing
 //! ```
 //! Integers are little-endian. A key is preceded by its size in 16 bits.
 
+use std::num::NonZeroU64;
+
 use super::collection::is_portable;
+use super::libraries::Library;
 use crate::store::sequence::Steps;
 use base::record::{
     Record, STRONG_VALUE_SIZE_MAX, Version,
@@ -33,6 +38,8 @@ const SWAP: u8 = 6;
 const EDIT: u8 = 7;
 const COPY: u8 = 8;
 const SHARD_STATE: u8 = 9;
+const DEADLINE: u8 = 10;
+const LIBRARY: u8 = 11;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,6 +92,14 @@ pub enum Change<'a> {
         key: &'a [u8],
         from: (StrongDb, &'a [u8], Base),
     },
+    /// Sets or clears the [deadline](super::CollectionHeader::deadline) of a hash.
+    Deadline {
+        db: StrongDb,
+        version: Version,
+        key: &'a [u8],
+        base: Base,
+        at_ms: Option<NonZeroU64>,
+    },
     Delete {
         db: StrongDb,
         version: Version,
@@ -109,6 +124,14 @@ pub enum Change<'a> {
     Flush {
         db: StrongDb,
         version: Version,
+    },
+    /// Stores the library `name`. The bytes are an encoded [`Library`] of that name, or empty to delete it. Also sets
+    /// the stamp of the libraries, which is all that a change with an empty name does.
+    Library {
+        version: Version,
+        stamp: Version,
+        name: &'a [u8],
+        bytes: &'a [u8],
     },
     /// Replaces this shard's state, that is, what it knows about shards. The bytes are an encoded [`ShardState`].
     ShardState {
@@ -152,11 +175,18 @@ impl<'a> Change<'a> {
                     .u64(expires_at_ms.unwrap_or(0))
                     .long(steps.0)
             }
+            Self::Deadline { db, version, key, base, at_ms } => head(out, DEADLINE, db, version)
+                .sized(key)
+                .u64(base.0)
+                .u64(at_ms.map_or(0, NonZeroU64::get)),
             Self::Delete { db, version, key } => head(out, DELETE, db, version).sized(key),
             Self::Expire { db, version, key, at_ms } => {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
             }
             Self::Flush { db, version } => head(out, FLUSH, db, version),
+            Self::Library { version, stamp, name, bytes } => {
+                head(out, LIBRARY, StrongDb::FIRST, version).version(stamp).long(name).long(bytes)
+            }
             Self::ShardState { version, bytes } => {
                 head(out, SHARD_STATE, StrongDb::FIRST, version).long(bytes)
             }
@@ -254,7 +284,12 @@ impl<'a> Change<'a> {
                     from: (StrongDb::new(fields.u8()?)?, fields.sized()?, base),
                 }
             }
+            DEADLINE => {
+                let (key, base) = (fields.sized()?, Base(fields.u64()?));
+                Self::Deadline { db, version, key, base, at_ms: NonZeroU64::new(fields.u64()?) }
+            }
             FLUSH => Self::Flush { db, version },
+            LIBRARY => Self::library(version, &mut fields)?,
             SHARD_STATE => Self::ShardState {
                 version,
                 bytes: fields.long().filter(|bytes| ShardState::decode(bytes).is_some())?,
@@ -265,6 +300,14 @@ impl<'a> Change<'a> {
         Some((change, fields.rest()?))
     }
 
+    /// Decodes the rest of a `Library` change.
+    #[cold]
+    fn library(version: Version, fields: &mut Fields<'a>) -> Option<Self> {
+        let (stamp, name, bytes) = (fields.version()?, fields.long()?, fields.long()?);
+        let is_fit = bytes.is_empty() || *Library::decode(bytes)?.name == *name;
+        is_fit.then_some(Self::Library { version, stamp, name, bytes })
+    }
+
     /// Returns the change's version, or `None` for a note.
     #[must_use]
     pub const fn version(&self) -> Option<Version> {
@@ -272,10 +315,12 @@ impl<'a> Change<'a> {
             Self::Note(_) => None,
             Self::Put { record: Record { version, .. }, .. }
             | Self::Copy { version, .. }
+            | Self::Deadline { version, .. }
             | Self::Delete { version, .. }
             | Self::Edit { version, .. }
             | Self::Expire { version, .. }
             | Self::Flush { version, .. }
+            | Self::Library { version, .. }
             | Self::ShardState { version, .. }
             | Self::Splice { version, .. }
             | Self::Swap { version, .. } => Some(version),
@@ -288,14 +333,17 @@ impl<'a> Change<'a> {
     pub const fn key(&self) -> Option<(StrongDb, &'a [u8])> {
         match *self {
             Self::Copy { db, key, .. }
+            | Self::Deadline { db, key, .. }
             | Self::Delete { db, key, .. }
             | Self::Edit { db, key, .. }
             | Self::Expire { db, key, .. }
             | Self::Splice { db, key, .. } => Some((db, key)),
             Self::Put { db, record } => Some((db, record.key)),
-            Self::Flush { .. } | Self::ShardState { .. } | Self::Note(_) | Self::Swap { .. } => {
-                None
-            }
+            Self::Flush { .. }
+            | Self::Library { .. }
+            | Self::ShardState { .. }
+            | Self::Note(_)
+            | Self::Swap { .. } => None,
         }
     }
 }

@@ -1,12 +1,15 @@
 //! The encoding of the value of a collection's record.
 //!
 //! ```text
-//!   kind u8       bits 0-2 the type, bit 6 seeded, bit 7 tree
+//!   kind u8       bits 0-2 the type, bit 5 has a deadline, bit 6 seeded, bit 7 tree
 //!   seed u64      only if seeded
+//!   deadline u64  only if it has one
 //!   a pack of the elements; or for a tree its number in its database u32, and its size u64
 //! ```
 //! Trees are local to a node. A change or a snapshot never contains a tree: it contains a pack, followed by edits that
 //! make it grow.
+
+use std::num::NonZeroU64;
 
 use smallvec::SmallVec;
 
@@ -16,6 +19,7 @@ use base::record::{Record, fields::Fields};
 /// Maximum size in bytes of the elements that a record holds inline. Each change copies them, once for the record and
 /// once for its undo.
 pub(super) const PACKED_SIZE_MAX: usize = 1536;
+const HAS_DEADLINE: u8 = 1 << 5;
 const SEEDED: u8 = 1 << 6;
 const TREE: u8 = 1 << 7;
 
@@ -36,6 +40,10 @@ pub struct CollectionHeader {
     /// The hash seed of a collection that is ordered by hashes. The leader chooses it at random, so it is secret and
     /// the same on all members.
     pub seed: Option<u64>,
+    /// Set for a hash with expiring fields, in Unix milliseconds. A stored field with an earlier expiry time has
+    /// expired, whatever the clock says. When the clock reaches the deadline, the leader removes the fields that are
+    /// due and logs a later one ([`Change::Deadline`](super::Change::Deadline)).
+    pub deadline: Option<NonZeroU64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +87,7 @@ impl CollectionHeader {
     /// Returns a head without a seed.
     #[must_use]
     pub const fn plain(kind: Kind) -> Self {
-        Self { kind, seed: None }
+        Self { kind, seed: None, deadline: None }
     }
 
     /// Decodes the value of a collection's record. Returns `None` for a string.
@@ -87,13 +95,16 @@ impl CollectionHeader {
     pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Storage<'a>)> {
         let mut fields = Fields::of(record.value.filter(|_| record.is_collection)?);
         let first = fields.u8()?;
-        let kind = *Kind::ALL.get(usize::from(first & !(SEEDED | TREE)).checked_sub(1)?)?;
+        let number = first & !(HAS_DEADLINE | SEEDED | TREE);
+        let kind = *Kind::ALL.get(usize::from(number).checked_sub(1)?)?;
         let seed = if first & SEEDED == 0 { None } else { Some(fields.u64()?) };
+        let deadline =
+            if first & HAS_DEADLINE == 0 { None } else { Some(NonZeroU64::new(fields.u64()?)?) };
         let storage = match first & TREE {
             0 => Storage::Packed(fields.rest()?),
             _ => Storage::Tree { number: fields.u32()? as usize, size: fields.u64()? },
         };
-        Some((Self { kind, seed }, storage))
+        Some((Self { kind, seed, deadline }, storage))
     }
 
     /// Encodes the value of a collection's record into `out`. Callers choose `N` large enough to hold it.
@@ -102,11 +113,16 @@ impl CollectionHeader {
     where
         [u8; N]: smallvec::Array<Item = u8>,
     {
-        let is_tree = matches!(storage, Storage::Tree { .. });
-        out.push(
-            self.kind as u8 | self.seed.map_or(0, |_| SEEDED) | if is_tree { TREE } else { 0 },
-        );
-        self.seed.iter().for_each(|seed| out.extend_from_slice(&seed.to_le_bytes()));
+        let flags = self.deadline.map_or(0, |_| HAS_DEADLINE)
+            | self.seed.map_or(0, |_| SEEDED)
+            | if matches!(storage, Storage::Tree { .. }) { TREE } else { 0 };
+        out.push(self.kind as u8 | flags);
+        if let Some(seed) = self.seed {
+            out.extend_from_slice(&seed.to_le_bytes());
+        }
+        if let Some(deadline) = self.deadline {
+            out.extend_from_slice(&deadline.get().to_le_bytes());
+        }
         match storage {
             Storage::Packed(pack) => out.extend_from_slice(pack),
             Storage::Tree { number, size } => {
@@ -126,19 +142,43 @@ pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
 /// Whether a record from outside this node is a string or a valid packed collection.
 #[inline]
 pub(super) fn is_portable(record: &Record<'_>) -> bool {
-    let is_packed = |storage| match storage {
-        Storage::Packed(pack) => pack.len() <= PACKED_SIZE_MAX && Pack::is_valid(pack),
+    let is_valid = |(head, storage): (CollectionHeader, _)| match storage {
+        Storage::Packed(pack) => {
+            (head.kind == Kind::Hash || head.deadline.is_none())
+                && pack.len() <= PACKED_SIZE_MAX
+                && Pack::is_valid(pack)
+        }
         Storage::Tree { .. } => false,
     };
     record.value.is_some()
-        && (!record.is_collection
-            || CollectionHeader::of(record).is_some_and(|(_, storage)| is_packed(storage)))
+        && (!record.is_collection || CollectionHeader::of(record).is_some_and(is_valid))
 }
 
 /// Whether a record is a collection without elements, which is what the first change of a large collection stores.
 #[must_use]
 pub fn is_empty_collection(record: &Record<'_>) -> bool {
     matches!(CollectionHeader::of(record), Some((_, Storage::Packed([]))))
+}
+
+/// Whether a record is a hash with expiring fields.
+#[inline(always)]
+#[must_use]
+pub fn has_deadline(record: &Record<'_>) -> bool {
+    record.is_collection && matches!(record.value, Some([first, ..]) if first & HAS_DEADLINE != 0)
+}
+
+/// Returns the [deadline](CollectionHeader::deadline) of a record, if it has one.
+#[inline(always)]
+pub(crate) fn deadline_of(record: &Record<'_>) -> Option<u64> {
+    #[cold]
+    fn decode(value: &[u8]) -> Option<u64> {
+        let mut fields = Fields::of(value);
+        if fields.u8()? & SEEDED != 0 {
+            fields.u64()?;
+        }
+        fields.u64()
+    }
+    if has_deadline(record) { decode(record.value?) } else { None }
 }
 
 /// Returns the number of the tree that a record refers to, if any.

@@ -4,7 +4,7 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
-    collection::{Collection, CollectionHeader, Storage, set_tree_size, stored_size, tree_of},
+    collection::{Collection, CollectionHeader, Storage, deadline_of, has_deadline, set_tree_size, stored_size, tree_of},
     expiry::ExpiryBounds,
     patch::Patch,
 };
@@ -44,6 +44,8 @@ const REFILL_STRIDE: u32 = 0x9e37_79b9;
 /// In the budget of a sweep, an expired record costs as much as this many unexpired ones, because it still has to be
 /// deleted.
 pub(super) const EXPIRED_COST: usize = 8;
+/// The cost of a hash that has reached its deadline, in the same budget.
+const DEADLINE_COST: usize = 16 * EXPIRED_COST;
 
 /// Statistics on the keys of a database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,6 +56,8 @@ pub struct Counts {
     pub expiring: u64,
     /// The sum of the expiry times of the `expiring` keys, in Unix milliseconds.
     pub ends: u128,
+    /// Number of hashes with expiring fields.
+    pub with_deadline: u64,
 }
 
 /// The location of a key's record. Valid only until the next change.
@@ -64,6 +68,10 @@ pub struct Found {
 }
 
 impl Counts {
+    pub(super) const fn has_expiring(&self) -> bool {
+        self.expiring + self.with_deadline > 0
+    }
+
     #[inline]
     fn change(&mut self, record: &Record<'_>, by: i64) {
         self.keys = self.keys.wrapping_add_signed(by);
@@ -72,6 +80,18 @@ impl Counts {
             self.expiring = self.expiring.wrapping_add_signed(by);
             self.ends = self.ends.wrapping_add_signed(i128::from(by) * i128::from(end));
         }
+        if has_deadline(record) {
+            self.with_deadline = self.with_deadline.wrapping_add_signed(by);
+        }
+    }
+}
+
+/// Returns when the leader must next look at a record, because the key expires or a field may.
+#[inline(always)]
+fn due_ms(record: &Record<'_>) -> Option<u64> {
+    match deadline_of(record) {
+        Some(deadline) => Some(deadline.min(record.expires_at_ms.unwrap_or(u64::MAX))),
+        None => record.expires_at_ms,
     }
 }
 
@@ -136,7 +156,8 @@ impl Database {
             record.expires_at_ms.unwrap_or(0),
             elements.size() as u64,
         ];
-        let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
+        let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())
+            ^ head.deadline.map_or(0, |deadline| deadline.get());
         let add = |sum, element: &[u8]| xxh3_128_with_seed(element, sum as u64);
         elements
             .range(0..elements_max)
@@ -238,7 +259,7 @@ impl Database {
     fn count_in(&mut self, key: Key<'_>, found: Found, record: &Record<'_>) {
         self.counts.change(record, 1);
         self.newest = self.newest.max(record.version);
-        if let Some(end) = record.expires_at_ms {
+        if let Some(end) = due_ms(record) {
             let slot = key.slot.index();
             self.expiry.note((slot, &self.slots[slot]), found.bucket, end);
         }
@@ -255,7 +276,7 @@ impl Database {
         let (Some(found), slot) = (self.find(key), key.slot.index()) else { return };
         self.slots[slot].move_back(found.bucket, to);
         if let Some((moved, current)) = self.find_encoded(key)
-            && let Some(end) = current.record().expires_at_ms
+            && let Some(end) = due_ms(&current.record())
         {
             self.expiry.note((slot, &self.slots[slot]), moved.bucket, end);
         }
@@ -340,8 +361,9 @@ impl Database {
         cursor.visit(self.table(slot)?, &self.arena, visit)
     }
 
-    /// Continues the search for keys that have expired at `wall_ms`, looking at about `budget` records. The caller must
-    /// delete the keys that are passed to `found`. Returns whether the sweep has passed the last slot.
+    /// Continues the search for keys that are due at `wall_ms`, looking at about `budget` records. The caller must
+    /// delete the keys that are passed to `found`, or give them a later deadline. Returns whether the sweep has passed
+    /// the last slot.
     pub(super) fn sweep(
         &mut self,
         wall_ms: u64,
@@ -353,13 +375,18 @@ impl Database {
             let (group, mut earliest) = (table.group(first), u64::MAX);
             group.clone().for_each(|(_, handle)| self.arena.prefetch(handle));
             for current in group.map(|(_, handle)| self.arena.get(handle)) {
-                let end = current.record().expires_at_ms.unwrap_or(u64::MAX);
-                if end <= wall_ms {
-                    found(current.key());
-                } else {
-                    earliest = earliest.min(end);
-                }
-                *budget = budget.saturating_sub(if end <= wall_ms { EXPIRED_COST } else { 1 });
+                let record = current.record();
+                let cost = match due_ms(&record) {
+                    Some(due) if due <= wall_ms => {
+                        found(record.key);
+                        if has_deadline(&record) { DEADLINE_COST } else { EXPIRED_COST }
+                    }
+                    due => {
+                        earliest = earliest.min(due.unwrap_or(u64::MAX));
+                        1
+                    }
+                };
+                *budget = budget.saturating_sub(cost);
             }
             Some(earliest)
         })

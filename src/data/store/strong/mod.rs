@@ -12,6 +12,7 @@
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `expiry` | where in the tables keys are about to expire |
+//! | `libraries` | the libraries of FUNCTION LOAD |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
 //! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
@@ -24,6 +25,7 @@ mod database;
 mod deletions;
 mod expiry;
 mod large;
+mod libraries;
 mod patch;
 mod quiet;
 mod snapshot;
@@ -32,9 +34,15 @@ mod undo;
 mod unfold;
 
 pub use change::{Base, Change, StrongDb};
-pub use collection::{Collection, CollectionHeader, Kind, is_empty_collection, stored_size};
+pub(crate) use collection::deadline_of;
+pub use collection::{
+    Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, stored_size,
+};
 pub use database::{Counts, Found};
 pub use large::LargeChange;
+pub use libraries::{
+    LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,
+};
 pub use snapshot::SnapshotId;
 pub(crate) use tables::EditTarget;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};

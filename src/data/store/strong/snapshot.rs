@@ -5,7 +5,7 @@
 //! same record. The tree of a large collection is cloned when the reader or a change reaches it, and is emitted over
 //! several slices.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use slab::Slab;
 
@@ -14,6 +14,7 @@ use super::{
     collection::tree_of,
     database::{Database, Found},
     large::{LargeChange, PendingLargeChanges},
+    libraries::{Libraries, Library},
     undo::VersionedShardState,
     unfold::Unfolding,
 };
@@ -42,6 +43,10 @@ pub(super) struct Snapshot {
     slots: Slots,
     /// The shard state, until it is emitted, which happens before all keys.
     shard_state: Option<VersionedShardState>,
+    /// The libraries that are not emitted yet. They follow the shard state, and precede all keys.
+    libraries: VecDeque<Arc<Library>>,
+    /// The stamp of the libraries, until it is emitted after them. `None` if no library was ever stored.
+    stamp: Option<Version>,
     /// The reader's position, as (database, slot). `cursor` holds the bucket.
     at: (usize, u32),
     cursor: PageCursor,
@@ -61,12 +66,15 @@ impl Snapshot {
         version: Version,
         slab_keys: [usize; StrongDb::COUNT],
         shard_state: Option<VersionedShardState>,
+        libraries: &Libraries,
     ) -> Self {
         Self {
             version,
             slab_keys,
             slots: 0..u32::MAX,
             shard_state,
+            libraries: libraries.iter().cloned().collect(),
+            stamp: Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE),
             at: (0, 0),
             cursor: PageCursor::default(),
             handed: OutBuf::new(),
@@ -82,6 +90,10 @@ impl Snapshot {
     pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
         (self.at.1, self.slots) = (slots.start, slots);
         self.shard_state.take()
+    }
+
+    pub(super) fn omit_libraries(&mut self) {
+        (self.libraries, self.stamp) = (VecDeque::new(), None);
     }
 
     pub(super) const fn memory(&self) -> usize {
@@ -114,6 +126,23 @@ impl Snapshot {
                 (None, None) => Change::encode_put(db, current.bytes(), self.handed.tail()),
             }
         }
+    }
+
+    /// Emits about `budget` bytes of libraries. Returns whether all have been emitted with budget to spare.
+    fn read_libraries(&mut self, mut budget: usize, mut show: impl FnMut(Change<'_>)) -> bool {
+        let (version, stamp) = (self.version, self.stamp.unwrap_or(Version::NONE));
+        while let Some(library) = self.libraries.pop_front() {
+            let (name, bytes) = (&library.name, &library.encode());
+            show(Change::Library { version, stamp, name, bytes });
+            budget = budget.saturating_sub(bytes.len());
+            if budget == 0 {
+                return false;
+            }
+        }
+        if self.stamp.take().is_some() {
+            show(Change::Library { version, stamp, name: &[], bytes: &[] });
+        }
+        true
     }
 
     /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
@@ -152,6 +181,9 @@ impl Snapshot {
         const SLOT_COST: usize = 16;
         if let Some((version, shard_state)) = self.shard_state.take() {
             show(Change::ShardState { version, bytes: &shard_state.encode() });
+        }
+        if !self.read_libraries(budget, &mut show) {
+            return false;
         }
         let mut taken = self.read_replaced(budget, &mut show);
         while taken < budget

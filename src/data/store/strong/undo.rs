@@ -4,7 +4,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::{change::StrongDb, patch::Patch};
+use super::{change::StrongDb, libraries::Library, patch::Patch};
 use crate::store::{large::Large, sequence::Tree};
 use base::{
     buffer::OutBuf,
@@ -25,6 +25,7 @@ const MOVE_BACK: u8 = 5;
 const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
 const RESTORE_SHARD_STATE: u8 = 8;
+const RESTORE_LIBRARY: u8 = 11;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = 1024 * 1024;
@@ -42,12 +43,17 @@ pub(super) struct Undo {
     kept_size: usize,
     /// Trees, each with the position of its step.
     trees: VecDeque<(u64, Tree)>,
+    /// Earlier libraries, each with the position of its step. Their sizes are in `kept_size`.
+    libraries: VecDeque<(u64, OldLibrary)>,
     /// Earlier shard states, each with the position of its step.
     shard_states: VecDeque<(u64, Option<VersionedShardState>)>,
 }
 
 /// The shard state, with the version of the change that set it.
 pub(super) type VersionedShardState = (Version, Arc<ShardState>);
+
+/// The library that a change has replaced, if any, and the (`stamp`, `changed`) of the libraries before it.
+pub(super) type OldLibrary = (Option<Arc<Library>>, (Version, Version));
 
 /// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -83,6 +89,8 @@ pub(super) enum UndoEntry {
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
     RestoreLarge(StrongDb, Large),
+    /// Restores or deletes the library of this name.
+    RestoreLibrary(Vec<u8>, OldLibrary),
     /// Restores an encoded record, and the tree that it referred to.
     RestoreTree(StrongDb, Vec<u8>, Tree),
     RestoreShardState(Option<VersionedShardState>),
@@ -148,6 +156,12 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 
+    pub(super) fn keep_library(&mut self, name: &[u8], old: OldLibrary) {
+        self.kept_size += old.0.as_deref().map_or(0, Library::size);
+        self.libraries.push_back((self.end(), old));
+        self.push(name, StrongDb::FIRST, RESTORE_LIBRARY);
+    }
+
     pub(super) fn keep_shard_state(&mut self, current: Option<VersionedShardState>) {
         self.shard_states.push_back((self.end(), current));
         self.push(&[], StrongDb::FIRST, RESTORE_SHARD_STATE);
@@ -195,6 +209,11 @@ impl Undo {
                     fields.rest()?.to_vec(),
                 )
             }
+            RESTORE_LIBRARY => {
+                let (_, old) = self.libraries.pop_back()?;
+                self.kept_size -= old.0.as_deref().map_or(0, Library::size);
+                UndoEntry::RestoreLibrary(bytes, old)
+            }
             RESTORE_SHARD_STATE => UndoEntry::RestoreShardState(self.shard_states.pop_back()?.1),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
@@ -222,6 +241,9 @@ impl Undo {
         self.forgotten += count;
         while let Some((_, current)) = self.kept.pop_front_if(|(at, _)| *at < until) {
             self.kept_size -= current.bytes().len();
+        }
+        while let Some((_, (old, _))) = self.libraries.pop_front_if(|(at, _)| *at < until) {
+            self.kept_size -= old.as_deref().map_or(0, Library::size);
         }
         while self.shard_states.pop_front_if(|(at, _)| *at < until).is_some() {}
         while let Some((_, bindings)) = self.old_bindings.pop_front_if(|(at, _)| *at < until) {

@@ -1,8 +1,11 @@
 //! Collections as a command sees them: a command reads their elements, and changes them through edits.
 
-use super::{Tx, WRONG_TYPE};
+use std::num::NonZeroU64;
+
+use super::{Expired, Mode, NEEDS_UPGRADE, Place, TURN_KEYS, Tx, WRONG_TYPE};
 use crate::{
-    command::CommandError,
+    command::{CommandError, types::hashes},
+    messages::Events,
     store::{
         Key,
         sequence::{Edit, Steps},
@@ -18,6 +21,12 @@ use crate::{
 use base::{buffer::Shared, proto::reply::ReplyWriter, record::Version};
 
 type Checked<T> = Result<T, CommandError<'static>>;
+
+/// The work of removing one expired field, in key lookups. It is set high, so that mass expiry takes about a
+/// millisecond of each turn.
+const KEYS_PER_FIELD: usize = 192;
+/// Number of expired fields that are removed from a hash even if the turn has done enough work.
+const FIELDS_MIN: usize = 4;
 
 /// An edit that is the last change in the log entry being built, and is not applied yet.
 #[derive(Clone, Copy)]
@@ -62,7 +71,8 @@ impl<'a> Tx<'a> {
     pub(crate) fn peek(&self, key: Key<'_>) -> Option<Collection<'_>> {
         let is_open =
             |found: &Found| self.tables.record(self.db, *found).visible(self.wall_ms).is_some();
-        self.tables.collection(self.db, self.tables.find(self.db, key).filter(is_open)?)
+        let found = self.tables.find(self.db, key).filter(is_open)?;
+        self.tables.collection(self.db, found).map(|held| self.as_of_now(held))
     }
 
     /// Returns the string of a key, without the side effects of a lookup. Takes `&self`, so several can be held at
@@ -100,9 +110,24 @@ impl<'a> Tx<'a> {
         if self.may_block {
             self.needs_leader |= !self.leads();
             let needs = needs.map(|(key, need)| (key.into(), need)).collect();
-            self.wait = Some(Wait { db: self.db, needs, timeout_ms, state });
+            self.wait = Some(Wait { db: self.db, needs, timeout_ms, recheck_ms: None, state });
         }
         self.may_block
+    }
+
+    /// Has the command that has just blocked with a [`Need::IdleEntry`] run again after `ms`.
+    pub(crate) const fn recheck_after(&mut self, ms: u64) {
+        if let Some(wait) = &mut self.wait {
+            wait.recheck_ms = Some(ms);
+        }
+    }
+
+    /// Called when a pending entry of a stream gets a delivery time in the past. The clients that wait for idle entries
+    /// of that stream are run again, because their timers may now be too late.
+    pub(crate) fn on_backdated(&mut self, key: Key<'_>) {
+        if let Some(waiters) = &mut self.waiters {
+            waiters.schedule(self.db, key, |need| matches!(need, Need::IdleEntry(..)));
+        }
     }
 
     /// Calls [`Tx::wait`] to block until one of the keys is a collection of this kind.
@@ -135,11 +160,19 @@ impl<'a> Tx<'a> {
     #[inline(always)]
     fn of_kind(&self, found: Option<Found>, kind: Kind) -> Checked<Option<Collection<'_>>> {
         let Some(found) = found else { return Ok(None) };
-        self.tables
-            .collection(self.db, found)
-            .filter(|held| held.head.kind == kind)
-            .map(Some)
-            .ok_or(WRONG_TYPE)
+        let held = self.tables.collection(self.db, found).filter(|held| held.head.kind == kind);
+        let held = held.ok_or(WRONG_TYPE)?;
+        Ok(Some(if kind == Kind::Hash { self.as_of_now(held) } else { held }))
+    }
+
+    /// Hides the fields that are due, on a node that can't expire them. At the leader, the lookup has already given the
+    /// hash a deadline in the future.
+    #[inline(always)]
+    fn as_of_now<'c>(&self, mut held: Collection<'c>) -> Collection<'c> {
+        if held.head.deadline.is_some_and(|deadline| deadline.get() <= self.wall_ms) {
+            held.head.deadline = NonZeroU64::new(self.wall_ms.saturating_add(1));
+        }
+        held
     }
 }
 
@@ -275,5 +308,64 @@ impl Tx<'_> {
         let steps = Steps(&self.changes[logged.steps_at..]);
         self.tables.edit((self.db, key), held, logged.stamp, (steps.iter(), logged.removed));
         self.on_change(key);
+    }
+}
+
+/// Methods for hashes with expiring fields.
+impl Tx<'_> {
+    /// Checks that all members can store expiring fields.
+    pub(crate) const fn check_field_expiry(&self) -> Checked<()> {
+        if self.limits.has_field_expiry { Ok(()) } else { Err(CommandError::Fixed(NEEDS_UPGRADE)) }
+    }
+
+    /// Sets or clears the deadline of a hash, if it exists.
+    pub(crate) fn set_deadline(&mut self, key: Key<'_>, at_ms: Option<NonZeroU64>) {
+        let Some(held) = self.tables.edited(self.db, key) else { return };
+        let base = Base::of(held.stamp.0);
+        self.change(Some(key), |db, version| Change::Deadline {
+            db,
+            version,
+            key: key.bytes,
+            base,
+            at_ms,
+        });
+    }
+
+    /// Handles a hash that has reached its deadline. The leader logs a later deadline, which expires all fields that
+    /// are due at once and on every member (L9), and removes as many of them as the turn has time for.
+    #[cold]
+    pub(super) fn expire_fields(&mut self, key: Key<'_>, found: Found) -> Place {
+        let held = self.tables.collection(self.db, found);
+        let Some(hash) = held.filter(|_| self.leads()) else {
+            self.needs_leader |= self.mode != Mode::Copy;
+            let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
+            return Place { found: Some(found), is_over };
+        };
+        let watched = self.tables.record(self.db, found).version;
+        let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.work.0) / KEYS_PER_FIELD;
+        let (count, removal) = hashes::expire(hash, self.wall_ms, limit);
+        let (head, start) = (hash.head, self.changes.len());
+        if let Some(mut removal) = removal {
+            self.work.0 += removal.count * KEYS_PER_FIELD;
+            self.edit(key, head, &mut removal.edit);
+            self.set_deadline(key, removal.deadline);
+        } else {
+            self.remove(key);
+        }
+        if self.events.is_on() {
+            let changes = Change::all(&self.changes[start..]).flatten();
+            self.expiries.extend(changes.filter_map(|change| change.version()));
+        }
+        self.expired += Expired { keys: 0, fields: count as u64 };
+        let found = self.tables.find(self.db, key);
+        if count > 0 {
+            self.notify((Events::HASH, "hexpired"), key);
+        }
+        if found.is_none() {
+            self.notify((Events::GENERIC, "del"), key);
+        } else if count == 0 {
+            self.tables.record_quiet_edit((self.db, key), watched);
+        }
+        Place { found, is_over: false }
     }
 }

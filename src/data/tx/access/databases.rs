@@ -1,11 +1,11 @@
-//! Changes to whole databases: flush and swap.
+//! What concerns more than single keys: flushing and swapping databases, and the libraries of functions.
 
-use super::{SLOTS_PER_KEY, Tx};
+use super::{Mode, SLOTS_PER_KEY, Tx};
 use crate::store::{
     PageCursor,
-    strong::{Change, StrongDb},
+    strong::{Change, Libraries, Library, StrongDb},
 };
-use base::shards::SlotSet;
+use base::{record::Version, shards::SlotSet};
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
@@ -73,5 +73,49 @@ impl Tx<'_> {
 
     fn on_change_of_all(&mut self, db: StrongDb) {
         self.waiters.iter_mut().for_each(|waiters| waiters.on_change_of_all(db));
+    }
+}
+
+/// Methods for libraries.
+impl Tx<'_> {
+    /// Returns the libraries. The reply then depends on their last change (L3).
+    pub fn libraries(&mut self) -> &Libraries {
+        self.needs_leader |= self.mode == Mode::Keyless;
+        self.saw = self.saw.max(self.tables.libraries().changed());
+        self.tables.libraries()
+    }
+
+    /// Stores a library, in place of the one of the same name. The caller must have checked the size limits, and that
+    /// at the end of the request no two libraries have a function of the same name.
+    pub fn put_library(&mut self, library: &Library) {
+        self.change_library(None, &library.name, &library.encode());
+    }
+
+    pub fn delete_library(&mut self, name: &[u8]) {
+        self.change_library(None, name, &[]);
+    }
+
+    /// Makes the libraries and their stamp equal to `wanted`. Logs only what differs.
+    pub fn set_libraries(&mut self, wanted: &Libraries) {
+        let (current, stamp) = (self.libraries().clone(), Some(wanted.stamp));
+        for library in current.iter().filter(|library| wanted.get(&library.name).is_none()) {
+            self.change_library(stamp, &library.name, &[]);
+        }
+        for library in wanted.iter().filter(|library| current.get(&library.name) != Some(library)) {
+            self.change_library(stamp, &library.name, &library.encode());
+        }
+        if self.tables.libraries().stamp != wanted.stamp {
+            self.change_library(stamp, &[], &[]);
+        }
+    }
+
+    /// Logs a [`Change::Library`]. Without a `stamp`, it raises the current one.
+    fn change_library(&mut self, stamp: Option<Version>, name: &[u8], bytes: &[u8]) {
+        let next = Version::from_bits(self.tables.libraries().stamp.to_bits().saturating_add(1));
+        self.charge(0, bytes.len());
+        self.change(None, |_, version| {
+            let stamp = stamp.unwrap_or_else(|| next.max(version));
+            Change::Library { version, stamp, name, bytes }
+        });
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     store::{
         Key,
         sequence::Steps,
-        strong::{Change, Found, Kind, Prefetched, Savepoint, StrongDb, Tables},
+        strong::{Change, Found, Kind, Prefetched, Savepoint, StrongDb, Tables, deadline_of},
     },
 };
 use base::{
@@ -35,7 +35,7 @@ mod records;
 mod shards;
 
 pub(super) use options::ShardScope;
-pub use options::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Rights};
+pub use options::{Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Rights};
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 
@@ -69,7 +69,7 @@ pub(super) struct Before {
     tables: Savepoint,
     /// Size of the log entry in bytes.
     pub(super) changes: usize,
-    expired: u64,
+    expired: Expired,
 }
 
 /// Runs commands on the tables. The fields that are not described here come from [`Options`].
@@ -87,8 +87,11 @@ pub struct Tx<'a> {
     pub(crate) clock: Option<Clock>,
     pub(crate) events: Events,
     audience: Option<&'a Audience>,
+    info: Option<&'a dyn NodeInfo>,
     waiters: Option<&'a mut Waiters>,
     pub(crate) may_block: bool,
+    /// See [`Options::is_mixed`].
+    pub(crate) is_mixed: bool,
     block_state: Option<&'a [u8]>,
     pub(super) shares_values: bool,
     pub(crate) whole_size_max: usize,
@@ -110,11 +113,11 @@ pub struct Tx<'a> {
     /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
     /// meaningless.
     pub(super) needs_leader: bool,
-    /// Whether a reply depends on the subscriber counts.
-    has_seen_audience: bool,
+    /// See [`Tx::take_is_unrepeatable`].
+    is_unrepeatable: bool,
     /// What the running transaction has added to the subscriber counts.
     pub(super) subscribed: Option<Box<Topics<i64>>>,
-    /// The versions of the deletions of expired keys since the last command. Collected only while keyspace
+    /// The versions of the changes that expired keys or fields since the last command. Collected only while keyspace
     /// notifications are on.
     expiries: Vec<Version>,
     /// Whether the running request may use a large value as its whole reply without a copy.
@@ -131,7 +134,7 @@ pub struct Tx<'a> {
     /// See [`Outcome::saw`].
     saw: Version,
     /// See [`Outcome::expired`].
-    expired: u64,
+    expired: Expired,
     /// See [`Outcome::wait`].
     pub(super) wait: Option<Wait>,
 }
@@ -152,12 +155,14 @@ impl<'a> Tx<'a> {
             clock: options.clock,
             events: options.events,
             audience: options.audience,
+            info: options.info,
             waiters: options.waiters.filter(|waiters| !waiters.is_empty()),
             may_block: options.may_block,
+            is_mixed: options.is_mixed,
             block_state: options.block_state,
             shares_values: options.shares_values,
             whole_size_max: options.whole_size_max,
-            scope: ShardScope::new(tables.sharded().is_some(), options.shortage),
+            scope: ShardScope::new(tables.sharded().is_some(), options.shortage, options.is_relayed),
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
@@ -165,7 +170,7 @@ impl<'a> Tx<'a> {
             deadline: None,
             is_overdue: false,
             needs_leader: false,
-            has_seen_audience: false,
+            is_unrepeatable: false,
             subscribed: None,
             expiries: Vec::new(),
             may_share: false,
@@ -175,7 +180,7 @@ impl<'a> Tx<'a> {
             work: (0, 0),
             // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
             saw: tables.logged_shard_state().map_or(Version::NONE, |(version, _)| *version),
-            expired: 0,
+            expired: Expired::default(),
             wait: None,
             tables,
             records: None,
@@ -201,10 +206,25 @@ impl<'a> Tx<'a> {
         self.changes
     }
 
-    /// Whether a reply since the last call depends on the subscriber counts, which only the leader knows.
+    /// Whether a reply since the last call depends on something that a follower can't reproduce: the subscriber counts,
+    /// this node's INFO or its running clock.
     #[inline]
-    pub fn take_has_seen_audience(&mut self) -> bool {
-        std::mem::take(&mut self.has_seen_audience)
+    pub fn take_is_unrepeatable(&mut self) -> bool {
+        std::mem::take(&mut self.is_unrepeatable)
+    }
+
+    /// Returns the node's INFO. Only the leader is given it, so that a script sees the same node wherever its client is
+    /// connected.
+    pub(crate) fn info(&mut self) -> Option<&'a dyn NodeInfo> {
+        self.is_unrepeatable = true;
+        self.needs_leader |= self.info.is_none() && !self.leads();
+        self.info
+    }
+
+    /// Reads the monotonic clock, in microseconds, for a script. Simulations have none.
+    pub(super) fn read_clock(&mut self) -> Option<u64> {
+        self.is_unrepeatable = true;
+        self.clock.map(|clock| clock())
     }
 
     pub const fn select(&mut self, db: StrongDb) {
@@ -496,18 +516,18 @@ impl<'a> Tx<'a> {
         self.expired = before.expired;
     }
 
-    /// Like `undo_to`, but keys that were found to have expired stay deleted, because the reply may have revealed their
-    /// absence (L9).
+    /// Like `undo_to`, but keys and fields that were found to have expired stay deleted, because the reply may have
+    /// revealed their absence (L9).
     #[cold]
     pub(super) fn undo_all_but_expiries(&mut self, before: Before) {
-        let has_expired = self.expired > before.expired;
+        let has_expired = self.expired != before.expired;
         let undone = if has_expired { self.changes.split_off(before.changes) } else { Vec::new() };
         self.undo_to(before);
         // For each database number, the database that its keys were in before the swaps so far.
         let (own, mut origins) = (self.db, Vec::from_iter(StrongDb::all()));
         for change in Change::all(&undone).flatten() {
             match change {
-                Change::Delete { db, key, .. } => {
+                Change::Deadline { db, key, .. } | Change::Delete { db, key, .. } => {
                     self.db = origins[usize::from(db.number())];
                     self.find(self.key(key));
                 }
@@ -597,6 +617,11 @@ impl<'a> Tx<'a> {
         if record.and_then(|record| record.expires_at_ms).is_some_and(|end| end <= self.wall_ms) {
             return self.expire(key);
         }
+        if let Some((found, deadline)) = found.zip(record.as_ref().and_then(deadline_of))
+            && deadline <= self.wall_ms
+        {
+            return self.expire_fields(key, found);
+        }
         Place { found, is_over: false }
     }
 
@@ -604,7 +629,7 @@ impl<'a> Tx<'a> {
     #[cold]
     fn expire(&mut self, key: Key<'_>) -> Place {
         if self.mode != Mode::Copy {
-            self.expired += u64::from(self.leads());
+            self.expired += Expired { keys: self.leads().into(), fields: 0 };
             self.remove(key);
             self.expiries.extend(self.events.is_on().then_some(self.saw));
             self.notify((Events::EXPIRED, "expired"), key);

@@ -2,7 +2,7 @@
 
 use crate::{
     messages::{Audience, Events},
-    store::strong::StrongDb,
+    store::strong::{StrongDb, Tables},
     tx::waiters::{Wait, Waiters},
 };
 use base::{
@@ -30,14 +30,20 @@ pub struct Options<'a> {
     pub events: Events,
     /// The Pub/Sub subscribers of the cluster. Without them, a command that counts subscribers needs the leader.
     pub audience: Option<&'a Audience>,
+    /// The INFO of the node. Without it, a script that calls INFO needs the leader.
+    pub info: Option<&'a dyn NodeInfo>,
     /// The blocked clients, whose keys are marked as ready when they change.
     pub waiters: Option<&'a mut Waiters>,
+    /// Whether a member, or a node of another shard, runs protocol 18.
+    pub is_mixed: bool,
     /// Whether a blocking command may block. Otherwise it replies as if it had timed out.
     pub may_block: bool,
     /// The [`Wait::state`] of a blocked command that is being run again.
     pub block_state: Option<&'a [u8]>,
     /// If set, requests that add data fail with this error, and so do such commands inside scripts.
     pub shortage: Option<&'static str>,
+    /// Whether the requests come from the shard router of a node.
+    pub is_relayed: bool,
     /// Whether a large value may become a whole reply without being copied.
     pub shares_values: bool,
     /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
@@ -56,10 +62,13 @@ impl Options<'_> {
             clock: None,
             events: Events::NONE,
             audience: None,
+            info: None,
             waiters: None,
+            is_mixed: false,
             may_block: true,
             block_state: None,
             shortage: None,
+            is_relayed: false,
             shares_values: false,
             whole_size_max: usize::MAX,
         }
@@ -72,12 +81,26 @@ pub struct Outcome {
     /// The version of the newest change that the requests have made or seen. Their replies may be sent only when that
     /// change is committed (L3).
     pub saw: Version,
-    /// Number of expired keys that were deleted.
-    pub expired: u64,
+    pub expired: Expired,
     /// Whether the requests have done enough work for one turn.
     pub has_done_enough: bool,
     /// What the last request waits for, if it has blocked.
     pub wait: Option<Wait>,
+}
+
+/// The numbers of keys and of hash fields that a leader has expired.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Expired {
+    pub keys: u64,
+    pub fields: u64,
+}
+
+impl std::ops::AddAssign for Expired {
+    #[inline]
+    fn add_assign(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.fields += other.fields;
+    }
 }
 
 /// Where a request runs.
@@ -101,6 +124,21 @@ pub trait Rights {
     fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
 }
 
+/// The node on which a `Tx` runs, as INFO shows it to a script.
+pub trait NodeInfo: std::fmt::Debug {
+    /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
+    /// port.
+    ///
+    /// # Errors
+    /// If a section is not available in scripts.
+    fn render(
+        &self,
+        sections: Args<'_>,
+        tables: &Tables,
+        speaks_cluster: bool,
+    ) -> Result<String, &'static str>;
+}
+
 /// How many keys were found by reads, and how many were not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lookups {
@@ -118,17 +156,33 @@ pub(crate) struct ShardScope<'a> {
     pub(crate) shortage: Option<&'static str>,
     /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`.
     pub(crate) is_guarded: bool,
+    /// See [`Options::is_relayed`].
+    pub(crate) is_relayed: bool,
     /// The slot of the keys that the request names.
     pub(crate) slot: Option<Slot>,
     /// The slots that a command on all keys was asked to cover.
     pub(crate) asked: Option<&'a SlotSet>,
+    /// Whether the client uses the cluster port, and so expects a command on all keys to cover one shard.
+    pub(crate) speaks_cluster: bool,
 }
 
 impl ShardScope<'_> {
     #[inline]
-    pub(crate) const fn new(is_sharded: bool, shortage: Option<&'static str>) -> Self {
+    pub(crate) const fn new(
+        is_sharded: bool,
+        shortage: Option<&'static str>,
+        is_relayed: bool,
+    ) -> Self {
         let is_guarded = is_sharded || shortage.is_some();
-        Self { is_sharded, shortage, is_guarded, slot: None, asked: None }
+        Self {
+            is_sharded,
+            shortage,
+            is_guarded,
+            is_relayed,
+            slot: None,
+            asked: None,
+            speaks_cluster: false,
+        }
     }
 }
 

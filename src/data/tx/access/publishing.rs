@@ -47,7 +47,7 @@ impl Tx<'_> {
 
     /// Returns the subscriber counts of the whole cluster. Only the leader knows them for certain.
     pub(crate) fn audience(&mut self) -> Option<Counts<'_>> {
-        self.has_seen_audience = true;
+        self.is_unrepeatable = true;
         self.needs_leader |= self.audience.is_none();
         if let Some(added) = &self.subscribed {
             self.work.0 += Topic::ALL.into_iter().map(|topic| added.of(topic).len()).sum::<usize>();

@@ -28,6 +28,12 @@ impl Tx<'_> {
         let slot = Slot::of_tag(prefix, self.tables.slots());
         !self.scope.is_sharded || (slot.is_some() && slot == self.scope.slot)
     }
+
+    /// Whether a change of the libraries succeeds if it is already in effect. A client in cluster mode sends its
+    /// command to every shard, and expects each of them to accept it.
+    pub(crate) const fn accepts_repeats(&self) -> bool {
+        self.scope.is_sharded && self.scope.speaks_cluster
+    }
 }
 
 /// Methods for slot moves. These changes cause no keyspace notifications.
@@ -53,6 +59,10 @@ impl Tx<'_> {
                 self.tables.get(other, source)?;
                 self.copy(self.tables.key(source), (db, key));
             }
+            Change::Deadline { at_ms, .. } => {
+                self.tables.edited(db, key)?;
+                self.set_deadline(key, at_ms);
+            }
             Change::Delete { .. } => self.remove(key),
             Change::Edit { expires_at_ms, steps, .. } => {
                 let held = self.tables.edited(db, key)?;
@@ -69,6 +79,7 @@ impl Tx<'_> {
             }
             Change::Splice { offset, bytes, .. } => self.splice((key, 0), offset as usize, bytes),
             Change::Flush { .. }
+            | Change::Library { .. }
             | Change::ShardState { .. }
             | Change::Note(_)
             | Change::Swap { .. } => return None,

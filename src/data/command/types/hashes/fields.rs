@@ -13,7 +13,7 @@ use crate::{
         },
         parse::wrong_count,
         types::{
-            members::{self, Members},
+            members::{self, Field, Members, Update, Verdict},
             words::{Checked, Done, Reply, count, is, key, number, signed, value_or_null, word},
         },
     },
@@ -40,16 +40,17 @@ fn set_all<'a>(tx: &mut Tx<'_>, args: Args<'a>) -> Checked<'a, usize> {
 
 pub(super) fn hsetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let exists = value_to_change(tx, key, word(args, 2))?.is_some();
+    let exists = value_to_change(tx, key, word(args, 2))?.0.is_some();
     count(if exists { 0 } else { set_all(tx, args)? }, reply)
 }
 
 pub(super) fn hincrby<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (by, key, field) = (number(args, 3)?, key(tx, args, 1)?, word(args, 2));
-    let before = value_to_change(tx, key, field)?.map_or(Some(0), integer);
+    let (before, expires_at_ms) = value_to_change(tx, key, field)?;
+    let before = before.map_or(Some(0), integer);
     let before = before.ok_or(Fixed("ERR hash value is not an integer"))?;
     let sum = before.checked_add(by).ok_or(Fixed(OVERFLOW))?;
-    members::put(tx, (key, Hash), once((field, itoa::Buffer::new().format(sum).as_bytes())))?;
+    replace(tx, key, (field, itoa::Buffer::new().format(sum).as_bytes()), expires_at_ms)?;
     reply.integer(sum);
     Ok(())
 }
@@ -60,12 +61,13 @@ pub(super) fn hincrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_,
         return Err(Fixed(NOT_A_FLOAT));
     }
     let alone = float_sum(b"0", by).map_err(|_| Fixed("ERR value is NaN or Infinity"))?;
-    let sum = match value_to_change(tx, key, field)? {
+    let (before, expires_at_ms) = value_to_change(tx, key, field)?;
+    let sum = match before {
         None => alone,
         Some(before) if is_float(before) => float_sum(before, by).map_err(Fixed)?,
         Some(_) => return Err(Fixed("ERR hash value is not a float")),
     };
-    members::put(tx, (key, Hash), once((field, sum.as_bytes())))?;
+    replace(tx, key, (field, sum.as_bytes()), expires_at_ms)?;
     reply.bulk(sum.as_bytes());
     Ok(())
 }
@@ -138,10 +140,35 @@ fn value_to_read<'a, 't>(tx: &'t mut Tx<'_>, args: Args<'a>) -> Checked<'a, Opti
         .and_then(|current| Members::from(current).value(word(args, 2))))
 }
 
+/// Returns the value of a field and its expiry time.
+#[inline(always)]
 fn value_to_change<'a, 't>(
     tx: &'t mut Tx<'_>,
     key: Key<'_>,
-    field: &[u8],
-) -> Checked<'a, Option<&'t [u8]>> {
-    Ok(tx.collection(key, Hash)?.and_then(|current| Members::from(current).value(field)))
+    name: &[u8],
+) -> Checked<'a, (Option<&'t [u8]>, Option<u64>)> {
+    let Some(current) = tx.collection(key, Hash)?.map(Members::from) else {
+        return Ok((None, None));
+    };
+    if current.head.deadline.is_none() {
+        return Ok((current.value(name), None));
+    }
+    Ok(current.field(name).map_or((None, None), |field| (Some(field.value), field.expires_at_ms)))
+}
+
+/// Sets the value of a field, which keeps the expiry time that it has.
+#[inline(always)]
+fn replace<'a>(
+    tx: &mut Tx<'_>,
+    key: Key<'_>,
+    (name, value): (&[u8], &[u8]),
+    expires_at_ms: Option<u64>,
+) -> Done<'a> {
+    if expires_at_ms.is_none() {
+        return members::put(tx, (key, Hash), once((name, value))).map(drop);
+    }
+    let (seed, field) = (tx.rng.bits(), Field { name, value, expires_at_ms });
+    let current = Members::of(tx.peek(key), Hash);
+    Update::new(current, seed, once(name), |_, _| Verdict::Set(field)).apply(tx, key);
+    Ok(())
 }

@@ -4,9 +4,14 @@
 //!   small   size of the field varint, field, value                         as the fields were added
 //!   large   hash u32 big-endian, size of the field varint, field, value    in the order of these bytes
 //! ```
+//!
+//! [`members`] also describes how expiry times are stored.
 
+mod expiry;
 mod fields;
+mod options;
 
+use self::options::Time;
 use super::members::{self, Members};
 use crate::{
     command::spec::{Spec, rows},
@@ -16,6 +21,9 @@ use crate::{
     },
 };
 use base::rng::Rng;
+
+pub use members::Field;
+pub(crate) use members::expire;
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
     "hset" -4 [1 0 1 Change] "write denyoom fast" "hash"
@@ -64,13 +72,63 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
         "HRANDFIELD key [count [WITHVALUES]]" "Return random fields; with a negative count they may repeat"
         fields::hrandfield;
     "hscan" -3 [1 0 1 Read] "readonly" "hash"
-        "HSCAN key cursor [MATCH glob] [COUNT n]" "Return some fields, their values and the next cursor"
+        "HSCAN key cursor [MATCH glob] [COUNT n] [NOVALUES]" "Return some fields, their values and the next cursor"
         fields::hscan;
+    "hsetex" -6 [1 0 1 Change] "write denyoom fast" "hash"
+        "HSETEX key [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value [field value ...]"
+        "Set fields with an expiry; with FNX only if none exists, with FXX only if all do"
+        expiry::hsetex;
+    "hgetex" -5 [1 0 1 Update] "write fast" "hash"
+        "HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field [field ...]"
+        "Return the values of fields and change their expiry"
+        expiry::hgetex;
+    "hgetdel" -5 [1 0 1 Take] "write fast" "hash"
+        "HGETDEL key FIELDS n field [field ...]" "Return the values of fields and remove them"
+        expiry::hgetdel;
+    "hexpire" -6 [1 0 1 Change] "write fast" "hash"
+        "HEXPIRE key seconds [NX|XX|GT|LT] FIELDS n field [field ...]" "Let fields expire after some seconds"
+        |tx, args, reply| expiry::hexpire(tx, args, ("hexpire", Time::SECONDS), reply);
+    "hpexpire" -6 [1 0 1 Change] "write fast" "hash"
+        "HPEXPIRE key ms [NX|XX|GT|LT] FIELDS n field [field ...]" "Let fields expire after some milliseconds"
+        |tx, args, reply| expiry::hexpire(tx, args, ("hpexpire", Time::MILLISECONDS), reply);
+    "hexpireat" -6 [1 0 1 Change] "write fast" "hash"
+        "HEXPIREAT key seconds [NX|XX|GT|LT] FIELDS n field [field ...]" "Let fields expire at a Unix time"
+        |tx, args, reply| expiry::hexpire(tx, args, ("hexpireat", Time::UNIX_SECONDS), reply);
+    "hpexpireat" -6 [1 0 1 Change] "write fast" "hash"
+        "HPEXPIREAT key ms [NX|XX|GT|LT] FIELDS n field [field ...]"
+        "Let fields expire at a Unix time in milliseconds"
+        |tx, args, reply| expiry::hexpire(tx, args, ("hpexpireat", Time::UNIX_MILLISECONDS), reply);
+    "hpersist" -5 [1 0 1 Change] "write fast" "hash"
+        "HPERSIST key FIELDS n field [field ...]" "Remove the expiry of fields"
+        expiry::hpersist;
+    "httl" -5 [1 0 1 Read] "readonly fast" "hash"
+        "HTTL key FIELDS n field [field ...]" "Return the seconds until fields expire; -1 if never, -2 if absent"
+        |tx, args, reply| expiry::httl(tx, args, Time::SECONDS, reply);
+    "hpttl" -5 [1 0 1 Read] "readonly fast" "hash"
+        "HPTTL key FIELDS n field [field ...]" "Like HTTL, in milliseconds"
+        |tx, args, reply| expiry::httl(tx, args, Time::MILLISECONDS, reply);
+    "hexpiretime" -5 [1 0 1 Read] "readonly fast" "hash"
+        "HEXPIRETIME key FIELDS n field [field ...]" "Return the Unix times at which fields expire"
+        |tx, args, reply| expiry::httl(tx, args, Time::UNIX_SECONDS, reply);
+    "hpexpiretime" -5 [1 0 1 Read] "readonly fast" "hash"
+        "HPEXPIRETIME key FIELDS n field [field ...]" "Like HEXPIRETIME, in milliseconds"
+        |tx, args, reply| expiry::httl(tx, args, Time::UNIX_MILLISECONDS, reply);
 };
 
-/// Iterates over the fields of a hash with their values.
-pub(crate) fn pairs(hash: Collection<'_>) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> + Clone {
-    Members::from(hash).pairs()
+/// Iterates over the fields of a hash that have not expired.
+pub fn fields(hash: Collection<'_>) -> impl Iterator<Item = Field<'_>> + Clone {
+    Members::from(hash).fields()
+}
+
+/// Decodes one element of a hash. Returns `None` for an expired field, and for an element of the index.
+#[must_use]
+pub fn decode(head: CollectionHeader, element: &[u8]) -> Option<Field<'_>> {
+    members::is_live(head, element).then(|| Field::of(head, element))
+}
+
+/// Whether all fields of a hash have expired.
+pub(crate) fn is_empty(hash: Collection<'_>) -> bool {
+    Members::from(hash).len() == 0
 }
 
 /// Returns the value of a field.
@@ -79,10 +137,17 @@ pub(crate) fn field<'a>(hash: Collection<'a>, field: &[u8]) -> Option<&'a [u8]> 
 }
 
 /// Builds a new hash. A repeated field gets its last value.
-pub(crate) fn build(rng: &mut Rng, pairs: Vec<(&[u8], &[u8])>) -> (CollectionHeader, Edit) {
-    members::build(rng.bits(), Kind::Hash, pairs.into_iter())
+pub(crate) fn build(rng: &mut Rng, fields: Vec<Field<'_>>) -> (CollectionHeader, Edit) {
+    if fields.iter().any(|field| field.expires_at_ms.is_some()) {
+        return members::build_hash(rng.bits(), &fields);
+    }
+    members::build(rng.bits(), Kind::Hash, fields.into_iter().map(|field| (field.name, field.value)))
 }
 
 pub(super) const fn encoding(hash: Collection<'_>) -> &'static str {
-    if hash.head.seed.is_some() { "hashtable" } else { "listpack" }
+    match hash.head {
+        CollectionHeader { seed: Some(_), .. } => "hashtable",
+        CollectionHeader { deadline: Some(_), .. } => "listpackex",
+        CollectionHeader { .. } => "listpack",
+    }
 }

@@ -1,18 +1,24 @@
-//! Decodes and encodes the elements of a set or hash, and finds a member among them.
+//! Counts, lists and finds the members of a set or hash.
 
-use std::{cmp::Ordering, ops::Deref};
+use std::cmp::Ordering;
 
+use super::element::{
+    Field, INDEX, Pair, has_expired, hash_in, index_entry, is_index, is_live, order, split,
+    split_index_entry,
+};
 use crate::{
-    command::types::hashed::{HASH_SIZE, hash},
+    command::types::hashed::HASH_SIZE,
     store::{
-        sequence::{Sequence, split_varint, write_varint},
+        sequence::Sequence,
         strong::{Collection, CollectionHeader, Kind},
     },
 };
 use base::proto::integer;
 
-/// A member and its value, which is empty in a set.
-pub(in crate::command::types) type Pair<'a> = (&'a [u8], &'a [u8]);
+/// The limits of the small layout, which are Redis' defaults: the size of a member or value in bytes, and the number of
+/// fields of a hash, or of members of a set of integers.
+pub(super) const SMALL_SIZE_MAX: usize = 64;
+pub(super) const SMALL_LEN_MAX: usize = 512;
 
 /// A set or a hash. A missing key is represented as an empty collection in the small layout.
 #[derive(Clone, Copy, Debug)]
@@ -45,11 +51,17 @@ impl<'a> Members<'a> {
         )
     }
 
+    /// Returns the number of members that have not expired.
     #[inline(always)]
     pub(in crate::command::types) fn len(self) -> usize {
-        self.elements.len()
+        if self.head.deadline.is_none() {
+            self.elements.len()
+        } else {
+            self.stored().saturating_sub(self.expired_len())
+        }
     }
 
+    /// Iterates over the members of a collection that has no deadline.
     pub(in crate::command::types) fn pairs(
         self,
     ) -> impl ExactSizeIterator<Item = Pair<'a>> + Clone {
@@ -68,6 +80,9 @@ impl<'a> Members<'a> {
     /// Returns the value of `member`, which is empty in a set, or `None` if the member is absent.
     #[inline]
     pub(in crate::command::types) fn value(self, member: &[u8]) -> Option<&'a [u8]> {
+        if self.head.deadline.is_some() {
+            return self.field(member).map(|field| field.value);
+        }
         self.find(hash_in(self.head, member), member).value
     }
 
@@ -78,7 +93,7 @@ impl<'a> Members<'a> {
             && self.elements.iter().next_back().is_none_or(|last| integer(last).is_some())
     }
 
-    /// Finds `member`. `hash` must be what [`hash_in`] returns for it.
+    /// Finds `member`, even if it has expired. `hash` must be what [`hash_in`] returns for it.
     #[inline]
     pub(super) fn find(self, hash: u32, member: &[u8]) -> Position<'a> {
         if self.head.seed.is_some() {
@@ -93,7 +108,7 @@ impl<'a> Members<'a> {
         let is_it = |own: &[u8]| own.last() == member.last() && own == member;
         match self.pairs().enumerate().find(|(_, (own, _))| is_it(own)) {
             Some((rank, (_, value))) => Position { rank, value: Some(value) },
-            None => Position { rank: self.len(), value: None },
+            None => Position { rank: self.elements.len(), value: None },
         }
     }
 
@@ -101,7 +116,7 @@ impl<'a> Members<'a> {
     fn find_hashed(self, hash: [u8; HASH_SIZE], member: &[u8]) -> Position<'a> {
         let rest = self.elements.seek(&hash);
         let mut rank = rest.rank();
-        for element in rest.take_while(|element| element.first_chunk() == Some(&hash)) {
+        for element in rest.take_while(|element| has_hash(element, hash)) {
             let (own, value) = split(self.head, element);
             match order(self.head.kind, own, member) {
                 Ordering::Less => rank += 1,
@@ -113,7 +128,7 @@ impl<'a> Members<'a> {
     }
 
     fn find_integer(self, number: i64) -> Position<'a> {
-        let (mut low, mut high) = (0, self.len());
+        let (mut low, mut high) = (0, self.elements.len());
         while low < high {
             let middle = low.midpoint(high);
             match self.elements.get(middle).and_then(integer).map(|own| own.cmp(&number)) {
@@ -126,59 +141,94 @@ impl<'a> Members<'a> {
     }
 }
 
-/// The hash of a member, or 0 in the small layout.
-#[inline(always)]
-pub(super) fn hash_in(head: CollectionHeader, member: &[u8]) -> u32 {
-    head.seed.map_or(0, |seed| u32::from_be_bytes(hash(seed, member)))
-}
+/// Methods for hashes, whose fields may expire.
+impl<'a> Members<'a> {
+    /// Returns a field, unless it is absent or has expired.
+    #[inline(never)]
+    pub(in crate::command::types) fn field(self, name: &[u8]) -> Option<Field<'a>> {
+        let (_, stored) = self.stored_field(hash_in(self.head, name), name);
+        stored.filter(|field| !has_expired(self.head, field.expires_at_ms))
+    }
 
-/// The bytes of an element before its member.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Prefix {
-    bytes: [u8; 16],
-    size: usize,
-}
+    /// Iterates over the fields that have not expired.
+    pub(in crate::command::types) fn fields(self) -> impl Iterator<Item = Field<'a>> + Clone {
+        let stored = self.elements.range(0..self.stored());
+        let live = stored.filter(move |element| is_live(self.head, element));
+        live.map(move |element| Field::of(self.head, element))
+    }
 
-impl Deref for Prefix {
-    type Target = [u8];
+    /// Like [`Members::find`], but returns the whole field.
+    #[inline]
+    pub(super) fn stored_field(self, hash: u32, name: &[u8]) -> (usize, Option<Field<'a>>) {
+        let Position { rank, value } = self.find(hash, name);
+        let element = value.and_then(|_| self.elements.get(rank));
+        (rank, element.map(|element| Field::of(self.head, element)))
+    }
+
+    /// Returns the number of elements before the index, which includes expired fields.
+    #[inline]
+    pub(super) fn stored(self) -> usize {
+        if self.has_index() { self.elements.rank_of(&INDEX) } else { self.elements.len() }
+    }
+
+    /// Returns the number of fields that have expired, but are still stored.
+    pub(super) fn expired_len(self) -> usize {
+        match self.head.deadline {
+            None => 0,
+            Some(deadline) if self.has_index() => {
+                self.elements.rank_of(&index_entry(deadline.get(), 0)).saturating_sub(self.stored())
+            }
+            Some(_) => self.elements.iter().filter(|element| !is_live(self.head, element)).count(),
+        }
+    }
+
+    /// Returns the ranks of up to about `limit` fields that have expired, in ascending order.
+    pub(super) fn expired_ranks(self, limit: usize) -> Vec<usize> {
+        let is_expired = |(_, element): &(usize, &[u8])| !is_live(self.head, element);
+        if !self.has_index() {
+            let expired = self.elements.iter().enumerate().filter(is_expired);
+            return expired.map(|(rank, _)| rank).take(limit).collect();
+        }
+        let entries = self.elements.seek(&INDEX).map_while(split_index_entry);
+        let mut ranks = Vec::new();
+        for (_, hash) in entries.take_while(|(at, _)| has_expired(self.head, Some(*at))).take(limit)
+        {
+            let hash = hash.to_be_bytes();
+            let rest = self.elements.seek(&hash);
+            let same = (rest.rank()..).zip(rest).take_while(|(_, element)| has_hash(element, hash));
+            ranks.extend(same.filter(is_expired).map(|(rank, _)| rank));
+        }
+        ranks.sort_unstable();
+        ranks.dedup();
+        ranks
+    }
+
+    /// Returns the ranks of the members that have not expired, or `None` if these are simply the first ranks.
+    pub(super) fn live_ranks(self) -> Option<Vec<usize>> {
+        (self.expired_len() > 0).then(|| {
+            let stored = self.elements.range(0..self.stored()).enumerate();
+            let live = stored.filter(|(_, element)| is_live(self.head, element));
+            live.map(|(rank, _)| rank).collect()
+        })
+    }
+
+    /// Returns the earliest expiry time of the fields that have not expired.
+    pub(super) fn next_expiry(self) -> Option<u64> {
+        if !self.has_index() {
+            return self.fields().filter_map(|field| field.expires_at_ms).min();
+        }
+        let first = self.elements.seek(&index_entry(self.head.deadline?.get(), 0)).next()?;
+        split_index_entry(first).map(|(at_ms, _)| at_ms)
+    }
 
     #[inline(always)]
-    fn deref(&self) -> &[u8] {
-        &self.bytes[..self.size]
+    const fn has_index(self) -> bool {
+        self.head.seed.is_some() && self.head.deadline.is_some()
     }
 }
 
+/// Whether an element in the large layout is a member with this hash.
 #[inline(always)]
-pub(super) fn prefix(head: CollectionHeader, hash: u32, member: &[u8]) -> Prefix {
-    let (mut bytes, mut size) = ([0; 16], head.seed.map_or(0, |_| HASH_SIZE));
-    bytes[..HASH_SIZE].copy_from_slice(&hash.to_be_bytes());
-    if head.kind == Kind::Hash {
-        write_varint(member.len() as u64, |byte| (bytes[size], size) = (byte, size + 1));
-    }
-    Prefix { bytes, size }
-}
-
-#[inline(always)]
-pub(super) fn split(head: CollectionHeader, element: &[u8]) -> Pair<'_> {
-    let rest = element.get(head.seed.map_or(0, |_| HASH_SIZE)..).unwrap_or_default();
-    if head.kind != Kind::Hash {
-        return (rest, &[]);
-    }
-    split_varint(rest)
-        .and_then(|(size, rest)| rest.split_at_checked(size as usize))
-        .unwrap_or_default()
-}
-
-/// Compares two members that have the same hash, in the order of their encoded elements.
-#[inline]
-pub(super) fn order(kind: Kind, member: &[u8], other: &[u8]) -> Ordering {
-    if kind == Kind::Hash && member.len() != other.len() {
-        prefix(CollectionHeader::plain(kind), 0, member).cmp(&prefix(
-            CollectionHeader::plain(kind),
-            0,
-            other,
-        ))
-    } else {
-        member.cmp(other)
-    }
+fn has_hash(element: &[u8], hash: [u8; HASH_SIZE]) -> bool {
+    element.first_chunk() == Some(&hash) && (hash != [0xff; HASH_SIZE] || !is_index(element))
 }

@@ -1,6 +1,9 @@
 //! The reads that sets and hashes have in common: their size, all or random members, and cursors.
 
-use super::layout::{Members, Pair, split};
+use super::{
+    element::{Pair, is_index, is_live, split},
+    layout::Members,
+};
 use crate::{
     command::types::{
         hashed::{RandomRanks, Scan},
@@ -38,15 +41,22 @@ pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool
     };
     if size > whole_size_max {
         begin(reply);
-        return tx.answer_in_slices((key, (0..len, false)), reply, |current, slice| {
+        // The reply must end with a member that has not expired.
+        let mut stored = current.elements.range(0..current.stored());
+        let end = stored.rposition(|element| is_live(current.head, element)).map_or(0, |at| at + 1);
+        return tx.answer_in_slices((key, (0..end, false)), reply, |current, slice| {
             slice.each(|element, reply| {
-                show::<MEMBERS, VALUES>(split(current.head, element), reply)
+                if is_live(current.head, element) {
+                    show::<MEMBERS, VALUES>(split(current.head, element), reply);
+                }
             });
         });
     }
-    room.check(size, current.pairs().map(|pair| reply_size(pair, MEMBERS, VALUES)))?;
+    let live = current.elements.iter().filter(|element| is_live(current.head, element));
+    let pairs = live.map(|element| split(current.head, element));
+    room.check(size, pairs.clone().map(|pair| reply_size(pair, MEMBERS, VALUES)))?;
     begin(reply);
-    current.pairs().for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
+    pairs.for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
     Ok(())
 }
 
@@ -71,7 +81,7 @@ pub(in crate::command::types) fn random_one<'a>(
         reply.null();
         return Ok(());
     };
-    reply.bulk(current.at(current.rank_by(bits)).0);
+    reply.bulk(by_live_rank(current)(current.rank_by(bits)).0);
     Ok(())
 }
 
@@ -85,8 +95,9 @@ pub(in crate::command::types) fn random<'a>(
     let len = Members::of(tx.read_collection(key, kind)?, kind).len();
     let ranks = RandomRanks::draw(tx.rng, len, count);
     let (current, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
+    let at = by_live_rank(current);
     ranks.check(tx.reply_room(), current.elements.size(), |rank| {
-        reply_size(current.at(rank), true, with_values)
+        reply_size(at(rank), true, with_values)
     })?;
     let wanted = ranks.len();
     reply.array(if with_values && !is_nested { 2 * wanted } else { wanted });
@@ -94,9 +105,16 @@ pub(in crate::command::types) fn random<'a>(
         if with_values && is_nested {
             reply.array(2);
         }
-        write(current.at(rank), with_values, reply);
+        write(at(rank), with_values, reply);
     }
     Ok(())
+}
+
+/// Returns a function that finds a member by its rank among those that have not expired.
+#[inline]
+fn by_live_rank<'a>(current: Members<'a>) -> impl Fn(usize) -> Pair<'a> {
+    let live = current.live_ranks();
+    move |rank| current.at(live.as_ref().and_then(|live| live.get(rank)).map_or(rank, |at| *at))
 }
 
 /// SSCAN and HSCAN. A collection in the small layout is returned as one page, regardless of the cursor.
@@ -108,16 +126,20 @@ pub(in crate::command::types) fn scan<'a>(
     let (mut scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
     let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
     let current = Members::of(tx.read_collection(key, kind)?, kind);
-    if current.len() > 0 {
-        scan = scan.with_options(args)?;
+    if !current.elements.is_empty() {
+        scan = scan.with_options(args, kind)?;
     }
     let (page, cursor) = match current.head.seed {
-        Some(_) => scan.page(current.elements.seek(&scan.start()), 0),
+        Some(_) => {
+            let rest = current.elements.seek(&scan.start());
+            scan.page(rest.take_while(|element| !is_index(element)), 0)
+        }
         None => (current.elements.iter().collect(), 0),
     };
     let (seen, size) = (page.len(), page.iter().map(|element| element.len()).sum());
-    let (page, with_values) =
-        (page.into_iter().map(|element| split(current.head, element)), kind == Kind::Hash);
+    let page = page.into_iter().filter(|element| is_live(current.head, element));
+    let page = page.map(|element| split(current.head, element));
+    let with_values = kind == Kind::Hash && scan.has_values;
     let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, &mut limit)));
     if !limit.has_passed() {
         room.take_all(page.iter().map(|pair| reply_size(*pair, true, with_values)))?;

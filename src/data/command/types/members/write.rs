@@ -1,11 +1,15 @@
-//! Adds and removes members, with one edit per command.
+//! Adds and removes members, with one edit per command. A hash with expiring fields is changed by an [`Update`].
 //!
 //! All ranks are looked up in the collection as it was before the command. So the command's members are first sorted
 //! into the order in which they will be stored, and each rank is shifted by the number of members inserted before it.
 
 use smallvec::SmallVec;
 
-use super::layout::{Members, Pair, Position, hash_in, order, prefix};
+use super::{
+    element::{Field, Pair, hash_in, order, prefix},
+    layout::{Members, Position, SMALL_LEN_MAX, SMALL_SIZE_MAX},
+    update::{Update, Verdict},
+};
 use crate::{
     command::{error::CommandError, types::words::Checked},
     store::{
@@ -17,10 +21,7 @@ use crate::{
 };
 use base::proto::{Args, integer};
 
-/// The limits of the small layout, which are Redis' defaults: the size of a member or value in bytes; the number of
-/// fields of a hash, or of members of a set of integers; and the number of members of any other set.
-const SMALL_SIZE_MAX: usize = 64;
-const SMALL_LEN_MAX: usize = 512;
+/// The limit of the small layout for a set that has other members than integers, which is Redis' default.
 const MIXED_SET_LEN_MAX: usize = 128;
 
 /// A member that is to be written.
@@ -50,7 +51,10 @@ pub(in crate::command::types) fn put<'a, 'p>(
         return Err(CommandError::ValueSize { size: longest, limit: tx.limits.value_size_max });
     }
     let current = Members::of(tx.collection(key, kind)?, kind);
-    let (head, len, edit) = (current.head, current.len(), &mut Edit::new());
+    if kind == Kind::Hash && current.head.deadline.is_some() {
+        return Ok(put_among_expiring(tx, key, &Vec::from_iter(pairs)));
+    }
+    let (head, len, edit) = (current.head, current.elements.len(), &mut Edit::new());
     if head.seed.is_none() && (longest > SMALL_SIZE_MAX || pairs.len() > SMALL_LEN_MAX) {
         return Ok(rewrite(tx, (key, kind), pairs));
     }
@@ -73,6 +77,19 @@ pub(in crate::command::types) fn put<'a, 'p>(
     }
     tx.edit(key, head, edit);
     Ok(added)
+}
+
+/// [`put`] for a hash with expiring fields. The fields that are set lose their expiry times.
+#[inline(never)]
+fn put_among_expiring(tx: &mut Tx<'_>, key: Key<'_>, pairs: &[Pair<'_>]) -> usize {
+    let (seed, mut added) = (tx.rng.bits(), 0);
+    let (current, names) = (Members::of(tx.peek(key), Kind::Hash), pairs.iter().map(|pair| pair.0));
+    let update = Update::new(current, seed, names, |at, old| {
+        added += usize::from(old.is_none());
+        Verdict::Set(Field { name: pairs[at].0, value: pairs[at].1, expires_at_ms: None })
+    });
+    update.apply(tx, key);
+    added
 }
 
 /// Adds the edit step for one member. `added` is the number of members that the edit has inserted so far. Returns
@@ -142,6 +159,15 @@ pub(in crate::command::types) fn remove<'a>(
     members: Args<'_>,
 ) -> Checked<'a, usize> {
     let current = Members::of(tx.collection(key, kind)?, kind);
+    if kind == Kind::Hash && current.head.deadline.is_some() {
+        let mut removed = 0;
+        let update = Update::new(current, 0, members.iter(), |_, old| {
+            removed += usize::from(old.is_some());
+            old.map_or(Verdict::Keep, |_| Verdict::Remove)
+        });
+        update.apply(tx, key);
+        return Ok(removed);
+    }
     let positions =
         members.iter().map(|member| current.find(hash_in(current.head, member), member));
     let mut ranks: SmallVec<[usize; 16]> =
@@ -185,7 +211,7 @@ fn laid_out<'p>(
     seed: u64,
     pairs: impl Iterator<Item = Pair<'p>>,
 ) -> (CollectionHeader, Entries<'p>) {
-    let large = CollectionHeader { kind, seed: Some(seed) };
+    let large = CollectionHeader { seed: Some(seed), ..CollectionHeader::plain(kind) };
     let mut all = Entries::from_iter(entries(large, pairs));
     arrange(large, &mut all);
     let is_short = |entry: &Entry<'_>| entry.member.len().max(entry.value.len()) <= SMALL_SIZE_MAX;

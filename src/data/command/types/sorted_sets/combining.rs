@@ -50,8 +50,10 @@ pub(super) enum Output {
     Store,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aggregate {
+    /// Like `Sum`, but every member has the score 1.
+    Count,
     Max,
     Min,
     Sum,
@@ -82,6 +84,8 @@ struct Input<'t> {
     /// Whether this source has the same key as the first one.
     is_first: bool,
     weight: f64,
+    /// Whether every member counts as having the score 1.
+    ignores_scores: bool,
 }
 
 pub(super) fn combine<'a>(
@@ -185,6 +189,7 @@ impl<'a> Request<'a> {
             collection: tx.peek(source.key),
             is_first: source.key.bytes == self.sources[0].key.bytes,
             weight: source.weight,
+            ignores_scores: self.aggregate == Aggregate::Count,
         };
         self.sources.iter().map(input).collect()
     }
@@ -215,23 +220,29 @@ impl<'t> Input<'t> {
         plain.chain(sorted.range(0..sorted.len()))
     }
 
+    /// Returns a score with the weight applied, which may be NaN.
+    fn weighted(self, score: f64) -> f64 {
+        if self.ignores_scores { self.weight } else { score * self.weight }
+    }
+
     /// Iterates over the members with their weighted scores.
     fn members(self) -> impl Iterator<Item = Scored<'t>> {
-        self.unweighted().map(move |(member, score)| (member, zero_if_nan(score * self.weight)))
+        self.unweighted().map(move |(member, score)| (member, zero_if_nan(self.weighted(score))))
     }
 
     /// Returns the weighted score of `member`, which may be NaN.
     fn score(self, member: &[u8]) -> Option<f64> {
         match self.split() {
             (Some(plain), _) => sets::contains(plain, member).then_some(self.weight),
-            (None, sorted) => sorted.score(member).map(|score| score * self.weight),
+            (None, sorted) => sorted.score(member).map(|score| self.weighted(score)),
         }
     }
 }
 
 impl Aggregate {
     fn named(word: &[u8]) -> Option<Self> {
-        let all = [("max", Self::Max), ("min", Self::Min), ("sum", Self::Sum)];
+        let all =
+            [("count", Self::Count), ("max", Self::Max), ("min", Self::Min), ("sum", Self::Sum)];
         all.into_iter().find(|(name, _)| is(word, name)).map(|(_, aggregate)| aggregate)
     }
 
@@ -241,7 +252,7 @@ impl Aggregate {
             Self::Max if next > so_far => next,
             Self::Min if next < so_far => next,
             Self::Max | Self::Min => so_far,
-            Self::Sum => zero_if_nan(so_far + next),
+            Self::Count | Self::Sum => zero_if_nan(so_far + next),
         }
     }
 }
@@ -295,10 +306,10 @@ fn intersect<'t>(
             limit
                 .allows(if input.is_first { 1 } else { MEMBER_STEPS + member.len() })
                 .then_some(())?;
-            let score = if input.is_first { own * input.weight } else { input.score(member)? };
+            let score = if input.is_first { input.weighted(own) } else { input.score(member)? };
             Some(aggregate.of(so_far, score))
         };
-        Some((member, inputs[1..].iter().try_fold(zero_if_nan(own * inputs[0].weight), next)?))
+        Some((member, inputs[1..].iter().try_fold(zero_if_nan(inputs[0].weighted(own)), next)?))
     })
 }
 

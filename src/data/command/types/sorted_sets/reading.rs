@@ -4,6 +4,7 @@ use super::{
     score,
     view::{INDEX, SortedSet},
 };
+use crate::store::strong::Kind;
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -100,7 +101,7 @@ pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let (scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
     let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
     let set = SortedSet::read(tx, key)?;
-    let scan = if set.is_empty() { scan } else { scan.with_options(args)? };
+    let scan = if set.is_empty() { scan } else { scan.with_options(args, Kind::SortedSet)? };
     let (ranks, cursor) = if set.seed.is_some() {
         let (entries, cursor) =
             scan.page(set.all.range(set.rank_of_parts([&[INDEX], &scan.start()])..usize::MAX), 1);

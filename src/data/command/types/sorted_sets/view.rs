@@ -66,7 +66,7 @@ impl<'a> SortedSet<'a> {
     }
 
     pub(super) const fn head(self) -> CollectionHeader {
-        CollectionHeader { kind: Kind::SortedSet, seed: self.seed }
+        CollectionHeader { seed: self.seed, ..CollectionHeader::plain(Kind::SortedSet) }
     }
 
     #[inline]

@@ -12,10 +12,11 @@ use crate::store::{
     sequence::Steps,
     strong::{
         change::{Change, StrongDb},
-        collection::{CollectionHeader, stored_size, tree_of},
+        collection::{CollectionHeader, has_deadline, stored_size, tree_of},
         database::{Database, EXPIRED_COST, Found},
         deletions::Deletions,
         large::LargeChange,
+        libraries::{Libraries, Library},
         patch::Patch,
         quiet::QuietEdits,
         snapshot::{Snapshot, SnapshotId},
@@ -75,6 +76,9 @@ impl Tables {
             (Change::Copy { db, version, from, .. }, Some(key)) => {
                 self.apply_copy((db, key), version, from)
             }
+            (Change::Deadline { db, version, base, at_ms, .. }, Some(key)) => {
+                self.apply_deadline((db, key), (base, version), at_ms)
+            }
             (Change::Expire { db, version, at_ms, .. }, Some(key)) => {
                 self.splice(db, key, version, (0, &[]), |_| at_ms);
             }
@@ -84,6 +88,9 @@ impl Tables {
             (Change::Flush { db, version }, _) => self.flush(db, version),
             (Change::Swap { db, version, other }, _) => self.swap([db, other], version),
             (Change::ShardState { version, bytes }, _) => self.set_shard_state(version, bytes),
+            (Change::Library { version, stamp, name, bytes }, _) => {
+                self.set_library((stamp, version), name, bytes)
+            }
             (Change::Note(_), _) | (_, None) => {}
         }
     }
@@ -103,7 +110,10 @@ impl Tables {
         found: Option<Found>,
         record: &Record<'_>,
     ) -> &[u8] {
-        self.has_had_collections |= record.is_collection;
+        if record.is_collection {
+            self.has_had_collections = true;
+            self.has_had_deadlines |= has_deadline(record);
+        }
         self.save(db, key, found, record.encoded_size());
         self.count_in(record.version, stored_size(record));
         self.databases[self.bindings[db.index()].slab_key].put(
@@ -122,8 +132,9 @@ impl Tables {
         database.put_large(key, found, record, (self.slots, self.seed));
     }
 
-    /// Finds up to about `most` expired keys in the slots that this shard serves. The caller must delete them. Returns
-    /// whether the search has covered all keys that may have expired.
+    /// Finds up to about `most` keys that have expired or have reached their deadline, in the slots that this shard
+    /// serves. The caller must look them up at the leader, which expires them or their fields. Returns whether the
+    /// search has covered all keys that may be due.
     pub fn find_expired(
         &mut self,
         wall_ms: u64,
@@ -136,7 +147,7 @@ impl Tables {
         };
         StrongDb::all().all(|db| {
             let database = &mut self.databases[self.bindings[db.index()].slab_key];
-            database.counts.expiring == 0
+            !database.counts.has_expiring()
                 || database
                     .sweep(wall_ms, (&mut budget, is_served), |key| found.push((db, key.to_vec())))
         })
@@ -155,11 +166,17 @@ impl Tables {
         (self.deletions, self.keeps_undo, self.shard_state) =
             (Deletions::after(version), keeps_undo, None);
         self.quiet_edits = QuietEdits::default();
+        self.libraries = Libraries::default();
+        self.libraries.changed = version;
     }
 
     #[must_use]
     pub const fn has_garbage(&self) -> bool {
         !self.garbage.is_empty()
+    }
+
+    pub(crate) fn garbage_count(&self) -> usize {
+        self.garbage.count()
     }
 
     /// Frees some of the memory of flushed databases.
@@ -327,6 +344,16 @@ impl Tables {
         (self.version, self.has_had_shard_state) = (self.version.max(version), true);
     }
 
+    #[cold]
+    fn set_library(&mut self, (stamp, version): (Version, Version), name: &[u8], bytes: &[u8]) {
+        let old = self.libraries.replace(name, Library::decode(bytes).map(Arc::new));
+        if self.keeps_undo {
+            self.undo.keep_library(name, (old, (self.libraries.stamp, self.libraries.changed)));
+        }
+        (self.libraries.stamp, self.libraries.changed) = (stamp, version);
+        (self.version, self.has_had_libraries) = (self.version.max(version), true);
+    }
+
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
         let old @ [(first, a), (second, b)] = both.map(|db| (db, self.bindings[db.index()]));
         self.bindings[first.index()] =
@@ -397,6 +424,10 @@ impl Tables {
                     let key = self.key(record.record().key);
                     self.put_large(db, key, self.find(db, key), &record);
                 }
+                UndoEntry::RestoreLibrary(name, (old, versions)) => {
+                    self.libraries.replace(&name, old);
+                    (self.libraries.stamp, self.libraries.changed) = versions;
+                }
                 UndoEntry::RestoreShardState(old) => self.shard_state = old,
                 UndoEntry::Remove(db, key) => self.remove(db, self.key(&key)),
                 UndoEntry::Restore(db, bytes) => {
@@ -432,6 +463,7 @@ impl Tables {
             self.version,
             slab_keys,
             self.shard_state.clone(),
+            &self.libraries,
         )))
     }
 
@@ -443,6 +475,11 @@ impl Tables {
         slots: Slots,
     ) -> Option<Arc<ShardState>> {
         self.snapshots[snapshot.0].narrow(slots).map(|(_, shard_state)| shard_state)
+    }
+
+    /// Makes a snapshot that has not been read yet leave out the libraries.
+    pub fn omit_libraries(&mut self, snapshot: SnapshotId) {
+        self.snapshots[snapshot.0].omit_libraries();
     }
 
     /// Makes a snapshot set aside the changes that are [large](Change::is_large) for `value_size_max` instead of

@@ -1,5 +1,7 @@
 //! Changes to collections. A small collection is rewritten in its record, and a tree is edited in place.
 
+use std::num::NonZeroU64;
+
 use smallvec::SmallVec;
 
 use super::Tables;
@@ -8,7 +10,7 @@ use crate::store::{
     sequence::{INVERTED_MAX, Pack, Sequence, Step, Steps, Tree},
     strong::{
         change::{Base, StrongDb},
-        collection::{CollectionHeader, PACKED_SIZE_MAX, Storage, tree_of},
+        collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage, tree_of},
         database::Found,
     },
 };
@@ -190,25 +192,52 @@ impl Tables {
         &mut self,
         to: (StrongDb, Key<'_>),
         version: Version,
-        (db, key, base): (StrongDb, &[u8], Base),
+        from: (StrongDb, &[u8], Base),
     ) {
-        let current = self.get(db, key).filter(|current| Base::of(current.version) == base);
-        let Some((current, (head, form))) =
-            current.and_then(|current| Some((current, CollectionHeader::of(&current)?)))
-        else {
-            return self.skip(version);
+        if self.store_again(from, (to, version), Some).is_none() {
+            self.skip(version);
+        }
+    }
+
+    /// Applies a `Change::Deadline`.
+    #[cold]
+    pub(super) fn apply_deadline(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        (base, version): (Base, Version),
+        deadline: Option<NonZeroU64>,
+    ) {
+        let new_head = |head: CollectionHeader| {
+            (head.kind == Kind::Hash).then_some(CollectionHeader { deadline, ..head })
         };
-        let stamp = (version, current.expires_at_ms);
-        match form {
+        if self.store_again((db, key.bytes, base), ((db, key), version), new_head).is_none() {
+            self.skip(version);
+        }
+    }
+
+    /// Stores the elements and the expiry time of a collection under the key `to`, with the header that `new_head`
+    /// makes of the present one. A tree is shared, not copied. Returns `None` if the source is not at `base`.
+    fn store_again(
+        &mut self,
+        (db, key, base): (StrongDb, &[u8], Base),
+        (to, version): ((StrongDb, Key<'_>), Version),
+        new_head: impl FnOnce(CollectionHeader) -> Option<CollectionHeader>,
+    ) -> Option<()> {
+        let current = self.get(db, key).filter(|current| Base::of(current.version) == base)?;
+        let (head, storage) = CollectionHeader::of(&current)?;
+        let (head, stamp) = (new_head(head)?, (version, current.expires_at_ms));
+        match storage {
             Storage::Tree { number, .. } => {
                 self.put_tree(to, head, stamp, self.database(db).trees[number].clone())
             }
-            // The source has shrunk and was then loaded from a snapshot, so it is packed on this node.
+            // Even the source of a copy may be packed, if it has shrunk and this node has loaded it from a snapshot.
             Storage::Packed(_) => {
-                let value = current.value.unwrap_or_default().to_vec();
-                self.put(to.0, to.1, &record(to.1, stamp, &value));
+                let value = &mut Packed::new();
+                head.value(storage, value);
+                self.put(to.0, to.1, &record(to.1, stamp, value));
             }
         }
+        Some(())
     }
 
     pub(super) fn put_tree(

@@ -12,6 +12,7 @@ use super::{
     database::{Counts, Database, Found},
     deletions::Deletions,
     large::PendingLargeChanges,
+    libraries::Libraries,
     quiet::QuietEdits,
     snapshot::Snapshot,
     undo::{Binding, Undo},
@@ -58,10 +59,13 @@ pub struct Tables {
     /// Number of changes that were skipped because they did not match their collection.
     skipped: u64,
     has_had_collections: bool,
+    has_had_deadlines: bool,
     has_had_large_values: bool,
     /// The shard state. `None` until a shard is added to the cluster.
     shard_state: Option<VersionedShardState>,
     has_had_shard_state: bool,
+    libraries: Libraries,
+    has_had_libraries: bool,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     seed: u64,
@@ -109,9 +113,12 @@ impl Tables {
             scratch: Tree::default(),
             skipped: 0,
             has_had_collections: false,
+            has_had_deadlines: false,
             has_had_large_values: false,
             shard_state: None,
             has_had_shard_state: false,
+            libraries: Libraries::default(),
+            has_had_libraries: false,
             slots,
             seed,
         }
@@ -182,6 +189,23 @@ impl Tables {
     #[must_use]
     pub const fn has_had_collections(&self) -> bool {
         self.has_had_collections
+    }
+
+    #[must_use]
+    pub const fn libraries(&self) -> &Libraries {
+        &self.libraries
+    }
+
+    /// Whether a library has been stored or deleted since these tables were created.
+    #[must_use]
+    pub const fn has_had_libraries(&self) -> bool {
+        self.has_had_libraries
+    }
+
+    /// Whether any hash has had an expiring field since these tables were created.
+    #[must_use]
+    pub const fn has_had_deadlines(&self) -> bool {
+        self.has_had_deadlines
     }
 
     /// Returns the shard state: what this shard knows about shards.
@@ -322,10 +346,10 @@ impl Tables {
         self.keys_and_bytes
     }
 
-    /// Whether any key has an expiry time.
+    /// Whether any key or field has an expiry time.
     #[must_use]
     pub fn has_expiring(&self) -> bool {
-        self.bindings.iter().any(|binding| self.databases[binding.slab_key].counts.expiring > 0)
+        self.bindings.iter().any(|binding| self.databases[binding.slab_key].counts.has_expiring())
     }
 
     /// Returns the number of bytes that undo and snapshots hold.
@@ -374,6 +398,8 @@ impl Tables {
         StrongDb::all()
             .flat_map(of)
             .chain(shard_state)
+            .chain(self.libraries.iter().map(|library| xxh3_128(&library.encode())))
+            .chain([self.libraries.stamp.to_bits()])
             .fold(self.version.to_bits(), u128::wrapping_add)
     }
 
