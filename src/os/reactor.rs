@@ -100,6 +100,8 @@ pub struct Reactor {
     measure_at: Instant,
     /// See [`memory::limits`].
     memory: (Option<u64>, Option<u64>),
+    /// See [`Measured::startup_bytes`].
+    startup_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +135,7 @@ impl Reactor {
         let limits = config.limits;
         let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));
         access.prepare(&mut node, clock::password_seed()?);
+        let (startup_bytes, _) = memory::resident_bytes();
         let early_clients = EarlyClients {
             poll: &mut poll,
             sockets: &mut sockets,
@@ -177,6 +180,7 @@ impl Reactor {
             phase: Phase::Serving,
             measure_at: now.mono,
             memory: memory::limits(),
+            startup_bytes,
         })
     }
 
@@ -299,6 +303,9 @@ impl Reactor {
             let outcome = service.configuration.rewrite(self.node.settings());
             self.node.handle_rewritten(&outcome);
         }
+        if let Some(listeners) = &mut self.listeners {
+            listeners.set_tcp_keepalive(self.node.settings().tcp_keepalive_seconds);
+        }
         finish_turn(&mut self.node, now, &mut self.sockets, &mut self.disk);
         self.sockets.reap();
         self.end_turn(now);
@@ -336,6 +343,7 @@ impl Reactor {
             let mut measured = Measured {
                 resident_bytes,
                 peak_bytes,
+                startup_bytes: self.startup_bytes,
                 system_bytes,
                 allowed_bytes,
                 processor_us: memory::processor_us(),
@@ -391,13 +399,13 @@ impl Reactor {
             return;
         }
         for _ in 0..ACCEPTS_MAX {
-            let Some(stream) = listeners.accept(now.mono) else { return };
+            let Some(accepted) = listeners.accept(now.mono) else { return };
             let open = self.sockets.len() + self.keepalive.connections();
             if open >= self.links_max && !self.sockets.close_oldest_lingering() {
-                refuse(&stream);
+                refuse(&accepted.stream);
                 continue;
             }
-            match self.sockets.open(stream) {
+            match self.sockets.open(accepted) {
                 Ok((link, addresses)) => {
                     self.node.handle_open(now, link, Origin::Accepted(addresses));
                 }

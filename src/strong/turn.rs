@@ -10,7 +10,7 @@ use data::{
     lua,
     messages::Events,
     store::strong::Tables,
-    tx::{Mode, Options, Outcome, Replies},
+    tx::{Mode, NodeInfo, Options, Outcome, Replies},
 };
 
 /// The budget of one turn, in requests and in bytes of replies and changes: a few milliseconds of work.
@@ -27,19 +27,23 @@ pub struct Turn<'a> {
     pub is_reluctant: bool,
     /// Whether a member, or a node of another shard, runs protocol 18.
     pub is_mixed: bool,
+    /// Whether CLIENT PAUSE is in effect, so that nothing expires in the background.
+    pub is_paused: bool,
     pub limits: RequestLimits,
     /// The clock that enforces the time limit of scripts and transactions.
     pub clock: Option<Clock>,
     /// The enabled keyspace notifications.
     pub events: Events,
+    /// What a script reads with INFO, if this node leads.
+    pub info: Option<&'a dyn NodeInfo>,
 }
 
 impl Turn<'_> {
     /// Returns the options that all requests of this turn have in common.
     #[inline]
     pub(crate) const fn options<'o>(&self, mode: Mode) -> Options<'o> {
-        let Self { limits, clock, events, .. } = *self;
-        Options { limits, clock, events, ..Options::new(mode, self.now.wall_ms) }
+        let Self { limits, clock, events, is_mixed, .. } = *self;
+        Options { limits, clock, events, is_mixed, ..Options::new(mode, self.now.wall_ms) }
     }
 }
 

@@ -180,3 +180,21 @@ fn a_target_that_lacks_writes_never_leads_and_holds_up_writes_only_briefly() {
     three.cluster.advance(Millis(10_000));
     assert_eq!(leader(&three), Some(0));
 }
+
+#[test]
+fn all_members_keep_one_replication_id_through_a_failover() {
+    let mut three = Three::new();
+    let id = |three: &mut Three, node| {
+        let info = three.ask(node, "INFO replication");
+        let id = info.split(' ').find_map(|field| field.strip_prefix("master_replid:"));
+        id.expect("INFO has it").to_owned()
+    };
+    let first = id(&mut three, 0);
+    assert!(first.len() == 40 && first.bytes().all(|digit| digit.is_ascii_hexdigit()), "{first}");
+    assert_ne!(first, "0".repeat(40));
+    three.restart(0);
+    three.cluster.advance(Millis(5000));
+    for node in 0..3 {
+        assert_eq!(id(&mut three, node), first);
+    }
+}

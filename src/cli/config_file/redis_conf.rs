@@ -37,16 +37,16 @@ const OTHERS: [(&str, &str); 5] = [
         NOT_NEEDED,
         "activedefrag activerehashing always-show-logo cluster-port disable-thp dynamic-hz \
          io-threads io-threads-do-reads jemalloc-bg-thread locale-collate oom-score-adj \
-         oom-score-adj-values proc-title-template set-proc-title tcp-backlog tcp-keepalive",
+         oom-score-adj-values proc-title-template set-proc-title tcp-backlog",
     ),
     ("has no equivalent: deny commands with ACL SETUSER", "rename-command"),
     (
         NO_EQUIVALENT,
         "acl-pubsub-default enable-debug-command enable-module-command enable-protected-configs \
-         include latency-tracking loadmodule syslog-enabled syslog-facility syslog-ident timeout \
+         include latency-tracking loadmodule syslog-enabled syslog-facility syslog-ident \
          tls-ca-cert-dir tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file \
          tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-protocols \
-         tls-session-caching unixsocketperm",
+         tls-session-caching",
     ),
 ];
 

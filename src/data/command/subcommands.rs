@@ -3,7 +3,11 @@
 use super::{
     op::{Action, Refusal},
     run::{self, keys::read},
-    spec::{Access, Group, Keys, Run::Function, Spec, specs},
+    spec::{
+        Access, Group, Keys,
+        Run::{self, Function},
+        Spec, specs,
+    },
 };
 
 /// The subcommands, sorted by command.
@@ -55,6 +59,8 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CLIENT NO-EVICT ON|OFF" "Do nothing: clients are never evicted";
     "client|no-touch" 3 Connection [] "noscript loading stale" "connection"
         "CLIENT NO-TOUCH ON|OFF" "Do nothing: access times are not recorded";
+    "client|pause" -3 Connection [] "admin noscript loading stale" "connection"
+        "CLIENT PAUSE ms [WRITE|ALL]" "Hold the writes or all requests of clients, at all members of this shard";
     "client|reply" 3 Connection [] "noscript loading stale" "connection"
         "CLIENT REPLY ON|OFF|SKIP" "Turn replies on or off, or skip the next one";
     "client|setinfo" 4 Connection [] "noscript loading stale" "connection"
@@ -69,7 +75,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "client|unblock" -3 Connection [] "admin noscript loading stale" "connection"
         "CLIENT UNBLOCK id [TIMEOUT|ERROR]" "Unblock a client of this node that waits in a blocking command";
     "client|unpause" 2 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT UNPAUSE" "Do nothing: clients are never paused";
+        "CLIENT UNPAUSE" "End CLIENT PAUSE at all members of this shard";
     "cluster|countkeysinslot" 3 Server [] "stale" ""
         "CLUSTER COUNTKEYSINSLOT slot" "Count the keys of a slot in this node's copy";
     "cluster|failover" -2 Server [] "admin noscript stale" ""
@@ -136,19 +142,30 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "debug|sleep" 3 Server [] "admin noscript loading stale" ""
         "DEBUG SLEEP seconds" "Delay the reply to this client; no other client waits";
     "function|delete" 3 Data [] "write noscript" "scripting"
-        "FUNCTION DELETE name" "Return an error: there are no functions";
+        "FUNCTION DELETE name" "Delete a library and its functions"
+        => Run::Libraries;
+    "function|dump" 2 Data [] "noscript" "scripting"
+        "FUNCTION DUMP" "Return all libraries as a payload for FUNCTION RESTORE"
+        => Run::Libraries;
     "function|flush" -2 Data [] "write noscript" "scripting"
-        "FUNCTION FLUSH [ASYNC|SYNC]" "Do nothing: there are no functions";
+        "FUNCTION FLUSH [ASYNC|SYNC]" "Delete all libraries"
+        => Run::Libraries;
     "function|help" 2 Data [] "loading stale" "scripting"
         "FUNCTION HELP" "Print this help";
     "function|kill" 2 Data [] "noscript allow_busy" "scripting"
         "FUNCTION KILL" "Return an error: no function is running";
     "function|list" -2 Data [] "noscript" "scripting"
-        "FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]" "Return an empty list: there are no functions";
+        "FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]" "List the libraries and their functions"
+        => Run::Libraries;
     "function|load" -3 Data [] "write denyoom noscript" "scripting"
-        "FUNCTION LOAD [REPLACE] code" "Return an error: there are no functions";
+        "FUNCTION LOAD [REPLACE] code" "Store a library on all nodes and return its name"
+        => Run::Libraries;
+    "function|restore" -3 Data [] "write denyoom noscript" "scripting"
+        "FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]" "Store the libraries of a payload from FUNCTION DUMP"
+        => Run::Libraries;
     "function|stats" 2 Data [] "noscript allow_busy" "scripting"
-        "FUNCTION STATS" "Show that there are no functions";
+        "FUNCTION STATS" "Count the libraries and their functions"
+        => Run::Libraries;
     "latency|doctor" 2 Server [] "admin noscript loading stale" ""
         "LATENCY DOCTOR" "Explain what was slow";
     "latency|help" 2 Server [] "loading stale" ""

@@ -1,12 +1,12 @@
-//! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/develop/scripts.md`).
+//! Runs scripts and functions in Lua 5.1, sandboxed as in Redis (`docs/develop/scripts.md`).
 //!
 //! [`Engine::run`] takes a script with its keys and arguments, and an executor for its commands. Leaders, versions and
 //! replication are left to the caller.
 //!
 //! The interpreter is thread-local, because a node can be cloned and sent to another thread, and an interpreter can't.
 //! The interpreter is only a cache and does not affect results: everything that scripts share is read-only, and they
-//! can observe neither addresses nor the garbage collector. The one exception is the order in which `pairs` visits a
-//! table that has tables or functions as keys.
+//! can observe neither addresses nor the garbage collector. The exceptions are the order in which `pairs` visits a
+//! table that has tables or functions as keys, and what a library of functions keeps in its local variables.
 
 use std::hash::{Hash, Hasher};
 
@@ -14,6 +14,7 @@ use crate::{
     acl::{Denial, User},
     command::{Spec, op::Answer, script},
     crossings::Crossings,
+    store::strong::Library,
 };
 use base::{
     limits::{Limits, RequestLimits},
@@ -28,17 +29,21 @@ mod commands;
 mod interpreter;
 mod library;
 mod native;
+mod registration;
 mod reply;
 mod source;
 mod timed_out;
 
 use budget::Budget;
 
-pub use call::Call;
+pub use call::{Call, Code};
 use call_stats::CallStats;
 pub use call_stats::FailedCall;
 use commands::Session;
 pub use commands::{Commands, abort, charge};
+use interpreter::Kind;
+pub use registration::Header;
+pub use source::declares_no_writes;
 use timed_out::TimedOut;
 
 /// Maximum number of denials that are kept for ACL LOG in one turn.
@@ -108,7 +113,15 @@ impl Engine {
     /// If the script is not valid Lua, or is too large.
     pub fn compile(&mut self, text: &[u8]) -> Result<script::Hash, String> {
         self.budget.begin_request(RequestLimits::DEFAULT, Deadline::NEVER);
-        interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text, None)?.hash))
+        interpreter::with(Kind::Scripts, &mut self.budget, |lua| Ok(lua.compile(text, None)?.hash))
+    }
+
+    /// Runs the code of a library as part of the running request, and returns the library with its functions.
+    ///
+    /// # Errors
+    /// If the code is invalid or too large, fails, takes too long or registers no function.
+    pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<Library, String> {
+        interpreter::with(Kind::Functions, &mut self.budget, |lua| lua.inspect(code))
     }
 
     /// Whether a script of the running request has reached the time limit.
@@ -117,7 +130,7 @@ impl Engine {
         self.budget.has_timed_out
     }
 
-    /// Runs a script with the permissions of `user`, or unrestricted if that is `None`.
+    /// Runs a script or a function with the permissions of `user`, or unrestricted if that is `None`.
     ///
     /// # Errors
     /// If the script fails. The caller must then discard the script's writes.
@@ -132,14 +145,13 @@ impl Engine {
             return Err(reply::error(timed_out::REFUSED.to_owned(), call.style));
         }
         let had_timed_out = self.budget.has_timed_out;
-        let result = interpreter::with(&mut self.budget, |lua| {
-            let compiled = lua.compile(call.text, call.hash.as_ref())?;
-            let call = compiled.flags.applied_to(*call)?;
-            lua.run(
-                &compiled,
-                &call,
-                &mut Session::new(&call, commands, user, (&mut self.denials, &mut self.call_stats)),
-            )
+        let kind = match call.code {
+            Code::Function(..) => Kind::Functions,
+            Code::Script(..) => Kind::Scripts,
+        };
+        let notes = (&mut self.denials, &mut self.call_stats);
+        let result = interpreter::with(kind, &mut self.budget, |lua| {
+            lua.run(call, move |call| Session::new(call, commands, user, notes))
         });
         if self.budget.has_timed_out && !had_timed_out {
             self.timed_out.insert(call, self.budget.next_deadline());

@@ -4,27 +4,25 @@
 use mlua::{Error, Function, Lua, Table, chunk::ChunkMode};
 
 use super::{budget, call::Call};
+use crate::store::strong::ScriptFlags;
 
 /// Maximum number of `and`, `or`, `elseif` and `break` words in a script. Each adds to a jump list in the compiler,
 /// which can't be interrupted and takes time quadratic in the length of such a list: about 20 seconds at this limit.
 const BRANCHES_MAX: usize = 131_072;
 
-/// What a first line such as `#!lua flags=no-writes` declares.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Flags {
-    declared: bool,
-    no_writes: bool,
-    allow_oom: bool,
-}
+/// The flags of a function, or those in a script's first line, such as `#!lua flags=no-writes`. `None` for a script
+/// without such a line.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Flags(pub(super) Option<ScriptFlags>);
 
 impl Flags {
     /// Parses the shebang line, if there is one. Returns the flags and the code after the line. The code keeps that
     /// line's newline, so that line numbers are right.
     pub(super) fn of(text: &[u8]) -> Result<(Self, &[u8]), String> {
-        let mut flags = Self { declared: text.starts_with(b"#!"), ..Self::default() };
-        if !flags.declared {
-            return Ok((flags, text));
+        if !text.starts_with(b"#!") {
+            return Ok((Self(None), text));
         }
+        let mut flags = ScriptFlags::default();
         let end = memchr::memchr(b'\n', text).ok_or("ERR Invalid script shebang")?;
         let line = String::from_utf8_lossy(&text[..end]);
         let mut words = line.split_ascii_whitespace();
@@ -35,30 +33,34 @@ impl Flags {
             let names = option.strip_prefix("flags=");
             let names = names.ok_or_else(|| format!("ERR Unknown lua shebang option: {option}"))?;
             for name in names.split_terminator(',') {
-                match name {
-                    "no-writes" => flags.no_writes = true,
-                    "allow-oom" => flags.allow_oom = true,
-                    "allow-cross-slot-keys" | "allow-stale" | "no-cluster" => {}
-                    _ => return Err(format!("ERR Unexpected flag in script shebang: {name}")),
-                }
+                let unexpected = || format!("ERR Unexpected flag in script shebang: {name}");
+                flags = flags.with(name.as_bytes()).ok_or_else(unexpected)?;
             }
         }
-        Ok((flags, &text[end..]))
+        Ok((Self(Some(flags)), &text[end..]))
     }
 
-    /// Applies the flags to a call. A script whose shebang line lacks `no-writes` is refused before it runs if it would
-    /// not be allowed to write.
+    /// Applies the flags to a call. Code whose flags lack `no-writes` is refused before it runs if it would not be
+    /// allowed to write.
     pub(super) fn applied_to(self, mut call: Call<'_>) -> Result<Call<'_>, &str> {
-        call.shortage = call.shortage.filter(|error| !(self.allow_oom && error.starts_with("OOM")));
-        if self.declared && !self.no_writes {
+        let Some(flags) = self.0 else { return Ok(call) };
+        let is_waived = |error: &str| flags.allows_oom() && error.starts_with("OOM");
+        call.shortage = call.shortage.filter(|error| !is_waived(error));
+        if !flags.is_read_only() {
             if call.read_only {
                 return Err("ERR Can not execute a script with write flag using *_ro command.");
             }
             call.shortage.map_or(Ok(()), Err)?;
         }
-        call.read_only |= self.no_writes;
+        call.read_only |= flags.is_read_only();
         Ok(call)
     }
+}
+
+/// Whether the shebang line of a script has the flag `no-writes`.
+#[must_use]
+pub fn declares_no_writes(text: &[u8]) -> bool {
+    Flags::of(text).is_ok_and(|(flags, _)| flags.0.is_some_and(ScriptFlags::is_read_only))
 }
 
 pub(super) fn check_size(text: &[u8]) -> Result<(), String> {

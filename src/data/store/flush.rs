@@ -42,6 +42,12 @@ impl Store {
         !self.garbage.is_empty() || self.strong.has_garbage()
     }
 
+    /// Returns the number of objects that are waiting to be freed. One object may hold many records.
+    #[must_use]
+    pub fn garbage_count(&self) -> usize {
+        self.garbage.count() + self.strong.garbage_count()
+    }
+
     /// Frees some dead records.
     pub fn free_garbage(&mut self) {
         self.garbage.free_some();

@@ -56,6 +56,12 @@ impl Garbage {
             && self.pruned.is_empty()
     }
 
+    /// Returns the number of tables, allocations and trees that are waiting.
+    pub(super) fn count(&self) -> usize {
+        let slabs = self.chunks.count() + self.large.count() + self.trees.count();
+        self.tables.len() + slabs + self.pruned.count()
+    }
+
     pub(super) fn free_some(&mut self) {
         self.tables.truncate(self.tables.len().saturating_sub(part_of(self.tables.len())));
         if self.tables.is_empty() {
@@ -80,8 +86,12 @@ impl<T> DeadSlabs<T> {
         }
     }
 
+    fn count(&self) -> usize {
+        self.0.iter().map(ExactSizeIterator::len).sum()
+    }
+
     fn free_some(&mut self, free: impl FnMut(T)) {
-        let count = part_of(self.0.iter().map(ExactSizeIterator::len).sum());
+        let count = part_of(self.count());
         self.0.iter_mut().flatten().take(count).map(|(_, item)| item).for_each(free);
         self.0.retain(|items| items.len() > 0);
     }
@@ -130,12 +140,13 @@ mod tests {
         assert!(!put(&mut store, 7, 20_000) && put(&mut store, 7, 20_001));
         let before = store.garbage.tables.len();
         assert!(before >= 59, "five slots keep something: {before}");
+        assert!(store.garbage_count() >= before);
         store.free_garbage();
         assert_eq!(before - store.garbage.tables.len(), FREED_MIN);
         while store.has_garbage() {
             store.free_garbage();
         }
-        assert_eq!(store.live(db), 6);
+        assert_eq!((store.live(db), store.garbage_count()), (6, 0));
         store.check();
     }
 

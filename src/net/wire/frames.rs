@@ -102,6 +102,10 @@ frames! {
         62 Relay { id: u64, key: &'a [u8] as Rest },
         /// Asks for the clients that have a name.
         80 ListClients { id: u64 },
+        /// CLIENT PAUSE, in protocol 19: the receiver is to hold its clients' writes, or `all` their requests.
+        93 Pause { id: u64, ms: u64, all: bool },
+        /// CLIENT UNPAUSE, in protocol 19.
+        94 Unpause { id: u64 },
     }
 
     /// The answers of the side that accepted the link.
@@ -137,6 +141,8 @@ frames! {
         68 Users { trust: u8, digest: u128 },
         /// Answers a `ListClients` with those clients' lines of CLIENT LIST.
         81 Clients { id: u64, lines: &'a [u8] as Rest },
+        /// Answers an `Unpause`, or a `Pause` once the sender's earlier writes are answered.
+        95 PauseConfirmed { id: u64 },
         /// Before a `Pong`, after a change: whether the sender can store writes, and a bitmap of the members to which
         /// it has no link.
         84 Health { condition: u8, unreached: u64 },

@@ -1,7 +1,10 @@
 //! Memory usage: MEMORY STATS, and MEMORY DOCTOR, which evaluates the same figures. Fields have Redis' names where they
 //! mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
-use crate::{Node, monitoring::lag::Behind};
+use crate::{
+    Node,
+    monitoring::{lag::Behind, lines::line},
+};
 use base::{proto::reply::ReplyWriter, record::Db};
 use data::store::{RECORD_COST, strong::StrongDb};
 
@@ -53,6 +56,28 @@ pub(super) fn memory_by_purpose(node: &Node) -> [(&'static str, u64); 8] {
         ("undo", undo),
         ("other", resident.unwrap_or(0).saturating_sub(known)),
     ]
+}
+
+/// Writes the fields of INFO that compare the memory of the process with what the node needs.
+pub(super) fn write_overhead(node: &Node, text: &mut String) {
+    let account = account(node);
+    line(text, format_args!("mem_clients_normal:{}", account.buffers));
+    line(text, format_args!("mem_aof_buffer:{}", account.log));
+    let measured = node.monitoring.stats.load.measured.unwrap_or_default();
+    let (Some(resident), Some(peak), Some(startup)) =
+        (measured.resident_bytes, measured.peak_bytes, measured.startup_bytes)
+    else {
+        return;
+    };
+    let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
+    let overhead = startup + account.overhead() + node.capacity.usage.size();
+    // Redis divides by what its allocator has handed out, which is not measured here.
+    let needed = account.dataset + overhead;
+    line(text, format_args!("used_memory_peak_perc:{:.2}%", 100.0 * ratio(resident, peak)));
+    line(text, format_args!("used_memory_overhead:{overhead}"));
+    line(text, format_args!("used_memory_startup:{startup}"));
+    line(text, format_args!("mem_fragmentation_ratio:{:.2}", ratio(resident, needed)));
+    line(text, format_args!("mem_fragmentation_bytes:{}", resident as i64 - needed as i64));
 }
 
 pub(crate) fn account(node: &Node) -> Account {

@@ -3,10 +3,10 @@
 //! Each module owns one kind of request, and is passed the [connections](crate::connections) when it has to reply.
 //! [`Clients`] owns them all, and has the logic that involves several of them.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
-    Access, Addresses, LinkId, Proof,
+    Access, Addresses, LinkId, Proof, UnixSocketOptions,
     accounts::{Accounts, admission::Admission, events, is_local, is_user},
     conn::{Connection, Ticket},
     connections::{
@@ -36,9 +36,11 @@ use log::Batch;
 pub(crate) mod background;
 
 pub(crate) mod client_lists;
+pub(crate) mod client_pause;
 
 pub(crate) mod fan_out;
 
+mod idle;
 mod locate;
 mod pause;
 mod revocation;
@@ -57,7 +59,7 @@ pub(crate) use locate::Holding;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientCounts {
     pub(crate) open: usize,
-    /// Number of clients that are blocked on a key or in WAIT.
+    /// Number of clients that are blocked on a key, in WAIT or by CLIENT PAUSE.
     pub(crate) blocked: usize,
     /// Bytes in the buffers of all clients.
     pub(crate) buffered: usize,
@@ -68,6 +70,7 @@ pub(crate) struct ClientCounts {
 pub(crate) struct Clients {
     pub(crate) table: Connections,
     pub(crate) accounts: Accounts,
+    pub(crate) unix_socket: Option<Arc<UnixSocketOptions>>,
 
     pub(crate) executor: RecordExecutor,
     pub(crate) fan_outs: fan_out::FanOuts,
@@ -82,6 +85,8 @@ pub(crate) struct Clients {
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
     pub(crate) pauses: pause::Pauses,
+    pub(crate) client_pause: client_pause::ClientPause,
+    pub(crate) idle_check: idle::IdleCheck,
     /// The clients that wait for CONFIG REWRITE.
     pub(crate) rewrites: Vec<Caller>,
     pub(crate) workspace: Workspace,
@@ -98,6 +103,7 @@ impl Clients {
                 limits,
                 access,
             ),
+            unix_socket: None,
 
             executor: RecordExecutor::default(),
             fan_outs: Default::default(),
@@ -111,6 +117,8 @@ impl Clients {
             sleeps: Default::default(),
             unblocks: Default::default(),
             pauses: Default::default(),
+            client_pause: Default::default(),
+            idle_check: Default::default(),
             rewrites: Vec::new(),
             workspace: Workspace::default(),
             reply_buffer: OutBuf::new(),
@@ -126,6 +134,7 @@ impl Clients {
         mut connection: Connection,
     ) {
         connection.set_login(self.accounts.users.before_login());
+        let login = self.accounts.login_facts(now, None);
         let client = Client {
             fresh: !connection.serves_only_pages(),
             connection,
@@ -134,7 +143,7 @@ impl Clients {
             is_sliced: false,
             counted: 0,
             wrote: Wrote::default(),
-            client_info: ClientInfo::new(addresses, now, self.accounts.login_facts(now, None)),
+            client_info: ClientInfo::new(addresses, self.unix_socket.as_ref(), now, login),
             asked: Asked::default(),
         };
         self.table.insert(link, client);
@@ -195,6 +204,7 @@ impl Clients {
         let state = |at| match at {
             _ if monitors.is_monitor(at) => list::State::Monitor,
             _ if strong.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
+            _ if self.client_pause.holds(at) => list::State::Blocked,
             _ => list::State::Usual,
         };
         list::lines((now, asker), &self.table, state, wanted)
@@ -220,6 +230,7 @@ impl Clients {
         self.background.forget(link, &mut self.fan_outs);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
+        self.client_pause.forget(link);
     }
 
     /// Reads the records of users and scripts that have changed.
@@ -261,7 +272,7 @@ impl Clients {
         let Self { table, waits, .. } = self;
         ClientCounts {
             open: table.count(),
-            blocked: waits.len() + strong.blocked_clients(),
+            blocked: waits.len() + strong.blocked_clients() + self.client_pause.held(),
             buffered: table.buffered(),
         }
     }
@@ -270,6 +281,20 @@ impl Clients {
     pub(crate) fn close_overdue(&mut self, now: Now, stats: &mut Stats) {
         self.table.close_stalled(now, stats);
         self.accounts.unauthenticated.close_late(now, &mut self.table);
+    }
+
+    /// Closes the clients that have been idle for longer than `timeout` seconds. While `is_full` is true the node reads
+    /// from no client, so their silence means nothing.
+    pub(crate) fn close_idle(
+        &mut self,
+        now: Now,
+        timeout: u32,
+        is_full: bool,
+        monitors: &Monitors,
+    ) {
+        let is_exempt =
+            |link| is_full || monitors.is_monitor(link) || self.client_pause.holds(link);
+        self.idle_check.run(now.mono, timeout, &mut self.table, is_exempt);
     }
 
     /// Closes the clients selected by `among` to which this node is of no use without a leader.
@@ -291,6 +316,7 @@ impl Clients {
         due.maybe(self.named.next_timer());
         self.listeners.note_timers(due);
         due.maybe(self.sleeps.next_timer());
+        self.client_pause.note_timers(due);
         due.maybe(self.accounts.unauthenticated.next_timer());
         due.maybe(self.accounts.admission.next_timer());
     }

@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use super::{
     access,
     call::{Call, Request},
-    cluster, leaderless, pages, pubsub, strong,
+    cluster, leaderless, pages, pause, pubsub, strong,
     table::{self, Function, Row},
     transaction,
 };
@@ -24,6 +24,12 @@ impl Server for Call<'_> {
 
     fn execute(&mut self, args: Args<'_>, style: Style) -> bool {
         match Spec::of(args) {
+            Ok(called)
+                if self.node.clients.client_pause.is_on()
+                    && pause::hold(self, Request { called, args, style }) =>
+            {
+                false
+            }
             Ok(called) if self.connection().has_pushes() => {
                 route_with_pushes(self, Request { called, args, style })
             }
@@ -42,9 +48,10 @@ impl Server for Call<'_> {
     ) -> usize {
         let is_observed = self.node.monitoring.observer.monitors.is_on();
         let is_refused = access::refusal(self).is_some();
+        let is_paused = self.node.clients.client_pause.is_on();
         let connection = self.connection();
         let takes_runs = connection.is_ordinary() && connection.db() == Db::STRONG;
-        if takes_runs && !is_observed && !is_refused {
+        if takes_runs && !is_observed && !is_refused && !is_paused {
             strong::submit_run(self, requests)
         } else {
             0

@@ -34,6 +34,7 @@ mod debug;
 mod introspection;
 mod monitoring;
 mod multi;
+mod pause;
 mod persistence;
 mod pubsub;
 mod replication;

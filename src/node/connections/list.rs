@@ -7,7 +7,7 @@ use super::{
     state::{Client, ClientInfo},
 };
 use crate::{
-    Addresses, LinkId,
+    LinkId,
     conn::{Connection, TrackingMode},
 };
 use base::time::{Instant, Now};
@@ -15,7 +15,7 @@ use base::time::{Instant, Now};
 /// What other parts of the node know of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum State {
-    /// The client is blocked on a key, or in WAIT.
+    /// The client is blocked on a key, in WAIT or by CLIENT PAUSE.
     Blocked,
     Monitor,
     Usual,
@@ -47,7 +47,8 @@ pub(crate) fn line(
     connection: &Connection,
     client_info: &ClientInfo,
 ) {
-    let ClientInfo { addresses: Addresses { from, to }, since, heard, .. } = client_info;
+    let ClientInfo { since, heard, .. } = client_info;
+    let (from, to) = (client_info.addr(), client_info.laddr());
     let seconds = |since: Instant| now.mono.since(since).0 / 1000;
     let (age, idle) = (seconds(*since), seconds(*heard));
     let name = String::from_utf8_lossy(connection.name());
@@ -58,7 +59,7 @@ pub(crate) fn line(
         b"" => "(none)".into(),
         name => String::from_utf8_lossy(name),
     };
-    let flags = flags(state, connection);
+    let flags = flags(state, connection, client_info);
     let [channels, patterns, shards] = connection.pushes().map_or([0; 3], |of| of.subscriptions);
     let redirect = connection.redirect();
     let queued = queued.map_or(-1, |count| count as i64);
@@ -80,7 +81,7 @@ pub(crate) fn line(
     );
 }
 
-fn flags(state: State, connection: &Connection) -> String {
+fn flags(state: State, connection: &Connection, client_info: &ClientInfo) -> String {
     let tracking = connection.tracking();
     let all = [
         ('O', matches!(state, State::Monitor)),
@@ -90,6 +91,7 @@ fn flags(state: State, connection: &Connection) -> String {
         ('t', tracking.is_some()),
         ('R', tracking.is_some_and(|tracking| tracking.is_broken)),
         ('B', tracking.is_some_and(|tracking| tracking.mode == TrackingMode::Broadcast)),
+        ('U', client_info.addresses.is_unix),
     ];
     let set: String = all.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
     if set.is_empty() { "N".to_owned() } else { set }

@@ -371,6 +371,11 @@ impl Connections {
         });
     }
 
+    /// Resumes a client after [`Connection::defer`].
+    pub(crate) fn wake(&mut self, link: LinkId) {
+        self.resumable.push_back(link);
+    }
+
     /// Resumes all clients after they were made to wait.
     pub(crate) fn wake_all(&mut self) {
         let all: Vec<_> =
@@ -436,7 +441,7 @@ impl Connections {
             self.change(link, |Client { connection, client_info, .. }| {
                 connection.take_ended(|note, words, name| {
                     let asker =
-                        || SlowLogClient { address: client_info.addresses.from, name: name.into() };
+                        || SlowLogClient { address: client_info.addr(), name: name.into() };
                     if let Some(db) = note.timed {
                         stats.load.on_ended(now.mono, (note.since, db), note.times);
                     }
@@ -551,10 +556,10 @@ mod tests {
     fn a_batch_of_the_log_concerns_only_the_clients_that_wait_for_the_disk() {
         let (limits, now) = (Limits::default(), Now::default());
         let (mut all, address) = (Connections::new(limits), ([127, 0, 0, 1], 1).into());
-        let addresses = Addresses { from: address, to: address };
+        let addresses = Addresses::tcp(address, address);
         for (link, wait) in [(LinkId(0), None), (LinkId(1), Some(Wait::Saved(1)))] {
             let client_info =
-                ClientInfo::new(addresses, now, LoginFacts { at_ms: None, password: None });
+                ClientInfo::new(addresses, None, now, LoginFacts { at_ms: None, password: None });
             let (wrote, asked) = Default::default();
             let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
             let (is_sliced, counted) = (false, 0);

@@ -1,10 +1,14 @@
 //! What a node knows of one client.
 
-use std::hash::{Hash, Hasher};
+use std::{
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 use crate::{
-    Addresses, LinkId, Proof,
+    Addresses, LinkId, Proof, UnixSocketOptions,
     conn::{Connection, Ticket},
+    driver::Endpoint,
     monitoring::load::Asked,
 };
 use base::{
@@ -61,12 +65,18 @@ pub struct Connected {
     pub count: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ClientInfo {
     pub(crate) addresses: Addresses,
+    /// The node's Unix socket, if the client is connected to it.
+    unix_socket: Option<Arc<UnixSocketOptions>>,
     pub(crate) since: Instant,
     /// When the client last sent something.
     pub(crate) heard: Instant,
+    /// When the check for idle clients last found this one waiting for replies or reading them.
+    pub(crate) active: Instant,
+    /// The number of reply bytes that had been sent at the last check for idle clients.
+    pub(crate) written: u64,
     pub(crate) login: LoginFacts,
     /// Whether the node has checked that it accepts clients from this address.
     pub(crate) is_let_in: bool,
@@ -87,8 +97,26 @@ impl Hash for ClientInfo {
 }
 
 impl ClientInfo {
-    pub(crate) const fn new(addresses: Addresses, now: Now, login: LoginFacts) -> Self {
-        Self { addresses, since: now.mono, heard: now.mono, login, is_let_in: false }
+    /// `unix_socket` is that of the node, whether or not this client uses it.
+    pub(crate) fn new(
+        addresses: Addresses,
+        unix_socket: Option<&Arc<UnixSocketOptions>>,
+        now: Now,
+        login: LoginFacts,
+    ) -> Self {
+        let unix_socket = unix_socket.filter(|_| addresses.is_unix).cloned();
+        let (since, heard, active) = (now.mono, now.mono, now.mono);
+        Self { addresses, unix_socket, since, heard, active, written: 0, login, is_let_in: false }
+    }
+
+    /// The client's end of the connection: `addr` in CLIENT LIST.
+    pub(crate) fn addr(&self) -> Endpoint {
+        self.unix_socket.clone().map_or(Endpoint::Tcp(self.addresses.from), Endpoint::Unix)
+    }
+
+    /// The node's end of the connection: `laddr` in CLIENT LIST.
+    pub(crate) fn laddr(&self) -> Endpoint {
+        self.unix_socket.clone().map_or(Endpoint::Tcp(self.addresses.to), Endpoint::Unix)
     }
 }
 

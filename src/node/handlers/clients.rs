@@ -3,7 +3,7 @@
 //! This module owns no state. Every function that may close a client ends with `forget_closed`.
 
 use crate::{
-    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
+    Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, default_user, is_local},
     admin::diagnosis,
     capacity,
@@ -47,6 +47,11 @@ impl Node {
     #[must_use]
     pub fn can_wait(&self, link: LinkId) -> bool {
         self.clients.table.get(link).is_some_and(|client| client.connection.speaks_resp())
+    }
+
+    /// Tells the node of its Unix socket. Must be called before the first link opens.
+    pub fn set_unix_socket(&mut self, options: UnixSocketOptions) {
+        self.clients.unix_socket = Some(options.into());
     }
 
     /// Takes over the clients that connected while the node recovered.
@@ -197,9 +202,11 @@ impl Node {
 
     /// Handles bytes from a client, or the first bytes of a new link, which show whether it is a client or a peer.
     pub(crate) fn read_client(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let is_fresh = self.clients.table.get(link).is_some_and(|client| client.fresh);
-        match bytes.split_first().filter(|_| is_fresh) {
-            Some((&PEER_BYTE, rest)) => {
+        let fresh = self.clients.table.get(link).filter(|client| client.fresh);
+        // Only clients are served on the Unix socket.
+        let may_be_peer = fresh.is_some_and(|client| !client.client_info.addresses.is_unix);
+        match fresh.and_then(|_| bytes.split_first()) {
+            Some((&PEER_BYTE, rest)) if may_be_peer => {
                 let is_apart = self.capacity.disk.is_cut_off || self.cluster.is_clone();
                 let has_room = self.links.accepted().len() < self.members.links_reserved();
                 if self.clients.hand_over(link, is_apart, has_room) {
@@ -369,7 +376,7 @@ impl Node {
     pub(crate) fn run_waiting_requests(&mut self, now: Now) {
         let (is_synced, is_stopping) = (self.settings().synced, self.stopping.draining.is_some());
         let Self { clients, members, peers, replica, strong, .. } = self;
-        let Clients { waits, locates, named, sleeps, table, .. } = clients;
+        let Clients { waits, locates, named, sleeps, client_pause, table, .. } = clients;
         if !waits.is_empty() {
             let (quorum, in_reach) = (members.quorum(), peers.in_reach());
             let status = wait::Status { now: now.mono, quorum, in_reach, is_synced, is_stopping };
@@ -378,5 +385,8 @@ impl Node {
         locates.run(now.mono, is_stopping, replica, members, strong.raft().leader(), table);
         named.run(now.mono, is_stopping, table);
         sleeps.run(now, is_stopping, table);
+        if !client_pause.is_idle() {
+            client_pause.run((now.mono, is_stopping), members, strong, peers, table);
+        }
     }
 }

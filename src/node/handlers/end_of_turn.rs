@@ -5,6 +5,7 @@
 use crate::{
     Node,
     accounts::catalog_writer::CATALOG,
+    admin::{info::Process, script_info::ScriptInfo},
     capacity::{Cache, Candidate, disk::Fullness},
     client::{self, Clients, Input},
     peers::Service,
@@ -145,8 +146,10 @@ impl Node {
         self.replica.wall_clock.check(now.mono);
         self.watch_stalls(now);
         self.clients.close_overdue(now, &mut self.monitoring.stats);
-        self.forget_closed();
         let is_full = self.is_log_full() || self.is_loaded();
+        let observer = &self.monitoring.observer;
+        self.clients.close_idle(now, observer.settings.idle_seconds, is_full, &observer.monitors);
+        self.forget_closed();
         self.clients.pauses.look(now, is_full, &mut self.clients.table);
         if self.stopping.draining.is_some_and(|until| until <= now.mono) {
             self.stopping.overdue = true;
@@ -162,6 +165,7 @@ impl Node {
         due.maybe(self.failover.next_timer());
         due.maybe(self.gc.next_timer());
         self.clients.note_timers(&mut due);
+        due.maybe(self.clients.idle_check.next_timer(self.settings().idle_seconds));
         due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
         due.maybe(self.strong.next_timer());
         due.maybe(self.shards.as_ref().and_then(|shards| shards.next_timer()));
@@ -240,6 +244,10 @@ impl Node {
         let (store, own) = (&self.replica.store, &self.monitoring.observer.settings);
         if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, store, own) {
             self.strong.send_memory_limit(limit, own.policy);
+        }
+        if self.clients.client_pause.is_on() {
+            self.capacity.eviction.due_at = None;
+            return;
         }
         let settings = &self.capacity.lowest.applied_to(now.mono, own);
         if !self.capacity.eviction.begin(now, store, settings) {
@@ -431,16 +439,22 @@ impl Node {
         let is_mixed = !self.peers.all_have_keepalive
             || self.shards.as_ref().is_some_and(|shards| shards.has_old_origins());
         let limits = self.monitoring.observer.settings.requests;
+        let Self { setup, members, cluster, monitoring, peers, .. } = self;
+        let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
+        let process = Process { setup, members, cluster, monitoring, clock, incarnation };
+        let info = ScriptInfo { now, process, peers };
         let turn = &mut Turn {
             now,
             is_mixed,
+            is_paused: self.clients.client_pause.is_on(),
             limits: if is_mixed { protocol18::limits_while_mixed(limits) } else { limits },
             clock: self.strong.hooks().clock,
             tables: &mut self.replica.store.strong,
             rng: &mut self.rng,
             is_reluctant,
 
-            events: self.monitoring.observer.settings.events,
+            events: monitoring.observer.settings.events,
+            info: Some(&info),
         };
         work(&mut self.strong, turn)
     }

@@ -6,6 +6,7 @@
 
 use crate::{
     LinkId, Node,
+    client::client_pause::PauseMode,
     peers::{Peer, hangup::Hangup},
     ports::directory::{ClientPort, Mode},
     wire::{
@@ -16,7 +17,7 @@ use base::{
     members::{Configuration, MemberAddress, Votes},
     probe::{Hook, reached},
     record::{Db, NodeId, Record},
-    time::Now,
+    time::{Millis, Now},
 };
 use cluster::{NotVoting, Report};
 use data::store::{Store, strong::StrongDb};
@@ -326,6 +327,14 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
+            Frame::Pause { id, ms, all } => {
+                let mode = if all { PauseMode::All } else { PauseMode::Write };
+                self.clients.client_pause.on_pause(now.mono, (from, id), (mode, Millis(ms)));
+            }
+            Frame::Unpause { id } => {
+                let clients = &mut self.clients;
+                clients.client_pause.on_unpause((from, id), &mut self.peers, &mut clients.table);
+            }
             Frame::Formation { directory_ids } => {
                 if self.with_cluster(now, |cluster, batch, _| {
                     cluster.handle_bootstrapped(directory_ids, batch)
@@ -389,6 +398,7 @@ impl Node {
             Frame::Differ { .. } | Frame::Want { .. } => self.on_repair(now, link, from, frame)?,
             Frame::Health { condition, unreached } => self.on_health(from, condition, unreached)?,
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
+            Frame::PauseConfirmed { id } => self.clients.client_pause.on_confirmed(from, id),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {
                 if self.with_cluster(now, |cluster, _, _| {

@@ -46,6 +46,8 @@ pub struct Measured {
     pub resident_bytes: Option<u64>,
     /// The highest `resident_bytes` so far.
     pub peak_bytes: Option<u64>,
+    /// The `resident_bytes` before the node loaded its data.
+    pub startup_bytes: Option<u64>,
     /// Total memory of the machine.
     pub system_bytes: Option<u64>,
     /// The system's memory limit for the process.

@@ -1,4 +1,5 @@
-//! The listening sockets of a node: one port on every loopback address, and other addresses if configured.
+//! The listening sockets of a node: one port on every loopback address, and other addresses and a Unix socket if
+//! configured.
 //!
 //! IPv4 loopback is mandatory; IPv6 loopback is skipped if the machine has none. But if another program holds the port
 //! on IPv6, startup fails, because `localhost` would lead some clients to that program.
@@ -13,14 +14,18 @@ use std::time::Duration;
 
 use mio::{
     Interest, Registry, Token,
+    event::Source,
     net::{TcpListener, TcpStream},
 };
 use rustix::io::Errno;
-use socket2::{Domain, Socket, TcpKeepalive, Type};
+use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use tracing::{debug, warn};
 
+use super::unix_socket::{UnixSocket, UnixSocketError};
 use crate::tokens::LISTENERS_MAX;
 use base::time::{Instant, Millis};
+use data::command::parameters::TCP_KEEPALIVE_SECONDS;
+use node::{Addresses, UnixSocketOptions};
 
 /// Maximum number of connections accepted in one turn: enough for a burst, and few enough not to delay other clients.
 pub(crate) const ACCEPTS_MAX: usize = 64;
@@ -30,12 +35,10 @@ const PAUSE: Millis = Millis(100);
 const WARNING_PAUSE: Millis = Millis(1000);
 /// Number of connections that the system queues until they are accepted.
 const BACKLOG: i32 = 128;
-/// TCP keepalive settings for clients on other machines: the idle time before the first probe, the interval between
-/// probes, and their number. These are Redis' values.
-pub(crate) const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(300))
-    .with_interval(Duration::from_secs(100))
-    .with_retries(3);
+/// Number of unanswered TCP keepalive probes after which the system closes a connection, as in Redis.
+const PROBES: u32 = 3;
+/// The longest time before a probe that Linux accepts, in seconds.
+const PROBE_SECONDS_MAX: u32 = 32_767;
 
 /// The sockets that a node listens on.
 #[derive(Debug)]
@@ -48,14 +51,37 @@ pub struct Listeners {
     spare: Option<File>,
     paused_until: Option<Instant>,
     warned_at: Option<Instant>,
+    /// The value of `tcp-keepalive` that the sockets have.
+    keepalive_seconds: u32,
 }
 
 #[derive(Debug)]
 struct Listener {
-    socket: TcpListener,
+    socket: Listening,
+    /// For the Unix socket, the main port at localhost.
     address: SocketAddr,
     /// Whether connections may be waiting. Events are edge-triggered, so this stays set until `accept` finds none.
     ready: bool,
+}
+
+#[derive(Debug)]
+enum Listening {
+    Tcp(TcpListener),
+    Unix(UnixSocket),
+}
+
+/// A connection that a listener has accepted.
+#[derive(Debug)]
+pub(crate) struct Accepted {
+    pub(crate) stream: TcpStream,
+    /// The addresses that stand in for those of a connection to the Unix socket. `None` for TCP.
+    pub(crate) unix: Option<Addresses>,
+}
+
+impl Accepted {
+    pub(crate) const fn tcp(stream: TcpStream) -> Self {
+        Self { stream, unix: None }
+    }
 }
 
 impl Listeners {
@@ -93,14 +119,15 @@ impl Listeners {
                 Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
             }
         }
-        // Each address may also get a sentinel port and a cluster port, and one more listener is for HTTP.
-        let most = (LISTENERS_MAX - 1) / 3;
+        // Each address may also get a sentinel port and a cluster port. HTTP and the Unix socket take one each.
+        let most = (LISTENERS_MAX - 2) / 3;
         if let Some(Listener { address, .. }) = listeners.get(most) {
             let error = io::Error::other(format!("a node has at most {most} addresses"));
             return Err(BindError { address: *address, error });
         }
         let spare = File::open("/dev/null").ok();
-        Ok(Self { listeners, port, spare, paused_until: None, warned_at: None })
+        let keepalive_seconds = TCP_KEEPALIVE_SECONDS;
+        Ok(Self { listeners, port, spare, paused_until: None, warned_at: None, keepalive_seconds })
     }
 
     /// Listens on an additional port at all current addresses, and returns that port. With port 0 the system picks one.
@@ -141,19 +168,52 @@ impl Listeners {
         Ok(address)
     }
 
+    /// Adds the listener for the Unix socket. Its file is removed when the listeners are dropped.
+    ///
+    /// # Errors
+    ///
+    /// If the file can't be created, or if its path is taken by anything but a stale socket.
+    pub fn add_unix(&mut self, options: &UnixSocketOptions) -> Result<(), UnixSocketError> {
+        assert!(self.listeners.len() < LISTENERS_MAX, "there is one such socket");
+        let socket = Listening::Unix(UnixSocket::bind(options)?);
+        let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), self.port);
+        self.listeners.push(Listener { socket, address, ready: false });
+        Ok(())
+    }
+
     pub const fn port(&self) -> u16 {
         self.port
     }
 
+    /// Returns the addresses of the TCP listeners.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.listeners.iter().map(|listener| listener.address)
+        let is_tcp = |listener: &&Listener| matches!(listener.socket, Listening::Tcp(_));
+        self.listeners.iter().filter(is_tcp).map(|listener| listener.address)
+    }
+
+    /// Applies the setting `tcp-keepalive` to the connections that arrive from now on.
+    pub(crate) fn set_tcp_keepalive(&mut self, seconds: u32) {
+        if std::mem::replace(&mut self.keepalive_seconds, seconds) == seconds {
+            return;
+        }
+        for Listener { socket, address, .. } in &self.listeners {
+            if let Listening::Tcp(socket) = socket
+                && let Err(error) = set_tcp_keepalive(&SockRef::from(socket), seconds)
+            {
+                warn!("can't set tcp-keepalive at {address}: {error}");
+            }
+        }
     }
 
     /// Registers the first socket with token `first` and each further one with the next lower token.
     pub(crate) fn register(&mut self, registry: &Registry, first: Token) -> io::Result<()> {
         for (at, listener) in self.listeners.iter_mut().enumerate() {
             let token = Token(first.0 - at);
-            registry.register(&mut listener.socket, token, Interest::READABLE)?;
+            let source: &mut dyn Source = match &mut listener.socket {
+                Listening::Tcp(socket) => socket,
+                Listening::Unix(socket) => &mut socket.listener,
+            };
+            registry.register(source, token, Interest::READABLE)?;
         }
         Ok(())
     }
@@ -165,21 +225,21 @@ impl Listeners {
     }
 
     /// Returns the next waiting connection, unless accepting is paused.
-    pub(crate) fn accept(&mut self, now: Instant) -> Option<TcpStream> {
+    pub(crate) fn accept(&mut self, now: Instant) -> Option<Accepted> {
         if self.paused_until.is_some_and(|until| now < until) {
             return None;
         }
         self.paused_until = None;
         while let Some(listener) = self.listeners.iter_mut().find(|listener| listener.ready) {
-            match listener.socket.accept() {
-                Ok((stream, _)) => return Some(stream),
+            match listener.accept() {
+                Ok(accepted) => return Some(accepted),
                 Err(error) => match error.kind() {
                     io::ErrorKind::WouldBlock => listener.ready = false,
                     // This connection is gone; there may be others.
                     io::ErrorKind::ConnectionAborted | io::ErrorKind::Interrupted => {}
                     _ if is_out_of_files(&error) && self.spare.take().is_some() => {
-                        if let Ok((stream, _)) = listener.socket.accept() {
-                            refuse(&stream);
+                        if let Ok(accepted) = listener.accept() {
+                            refuse(&accepted.stream);
                         }
                         self.spare = File::open("/dev/null").ok();
                         self.warn(
@@ -221,6 +281,17 @@ impl Listeners {
     }
 }
 
+/// Makes the system probe a connection after `seconds` of silence, and close it after twice that time. 0 turns that
+/// off. Accepted connections inherit the option from their listener.
+pub(crate) fn set_tcp_keepalive(socket: &Socket, seconds: u32) -> io::Result<()> {
+    if seconds == 0 {
+        return socket.set_keepalive(false);
+    }
+    let time = |seconds: u32| Duration::from_secs(seconds.clamp(1, PROBE_SECONDS_MAX).into());
+    let probes = TcpKeepalive::new().with_time(time(seconds)).with_retries(PROBES);
+    socket.set_tcp_keepalive(&probes.with_interval(time(seconds / PROBES)))
+}
+
 /// Whether this process or the machine has no descriptor left.
 fn is_out_of_files(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::NFILE | Errno::MFILE))
@@ -236,6 +307,17 @@ pub(crate) fn refuse(mut stream: &TcpStream) {
 }
 
 impl Listener {
+    fn accept(&self) -> io::Result<Accepted> {
+        Ok(match &self.socket {
+            Listening::Tcp(socket) => Accepted::tcp(socket.accept()?.0),
+            Listening::Unix(socket) => {
+                let from = SocketAddr::new(self.address.ip(), 0);
+                let addresses = Addresses { from, to: self.address, is_unix: true };
+                Accepted { stream: socket.accept()?, unix: Some(addresses) }
+            }
+        })
+    }
+
     /// Whether the socket listens on `ip`, or on all addresses of its family.
     fn covers(&self, ip: IpAddr) -> bool {
         let own = self.address.ip();
@@ -252,16 +334,13 @@ impl Listener {
                 // Otherwise `[::]` would occupy the IPv4 port too.
                 socket.set_only_v6(true)?;
             }
-            if !address.ip().is_loopback() {
-                // Accepted connections inherit this option.
-                socket.set_tcp_keepalive(&KEEPALIVE)?;
-            }
+            set_tcp_keepalive(&socket, TCP_KEEPALIVE_SECONDS)?;
             socket.set_nonblocking(true)?;
             socket.bind(&address.into())?;
             socket.listen(BACKLOG)?;
             let socket = TcpListener::from_std(socket.into());
             let address = socket.local_addr()?;
-            Ok(Self { socket, address, ready: false })
+            Ok(Self { socket: Listening::Tcp(socket), address, ready: false })
         };
         open().map_err(|error| BindError { address, error })
     }
@@ -277,6 +356,32 @@ pub struct BindError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_connection_has_the_current_tcp_keepalive() {
+        let mut listeners = Listeners::bind(0, &[]).expect("some port is free");
+        for (seconds, expected) in [
+            (300, Some((300, 100))),
+            (2, Some((2, 1))),
+            (0, None),
+            (99_999, Some((32_767, 32_767))),
+        ] {
+            listeners.set_tcp_keepalive(seconds);
+            let address = (Ipv4Addr::LOCALHOST, listeners.port());
+            let _client = std::net::TcpStream::connect(address).expect("it listens");
+            let accepted = (0..1000).find_map(|_| {
+                std::thread::sleep(Duration::from_millis(1));
+                listeners.on_event(0);
+                listeners.accept(Instant::ZERO)
+            });
+            let accepted = accepted.expect("the connection arrives");
+            let socket = SockRef::from(&accepted.stream);
+            let times = [socket.tcp_keepalive_time(), socket.tcp_keepalive_interval()];
+            let [time, interval] = times.map(|time| time.expect("an option").as_secs());
+            let is_on = socket.keepalive().expect("an option");
+            assert_eq!(is_on.then_some((time, interval)), expected, "{seconds}");
+        }
+    }
 
     #[test]
     fn all_addresses_share_one_port_that_is_then_taken() {

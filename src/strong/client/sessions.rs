@@ -329,6 +329,15 @@ impl Sessions {
             .min()
     }
 
+    /// Whether a write that has arrived up to `until` is unanswered, unless its client is blocked or does not read.
+    pub(crate) fn has_writes_until(&self, until: Instant) -> bool {
+        let busy = self.queued.iter().chain(&self.running).chain(&self.finished);
+        let sessions = busy.filter_map(|client| self.get(*client)).filter(|of| of.counts());
+        sessions.flat_map(|session| &session.batches).any(|batch| {
+            batch.places.front().is_some_and(|place| place.since <= until) && batch.may_write()
+        })
+    }
+
     /// Returns the next finished attempt. [`Sessions::on_delivered`] must be called next.
     #[inline]
     pub(crate) fn poll_finished(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {

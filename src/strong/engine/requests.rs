@@ -112,6 +112,11 @@ impl Engine {
         (self.sessions.busy(), self.sessions.size())
     }
 
+    /// Whether a write that this node's clients have sent up to `until` is in progress.
+    pub fn has_writes_until(&self, until: Instant) -> bool {
+        self.sessions.has_writes_until(until)
+    }
+
     /// Returns the error in the accounting of request bytes, which should be 0.
     pub fn miscounted(&self) -> usize {
         self.sessions.miscounted()
@@ -335,7 +340,7 @@ impl Engine {
         if let Some(wait) = self.run_watched(turn, &job, budget)
             && let Some(leader) = &mut self.leader
         {
-            leader.block(job, wait, &mut self.sessions, &mut self.post, turn.tables);
+            leader.block(job, wait, &mut self.sessions, &mut self.post, turn);
         }
         if self.log.is_entry_full() {
             self.log.propose(turn.tables);
@@ -373,10 +378,12 @@ impl Engine {
             let (requests, first) = job.requests(&self.sessions)?;
             let options = Options {
                 audience: Some(&self.subscriptions.audience),
+                info: turn.info,
                 waiters: Some(&mut self.leader.as_mut()?.blocked.queues),
                 may_block: job.block.as_ref().is_some_and(|block| !block.is_expired),
                 block_state: job.block.as_ref().and_then(|block| block.saved.as_deref()),
                 shortage: self.shard.shortage_for(is_relayed),
+                is_relayed,
                 shares_values: matches!(path, ReplyPath::Client(_)),
                 whole_size_max: path.whole_size_max(&self.log.limits),
                 ..turn.options(mode)
@@ -498,10 +505,10 @@ impl Engine {
             let job = self.leader.as_mut().and_then(|leader| leader.blocked.poll(now, turn.tables));
             let Some(job) = job else { return true };
             budget.add_request();
-            let stays_blocked = self.run_watched(turn, &job, budget).is_some();
+            let wait = self.run_watched(turn, &job, budget);
             let Some(leader) = &mut self.leader else { return true };
-            if stays_blocked {
-                leader.blocked.put_back(job);
+            if let Some(wait) = wait {
+                leader.blocked.put_back(job, &wait, turn.now.mono);
                 continue;
             }
             reached(Hook::WaitEnded);
@@ -552,6 +559,7 @@ impl Engine {
                     let options = Options {
                         limits: turn.limits,
                         audience: Some(&self.subscriptions.audience),
+                        info: turn.info,
                         may_block: false,
                         block_state: block.as_ref().and_then(|block| block.saved.as_deref()),
                         shares_values: true,

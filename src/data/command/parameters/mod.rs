@@ -6,9 +6,9 @@
 mod settings;
 pub(super) mod values;
 
-use std::{fmt, net::SocketAddr};
+use std::{fmt, net::SocketAddr, path::Path};
 
-pub use settings::{SETTINGS, SettingSpec, Settings};
+pub use settings::{SETTINGS, SettingSpec, Settings, TCP_KEEPALIVE_SECONDS};
 pub use values::{NO_MEMORY_VALUE, NOT_A_SIZE, Reason, bytes};
 
 use super::{
@@ -37,7 +37,7 @@ enum Parameter {
 type Getter = fn(&Parameters<'_>) -> String;
 
 /// The parameters that describe the node, and are not fields of [`Settings`].
-static OTHERS: [(&str, Parameter); 16] = {
+static OTHERS: [(&str, Parameter); 17] = {
     use Parameter::{Fixed, Immutable, Password};
     [
         ("activedefrag", Fixed(|_| "no".into())),
@@ -57,8 +57,17 @@ static OTHERS: [(&str, Parameter); 16] = {
         ("replicaof", Immutable(|_| String::new())),
         ("requirepass", Password),
         ("slaveof", Immutable(|_| String::new())),
-        ("timeout", Fixed(|_| "0".into())),
         ("tls-port", Fixed(|_| "0".into())),
+        (
+            "unixsocket",
+            Immutable(|all| {
+                all.unix_socket.map(|(path, _)| path.display().to_string()).unwrap_or_default()
+            }),
+        ),
+        (
+            "unixsocketperm",
+            Immutable(|all| format!("{:o}", all.unix_socket.map_or(0, |(_, mode)| mode))),
+        ),
     ]
 };
 
@@ -69,6 +78,8 @@ pub struct Parameters<'a> {
     pub tuning: &'a mut Tuning,
     /// The node's address on the client's connection.
     pub address: SocketAddr,
+    /// The path and the permissions of the node's Unix socket.
+    pub unix_socket: Option<(&'a Path, u32)>,
 }
 
 impl Parameters<'_> {
@@ -213,7 +224,8 @@ mod tests {
     fn values_are_checked_before_anything_is_set() {
         let (mut settings, mut tuning) = (Settings::new(&Limits::DEFAULT, true), Tuning::default());
         let address = SocketAddr::from(([127, 0, 0, 1], 6379));
-        let mut parameters = Parameters { settings: &mut settings, tuning: &mut tuning, address };
+        let (settings, tuning) = (&mut settings, &mut tuning);
+        let mut parameters = Parameters { settings, tuning, address, unix_socket: None };
         let fine = [
             "slowlog-max-len 0",
             "slowlog-log-slower-than -1",
@@ -264,7 +276,8 @@ mod tests {
     fn a_value_that_differs_only_in_case_is_set() {
         let (mut settings, mut tuning) = (Settings::new(&Limits::DEFAULT, true), Tuning::default());
         let address = SocketAddr::from(([127, 0, 0, 1], 6379));
-        let mut parameters = Parameters { settings: &mut settings, tuning: &mut tuning, address };
+        let (settings, tuning) = (&mut settings, &mut tuning);
+        let mut parameters = Parameters { settings, tuning, address, unix_socket: None };
         for letters in ["xE", "xe"] {
             assert_eq!(set(&mut parameters, &format!("notify-keyspace-events {letters}")), Ok(()));
             assert_eq!(parameters.settings.events.to_string(), letters);

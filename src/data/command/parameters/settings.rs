@@ -31,6 +31,8 @@ const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
 const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
 /// The longest `script-timeout` in milliseconds: a day.
 const SCRIPT_TIMEOUT_MAX: u64 = 24 * 3_600_000;
+/// The default of `tcp-keepalive`, as in Redis.
+pub const TCP_KEEPALIVE_SECONDS: u32 = 300;
 /// The log levels, by their Redis names.
 const LOG_LEVELS: [&str; 5] = ["debug", "verbose", "notice", "warning", "nothing"];
 
@@ -161,6 +163,21 @@ settings! {
                  closed when it exceeds the hard limit, or stays above the soft limit for that many seconds.",
         from_flag output_limits_in_seconds,
         parse current.output_limits.changed_by(text);
+
+    idle_seconds: u32 = 0,
+        config "timeout", flag "timeout" "SECONDS",
+        help "Close clients that are idle this long",
+        details "Subscribers, blocked clients and MONITOR stay connected. 0 turns it off.",
+        from_flag |text| without_unit(text, Unit::SECOND),
+        parse integer(text, 0..=i64::from(i32::MAX));
+
+    tcp_keepalive_seconds: u32 = TCP_KEEPALIVE_SECONDS,
+        config "tcp-keepalive", flag "tcp-keepalive" "SECONDS",
+        help "Probe clients that are silent this long",
+        details "A client that answers no probe is closed after twice that time. A change applies to new connections. \
+                 0 turns it off.",
+        from_flag |text| without_unit(text, Unit::SECOND),
+        parse integer(text, 0..=i64::from(i32::MAX));
 
     requests.value_size_max,
         config "proto-max-bulk-len", flag "proto-max-bulk-len" "SIZE",

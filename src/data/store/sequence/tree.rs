@@ -473,6 +473,12 @@ impl Pruned {
         self.0.is_empty()
     }
 
+    /// Returns the number of subtrees that are waiting.
+    #[must_use]
+    pub const fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Frees some nodes. The more are waiting, the more it frees, so that no client can outpace it.
     pub fn free_some(&mut self) {
         for _ in 0..FREED_MIN.max(self.0.len() / SPARE_PART) {

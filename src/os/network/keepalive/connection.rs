@@ -12,8 +12,9 @@ use std::{
 use mio::net::TcpStream;
 use socket2::SockRef;
 
-use crate::network::listener::KEEPALIVE;
+use crate::network::listener::set_tcp_keepalive;
 use base::record::NodeId;
+use data::command::parameters::TCP_KEEPALIVE_SECONDS;
 use node::{
     Busy, RequestId,
     wire::{Frame, FrameStep, PEER_BYTE},
@@ -63,7 +64,7 @@ impl Connection {
         is_accepted: bool,
     ) -> io::Result<Self> {
         // The connection may be idle for months. Only the system can notice that the other machine is gone.
-        SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
+        set_tcp_keepalive(&SockRef::from(&stream), TCP_KEEPALIVE_SECONDS)?;
         let mut connection =
             Self { stream, tls, is_open: is_accepted, input: Vec::new(), output: Vec::new() };
         let mut opening = if is_accepted { Vec::new() } else { vec![PEER_BYTE] };

@@ -196,9 +196,11 @@ impl Cluster {
             rng: &mut self.rng,
             is_reluctant: false,
             is_mixed: false,
+            is_paused: false,
             limits: RequestLimits::DEFAULT,
             clock: None,
             events: Events::NONE,
+            info: None,
         };
         work(engine, turn)
     }

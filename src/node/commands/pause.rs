@@ -1,0 +1,113 @@
+//! CLIENT PAUSE and CLIENT UNPAUSE, and the decision which requests a pause holds.
+
+use super::call::{Call, Outcome, Reply, Request};
+use crate::{Node, client::client_pause::PauseMode};
+use base::{
+    proto::{Args, integer},
+    time::Millis,
+};
+use data::{
+    acl::Login,
+    command::{
+        CommandError::Fixed,
+        Spec,
+        args::{too_many, word},
+        script,
+    },
+    lua,
+    tx::NEEDS_UPGRADE,
+};
+
+/// The commands that no pause holds: those of `quorate status` and of the container's health check, and their login.
+const NEVER_HELD: [&str; 5] = ["auth", "hello", "reset", "status", "statusjson"];
+
+pub(super) fn pause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    let mode = match &args.get(3).unwrap_or(b"all").to_ascii_lowercase()[..] {
+        _ if args.len() > 4 => return Err(too_many(args)),
+        b"all" => PauseMode::All,
+        b"write" => PauseMode::Write,
+        _ => return Err(Fixed("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+    };
+    let span = match integer(word(args, 2)).map(u64::try_from) {
+        None => Err("ERR timeout is not an integer or out of range"),
+        Some(Err(_)) => Err("ERR timeout is negative"),
+        Some(Ok(ms)) if ms.saturating_add(call.now.wall_ms) > i64::MAX as u64 => {
+            Err("ERR timeout is out of range")
+        }
+        Some(Ok(_)) if !call.node.peers.all_have_keepalive => Err(NEEDS_UPGRADE),
+        Some(Ok(ms)) => Ok(Millis(ms)),
+    };
+    let span = span.map_err(Fixed)?;
+    let (caller, now) = (call.defer_alone(args), call.now.mono);
+    let Node { clients, members, peers, .. } = &mut *call.node;
+    clients.client_pause.pause(now, caller, (mode, span), members.me(), peers);
+    Ok(())
+}
+
+pub(super) fn unpause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    let (caller, now) = (call.defer_alone(args), call.now.mono);
+    let Node { clients, peers, .. } = &mut *call.node;
+    clients.client_pause.unpause(now, caller, peers, &mut clients.table);
+    Ok(())
+}
+
+/// Holds a request if the pause applies to it, and returns whether it does. The request is executed again when the
+/// pause ends.
+#[cold]
+pub(super) fn hold(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    let is_held = applies_to(call, request);
+    if is_held {
+        call.connection().set_last(request.called);
+        call.connection().defer();
+        call.node.clients.client_pause.hold(call.link);
+    }
+    is_held
+}
+
+fn applies_to(call: &Call<'_>, Request { called, args, .. }: Request<'_>) -> bool {
+    let node = &*call.node;
+    let (Some((mode, _)), Some(client)) =
+        (node.clients.client_pause.current(), node.clients.table.get(call.link))
+    else {
+        return false;
+    };
+    let connection = &client.connection;
+    // As in Redis, a request that the user may not make is refused at once. The database is checked only later, because
+    // a transaction may select another one.
+    let is_refused = match connection.login() {
+        Login::Default => false,
+        Login::Nobody => true,
+        Login::User(user) => {
+            !connection.multi.is_open()
+                && connection.check(user, called, args, connection.db_number()).is_err()
+        }
+    };
+    let queued_writes = |args| Spec::of(args).is_ok_and(|called| writes(node, called, args));
+    match mode {
+        _ if is_refused => false,
+        PauseMode::All => !NEVER_HELD.contains(&called.name),
+        PauseMode::Write if called.name == "exec" => {
+            connection.multi.requests().is_some_and(|queued| queued.iter().any(queued_writes))
+        }
+        PauseMode::Write => writes(node, called, args),
+    }
+}
+
+/// Whether CLIENT PAUSE WRITE holds a request. As in Redis, that includes PUBLISH, PFCOUNT, and each script that is not
+/// declared to be read-only.
+fn writes(node: &Node, called: &Spec, args: Args<'_>) -> bool {
+    match called.name {
+        "eval" => !lua::declares_no_writes(word(args, 1)),
+        "evalsha" => {
+            let scripts = &node.clients.accounts.scripts;
+            let cached = script::hash_of_hex(word(args, 1)).and_then(|hash| scripts.peek(&hash));
+            !cached.is_some_and(|cached| lua::declares_no_writes(&cached.text))
+        }
+        "fcall" => {
+            let found = node.replica.store.strong.libraries().function(word(args, 1));
+            !found.is_some_and(|(library, at)| library.functions[at].flags.is_read_only())
+        }
+        "pfcount" => true,
+        _ => called.may_write,
+    }
+}
