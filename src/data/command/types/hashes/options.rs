@@ -2,6 +2,7 @@
 
 use crate::command::{
     error::CommandError::{self, Fixed},
+    parse::wrong_count,
     types::words::{Checked, at_least, is, number, word},
 };
 use base::proto::Args;
@@ -127,6 +128,7 @@ impl<'a> Options<'a> {
             at += 1;
             if is(option, "fields") {
                 fields.is_none().then_some(()).ok_or(FIELDS_TWICE)?;
+                args.get(at).ok_or_else(|| wrong_count(args))?;
                 let count = at_least(args, at, 1, "ERR invalid number of fields")?;
                 let words = count.saturating_mul(1 + usize::from(is_hsetex));
                 fields = Some(take(args.from(at + 1), words)?);

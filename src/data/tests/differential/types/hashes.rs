@@ -16,7 +16,7 @@ const COMMANDS: &str = "HSET <k> <f> <v> [pair*];HSET <k> <f> <v> [pair*];HSET <
     HINCRBY <k> <f> <integer>;HINCRBYFLOAT <k> <f> <float>;HGETALL <k>;HKEYS <k>;HVALS <k>;DEL <k>;\
     HRANDFIELD <k> <all>;HRANDFIELD <k> <all> <with>;HSCAN <k> <cursor> COUNT 9999 [scan]";
 
-fn word(name: &str, rng: &mut Rng) -> String {
+pub(super) fn word(name: &str, rng: &mut Rng) -> String {
     match name {
         "f" | "v" if rng.below(300) == 0 => {
             "x".repeat(of("0|64|65|127|128|300|5000", rng).parse().expect("a size"))
@@ -39,7 +39,7 @@ fn sort_pairs(reply: &mut Reply) {
     reply.items.as_chunks_mut::<2>().0.sort();
 }
 
-fn level(command: &Words, reply: &mut Reply) {
+pub(super) fn level(command: &Words, reply: &mut Reply) {
     let is_flat = reply.items.iter().all(|item| item.items.is_empty());
     match &command[0][..] {
         b"HGETALL" => sort_pairs(reply),

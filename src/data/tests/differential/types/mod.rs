@@ -1,11 +1,13 @@
 //! Runs random commands on each data type. Their replies must equal those of Redis. Their changes must have the same
 //! effect on a follower, be undone completely, and leave an open snapshot unchanged.
 //!
-//! `QUORATE_REDIS_SERVER` names a `redis-server` of 8.4 or later, if the one on the path is older. Without such a
+//! `QUORATE_REDIS_SERVER` names a `redis-server` of 8.8 or later, if the one on the path is older. Without such a
 //! server, everything but the replies is checked.
 
 mod bits;
+mod counters;
 mod dump;
+mod field_expiry;
 mod geo;
 mod hashes;
 mod hyperloglog;
