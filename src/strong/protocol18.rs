@@ -238,6 +238,8 @@ mod tests {
         ] {
             assert_eq!(refusal(&Vec::from_iter(line.split(' ').map(str::as_bytes))), expected);
         }
+        assert_eq!(refusal(&[b"FCALL", b"f", b"0"]), NEEDS_UPGRADE);
+        assert_eq!(refusal(&[b"FUNCTION", b"LIST"]), NEEDS_UPGRADE);
         assert_eq!(refusal(&[b"MSETEX", b"1", b"k", b"v"]), NEEDS_UPGRADE);
     }
 }

@@ -1,4 +1,4 @@
-//! Fuzzes Lua with arbitrary bytes, as a script and as the input of each parser that scripts can call.
+//! Fuzzes Lua with arbitrary bytes, as a script, as a library, and as the input of each parser that scripts can call.
 
 use base::{
     limits::Limits,
@@ -78,8 +78,48 @@ pub fn lua(data: &[u8]) {
                 assert_eq!(reply.escape_ascii().to_string(), expected);
             }
         }
+        7 => library(&mut Engine::new(&limits), rest),
         _ => assert!(run(rest, &[b"1"]).ends_with(b"\r\n")),
     }
+}
+
+/// Loads `text` as a library, as the code after a shebang line and as the body of a function, and calls `f` each time.
+/// A follower must arrive at the same libraries from the changes alone.
+fn library(engine: &mut Engine, text: &[u8]) {
+    let (mut tables, mut copy) = (Tables::new(1, 0), Tables::new(1, 0));
+    let function = b"#!lua name=a\nredis.register_function('f', function(KEYS, ARGV) ";
+    let frames: [[&[u8]; 2]; 3] = [[b"", b""], [b"#!lua name=a\n", b""], [function, b"\nend)"]];
+    for [head, tail] in frames {
+        let (code, mut replies) = ([head, text, tail].concat(), Replies::default());
+        let load = requests_of(&[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
+        let changes = carry_out(&load, (&mut tables, engine), &mut replies);
+        assert_eq!(changes.is_empty(), replies.bytes(0, 1).starts_with(b"-"));
+        assert!(copy.apply_all(&changes, |_, _| {}));
+        assert_eq!(copy.libraries().encode(), tables.libraries().encode());
+        let call = requests_of(&[b"FCALL", b"f", b"1", b"k", b"1"]);
+        carry_out(&call, (&mut tables, engine), &mut replies);
+        assert!(replies.bytes(1, 2).ends_with(b"\r\n"));
+    }
+}
+
+/// Returns a batch of one request that is answered in RESP3.
+fn requests_of(request: &[&[u8]]) -> Requests {
+    let mut words = Workspace::new();
+    for word in request {
+        words.push(word);
+    }
+    let (db, style) = (StrongDb::FIRST, Style::Resp3);
+    let mut requests = Requests::new(Context {
+        db,
+        style,
+        all_are_strong: false,
+        user: None,
+        shortage: None,
+        reader: None,
+        extent: Default::default(),
+    });
+    requests.push(Spec::of(words.pushed()).expect("a command"), words.pushed());
+    requests
 }
 
 /// Runs a script whose only key is `k`, which does not exist. Returns the reply in RESP3.
@@ -94,21 +134,7 @@ pub fn eval_by(
     text: &[u8],
     arguments: &[&[u8]],
 ) -> Vec<u8> {
-    let mut words = Workspace::new();
-    for word in [b"EVAL", text, b"1", b"k"].iter().chain(arguments) {
-        words.push(word);
-    }
-    let (db, style) = (StrongDb::FIRST, Style::Resp3);
-    let mut requests = Requests::new(Context {
-        db,
-        style,
-        all_are_strong: false,
-        user: None,
-        shortage: None,
-        reader: None,
-        extent: Default::default(),
-    });
-    requests.push(Spec::named(b"eval").expect("a command"), words.pushed());
+    let requests = requests_of(&[&[b"EVAL", text, b"1", b"k"][..], arguments].concat());
     let mut replies = Replies::default();
     let (tables, changes, rng) = (&mut Tables::new(1, 0), &mut Vec::new(), &mut Rng::new(0));
     tables.keep_undo(true);

@@ -158,6 +158,17 @@ fn split_quoted(
     }
 }
 
+/// Iterates over the unescaped words of a line. Unbalanced quotes yield `None` and end the iteration.
+pub fn words(mut rest: &[u8]) -> impl Iterator<Item = Option<Vec<u8>>> {
+    std::iter::from_fn(move || {
+        let start = rest.iter().position(|byte| !is_space(*byte))?;
+        let mut word = Vec::new();
+        let after = take_word(rest.get(start..)?, &mut word);
+        rest = after.unwrap_or_default();
+        Some(after.map(|_| word))
+    })
+}
+
 /// Returns the word at the start of `rest`, up to its first quote.
 fn bare_start(rest: &[u8]) -> &[u8] {
     let is_end = |byte: &u8| is_space(*byte) || matches!(byte, b'"' | b'\'');

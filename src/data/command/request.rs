@@ -3,7 +3,7 @@
 use crate::messages::Topic;
 use base::proto::Args;
 
-/// EVAL, EVALSHA and their read-only forms.
+/// EVAL, EVALSHA, FCALL and their read-only forms.
 #[derive(Clone, Copy, Debug)]
 pub struct Eval<'a> {
     pub script: Script<'a>,
@@ -21,9 +21,11 @@ impl<'a> Eval<'a> {
     }
 }
 
-/// The script of EVAL or EVALSHA.
+/// What EVAL, EVALSHA or FCALL runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script<'a> {
+    /// The name of a function.
+    Function(&'a [u8]),
     /// The script's SHA-1 in hexadecimal.
     Hash(&'a [u8]),
     Text(&'a [u8]),

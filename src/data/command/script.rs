@@ -5,8 +5,6 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 pub const FULL: &str = "ERR too many scripts are loaded; SCRIPT FLUSH removes them";
 /// The error for an unknown hash. Clients react to it by sending the script's text.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
-pub const NO_FUNCTIONS: &str =
-    "ERR functions are not supported; send the code with EVAL or SCRIPT LOAD";
 
 pub const HASH_SIZE: usize = 20;
 

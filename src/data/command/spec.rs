@@ -19,6 +19,8 @@ pub enum Run {
     Function(Function),
     /// By this function, but only inside a transaction or a script. Otherwise the client's node answers the command.
     Inside(Function),
+    /// As a subcommand of FUNCTION that reads or changes the libraries, whichever database is selected.
+    Libraries,
     /// The command never runs there, because it concerns the connection or the node.
     Never,
     Script,
@@ -121,7 +123,8 @@ impl Group {
 pub struct Keys {
     /// The index of the first key.
     pub first: usize,
-    /// The position of the last key, relative to the first. A negative value counts from the end of the request.
+    /// The position of the last key, relative to the first. A negative value counts from the end of the request. If
+    /// `step` is 0, this is the number of other arguments that follow each key.
     pub last: i64,
     /// The distance from one key to the next, or 0 if the argument at `first` is the number of keys that follow it.
     pub step: usize,
@@ -151,6 +154,8 @@ pub enum Access {
     Take,
     /// Removes parts of the value and returns none of them.
     Remove,
+    /// Changes some parts of the value, removes others, and returns none of them.
+    ChangeAndRemove,
     Delete,
 }
 
@@ -173,6 +178,7 @@ impl Access {
         match self {
             Self::Append => &["RW", "insert"],
             Self::Change => &["RW", "update"],
+            Self::ChangeAndRemove => &["RW", "update", "delete"],
             Self::Delete => &["RM", "delete"],
             Self::Insert => &["OW", "insert"],
             Self::Look => &["RO"],
@@ -308,6 +314,13 @@ impl Spec {
         self.may_write && self.group == Group::Server
     }
 
+    /// Whether the command changes the libraries of functions.
+    #[inline]
+    #[must_use]
+    pub fn changes_libraries(&self) -> bool {
+        self.keys.is_empty() && self.may_write && self.name.starts_with("function|")
+    }
+
     /// Returns the key of `request` if the command always has exactly one key.
     #[inline]
     #[must_use]
@@ -407,8 +420,9 @@ impl Spec {
             if step == 0 {
                 let (count, behind) = (request.get(first), request.from(first + 1));
                 let count = count.and_then(integer).and_then(|n| usize::try_from(n).ok());
-                let count = count.filter(|count| *count <= behind.len()).unwrap_or(0);
-                found.extend(behind.first(count).iter().map(|key| (key, access)));
+                let keys = (0..behind.len()).step_by(1 + last as usize);
+                let count = count.filter(|count| *count <= keys.len()).unwrap_or(0);
+                found.extend(keys.take(count).filter_map(|at| Some((behind.get(at)?, access))));
             } else {
                 let from = if last < 0 { request.len() } else { first };
                 let last = from.saturating_add_signed(last as isize);
@@ -433,7 +447,14 @@ impl Spec {
     /// Whether the command runs a script or a function, and so executes other commands.
     #[must_use]
     pub fn runs_script(&self) -> bool {
-        self.name.starts_with("eval") || self.name.starts_with("fcall")
+        self.name.starts_with("eval") || self.calls_function()
+    }
+
+    /// Whether the command is FCALL or FCALL_RO.
+    #[inline]
+    #[must_use]
+    pub fn calls_function(&self) -> bool {
+        self.name.starts_with("fcall")
     }
 
     /// Returns the index of the first argument that must be hidden from others, because a password or a user name may
@@ -453,6 +474,11 @@ impl Spec {
         request.iter().position(is_before).map_or(usize::MAX, |at| at + 1)
     }
 
+    /// Whether the access to the command's key depends on the options of a request.
+    pub(super) fn has_variable_access(&self) -> bool {
+        matches!(self.name, "bitfield" | "delex" | "set")
+    }
+
     /// Refines `access` by the options of the request. SET and DELEX read the value only if they return or compare it.
     /// A comparison counts as a read because it reveals whether a guess is right.
     fn access_of(&self, request: Args<'_>, access: Access) -> Access {
@@ -460,7 +486,8 @@ impl Spec {
         let reads = |word: &[u8]| options.iter().any(|option| word.eq_ignore_ascii_case(option));
         match self.name {
             "set" if !request.from(3).iter().any(reads) => Access::Overwrite,
-            "delex" if request.len() > 2 => Access::Take,
+            "delex" | "delifeq" if request.len() > 2 => Access::Take,
+            "delex" => Access::Delete,
             _ => access,
         }
     }

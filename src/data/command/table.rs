@@ -8,7 +8,7 @@ use super::{
     op::Action,
     parse::{arity, expiry, keys, strings},
     run::{self, keys::read},
-    script, shards,
+    shards,
     spec::{
         Access, Group, Keys,
         Run::{self, Function, Inside},
@@ -17,8 +17,6 @@ use super::{
     subcommands, types,
 };
 use base::{proto::Args, record::STRONG_VALUE_SIZE_MAX};
-
-const NO_FUNCTIONS: CommandError<'static> = CommandError::Fixed(script::NO_FUNCTIONS);
 
 const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);
 static FIRST_ROWS: [Spec; ROWS.len() + count(MORE_ROWS)] = joined(ROWS, MORE_ROWS);
@@ -59,10 +57,13 @@ const ROWS: &[Spec] = &specs! {
     "getex" -2 Data [1 0 1 Update] "write fast" "string"
         "GETEX key [EX|PX|EXAT|PXAT t|PERSIST]" "Return the value and change when the key expires"
         leaderless => Function(run::strings::getex);
-    "delex" -2 Data [1 0 1 Delete] "write fast" "string"
+    "delex" -2 Data [1 0 1 Remove] "write fast" "string"
         "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]"
         "Delete the key if the condition on its value or digest holds; 1 if deleted, else 0"
         leaderless => Function(run::strings::delex);
+    "delifeq" 3 Data [1 0 1 Delete] "write fast" "string"
+        "DELIFEQ key value" "Same as DELEX with IFEQ, by its name in Valkey"
+        => Function(run::strings::delifeq);
     "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
         "DIGEST key" "Return the XXH3 hash of the value, for use with IFDEQ and IFDNE"
         leaderless => Function(|t, a, r| read(t, a, Action::Digest, r));
@@ -75,6 +76,10 @@ const ROWS: &[Spec] = &specs! {
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
         => Function(run::strings::msetnx);
+    "msetex" -4 Data [1 1 0 Overwrite] "write denyoom movablekeys" "string"
+        "MSETEX numkeys key value ... [options]"
+        "Set several keys with one expiry; 1 if set, else 0; options: NX XX, EX PX EXAT PXAT KEEPTTL"
+        leaderless => Function(run::strings::msetex);
     "incr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCR key" "Add 1 to a number and return the sum"
         => Function(run::strings::incr);
@@ -90,6 +95,10 @@ const ROWS: &[Spec] = &specs! {
     "incrbyfloat" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBYFLOAT key number" "Add to a decimal number and return the sum"
         => Function(run::strings::incrbyfloat);
+    "increx" -2 Data [1 0 1 Update] "write denyoom fast" "string"
+        "INCREX key [BYINT n|BYFLOAT n] [options]"
+        "Add to a number and return it and its change; options: LBOUND UBOUND SATURATE, EX PX EXAT PXAT PERSIST ENX"
+        => Function(run::increx::increx);
     "append" 3 Data [1 0 1 Append] "write denyoom fast" "string"
         "APPEND key value" "Append to the value and return its new length"
         => Function(run::strings::append);
@@ -126,7 +135,7 @@ const ROWS: &[Spec] = &specs! {
     "copy" -3 Data [1 0 1 Read, 2 0 1 Overwrite] "write denyoom" "keyspace"
         "COPY source destination [DB n] [REPLACE]" "Copy the value to another key; 1 if copied, else 0"
         => Function(run::keys::copy);
-    "move" 3 Data [1 0 1 Take] "write fast" "keyspace"
+    "move" 3 Data [1 0 1 Update] "write fast" "keyspace"
         "MOVE key db" "Move a key to another strong database; 1 if moved, else 0"
         => Function(run::keys::move_key);
     "swapdb" 3 Data [] "write fast" "keyspace dangerous"
@@ -225,15 +234,15 @@ const ROWS: &[Spec] = &specs! {
         "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a read-only script by its SHA-1"
         => Run::Script;
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "FCALL function numkeys ..." "Return an error: there are no functions"
-        => Inside(|_, _, _| Err(NO_FUNCTIONS));
+        "FCALL function numkeys [key ...] ..." "Run a function of a library atomically"
+        => Run::Script;
     "fcall_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
-        "FCALL_RO function numkeys ..." "Return an error: there are no functions"
-        => Inside(|_, _, _| Err(NO_FUNCTIONS));
+        "FCALL_RO function numkeys [key ...] ..." "Run a read-only function"
+        => Run::Script;
     "script" -2 Data [] "" ""
         "SCRIPT LOAD|EXISTS|FLUSH ..." "Load a script, show which ones this node knows, or forget them";
     "function" -2 Data [] "" ""
-        "FUNCTION LIST|FLUSH" "Answer like a Redis without functions";
+        "FUNCTION LOAD|LIST|DELETE ..." "Load, list or delete libraries of Lua functions";
     "hello" -1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
         "HELLO [2|3] [AUTH user pass] [SETNAME n]" "Choose the version of RESP";
     "auth" -2 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"

@@ -14,7 +14,7 @@ use mlua::{Error, HookTriggers, Lua, Result, VmState};
 
 use base::{
     limits::{Limits, RequestLimits},
-    time::Deadline,
+    time::{Deadline, Millis},
 };
 
 /// Number of instructions between two checks of the budget, as long as all strings are known to be short.
@@ -202,6 +202,25 @@ pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Runs `work` with a time limit of its own, which is `span` or that of a request, whichever is shorter. Returns `None`
+/// if `work` has run out of time or steps.
+pub(super) fn within<T>(span: Millis, work: impl FnOnce() -> T) -> Option<T> {
+    let outer = METER.with_borrow_mut(|Meter { budget, .. }| {
+        let own = budget.deadline.renewed(span.min(budget.limits.time_max));
+        std::mem::replace(&mut budget.deadline, own)
+    });
+    let result = work();
+    METER.with_borrow_mut(|meter| {
+        (meter.budget.deadline, meter.budget.has_timed_out) = (outer, false);
+        (!matches!(meter.exceeded, Some(Exceeded::Steps | Exceeded::Time))).then_some(result)
+    })
+}
+
+/// Whether the script that has just run may have had a long string.
+pub(super) fn was_wary() -> bool {
+    METER.with_borrow(|meter| meter.is_wary)
+}
+
 /// Whether the script `text` can create a long string that no library function has charged for, by a literal or by
 /// `..`.
 pub(super) fn may_hide_long_strings(text: &[u8]) -> bool {
@@ -342,6 +361,11 @@ pub(super) fn text_max() -> usize {
 
 pub(super) fn reply_size_max() -> usize {
     METER.with_borrow(|meter| meter.budget.limits.reply_size_max)
+}
+
+/// Returns the number of steps that the running request had used at the last check.
+pub(super) fn steps_of_request() -> u64 {
+    METER.with_borrow(|Meter { budget, .. }| budget.used - budget.before)
 }
 
 /// Whether the script has steps left. If not, the next check ends it.

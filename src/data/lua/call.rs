@@ -1,14 +1,23 @@
 //! The inputs of one run of a script.
 
-use crate::command::script::Hash;
+use std::sync::Arc;
+
+use crate::{command::script::Hash, store::strong::Library};
 use base::proto::{Args, Style};
 
-/// One run of a script.
+/// The code that a call runs.
+#[derive(Clone, Copy, Debug)]
+pub enum Code<'a> {
+    /// The function at this index of a library.
+    Function(&'a Arc<Library>, usize),
+    /// The text of a script, and its hash if the client called the script by its hash.
+    Script(&'a [u8], Option<Hash>),
+}
+
+/// One run of a script or a function.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    pub text: &'a [u8],
-    /// The script's hash, if the client called the script by its hash.
-    pub hash: Option<Hash>,
+    pub code: Code<'a>,
     pub keys: Args<'a>,
     pub arguments: Args<'a>,
     /// The reply style of the client.

@@ -30,6 +30,8 @@ pub trait Commands {
     /// Returns the number of the selected database.
     fn db_number(&self) -> u8;
     fn has_written(&self) -> bool;
+    /// Reads a monotonic clock in microseconds, if there is one.
+    fn read_clock(&mut self) -> Option<u64>;
     fn rng(&mut self) -> &mut Rng;
 }
 
@@ -39,6 +41,8 @@ pub(super) trait Host {
     /// Whether the user's rules allow a request.
     fn permits(&self, called: &Spec, request: Args<'_>) -> bool;
     fn random_bits(&mut self) -> u64;
+    /// Returns a time in microseconds that advances while the script runs.
+    fn clock_micros(&mut self) -> u64;
     /// Whether the script gets the replies to its commands in RESP3.
     fn is_resp3(&self) -> bool;
     fn set_resp3(&mut self, on: bool);
@@ -46,7 +50,7 @@ pub(super) trait Host {
 
 /// One run of a script.
 pub(super) struct Session<'a> {
-    call: &'a Call<'a>,
+    call: Call<'a>,
     commands: &'a mut dyn Commands,
     user: Option<&'a User>,
     denials: &'a mut Vec<Denial>,
@@ -65,7 +69,8 @@ impl Host for Session<'_> {
             }
             _ => {
                 let name = shown(request.get(0).unwrap_or_default());
-                format!("ERR Unknown Redis command called from script: '{name}'")
+                let note = error.missing_note().map_or(String::new(), |note| format!(" ({note})"));
+                format!("ERR Unknown Redis command called from script: '{name}'{note}")
             }
         })?;
         self.admit(called, request)
@@ -86,6 +91,11 @@ impl Host for Session<'_> {
         self.commands.rng().bits()
     }
 
+    fn clock_micros(&mut self) -> u64 {
+        // Without a clock a step counts as a microsecond, so a loop that waits still ends.
+        self.commands.read_clock().unwrap_or_else(budget::steps_of_request)
+    }
+
     fn is_resp3(&self) -> bool {
         self.resp3
     }
@@ -97,7 +107,7 @@ impl Host for Session<'_> {
 
 impl<'a> Session<'a> {
     pub(super) fn new(
-        call: &'a Call<'a>,
+        call: Call<'a>,
         commands: &'a mut dyn Commands,
         user: Option<&'a User>,
         (denials, call_stats): (&'a mut Vec<Denial>, &'a mut CallStats),

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::Call;
+use super::call::{Call, Code};
 use base::time::Deadline;
 
 pub(super) const REFUSED: &str = "ERR this script has just exceeded script-timeout with these keys, and is refused \
@@ -34,5 +34,9 @@ impl TimedOut {
 }
 
 fn fingerprint(call: &Call<'_>) -> u64 {
-    call.keys.iter().fold(xxh3_64(call.text), |seed, key| xxh3_64_with_seed(key, seed))
+    let code = match call.code {
+        Code::Function(library, index) => xxh3_64_with_seed(&library.code, index as u64),
+        Code::Script(text, _) => xxh3_64(text),
+    };
+    call.keys.iter().fold(code, |seed, key| xxh3_64_with_seed(key, seed))
 }

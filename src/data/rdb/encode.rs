@@ -15,7 +15,8 @@ const NODE_SIZE: usize = 4096;
 /// Appends the type code and the value. Returns the oldest RDB version that supports both.
 pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
     let (code, version) = match value {
-        Value::Hash(_) => (4, 9),
+        Value::Hash(..) if value.has_expiring_fields() => (24, 12),
+        Value::Hash(..) => (4, 9),
         Value::List(_) => (1, 9),
         Value::Set(_) => (2, 9),
         Value::SortedSet(..) => (5, 9),
@@ -24,7 +25,17 @@ pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
     };
     out.push(code);
     match value {
-        Value::Hash(all) | Value::List(all) | Value::Set(all) => {
+        Value::Hash(all, expiries) if value.has_expiring_fields() => {
+            let earliest = expiries.earliest().unwrap_or(0);
+            out.extend(earliest.to_le_bytes());
+            number(value.count() as u64, out);
+            for ((field, value), at_ms) in all.pairs(0..all.len()).zip(expiries.iter()) {
+                number(at_ms.map_or(0, |at_ms| at_ms - earliest + 1), out);
+                string(field, out);
+                string(value, out);
+            }
+        }
+        Value::Hash(all, _) | Value::List(all) | Value::Set(all) => {
             number(value.count() as u64, out);
             all.iter().for_each(|one| string(one, out));
         }
@@ -116,7 +127,7 @@ fn raw_id((ms, within): Id) -> [u8; 16] {
     (u128::from(ms) << 64 | u128::from(within)).to_be_bytes()
 }
 
-fn string(string: &[u8], out: &mut Vec<u8>) {
+pub(super) fn string(string: &[u8], out: &mut Vec<u8>) {
     number(string.len() as u64, out);
     out.extend_from_slice(string);
 }

@@ -12,6 +12,7 @@
 //! | `decode`, `streams` | reading each type code |
 //! | `layout` | skipping data that is not supported here |
 //! | `encode` | writing a value |
+//! | `libraries` | the payload of FUNCTION DUMP |
 //! | `payload` | a value with a version and a checksum |
 
 mod decode;
@@ -19,6 +20,7 @@ mod decoder;
 mod encode;
 mod input;
 mod layout;
+mod libraries;
 mod packed;
 mod payload;
 mod streams;
@@ -26,14 +28,16 @@ mod value;
 
 pub use decode::Decoded;
 pub use decoder::Unfit;
+pub use libraries::{dump_libraries, load_libraries};
 pub use payload::{BadPayload, dump, load, seal};
-pub use value::{Consumer, Group, Id, Pending, Stream, Strings, Value};
+pub use value::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value};
 
 use std::io::{self, BufRead, Read as _};
 
+use crate::store::strong::{LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX};
 use base::record::KEY_SIZE_MAX;
 use input::Input;
-use layout::{SkippedPart, skip};
+use layout::{KEY_METADATA, METADATA_CLASSES, SkippedPart, skip};
 
 /// The magic strings that an RDB file can start with.
 pub const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
@@ -45,9 +49,8 @@ const END_MARK_SIZE: usize = 40;
 /// Number of bytes that are kept of the name and of the value of an auxiliary field.
 const PROPERTY_SIZE_MAX: usize = 32;
 
-const KEY_METADATA: u8 = 243;
 const SLOT_SIZES: u8 = 244;
-const FUNCTIONS: u8 = 245;
+const FUNCTIONS: u8 = libraries::LIBRARY;
 const MODULE_DATA: u8 = 247;
 const IDLE_TIME: u8 = 248;
 const FREQUENCY: u8 = 249;
@@ -77,8 +80,10 @@ pub struct Reader<R> {
     version: u16,
     db: u64,
     name: Vec<u8>,
-    /// Number of Lua function libraries that were skipped.
-    pub libraries: u64,
+    /// The code of each function library so far.
+    pub libraries: Strings,
+    /// Number of libraries that were skipped, because they exceed the size limit of one library or of all.
+    pub libraries_too_large: u64,
     /// Whether the file has ended with a correct checksum. Servers can be configured to write none.
     pub verified: bool,
     /// Whether the file declares itself the base of a multi-part AOF, whose later writes are in other files.
@@ -99,7 +104,8 @@ impl<R: BufRead> Reader<R> {
             version,
             db: 0,
             name,
-            libraries: 0,
+            libraries: Strings::default(),
+            libraries_too_large: 0,
             verified: false,
             is_aof_base: false,
         })
@@ -138,16 +144,8 @@ impl<R: BufRead> Reader<R> {
                 IDLE_TIME => skip(input, &[SkippedPart::Numbers(1)])?,
                 MODULE_DATA => skip(input, &[SkippedPart::Numbers(1), SkippedPart::Module])?,
                 SLOT_SIZES => skip(input, &[SkippedPart::Numbers(3)])?,
-                FUNCTIONS => {
-                    self.libraries += 1;
-                    skip(input, &[SkippedPart::Text])?;
-                }
-                KEY_METADATA if !self.valkey => {
-                    skip(
-                        input,
-                        &[SkippedPart::Each(&[SkippedPart::Bytes(4), SkippedPart::Module])],
-                    )?;
-                }
+                FUNCTIONS => self.library()?,
+                KEY_METADATA if !self.valkey => skip(input, METADATA_CLASSES)?,
                 code => return self.key(code, expiry.map(|ms| ms.max(0) as u64)).map(Some),
             }
         }
@@ -168,6 +166,17 @@ impl<R: BufRead> Reader<R> {
         }
         let content = content.and_then(|value| if fits { Ok(value) } else { Err(Unfit::TooLarge) });
         Ok(Key { db: self.db, name: &self.name, expires_at_ms, content })
+    }
+
+    fn library(&mut self) -> io::Result<()> {
+        let (room, mut code) =
+            (LIBRARIES_SIZE_MAX.saturating_sub(self.libraries.size()), Vec::new());
+        if self.input.string(room.min(LIBRARY_SIZE_MAX), &mut code)? && room > 0 {
+            self.libraries.push(&code);
+        } else {
+            self.libraries_too_large += 1;
+        }
+        Ok(())
     }
 
     fn end(&mut self) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! The payload that DUMP returns and RESTORE accepts.
 //!
 //! ```text
-//!   type code u8, the value as in a file, version of RDB u16, CRC-64 of all before it u64
+//!   [key metadata], type code u8, the value as in a file, version of RDB u16, CRC-64 of all before it u64
 //! ```
 //! Both numbers are little-endian. As with files, no version is rejected, but an unknown type code is.
 
@@ -9,6 +9,7 @@ use super::{
     decode::{self, Decoded},
     encode,
     input::{CRC, Input},
+    layout::{KEY_METADATA, METADATA_CLASSES, skip},
     value::Value,
 };
 
@@ -23,8 +24,8 @@ pub enum BadPayload {
     UnknownType(u8),
 }
 
-/// Serializes a value as a DUMP payload. Redis 7.2 and later can restore any value, and Redis 5 and later any but a
-/// stream.
+/// Serializes a value as a DUMP payload. A hash with expiring fields needs Redis 7.4 to be restored, a stream Redis
+/// 7.2, and any other value Redis 5.
 #[must_use]
 pub fn dump(value: &Value) -> Vec<u8> {
     let mut payload = Vec::new();
@@ -40,21 +41,28 @@ pub fn seal(mut body: Vec<u8>, version: u16) -> Vec<u8> {
     body
 }
 
+/// Checks the checksum of a payload. Returns its body and its version.
+pub(super) fn unseal(payload: &[u8]) -> Option<(&[u8], u16)> {
+    let (rest, sum) = payload.split_last_chunk()?;
+    let (body, version) = rest.split_last_chunk()?;
+    (CRC.checksum(rest) == u64::from_le_bytes(*sum)).then_some((body, u16::from_le_bytes(*version)))
+}
+
 /// Decodes a payload whose value may take at most `size_max` bytes in memory. The value [may have
 /// duplicates](Value::has_duplicates).
 ///
 /// # Errors
 /// If the bytes are not a payload that a known server writes.
 pub fn load(payload: &[u8], size_max: u64) -> Result<Decoded, BadPayload> {
-    let checked = payload
-        .split_last_chunk()
-        .filter(|(rest, sum)| CRC.checksum(rest) == u64::from_le_bytes(**sum));
-    let (body, version) =
-        checked.and_then(|(rest, _)| rest.split_last_chunk()).ok_or(BadPayload::Checksum)?;
-    let (code, rest) = body.split_first().ok_or(BadPayload::Malformed)?;
-    let (mut input, valkey) = (Input::new(rest), u16::from_le_bytes(*version) >= VALKEY_SINCE);
-    match decode::value(&mut input, (*code, valkey), size_max) {
-        Ok(None) => Err(BadPayload::UnknownType(*code)),
+    let (body, version) = unseal(payload).ok_or(BadPayload::Checksum)?;
+    let (mut input, valkey) = (Input::new(body), version >= VALKEY_SINCE);
+    let code = input.byte().and_then(|code| match code {
+        KEY_METADATA if !valkey => skip(&mut input, METADATA_CLASSES).and_then(|()| input.byte()),
+        code => Ok(code),
+    });
+    let code = code.map_err(|_| BadPayload::Malformed)?;
+    match decode::value(&mut input, (code, valkey), size_max) {
+        Ok(None) => Err(BadPayload::UnknownType(code)),
         Ok(Some(decoded)) if input.bytes.is_empty() => Ok(decoded),
         Ok(Some(_)) | Err(_) => Err(BadPayload::Malformed),
     }

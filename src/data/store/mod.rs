@@ -285,6 +285,7 @@ impl Store {
     /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
     pub fn memory(&self) -> (u64, u64) {
         let (keys, bytes) = self.strong.keys_and_bytes();
+        let bytes = bytes + self.strong.libraries().size() as u64;
         Db::ALL.into_iter().fold((bytes + keys * RECORD_COST as u64, 0), |(values, dead), db| {
             let Counts { live, tombstones, bytes, dead_bytes, .. } = self.database(db).counts;
             let cost = RECORD_COST as u64;

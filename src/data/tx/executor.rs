@@ -25,6 +25,8 @@ const BETWEEN_DATABASES: &str =
     "ERR this needs two strong databases; use 0 or 3 to 15, or run quorate strong-databases all";
 const PUBSUB_NEEDS_STRONG: &str =
     "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI";
+const FUNCTION_NEEDS_STRONG: &str =
+    "ERR a transaction with FUNCTION needs a strong database; SELECT 0 before MULTI";
 const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
 
 /// Runs commands on database 1 or 2.
@@ -89,8 +91,10 @@ fn function_of<'a>(called: &'static Spec, args: Args<'a>) -> Result<Function, Co
         // The function checks the arguments before it finds that it needs a strong database.
         Run::Function(function) if called.group == Group::Data => Ok(function),
         Run::Inside(function) => Ok(function),
+        Run::Libraries => Err(CommandError::Fixed(FUNCTION_NEEDS_STRONG)),
         Run::Script => {
-            Eval::parse(called, args).and(Err(CommandError::NeedsStrong { name: "EVAL" }))
+            let name = if called.calls_function() { "FCALL" } else { "EVAL" };
+            Eval::parse(called, args).and(Err(CommandError::NeedsStrong { name }))
         }
         Run::Function(_) | Run::Never => Err(CommandError::Fixed(NOT_IN_TRANSACTION)),
     }

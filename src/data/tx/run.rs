@@ -2,10 +2,11 @@
 
 use super::{
     access::{Rights, TURN_KEYS, Tx},
+    functions,
     judge::Judge,
     replies::Replies,
-    requests::Requests,
-    route::{CROSS_SLOT, CROSS_SLOT_HINT, Verdict},
+    requests::{Extent, Requests},
+    route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, Verdict},
     script,
 };
 use crate::{
@@ -65,6 +66,7 @@ impl Requests {
         tx.db = context.db;
         tx.all_are_strong = context.all_are_strong;
         tx.scope.asked = context.extent.asked();
+        tx.scope.speaks_cluster = matches!(context.extent, Extent::Shard);
         tx.lookups = replies.lookups;
 
         let may_share = tx.shares_values && context.style != Style::Plain;
@@ -173,10 +175,16 @@ impl Requests {
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
         let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);
-        match shard_state.map_or(Verdict::Here(None), |shard_state| self.verdict(at, shard_state)) {
+        let verdict = |shard_state| self.verdict(at, shard_state, tx.scope.is_relayed);
+        match shard_state.map_or(Verdict::Here(None), verdict) {
             Verdict::CrossSlot => {
                 let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
-                reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
+                let mut commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
+                if commands.any(Spec::changes_libraries) {
+                    reply.error(NESTED_LIBRARY_CHANGE);
+                } else {
+                    reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
+                }
                 replies.end(None);
                 Ok(false)
             }
@@ -232,7 +240,7 @@ impl Requests {
         }
     }
 
-    /// Runs a script or a transaction.
+    /// Runs a request that may need Lua: a script, a subcommand of FUNCTION or a transaction.
     #[inline(never)]
     fn run_several(
         &self,
@@ -249,7 +257,7 @@ impl Requests {
         lua.begin_request(tx.limits, tx.deadline());
         let mut judge = Judge::begin(self, at, tx.slots(), tx.scope.is_sharded);
         let outcome = match self.called(at) {
-            called if matches!(called.run, Run::Script) => self
+            called if matches!(called.run, Run::Libraries | Run::Script) => self
                 .step((called, self.args(at)), (changes, &mut judge), tx, lua, reply)
                 .and_then(|()| self.check(at, tx, changes, reply.size() - size)),
             _ => self.run_transaction((at, &mut judge), tx, lua, reply),
@@ -329,6 +337,7 @@ impl Requests {
                     return Err(Failure::Changes);
                 }
             }
+            Run::Libraries => functions::run((called, args), tx, lua, reply),
             Run::Never => leave_to_node((called, args), tx, reply),
             _ => reply.error("ERR Command not allowed inside a transaction"),
         }

@@ -1,10 +1,19 @@
 //! Executes the commands of a script. A script calls the same functions as a client does, on any key that its user may
 //! use.
 
+use std::sync::Arc;
+
 use super::{access::Tx, judge::Judge, requests::Requests, route::Route};
 use crate::{
-    command::{Eval, Script, Spec, op::Answer, script, spec::Run},
-    lua::{self, Call, Commands, Engine},
+    command::{
+        CommandError, Eval, Script, Spec,
+        args::word,
+        op::Answer,
+        run::other,
+        script,
+        spec::{Run, Scope},
+    },
+    lua::{self, Call, Code, Commands, Engine},
 };
 use base::{
     buffer::OutBuf,
@@ -15,9 +24,11 @@ use base::{
 
 const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only keys in the slot of those that it \
     declares; declare one, and give all the same tag in braces";
+const ALL_SHARDS: &str = "CROSSSLOT with several shards, a script can't list or count all keys; on the cluster port it \
+    gets those of one shard";
 
-/// Runs EVAL or a related command. A script that fails is undone. `changes` is the offset in the log entry at which the
-/// request's changes start. Returns whether those changes have exceeded their size limit.
+/// Runs EVAL, FCALL or a related command. A script that fails is undone. `changes` is the offset in the log entry at
+/// which the request's changes start. Returns whether those changes have exceeded their size limit.
 pub(super) fn run(
     requests: &Requests,
     (called, args): (&'static Spec, Args<'_>),
@@ -25,28 +36,27 @@ pub(super) fn run(
     lua: &mut Engine,
     reply: &mut ReplyWriter<'_>,
 ) -> bool {
-    let eval = match Eval::parse(called, args) {
-        Ok(eval) => eval,
+    // FCALL looks for its function before it checks its other arguments.
+    let function = called.calls_function().then(|| tx.libraries().function(word(args, 1)));
+    let function = function.map(|found| found.map(|(library, at)| (Arc::clone(library), at)));
+    let found = match &function {
+        Some(None) => Err(CommandError::Fixed("ERR Function not found")),
+        Some(Some((library, index))) => {
+            Eval::parse(called, args).map(|eval| (eval, Code::Function(library, *index)))
+        }
+        None => Eval::parse(called, args).and_then(|eval| Ok((eval, script_of(requests, &eval)?))),
+    };
+    let (eval, code) = match found {
+        Ok(found) => found,
         Err(error) => {
             error.write(reply);
             return false;
         }
     };
-    let (hash, text) = match eval.script {
-        Script::Hash(digits) => {
-            let hash = script::hash_of_hex(digits);
-            (hash, hash.and_then(|hash| requests.script(&hash)))
-        }
-        Script::Text(text) => (None, Some(text)),
-    };
-    let Some(text) = text else {
-        reply.error(script::NO_SCRIPT);
-        return false;
-    };
     let (context, (keys, arguments)) = (&requests.context, eval.operands());
     let (style, read_only) = (context.style, eval.read_only);
     let shortage = context.shortage.as_deref().or(tx.scope.shortage);
-    let call = Call { text, hash, keys, arguments, style, read_only, shortage };
+    let call = Call { code, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
     let mut caller = Caller {
         tx,
@@ -67,6 +77,17 @@ pub(super) fn run(
     is_too_large
 }
 
+/// Returns the script of EVAL or EVALSHA.
+fn script_of<'a>(requests: &'a Requests, eval: &Eval<'a>) -> Result<Code<'a>, CommandError<'a>> {
+    let code = match eval.script {
+        Script::Text(text) => Some(Code::Script(text, None)),
+        Script::Hash(digits) => script::hash_of_hex(digits)
+            .and_then(|hash| Some(Code::Script(requests.script(&hash)?, Some(hash)))),
+        Script::Function(_) => None,
+    };
+    code.ok_or(CommandError::Fixed(script::NO_SCRIPT))
+}
+
 struct Caller<'t, 'a> {
     tx: &'t mut Tx<'a>,
     judge: &'t mut Judge,
@@ -76,6 +97,27 @@ struct Caller<'t, 'a> {
     changes: usize,
     own_changes: usize,
     out: OutBuf,
+}
+
+impl Caller<'_, '_> {
+    /// Refuses a command that needs keys outside the script's slot. With a single shard, only counts it.
+    #[inline]
+    fn check_slot(&mut self, called: &'static Spec, request: Args<'_>) -> Result<(), &'static str> {
+        let scope = &self.tx.scope;
+        let lists_keys = || called.keys.is_empty() && called.scope() == Scope::Visible;
+        // As in Redis Cluster, KEYS and its relatives cover the slots that this shard serves.
+        if scope.speaks_cluster && lists_keys() {
+            return Ok(());
+        }
+        if let Some(shard_state) = self.tx.shard_state().filter(|_| scope.is_sharded) {
+            let named = scope.slot.map_or(Route::Anywhere, Route::Slot);
+            if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
+                return Err(if lists_keys() { ALL_SHARDS } else { OTHER_SLOT });
+            }
+        }
+        self.judge.on_call((called, request));
+        Ok(())
+    }
 }
 
 impl Commands for Caller<'_, '_> {
@@ -91,6 +133,7 @@ impl Commands for Caller<'_, '_> {
             {
                 function
             }
+            Run::Never if called.name == "info" => other::info,
             _ => {
                 return Err(format!(
                     "ERR This Redis command is not allowed from script: '{}'",
@@ -98,13 +141,7 @@ impl Commands for Caller<'_, '_> {
                 ));
             }
         };
-        if let Some(shard_state) = self.tx.shard_state().filter(|_| self.tx.scope.is_sharded) {
-            let named = self.tx.scope.slot.map_or(Route::Anywhere, Route::Slot);
-            if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
-                return Err(OTHER_SLOT.to_owned());
-            }
-        }
-        self.judge.on_call((called, request));
+        self.check_slot(called, request)?;
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
         let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
@@ -137,6 +174,10 @@ impl Commands for Caller<'_, '_> {
 
     fn has_written(&self) -> bool {
         self.tx.changes.len() > self.own_changes
+    }
+
+    fn read_clock(&mut self) -> Option<u64> {
+        self.tx.read_clock()
     }
 
     fn rng(&mut self) -> &mut Rng {

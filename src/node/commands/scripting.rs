@@ -1,4 +1,4 @@
-//! SCRIPT and FUNCTION, and the part of EVAL that the client's node does: it compiles, caches and looks up the script.
+//! SCRIPT, and the part of EVAL that the client's node does: it compiles, caches and looks up the script.
 //! The leader runs it.
 
 use std::sync::Arc;
@@ -6,15 +6,16 @@ use std::sync::Arc;
 use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
     accounts::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
+    capacity::NO_DISK,
     conn::Connection,
 };
 use base::proto::{Args, Stored};
 use data::command::{
-    CommandError::{self, Fixed},
+    CommandError::Fixed,
     Eval, Script, Spec,
-    args::{is_flush_mode, optional_word, word},
+    args::{is_flush_mode, word},
     op::Answer,
-    script::{self, Hash, NO_FUNCTIONS},
+    script::{self, Hash},
     spec::Run,
 };
 use strong::protocol18;
@@ -56,6 +57,9 @@ pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
     let fits =
         if call.node.peers.all_have_keepalive { Ok(()) } else { protocol18::check_script(text) };
     match fits.and_then(|()| call.node.strong.lua_mut().compile(text)) {
+        Ok(hash) if !call.node.catalog_writer(call.now).can_load(&hash, text) => {
+            reply.error(NO_DISK);
+        }
         Ok(_) if call.node.has_several_shards() => {
             send_to_first_shard(call, args, Change::LoadScript(text.into()));
         }
@@ -81,71 +85,6 @@ pub(super) fn kill<'a>(_: &mut Connection, _: Args<'a>, _: Reply<'_, '_>) -> Out
     Err(Fixed("NOTBUSY No scripts in execution right now."))
 }
 
-/// FCALL and FUNCTION LOAD.
-pub(super) fn no_functions<'a>(_: &mut Connection, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
-    Err(Fixed(NO_FUNCTIONS))
-}
-
-pub(super) fn function_delete<'a>(
-    _: &mut Connection,
-    _: Args<'a>,
-    _: Reply<'_, '_>,
-) -> Outcome<'a> {
-    Err(Fixed("ERR Library not found"))
-}
-
-/// FUNCTION FLUSH is accepted because test suites and tools send it before they start.
-pub(super) fn function_flush<'a>(
-    _: &mut Connection,
-    args: Args<'a>,
-    reply: Reply<'_, '_>,
-) -> Outcome<'a> {
-    if !is_flush_mode(optional_word(args)?) {
-        return Err(Fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
-    }
-    ok(reply)
-}
-
-pub(super) fn function_list<'a>(
-    _: &mut Connection,
-    args: Args<'a>,
-    reply: Reply<'_, '_>,
-) -> Outcome<'a> {
-    let (mut with_code, mut name) = (false, None);
-    let mut options = args.from(2).iter();
-    while let Some(option) = options.next() {
-        match &option.to_ascii_lowercase()[..] {
-            b"withcode" if !with_code => with_code = true,
-            b"libraryname" if name.is_none() => {
-                name =
-                    Some(options.next().ok_or(Fixed("ERR library name argument was not given"))?);
-            }
-            _ => return Err(CommandError::Word("ERR Unknown argument ", option, "")),
-        }
-    }
-    reply.array(0);
-    Ok(())
-}
-
-pub(super) fn function_stats<'a>(
-    _: &mut Connection,
-    _: Args<'a>,
-    reply: Reply<'_, '_>,
-) -> Outcome<'a> {
-    reply.map(2);
-    reply.bulk(b"running_script");
-    reply.null();
-    reply.bulk(b"engines");
-    reply.map(1);
-    reply.bulk(b"LUA");
-    reply.map(2);
-    for count in ["libraries_count", "functions_count"] {
-        reply.bulk(count.as_bytes());
-        reply.integer(0);
-    }
-    Ok(())
-}
-
 /// Caches and stores the script of a request, if it has one. Returns the script if the request contains only its hash.
 /// A malformed request is left for the leader to answer.
 pub(super) fn script_of(
@@ -156,6 +95,7 @@ pub(super) fn script_of(
     let eval = matches!(called.run, Run::Script).then(|| Eval::parse(called, args));
     let Some(Ok(Eval { script, .. })) = eval else { return Ok(None) };
     let hash = match script {
+        Script::Function(_) => return Ok(None),
         Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
         Script::Text(text) => compile(call, text, false)?,
     };
@@ -168,7 +108,7 @@ pub(super) fn script_of(
     }
     match script {
         Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),
-        Script::Text(_) => Ok(None),
+        Script::Function(_) | Script::Text(_) => Ok(None),
     }
 }
 
@@ -206,7 +146,7 @@ fn answer_when_replicated(
     answer: Answer<'static>,
     reply: Reply<'_, '_>,
 ) {
-    if matches!(answer, Answer::Error(_)) || !call.node.catalog_writer(call.now).stores_scripts {
+    if matches!(answer, Answer::Error(_)) || call.node.capacity.disk.is_stalled() {
         return answer.write(reply);
     }
     let caller = call.defer(args);

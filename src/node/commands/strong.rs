@@ -22,7 +22,7 @@ use base::{
 use data::{
     command::{Spec, Subscribe, op::Answer, spec::Run, table::lookup},
     store::PREFETCH_MAX,
-    tx::{Context, Watched},
+    tx::{Context, Watched, answer_without_libraries},
 };
 use strong::{Address, Rollback, protocol18};
 
@@ -51,6 +51,7 @@ pub(super) fn takes(
         "records" => is_strong.then_some(After::Nothing),
         "snapshot" => Some(After::Nothing),
         "watch" => connection.can_watch(args.from(1), size_max).then_some(After::Watch),
+        _ if matches!(called.run, Run::Libraries) => Some(After::Nothing),
         _ if called.changes_shards() || (called.is_about_messages && is_function) => {
             Some(After::Nothing)
         }
@@ -130,12 +131,24 @@ pub(super) fn submit(call: &mut Call<'_>, request: Request<'_>, after: After) ->
         call.connection().pause_until_answered();
         return false;
     }
-    if access::admit(call, request) {
+    if !access::admit(call, request) {
+        if after == After::Watch {
+            call.connection().multi.on_refused();
+        }
+    } else if matches!(request.called.run, Run::Libraries) && lacks_libraries(call.node) {
+        call.answer(request, |_, reply| {
+            answer_without_libraries(request.called, request.args, reply);
+            Ok(())
+        });
+    } else {
         submit_admitted(call, request, None, after);
-    } else if after == After::Watch {
-        call.connection().multi.on_refused();
     }
     true
+}
+
+/// Whether the cluster can't have libraries yet. The leader may then not know the subcommands of FUNCTION.
+fn lacks_libraries(node: &Node) -> bool {
+    !node.peers.all_have_keepalive && !node.replica.store.strong.has_had_libraries()
 }
 
 /// Submits a request or a transaction that has passed [`access::admit`].

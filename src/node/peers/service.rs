@@ -1,6 +1,9 @@
 //! Which requests a node serves while it joins or leaves the cluster, or is fenced.
 
-use data::command::{Spec, spec::Scope};
+use data::command::{
+    Spec,
+    spec::{Run, Scope},
+};
 
 const FENCED: &str = "NOREPLICAS this node may not have the data of its cluster, use another one; \
     STATUS says why; nothing read or written";
@@ -27,7 +30,8 @@ impl Service {
     #[cold]
     pub(crate) fn admit(self, called: &Spec) -> Result<(), &'static str> {
         let needs_copy = called.scope() != Scope::Named && called.name != "monitor";
-        let needs_data = needs_copy || !called.keys.is_empty() || called.runs_script();
+        let needs_lua = matches!(called.run, Run::Libraries | Run::Script);
+        let needs_data = needs_copy || !called.keys.is_empty() || needs_lua;
         match self {
             Self::Relayed if needs_copy || called.name.starts_with("wait") => Err(JOINING),
             _ => self.refusal().filter(|_| needs_data).map_or(Ok(()), Err),

@@ -240,6 +240,8 @@ impl Submission<'_> {
             Scope::Visible if self.called.name == "keys" => Class::Keys,
             Scope::Visible if self.readonly => Class::Copy,
             Scope::Visible => Class::Scan,
+            // Even a function without keys needs the current libraries.
+            _ if self.called.calls_function() => class,
             _ if self.called.runs_script() && self.args.get(2) == Some(b"0") => Class::Keyless,
             _ if self.context.extent == Extent::Shard
                 && self.called.name.starts_with("pubsub|") =>

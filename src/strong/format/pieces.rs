@@ -138,6 +138,12 @@ impl Slices {
         Self { snapshot: Some(snapshot), is_read: false, large: None }
     }
 
+    /// Leaves out the libraries, which belong to no slot. No slice may have been written yet.
+    pub(crate) fn without_libraries(self, tables: &mut Tables) -> Self {
+        self.snapshot.iter().for_each(|snapshot| tables.omit_libraries(*snapshot));
+        self
+    }
+
     pub(crate) const fn is_done(&self) -> bool {
         self.snapshot.is_none()
     }

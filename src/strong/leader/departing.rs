@@ -280,7 +280,10 @@ impl Departures {
             Step::Begin { slots: release.slots.clone(), epoch: release.to.epoch, is_released };
         shard.last_attempt += 1;
         let departure = self.current.insert(Departure {
-            snapshot: log.begin_snapshot_of(release.slots.clone(), turn.tables).0,
+            snapshot: log
+                .begin_snapshot_of(release.slots.clone(), turn.tables)
+                .0
+                .without_libraries(turn.tables),
             release,
             attempt: shard.last_attempt,
             stage: MoveStage::Copying,

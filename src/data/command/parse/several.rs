@@ -48,12 +48,15 @@ pub(in crate::command) fn lcs_options(args: Args<'_>) -> Checked<'_, LcsAsk> {
 }
 
 impl<'a> Eval<'a> {
-    /// Parses EVAL, EVALSHA or one of their read-only forms.
+    /// Parses EVAL, EVALSHA, FCALL or one of their read-only forms.
     ///
     /// # Errors
     /// If the number of keys is wrong, or a key is too long.
     pub fn parse(called: &Spec, args: Args<'a>) -> Checked<'a, Self> {
-        let (count, operands) = (number(args, 2)?, args.from(3));
+        let (is_function, operands) = (called.calls_function(), args.from(3));
+        let count = number(args, 2).map_err(|error| {
+            if is_function { CommandError::Fixed("ERR Bad number of keys provided") } else { error }
+        })?;
         if count > operands.len() as i64 {
             let error = "ERR Number of keys can't be greater than number of args";
             return Err(CommandError::Fixed(error));
@@ -61,7 +64,11 @@ impl<'a> Eval<'a> {
         let key_count = usize::try_from(count)
             .map_err(|_| CommandError::Fixed("ERR Number of keys can't be negative"))?;
         operands.first(key_count).iter().try_for_each(|key| checked_key(key).map(drop))?;
-        let script = if called.name.starts_with("evalsha") { Script::Hash } else { Script::Text };
+        let script = match called.name {
+            _ if is_function => Script::Function,
+            "evalsha" | "evalsha_ro" => Script::Hash,
+            _ => Script::Text,
+        };
         let read_only = called.name.ends_with("_ro");
         Ok(Self { script: script(word(args, 1)), operands, key_count, read_only })
     }

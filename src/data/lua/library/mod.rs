@@ -5,7 +5,8 @@ use scoped_tls_hkt::scoped_thread_local;
 
 use super::{
     commands::Host,
-    native::{Library, PCALL, SANDBOX},
+    native::{Arguments, Library, PCALL, SANDBOX},
+    registration,
 };
 
 mod base;
@@ -26,24 +27,32 @@ const RESULTS_MAX: usize = 7900;
 
 scoped_thread_local!(static mut HOST: for<'a> &'a mut (dyn Host + 'a));
 
-/// Installs the libraries. Returns the globals, and their read-only view.
-pub(super) fn install(lua: &Lua) -> Result<(Table, Table)> {
+/// Installs the libraries, for functions or for scripts. Returns the globals, their read-only view, and the read-only
+/// globals of a library of functions while it loads.
+pub(super) fn install(lua: &Lua, for_functions: bool) -> Result<(Table, Table, Table)> {
     lua.set_named_registry_value(PCALL, lua.globals().raw_get::<Function>("pcall")?)?;
     let internal = Library::open(lua, "internal")?;
+    internal.add("register_function", registration::register_function)?;
     base::install(&internal)?;
     strings::install(&internal)?;
     bit::install(&Library::open(lua, "bit")?)?;
     json::install(&Library::open(lua, "cjson")?)?;
     msgpack::install(&Library::open(lua, "cmsgpack")?)?;
+    let clock = |_: &Arguments<'_>| Ok(HOST.with(|host| host.clock_micros()) as f64 / 1e6);
+    Library::open(lua, "os")?.add("clock", clock)?;
     redis::install(&Library::open(lua, "redis")?)?;
     structs::install(&Library::open(lua, "struct")?)?;
-    lua.load(include_str!("sandbox.lua")).set_name(SANDBOX).call(())
+    lua.load(include_str!("sandbox.lua")).set_name(SANDBOX).call(for_functions)
 }
 
-/// Runs `script` with `host` available to the libraries, after resetting the library state that an earlier script may
-/// have changed.
-pub(super) fn serve<T>(host: &mut dyn Host, script: impl FnOnce() -> T) -> T {
+/// Resets the library state that an earlier script may have changed.
+pub(super) fn reset() {
     base::reset();
     json::reset();
+}
+
+/// Runs `script` with `host` available to the libraries, after a [`reset`].
+pub(super) fn serve<T>(host: &mut dyn Host, script: impl FnOnce() -> T) -> T {
+    reset();
     HOST.set(host, script)
 }

@@ -52,8 +52,9 @@ pub(super) fn install(redis: &Library<'_>) -> Result<()> {
     redis.add("setresp", set_resp)?;
     redis.add("sha1hex", sha1)?;
     redis.add("replicate_commands", |_| Ok(true))?;
-    redis.add("set_repl", |args| match args.integer(1)? {
-        3 => Ok(()),
+    redis.add("set_repl", |args| match (args.len(), args.integer(1)) {
+        (1, Ok(3)) => Ok(()),
+        (0 | 2.., _) => Err(error_reply("ERR redis.set_repl() requires one argument.")),
         _ => Err(error_reply(
             "ERR Invalid replication flags. All writes are replicated: use REPL_ALL.",
         )),

@@ -25,10 +25,16 @@ pub(super) fn take(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
         b'-' => wrapped(lua, "err", line),
         b':' => Ok(Value::Number(number()?)),
         b',' => named("double", Value::Number(number()?)),
-        b'$' => {
+        b'$' | b'=' => {
             let (text, rest) = bytes.split_at_checked(size()?).ok_or_else(unreadable)?;
             *bytes = rest.get(2..).ok_or_else(unreadable)?;
-            string(lua, text)
+            if *sigil == b'$' {
+                return string(lua, text);
+            }
+            // A verbatim string begins with three letters for its format, and a colon.
+            let (format, text) = text.split_at_checked(4).ok_or_else(unreadable)?;
+            let fields = [("format", string(lua, &format[..3])?), ("string", string(lua, text)?)];
+            named("verbatim_string", Value::Table(lua.create_table_from(fields)?))
         }
         b'*' => table(lua, size()?, |index| Ok((Value::Number(index as f64), take(lua, bytes)?))),
         b'%' => named("map", table(lua, size()?, |_| Ok((take(lua, bytes)?, take(lua, bytes)?)))?),

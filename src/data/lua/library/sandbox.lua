@@ -14,7 +14,8 @@ local caught, charge, next_match = internal.caught, internal.charge, internal.gm
 local READ_ONLY = 'Attempt to modify a readonly table'
 local INDEX_MAX = 2 ^ 31 - 2
 
-local globals = {KEYS = false, ARGV = false}
+local for_functions = ...
+local globals = for_functions and {} or {KEYS = false, ARGV = false}
 -- By proxy: the table that it shows.
 local shown = {}
 
@@ -195,6 +196,9 @@ function string.format(...)
 end
 
 string.gfind, string.dump = string.gmatch, nil
+if for_functions then
+  redis.breakpoint, redis.debug, redis.replicate_commands = nil, nil, nil
+end
 
 function cjson.new()
   return globals.cjson
@@ -205,7 +209,7 @@ for _, name in ipairs{
 } do
   globals[name] = _G[name]
 end
-for _, name in ipairs{'bit', 'cjson', 'cmsgpack', 'coroutine', 'math', 'redis', 'string', 'struct', 'table'} do
+for _, name in ipairs{'bit', 'cjson', 'cmsgpack', 'coroutine', 'math', 'os', 'redis', 'string', 'struct', 'table'} do
   globals[name] = proxy(_G[name])
 end
 -- Valkey's name.
@@ -213,8 +217,18 @@ globals.server = globals.redis
 globals._G = proxy(globals, proxy{})
 getmetatable('').__metatable = proxy{__index = globals.string}
 
-setmetatable(globals, {__index = function(_, name)
+local strict = {__index = function(_, name)
   error("Script attempted to access nonexistent global variable '" .. globals.tostring(name) .. "'", 2)
-end})
+end}
+setmetatable(globals, strict)
 
-return globals, globals._G
+-- While a library loads, it has only this part of `redis`. So it registers the same functions on every node.
+local load_api = {register_function = internal.register_function}
+for _, name in ipairs{
+  'log', 'LOG_DEBUG', 'LOG_VERBOSE', 'LOG_NOTICE', 'LOG_WARNING', 'REDIS_VERSION', 'REDIS_VERSION_NUM',
+} do
+  load_api[name] = redis[name]
+end
+load_api = proxy(setmetatable(load_api, strict))
+
+return globals, globals._G, proxy(setmetatable({redis = load_api, server = load_api}, strict))

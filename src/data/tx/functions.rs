@@ -1,0 +1,282 @@
+//! The subcommands of FUNCTION that read or change the libraries. FCALL runs as a [script](super::script).
+
+use std::sync::Arc;
+
+use super::access::{Mode, NEEDS_UPGRADE, Options, Tx};
+use crate::{
+    command::{
+        CommandError::{self, Fixed},
+        Spec,
+        args::{is_flush_mode, optional_word, too_many, word},
+        time_limit::{OVERDUE, TimeLimit},
+    },
+    lua::{Engine, Header},
+    rdb,
+    store::strong::{LIBRARIES_SIZE_MAX, Libraries, Library, Tables},
+};
+use base::{
+    limits::Limits,
+    proto::{Args, reply::ReplyWriter},
+    rng::Rng,
+};
+
+const ENGINE: &[u8] = b"LUA";
+
+/// Why a command has changed nothing.
+enum Refusal<'a> {
+    Arguments(CommandError<'a>),
+    /// An error reply about a library.
+    Library(String),
+}
+
+type Outcome<'a> = Result<(), Refusal<'a>>;
+
+impl<'a> From<CommandError<'a>> for Refusal<'a> {
+    fn from(error: CommandError<'a>) -> Self {
+        Self::Arguments(error)
+    }
+}
+
+impl From<String> for Refusal<'_> {
+    fn from(error: String) -> Self {
+        Self::Library(error)
+    }
+}
+
+/// What FUNCTION RESTORE does with the libraries that exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Policy {
+    /// Keeps them, and fails if the payload has one of the same name.
+    Append,
+    Flush,
+    /// Keeps those that the payload does not have.
+    Replace,
+}
+
+pub(super) fn run(
+    (called, args): (&Spec, Args<'_>),
+    tx: &mut Tx<'_>,
+    lua: &mut Engine,
+    reply: &mut ReplyWriter<'_>,
+) {
+    let outcome = match called.name {
+        // A node of another shard can't see that this leader has a member or an origin with protocol 18.
+        _ if called.is("denyoom") && !tx.limits.has_field_expiry => {
+            Err(Fixed(NEEDS_UPGRADE).into())
+        }
+        "function|delete" => delete(tx, word(args, 2)).map(|()| reply.ok()),
+        "function|dump" => return dump(tx, reply),
+        "function|flush" => flush(tx, args).map(|()| reply.ok()),
+        "function|list" => list(tx, args, reply),
+        "function|load" => load(tx, lua, args, reply),
+        "function|restore" => restore(tx, lua, args).map(|()| reply.ok()),
+        _ => return stats(tx.libraries(), reply),
+    };
+    match outcome {
+        Ok(()) => {}
+        Err(Refusal::Arguments(error)) => error.write(reply),
+        Err(Refusal::Library(error)) => reply.error(error),
+    }
+    // Loading and matching can take long, and a transaction may have many such commands.
+    tx.check_time();
+}
+
+/// Answers a subcommand in a cluster that can't have libraries yet, because a member runs protocol 18.
+pub fn answer_without_libraries(called: &Spec, args: Args<'_>, reply: &mut ReplyWriter<'_>) {
+    if matches!(called.name, "function|load" | "function|restore") {
+        return reply.error(NEEDS_UPGRADE);
+    }
+    let (tables, changes, rng) = (&mut Tables::new(1, 0), &mut Vec::new(), &mut Rng::new(0));
+    let tx = &mut Tx::new(tables, changes, rng, Options::new(Mode::Copy, 0));
+    run((called, args), tx, &mut Engine::new(&Limits::DEFAULT), reply);
+}
+
+fn load<'a>(
+    tx: &mut Tx<'_>,
+    lua: &mut Engine,
+    args: Args<'a>,
+    reply: &mut ReplyWriter<'_>,
+) -> Outcome<'a> {
+    let (options, code) = (args.from(2).first(args.len() - 3), word(args, args.len() - 1));
+    if let Some(option) = options.iter().find(|option| !option.eq_ignore_ascii_case(b"replace")) {
+        return Err(CommandError::Word("ERR Unknown option given: ", option, "").into());
+    }
+    let name = Header::of(code)?.name;
+    if is_repeat(tx, &name, code) {
+        reply.bulk(&name);
+        return Ok(());
+    }
+    let library = compile(tx.libraries(), lua, code, args.len() > 3)?;
+    let replaced = tx.libraries().get(&library.name).map_or(0, |old| old.size());
+    check_size(tx.libraries().size() - replaced + library.size())?;
+    tx.put_library(&library);
+    reply.bulk(&library.name);
+    Ok(())
+}
+
+/// Whether a library exists with this code, and the client may have loaded it through another shard.
+fn is_repeat(tx: &mut Tx<'_>, name: &[u8], code: &[u8]) -> bool {
+    tx.accepts_repeats() && tx.libraries().get(name).is_some_and(|old| *old.code == *code)
+}
+
+/// Runs the code of a library, and checks that its names are free among `others`. If `replaces` is true, the names of
+/// the library that it replaces count as free.
+fn compile(
+    others: &Libraries,
+    lua: &mut Engine,
+    code: &[u8],
+    replaces: bool,
+) -> Result<Library, String> {
+    let name = Header::of(code)?.name;
+    if !replaces && others.get(&name).is_some() {
+        return Err(format!("ERR Library '{}' already exists", name.escape_ascii()));
+    }
+    let library = lua.load_library(code)?;
+    check_functions(others, &library)?;
+    Ok(library)
+}
+
+/// Refuses a library that has a function of the same name as a library of another name among `others`.
+fn check_functions(others: &Libraries, library: &Library) -> Result<(), String> {
+    let mut names = library.functions.iter().map(|function| &function.name);
+    match names.find(|name| others.function(name).is_some_and(|(of, _)| of.name != library.name)) {
+        Some(name) => Err(format!("ERR Function {} already exists", name.escape_ascii())),
+        None => Ok(()),
+    }
+}
+
+/// Refuses libraries of `size` bytes in total if that is too many.
+fn check_size(size: usize) -> Result<(), String> {
+    if size > LIBRARIES_SIZE_MAX {
+        return Err(format!("ERR all libraries can have at most {LIBRARIES_SIZE_MAX} bytes"));
+    }
+    Ok(())
+}
+
+fn restore<'a>(tx: &mut Tx<'_>, lua: &mut Engine, args: Args<'a>) -> Outcome<'a> {
+    let policy = match args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
+        _ if args.len() > 4 => Err(too_many(args)),
+        None | Some(b"append") => Ok(Policy::Append),
+        Some(b"flush") => Ok(Policy::Flush),
+        Some(b"replace") => Ok(Policy::Replace),
+        Some(_) => Err(Fixed(
+            "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+        )),
+    }?;
+    let mut restored = Libraries::default();
+    for code in rdb::load_libraries(word(args, 2), LIBRARIES_SIZE_MAX).map_err(Fixed)? {
+        let library = Arc::new(compile(&restored, lua, &code, false)?);
+        restored.replace(&library.name, Some(Arc::clone(&library)));
+        check_size(restored.size())?;
+        tx.check_time().then_some(()).ok_or(OVERDUE)?;
+    }
+    let mut kept =
+        if policy == Policy::Flush { Libraries::default() } else { tx.libraries().clone() };
+    for Library { name, code, .. } in restored.iter().map(Arc::as_ref) {
+        let exists = kept.replace(name, None).is_some();
+        if exists && policy == Policy::Append && !is_repeat(tx, name, code) {
+            return Err(format!("ERR Library {} already exists", name.escape_ascii()).into());
+        }
+    }
+    restored.iter().try_for_each(|library| check_functions(&kept, library))?;
+    check_size(kept.size() + restored.size())?;
+    if policy == Policy::Flush {
+        delete_all(tx);
+    }
+    restored.iter().for_each(|library| tx.put_library(library));
+    Ok(())
+}
+
+fn delete(tx: &mut Tx<'_>, name: &[u8]) -> Outcome<'static> {
+    if tx.libraries().get(name).is_some() {
+        tx.delete_library(name);
+    } else if !tx.accepts_repeats() {
+        return Err(Fixed("ERR Library not found").into());
+    }
+    Ok(())
+}
+
+fn flush<'a>(tx: &mut Tx<'_>, args: Args<'a>) -> Outcome<'a> {
+    if !is_flush_mode(optional_word(args)?) {
+        return Err(Fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option").into());
+    }
+    delete_all(tx);
+    Ok(())
+}
+
+fn delete_all(tx: &mut Tx<'_>) {
+    let all = Vec::from_iter(tx.libraries().iter().cloned());
+    all.iter().for_each(|library| tx.delete_library(&library.name));
+}
+
+fn dump(tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_>) {
+    let payload = rdb::dump_libraries(tx.libraries().iter().map(|library| &*library.code));
+    tx.charge(0, payload.len());
+    reply.bulk(&payload);
+}
+
+fn list<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Outcome<'a> {
+    let (mut with_code, mut pattern, mut options) = (false, None, args.from(2).iter());
+    while let Some(option) = options.next() {
+        if !with_code && option.eq_ignore_ascii_case(b"withcode") {
+            with_code = true;
+        } else if pattern.is_none() && option.eq_ignore_ascii_case(b"libraryname") {
+            let given = options.next().ok_or(Fixed("ERR library name argument was not given"))?;
+            pattern = Some(given.to_ascii_lowercase());
+        } else {
+            return Err(CommandError::Word("ERR Unknown argument ", option, "").into());
+        }
+    }
+    let (mut limit, start) = (TimeLimit::new(tx.deadline()), reply.size());
+    let libraries = tx.libraries();
+    let listed = Vec::from_iter(libraries.iter().filter(|library| {
+        let matches =
+            |pattern: &Vec<u8>| limit.matches(pattern, &library.name.to_ascii_lowercase());
+        pattern.as_ref().is_none_or(matches)
+    }));
+    reply.array(listed.len());
+    listed.iter().for_each(|library| describe(library, with_code, reply));
+    let count = libraries.iter().len();
+    tx.charge(count, reply.size() - start);
+    Ok(())
+}
+
+fn describe(library: &Library, with_code: bool, reply: &mut ReplyWriter<'_>) {
+    reply.map(3 + usize::from(with_code));
+    for text in [b"library_name", &*library.name, b"engine", ENGINE, b"functions"] {
+        reply.bulk(text);
+    }
+    reply.array(library.functions.len());
+    for function in &library.functions {
+        reply.map(3);
+        for text in [b"name", &*function.name, b"description"] {
+            reply.bulk(text);
+        }
+        match &function.description {
+            Some(description) => reply.bulk(description),
+            None => reply.null(),
+        }
+        reply.bulk(b"flags");
+        reply.set(function.flags.names().count());
+        function.flags.names().for_each(|name| reply.simple(name));
+    }
+    if with_code {
+        reply.bulk(b"library_code");
+        reply.bulk(&library.code);
+    }
+}
+
+/// FUNCTION STATS. No function is ever running, because a node executes one request at a time.
+fn stats(libraries: &Libraries, reply: &mut ReplyWriter<'_>) {
+    reply.map(2);
+    reply.bulk(b"running_script");
+    reply.null();
+    reply.bulk(b"engines");
+    reply.map(1);
+    reply.bulk(ENGINE);
+    reply.map(2);
+    reply.bulk(b"libraries_count");
+    reply.integer(libraries.iter().len() as i64);
+    reply.bulk(b"functions_count");
+    reply.integer(libraries.function_count() as i64);
+}
