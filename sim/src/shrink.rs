@@ -152,11 +152,12 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
 
     /// Lowers the numbers of the clients, commands and clusters of a case with shards.
     fn reduce_shards(&mut self) {
-        let reductions: [fn(&mut Shards); 12] = [
+        let reductions: [fn(&mut Shards); 13] = [
             |shards| shards.commands = shards.commands.div_ceil(2),
             |shards| shards.commands = shards.commands.max(2) - 1,
             |shards| shards.replacements = shards.replacements.saturating_sub(1),
             |shards| shards.has_scripts = false,
+            |shards| shards.has_functions = false,
             |shards| shards.has_pubsub = false,
             |shards| shards.has_keyspace_events = false,
             |shards| shards.has_cluster_ports = false,

@@ -38,6 +38,9 @@ pub struct Shards {
     /// Whether there are subscribers of keyspace events.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub has_keyspace_events: bool,
+    /// Whether a client loads and calls functions.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub has_functions: bool,
 }
 
 /// Which faults may overlap, and so which requests may fail. At any severity, clocks may jump and a whole shard may be
@@ -88,6 +91,7 @@ impl Shards {
             flushes: 0,
             has_cluster_ports: false,
             has_scripts: false,
+            has_functions: false,
             has_pubsub: false,
             has_keyspace_events: false,
         }
@@ -131,6 +135,7 @@ impl fmt::Display for Shards {
             (self.has_scripts, "scripts and users"),
             (self.has_pubsub, "Pub/Sub and caches"),
             (self.has_keyspace_events, "keyspace events"),
+            (self.has_functions, "functions"),
         ];
         features.iter().filter(|(is_on, _)| *is_on).try_for_each(|(_, name)| write!(f, "; {name}"))
     }

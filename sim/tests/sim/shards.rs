@@ -23,6 +23,7 @@ fn the_oracles_find_planted_bugs() {
         (Mutant::RedirectsToFirst, "moved"),
         (Mutant::TracksAcrossShards, "caches"),
         (Mutant::ListensFromNow, "listeners"),
+        (Mutant::AnswersBeforeCopies, "functions"),
     ] {
         sim::batch::plant(Some(mutant));
         let mut failures = (0..100).filter_map(|seed| {

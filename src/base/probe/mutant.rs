@@ -208,6 +208,8 @@ named! {
         FinishesUncommitted => "finishes_uncommitted",
         /// S10: values lose their expiry when they move.
         MovesWithoutExpiry => "moves_without_expiry",
+        /// S12: a change of the libraries is acknowledged as soon as the first shard has committed it.
+        AnswersBeforeCopies => "answers_before_copies",
     }
 }
 

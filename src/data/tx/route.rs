@@ -18,6 +18,8 @@ use base::{
 pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 pub(super) const CROSS_SLOT_HINT: &str = "with several shards, give all keys of one request the same tag in braces, \
     like {user1}:name and {user1}:age";
+pub(super) const NESTED_LIBRARY_CHANGE: &str = "EXECABORT Transaction discarded because of: with several shards, \
+    FUNCTION LOAD, DELETE, FLUSH and RESTORE can't be part of a transaction";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Route {
@@ -29,6 +31,9 @@ pub enum Route {
     Every,
     /// The request changes the assignment of slots to shards, so it goes to the first shard.
     First,
+    /// The request changes the libraries of functions. It goes to the first shard, and its reply waits until the others
+    /// have copied the change (S12).
+    Libraries,
     Slot(Slot),
     /// The request does the same to keys of several slots. It is split, and is atomic within each shard.
     Split,
@@ -59,7 +64,7 @@ impl Route {
     pub fn with_keys(self, (called, args): (&Spec, Args<'_>), slots: u32) -> Self {
         if let Some(key) = called.only_key(args) {
             return self.with(Slot::of(key, slots));
-        } else if called.scope() != Scope::Named {
+        } else if called.scope() != Scope::Named || called.changes_libraries() {
             return Self::CrossSlot;
         }
         called
@@ -95,6 +100,7 @@ impl Requests {
                 }
                 _ => Route::Anywhere,
             },
+            _ if called.changes_libraries() => Route::Libraries,
             _ if called.changes_shards() => Route::First,
             _ => match Route::Anywhere.with_keys((called, args), slots) {
                 Route::CrossSlot if !is_direct && called.is_split() => {
@@ -123,17 +129,20 @@ impl Requests {
         }
     }
 
-    /// Decides what a shard that is one of several does with request `at`.
+    /// Decides what a shard that is one of several does with request `at`. `is_relayed` means that the request comes
+    /// from the shard router of a node.
     #[inline]
     #[must_use]
-    pub fn verdict(&self, at: usize, shard_state: &ShardState) -> Verdict {
+    pub fn verdict(&self, at: usize, shard_state: &ShardState, is_relayed: bool) -> Verdict {
         let slots = shard_state.holding.owners.slots();
         let is_here = match self.route(at, slots) {
             _ if !self.called(at).is_plain && self.is_unannounced(at) => return Verdict::CrossSlot,
-            Route::Anywhere => !self.needs_audience(at) || has_audience(shard_state),
+            Route::Anywhere => !self.needs_active_shard(at) || is_active(shard_state),
             Route::CrossSlot => return Verdict::CrossSlot,
             Route::Every => self.is_whole_here(at, shard_state),
             Route::First => shard_state.me == ShardId::FIRST,
+            // Only the router waits for the other shards.
+            Route::Libraries => shard_state.me == ShardId::FIRST && is_relayed,
             Route::Slot(slot) if shard_state.serves(slot.0) => return Verdict::Here(Some(slot)),
             Route::Slot(_) => false,
             Route::Split => {
@@ -144,12 +153,13 @@ impl Requests {
         if is_here { Verdict::Here(None) } else { Verdict::Elsewhere }
     }
 
-    /// Whether request `at` may publish a message, or count the subscribers of all shards.
+    /// Whether request `at` may publish a message, count the subscribers of all shards, or read the libraries.
     #[must_use]
-    pub fn needs_audience(&self, at: usize) -> bool {
+    pub fn needs_active_shard(&self, at: usize) -> bool {
         let called = self.called(at);
         let is_own = self.context.extent == Extent::Shard && called.name.starts_with("pubsub|");
-        (called.is_about_messages || called.runs_script() || called.name == "exec") && !is_own
+        let may_use_libraries = called.runs_script() || called.name.starts_with("function|");
+        (called.is_about_messages || may_use_libraries || called.name == "exec") && !is_own
     }
 
     /// Whether request `at` is a transaction that subscribes, and its node did not know of other shards. The messages
@@ -170,9 +180,9 @@ impl Requests {
     }
 }
 
-/// Whether subscribers receive this shard's messages. They don't if it has not joined or was removed. A shard may learn
-/// of that late, but it has no slots then, so the check goes by its slots.
-fn has_audience(ShardState { me, holding, .. }: &ShardState) -> bool {
+/// Whether subscribers receive this shard's messages, and changes of the libraries wait for it. Neither holds if it has
+/// not joined or was removed. A shard may learn of that late, but it has no slots then, so the check goes by its slots.
+fn is_active(ShardState { me, holding, .. }: &ShardState) -> bool {
     let is_released = |run: &Slots| holding.released.as_ref().is_some_and(|of| of.slots == *run);
     *me == ShardId::FIRST
         || holding.owners.runs().any(|(run, owner)| owner.shard == *me && !is_released(&run))

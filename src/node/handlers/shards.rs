@@ -136,7 +136,7 @@ impl Node {
             shards.end_turn(
                 now.mono,
                 (local_status!(self), &reached),
-                &mut self.strong,
+                (&mut self.strong, &self.replica.store.strong),
                 &mut self.rng,
             );
         }
@@ -171,6 +171,9 @@ impl Node {
             self.with_strong(now, |strong, turn| {
                 shards.update_shard_state(&own, numbering, strong, turn)
             });
+        }
+        if shards.lacks_libraries(&self.strong, &self.replica.store.strong) {
+            self.with_strong(now, |strong, turn| shards.copy_libraries(strong, turn));
         }
         let proposed = shards.proposed_numbering.take();
         self.shards = Some(shards);

@@ -108,6 +108,7 @@ impl Shards {
     fn forget_origin(&mut self, origin: OriginId, (strong, tables): (&mut Engine, &Tables)) {
         self.origins.remove(origin).into_iter().for_each(|link| _ = self.links.remove(link));
         self.outgoing.forget(origin, strong);
+        self.library_sync.forget(origin);
         strong.handle_origin_closed(origin, tables);
     }
 
@@ -232,7 +233,7 @@ impl Shards {
             self.origins.on_question(origin, question == Question::Keepalive);
         }
         match question {
-            Question::Keepalive => self.origins.send(origin, &Answer::Keepalive),
+            Question::Keepalive => self.greet_origin(origin, is_own),
             Question::Ping => self.origins.on_ping(origin),
             Question::Invite { id: ShardId::FIRST, assignment } => {
                 self.on_reminder(now, assignment, tables.shard_state())
@@ -249,6 +250,7 @@ impl Shards {
             }
             Question::EndWait { number } => strong.handle_relayed_unblock(origin, number, tables),
             Question::Levels(question) => self.mail.push(Mail::Question(origin, question)),
+            Question::Libraries => self.library_sync.on_question(origin),
             Question::Gone { number } => strong.handle_relayed_cancel(origin, number, tables),
             Question::Inquire { term, number, since } => {
                 strong.handle_inquiry((origin, term, number), since, tables)
@@ -277,38 +279,28 @@ impl Shards {
         Some(())
     }
 
+    /// Answers an origin that speaks protocol 19. `is_own` is whether it belongs to the same cluster as this node.
+    fn greet_origin(&mut self, origin: OriginId, is_own: bool) {
+        self.origins.send(origin, &Answer::Keepalive);
+        if is_own {
+            self.library_sync.greet(origin, &mut self.origins);
+        }
+    }
+
     fn on_answer(
         &mut self,
         now: Instant,
         (link, shard): (LinkId, ShardId),
-        mut answer: Answer,
+        answer: Answer,
         strong: &mut Engine,
     ) {
         if self.shard_links.get(&shard).and_then(ShardLink::link) != Some(link) {
             return;
         }
-        let reminds = match &mut answer {
-            Answer::State(state) => self.check_state(now, shard, state),
-            _ => false,
-        };
         let Some(shard_link) = self.shard_links.get_mut(&shard) else { return };
-        let Some(assignment) = &self.assignment else { return };
         self.is_dirty = true;
         match answer {
-            Answer::State(state) => {
-                let is_known = is_of(&state, assignment, shard);
-                self.has_held_up_shard |= is_known && state.role.is_held_up;
-                // Limit how often `needs_update` is set: handling it costs work for each shard, and each shard answers
-                // pings.
-                if !shard_link.is_repeated(&state) || self.review_at <= now {
-                    (self.needs_update, self.review_at) = (true, now + self.timing.heartbeat);
-                }
-                shard_link.on_state(now, state, (is_known, joins(assignment, shard)), &self.timing);
-                self.survey.is_owed |= shard == ShardId::FIRST;
-                if reminds {
-                    self.remind(now, shard);
-                }
-            }
+            Answer::State(state) => self.on_state(now, shard, state),
             Answer::Holding(_, holding) if !shard_link.is_known() => {
                 (shard_link.has_had_slots, self.needs_update) =
                     (Some(!holding.is_unchanged()), true);
@@ -321,7 +313,9 @@ impl Shards {
             Answer::Catalog(_) => {}
             Answer::Busy(span) => shard_link.on_silence_announced(now, span),
             Answer::Keepalive => {
-                self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)))
+                shard_link.is_upgraded = true;
+                self.router.retry_stalled();
+                self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)));
             }
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
                 self.owners.merge(&holding.owners);
@@ -339,11 +333,34 @@ impl Shards {
                 }
                 self.mail.push(Mail::Answer(shard, answer));
             }
+            Answer::Libraries(encoded) => self.library_sync.on_copy(encoded),
+            Answer::Stamps(stamps) => {
+                (shard_link.stamps, self.needs_update) = (stamps, true);
+                self.library_sync.on_stamps(stamps);
+                self.router.retry_stalled();
+            }
             Answer::TargetAssignment(assignment) => self.on_assignment(now, &assignment),
             Answer::Response(attempt, Response::Moved(progress)) => {
                 strong.handle_move_progress(now, (shard, attempt), progress)
             }
             Answer::Response(number, response) => shard_link.on_response(number, response),
+        }
+    }
+
+    fn on_state(&mut self, now: Instant, shard: ShardId, mut state: State) {
+        let reminds = self.check_state(now, shard, &mut state);
+        let Some(shard_link) = self.shard_links.get_mut(&shard) else { return };
+        let Some(assignment) = &self.assignment else { return };
+        let is_known = is_of(&state, assignment, shard);
+        self.has_held_up_shard |= is_known && state.role.is_held_up;
+        // Limit how often `needs_update` is set: handling it costs work for each shard, and each shard answers pings.
+        if !shard_link.is_repeated(&state) || self.review_at <= now {
+            (self.needs_update, self.review_at) = (true, now + self.timing.heartbeat);
+        }
+        shard_link.on_state(now, state, (is_known, joins(assignment, shard)), &self.timing);
+        self.survey.is_owed |= shard == ShardId::FIRST;
+        if reminds {
+            self.remind(now, shard);
         }
     }
 

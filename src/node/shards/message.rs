@@ -12,6 +12,7 @@ use crate::numbering::Proposal;
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
+    record::Version,
     shards::{Holding, ShardId, TargetAssignment},
     time::Millis,
 };
@@ -49,6 +50,8 @@ net::messages! {
         20..=29 PubSub(request: PubSubRequest<'a>),
         /// About databases 1 and 2. Any member accepts it.
         40 Levels(question: levels::Question),
+        /// Asks a leader that has sent [`Answer::Stamps`] for its committed libraries.
+        9 Libraries,
         /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it. A serving
         /// node of protocol 18 closes the link.
         8 Numbering(proposal: Proposal),
@@ -70,6 +73,10 @@ net::messages! {
         2 Holding(assignment: u64, holding: Holding),
         20..=29 PubSub(response: PubSubResponse),
         40 Levels(answer: levels::Answer),
+        /// To [`Question::Libraries`]: all libraries with their stamp, encoded.
+        11 Libraries(encoded: Vec<u8> as Rest),
+        /// Sent by a leader to origins of protocol 19, whenever the stamps change.
+        10 Stamps(stamps: Stamps),
         /// The assignment, sent by a member of the first shard.
         3 TargetAssignment(assignment: TargetAssignment),
         /// The response to the batch of requests, or to the attempt to move slots, with this number.
@@ -124,6 +131,16 @@ net::messages! {
         pub(super) rollback: Option<Rollback> as Omitted,
         /// The members that the node can't reach. Only for origins of protocol 19: see [`Protocol18`].
         pub(super) reach: Reach as Omitted,
+    }
+
+    /// Which libraries of functions a shard has (S12).
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+    pub(super) struct Stamps {
+        /// The stamp of the last libraries in the leader's log, and that of libraries that are known to be committed.
+        pub(super) logged: Version,
+        pub(super) committed: Version,
+        /// The number of the last assignment in the leader's log.
+        pub(super) assignment: u64,
     }
 
     /// Which members of its own shard a node can't reach.
@@ -235,6 +252,7 @@ mod tests {
             Question::Catalog(Query::Synced(1)),
             Question::Levels(levels::Question::decode(&[2, 1, 0, 0, 0, 0, 0, 0, 0, 9]).unwrap()),
             Question::Crossings(CrossSlotCount::new(NodeId(1), ShardId(2), &Crossings::default())),
+            Question::Libraries,
         ];
         net::assert_golden!("shard-question", Question, samples);
     }
@@ -247,6 +265,7 @@ mod tests {
         replies.push(b"+OK\r\n");
         let chunk =
             Chunk { after: Index(1), last: Index(2), confirmed: 3, notes: b"notes".to_vec() };
+        let (logged, committed) = (Version::from_bits(2), Version::from_bits(1));
         let samples = [
             Answer::State(State::default()),
             Answer::Holding(
@@ -266,6 +285,8 @@ mod tests {
             Answer::PubSub(PubSubResponse::Tracks),
             Answer::Catalog(Reply::Round(1)),
             Answer::Levels(levels::Answer::decode(&[2, 1, 0, 0, 0, 0, 0, 0, 0]).unwrap()),
+            Answer::Stamps(Stamps { logged, committed, assignment: 3 }),
+            Answer::Libraries(b"one".to_vec()),
         ];
         net::assert_golden!(
             "shard-answer",

@@ -15,6 +15,7 @@
 //! | `router` | the requests of all clients, and their timers |
 //! | `pubsub` | Pub/Sub and client-side caching across shards |
 //! | `catalog`, `catalog_turn` | the users and scripts of the whole cluster; their part of a turn |
+//! | `libraries` | the copies of the first shard's libraries of functions |
 //! | `survey` | the members' counts of requests that would fail with a second shard |
 //! | `levels` | all that concerns databases 1 and 2 |
 //! | `planner` | the changes of the assignment that follow from what the shards report |
@@ -31,6 +32,7 @@ mod cluster_ports;
 mod events;
 mod leader_search;
 pub(crate) mod levels;
+mod libraries;
 mod message;
 mod origins;
 mod planner;

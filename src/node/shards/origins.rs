@@ -140,6 +140,14 @@ impl Origins {
         Vec::from_iter(self.ids()).into_iter().for_each(|origin| self.send(origin, answer));
     }
 
+    /// Sends an answer that only protocol 19 has to the origins that speak it.
+    pub(super) fn send_to_upgraded(&mut self, answer: &Answer) {
+        for accepted in self.all.values_mut().filter(|accepted| accepted.has_keepalive) {
+            accepted.link.send(|out| answer.encode(out));
+            self.written.push(accepted.id);
+        }
+    }
+
     /// Sends each origin the state, assignment and slot ownership that it lacks. All answers caused by the committed
     /// entries must already have been queued.
     pub(super) fn send_updates(

@@ -8,6 +8,7 @@ use super::{
 use crate::monitoring::problems::size;
 use base::{
     members::Votes,
+    record::Version,
     shards::{Phase, Shard, ShardId, TargetAssignment},
     time::{Instant, Millis},
 };
@@ -40,8 +41,12 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns the next assignment, or `None` if nothing needs to change.
-    pub(super) fn next(&self, assignment: &TargetAssignment) -> Option<TargetAssignment> {
+    /// Returns the next assignment, or `None` if nothing needs to change. `libraries` is the last stamp in the log.
+    pub(super) fn next(
+        &self,
+        assignment: &TargetAssignment,
+        libraries: Version,
+    ) -> Option<TargetAssignment> {
         let mut next = assignment.clone();
         for shard in &assignment.shards {
             let state = if shard.id == ShardId::FIRST {
@@ -56,6 +61,9 @@ impl Planner<'_> {
             match shard.phase {
                 Phase::Joining if state.is_some_and(|state| state.role.lacks_users) => {}
                 Phase::Joining if state.is_some_and(|state| state.keys == 0) => {
+                    if !self.shard_links.has_libraries(shard.id, libraries) {
+                        continue;
+                    }
                     tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");
                     next.set_phase(shard.id, Phase::Active);
                 }

@@ -121,7 +121,7 @@ impl Router {
         let Some(part) = pending.scatter.take_part(shard, number) else { return };
         let (writes, reads) = part.writes_and_reads(&routed.batch.requests);
         let is_answered = if let Response::Replies(replies) = response {
-            pending.scatter.on_replies(&part, &replies);
+            pending.scatter.on_replies(&part, &replies, routing);
             if shard == routing.me {
                 self.in_doubt.remove(&client);
             }
@@ -189,6 +189,7 @@ impl Router {
         if requests.context.extent == Extent::Shard && requests.context.style != Style::Plain {
             pending.scatter.redirect(requests, |slot| moved(slot, routing, reached(client)));
         }
+        pending.scatter.release_held(routing);
         let Some(replies) = pending.scatter.take_replies(requests, rng) else {
             return Round::Parts(pending.scatter.next_round(
                 requests,

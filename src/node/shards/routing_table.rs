@@ -1,10 +1,10 @@
 //! Chooses the shard for a request, based on the slot owners known to this node. These are only hints: a shard that
 //! does not serve a slot refuses the request, and never forwards it (S2).
 
-use super::shard_links::ShardLinks;
+use super::{message::Stamps, shard_links::ShardLinks};
 use base::{
     limits::Timing,
-    shards::{Owners, ShardId, SlotSet},
+    shards::{Owners, Phase, ShardId, SlotSet, TargetAssignment},
     time::Instant,
 };
 use std::collections::BTreeMap;
@@ -25,6 +25,8 @@ pub(super) struct RoutingTable<'a> {
     pub(super) timing: &'a Timing,
     pub(super) owners: &'a Owners,
     pub(super) shard_links: &'a ShardLinks,
+    /// The newest assignment known to this node.
+    pub(super) assignment: Option<&'a TargetAssignment>,
     /// This node's shard.
     pub(super) me: ShardId,
 }
@@ -36,6 +38,11 @@ impl RoutingTable<'_> {
             Some(Some(lost)) if lost >= self.timing.request => Destination::Down(shard),
             Some(Some(_)) | None => Destination::Waiting(shard),
         }
+    }
+
+    /// Whether the shard's leader may speak only protocol 18. That is so for one round trip on every new link.
+    pub(super) fn may_be_old(&self, shard: ShardId) -> bool {
+        self.shard_links.get(&shard).is_some_and(|shard_link| !shard_link.is_upgraded)
     }
 
     /// Returns the error for a request that a shard has not executed.
@@ -56,12 +63,24 @@ impl RoutingTable<'_> {
         })
     }
 
-    /// Routes a request without keys that may publish. If this node's shard has no slots it may be about to be removed,
-    /// so the request goes to the first shard.
-    pub(super) fn to_publisher(&self) -> Destination {
+    /// Routes a request without keys that may publish, or read the libraries. If this node's shard has no slots it may
+    /// be about to be removed, so the request goes to the first shard.
+    pub(super) fn to_active(&self) -> Destination {
         let holding = self.shard_links.holding(self.me);
         let is_empty = holding.is_some_and(|holding| holding.served(self.me).is_empty());
         if is_empty { self.to_shard(ShardId::FIRST) } else { self.to_any() }
+    }
+
+    /// Returns a shard that may get slots, and is not known to have the libraries that the first shard had when it
+    /// reported `first` (S12).
+    pub(super) fn without_libraries(&self, first: Stamps) -> Option<ShardId> {
+        // An older assignment may not show that a shard has joined.
+        let Some(assignment) = self.assignment.filter(|own| own.number >= first.assignment) else {
+            return Some(ShardId::FIRST);
+        };
+        let joined = assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining);
+        let mut others = joined.map(|shard| shard.id).filter(|id| *id != ShardId::FIRST);
+        others.find(|id| !self.shard_links.has_libraries(*id, first.logged))
     }
 
     #[inline]
@@ -111,6 +130,13 @@ pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
     let outcome = if may_write { "not written" } else { "nothing read" };
     format!(
         "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
+    )
+}
+
+pub(super) fn not_copied(shard: ShardId) -> String {
+    format!(
+        "INDOUBT the libraries are changed, but shard {shard} has not confirmed that; it gets the change once it is \
+         in reach"
     )
 }
 

@@ -5,20 +5,24 @@
 //! So the requests for one slot take effect in order, even while that slot moves (S6).
 
 use super::{
-    routing_table::{Destination, RoutingTable, in_doubt, unreached},
+    message::Stamps,
+    routing_table::{Destination, RoutingTable, in_doubt, not_copied, unreached},
     split::{Share, SplitRequest, step},
 };
 use base::{
     buffer::OutBuf,
     probe::{Mutant, planted},
-    proto::{Style, reply::ReplyWriter},
+    proto::{
+        Style,
+        reply::{ReplyWriter, error_code},
+    },
     rng::Rng,
     shards::ShardId,
     slot::Slot,
 };
-use data::tx::{Context, Extent, Lookups, Replies, Requests, Route};
+use data::tx::{Context, Extent, Lookups, NEEDS_UPGRADE, Replies, Requests, Route};
 use std::collections::{BTreeMap, VecDeque};
-use strong::{Batch, Routed};
+use strong::{Batch, Routed, protocol18};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Scatter {
@@ -35,6 +39,11 @@ pub(super) struct Scatter {
 #[derive(Clone, Debug, Hash)]
 enum Item {
     Done(Vec<u8>),
+    /// The reply to a change of the libraries, and the stamps that the first shard had reported by then. The reply
+    /// waits until the other shards have these libraries (S12).
+    Held(Box<(Vec<u8>, Stamps)>),
+    /// The error for a request that its shard has not answered.
+    Failed(Vec<u8>),
     Split(Box<SplitRequest>),
     Open(Route),
 }
@@ -99,6 +108,7 @@ impl Scatter {
                     replies.push(&reply);
                     self.size = self.size.saturating_sub(reply.len());
                 }
+                Item::Failed(error) => replies.push_unanswered(&error),
                 Item::Split(split) => {
                     let mut out = OutBuf::new();
                     let reply = &mut ReplyWriter::new(&mut out, requests.context.style);
@@ -106,7 +116,7 @@ impl Scatter {
                     replies.push(out.pending());
                     self.size = self.size.saturating_sub(split.size);
                 }
-                Item::Open(_) => {}
+                Item::Held(_) | Item::Open(_) => {}
             }
             self.first += 1;
         }
@@ -144,7 +154,9 @@ impl Scatter {
     ) -> Vec<(Part, Requests)> {
         let mut parts = BTreeMap::<ShardId, (Part, Requests)>::new();
         let count = if self.size > size_max { 1 } else { self.items.len() };
-        for (destination, at, share) in self.routed(requests, routing, count) {
+        let mut routed = self.routed(requests, routing, count);
+        routed.truncate(first_too_new(&routed, requests, routing).unwrap_or(routed.len()));
+        for (destination, at, share) in routed {
             let shard = match destination {
                 Destination::Waiting(_) => continue,
                 Destination::Down(shard) => {
@@ -192,7 +204,7 @@ impl Scatter {
         let mut routed = Vec::with_capacity(count);
         for (item, at) in self.items.iter().zip(self.first..).take(count) {
             match item {
-                Item::Done(_) => {}
+                Item::Done(_) | Item::Failed(_) | Item::Held(_) => {}
                 Item::Split(split) => {
                     match &split.left {
                         Share::Keys(keys) => {
@@ -216,12 +228,12 @@ impl Scatter {
                         }
                     }
                 }
-                Item::Open(Route::First) => {
+                Item::Open(Route::First | Route::Libraries) => {
                     routed.push((routing.to_shard(ShardId::FIRST), at, None))
                 }
                 Item::Open(Route::Slot(slot)) => routed.push((routing.to_slot(slot.0), at, None)),
-                Item::Open(Route::Anywhere) if requests.needs_audience(at) => {
-                    routed.push((routing.to_publisher(), at, None))
+                Item::Open(Route::Anywhere) if requests.needs_active_shard(at) => {
+                    routed.push((routing.to_active(), at, None))
                 }
                 Item::Open(_) => routed.push((routing.to_any(), at, None)),
             }
@@ -235,7 +247,12 @@ impl Scatter {
     }
 
     /// Stores `replies`, which answer the first requests of `part`.
-    pub(super) fn on_replies(&mut self, part: &Part, replies: &Replies) {
+    pub(super) fn on_replies(
+        &mut self,
+        part: &Part,
+        replies: &Replies,
+        routing: &RoutingTable<'_>,
+    ) {
         let Lookups { hits, misses } = replies.lookups;
         self.lookups.hits = self.lookups.hits.saturating_add(hits);
         self.lookups.misses = self.lookups.misses.saturating_add(misses);
@@ -244,8 +261,24 @@ impl Scatter {
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
                 (Item::Split(split), Some(share)) => split.on_reply(share, reply),
+                (item @ Item::Open(Route::Libraries), _)
+                    if !planted(Mutant::AnswersBeforeCopies) =>
+                {
+                    let stamps = routing.shard_links.get(&part.shard).map(|first| first.stamps);
+                    *item = Item::Held(Box::new((reply.to_vec(), stamps.unwrap_or_default())));
+                }
                 (item, _) => *item = Item::Done(reply.to_vec()),
             }
+        }
+    }
+
+    /// Releases the reply to a change of the libraries if all shards have them. An error waits too, because a client
+    /// that is told that its library exists will call it.
+    pub(super) fn release_held(&mut self, routing: &RoutingTable<'_>) {
+        if let Some(Item::Held(held)) = self.items.front_mut()
+            && routing.without_libraries(held.1).is_none()
+        {
+            self.items[0] = Item::Done(std::mem::take(&mut held.0));
         }
     }
 
@@ -271,7 +304,20 @@ impl Scatter {
         routing: &RoutingTable<'_>,
         all: bool,
     ) -> bool {
+        if let Some(Item::Held(held)) = self.items.front_mut() {
+            let (reply, stamps) = std::mem::take(&mut **held);
+            let has_changed = error_code(&reply, requests.context.style).is_none();
+            let behind = routing.without_libraries(stamps).filter(|_| has_changed);
+            self.items[0] =
+                Item::Done(behind.map_or(reply, |shard| error(&not_copied(shard), requests)));
+            return true;
+        }
         let mut routed = self.routed(requests, routing, self.items.len());
+        if let Some(place) = first_too_new(&routed, requests, routing) {
+            let (_, at, share) = &routed[place];
+            self.fail((*at, share.as_ref()), NEEDS_UPGRADE, requests);
+            return true;
+        }
         routed.retain(|(destination, ..)| all || !matches!(destination, Destination::To(_)));
         for (
             Destination::Waiting(shard) | Destination::Down(shard) | Destination::To(shard),
@@ -291,7 +337,7 @@ impl Scatter {
     fn fail(&mut self, (at, share): (usize, Option<&Share>), why: &str, requests: &Requests) {
         match (&mut self.items[at - self.first], share) {
             (Item::Split(split), Some(share)) => split.on_failed(share, why),
-            (item, _) => *item = Item::Done(error(why, requests)),
+            (item, _) => *item = Item::Failed(error(why, requests)),
         }
     }
 }
@@ -310,16 +356,31 @@ impl Part {
 impl Item {
     const fn is_done(&self) -> bool {
         match self {
-            Self::Done(_) => true,
+            Self::Done(_) | Self::Failed(_) => true,
             Self::Split(split) => split.is_done(),
-            Self::Open(_) => false,
+            Self::Held(_) | Self::Open(_) => false,
         }
     }
 }
 
-/// Whether a request must be sent alone, because its shares need a different context than the requests around it.
+/// Returns the position of the first request at which a leader of protocol 18 would close the link, if its shard may
+/// have such a leader. That request and all later ones wait.
+fn first_too_new(
+    routed: &[RoutedRequest],
+    requests: &Requests,
+    routing: &RoutingTable<'_>,
+) -> Option<usize> {
+    routed.iter().position(|(destination, at, _)| {
+        matches!(destination, Destination::To(shard) if routing.may_be_old(*shard))
+            && protocol18::is_too_new(requests, *at)
+    })
+}
+
+/// Whether a request must be sent alone, because its shares need a different context than the requests around it, or
+/// because it changes the functions that those call.
 fn is_alone(route: Route, context: &Context) -> bool {
-    route == Route::Every || (route == Route::Split && context.style == Style::Plain)
+    matches!(route, Route::Every | Route::Libraries)
+        || (route == Route::Split && context.style == Style::Plain)
 }
 
 /// Returns the context for a part that starts with this share. Replies that are to be merged must be in RESP.

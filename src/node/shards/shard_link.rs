@@ -5,7 +5,7 @@
 
 use super::{
     leader_search::Search,
-    message::{LONG_SIZE, Question, State},
+    message::{LONG_SIZE, Question, Stamps, State},
     rollback_state::Finding,
 };
 use crate::{LinkId, ports::cluster};
@@ -38,6 +38,10 @@ pub(super) struct ShardLink {
     /// The state and the slot ownership last received from the shard. The number is that of the shard's assignment.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
+    /// Whether the other end of the current link has shown that it speaks protocol 19.
+    pub(super) is_upgraded: bool,
+    /// The stamps of the shard's libraries, as reported on the current or last link.
+    pub(super) stamps: Stamps,
     /// Whether a joining cluster has owned slots under an earlier shard ID. `None` until it has reported that.
     pub(super) has_had_slots: Option<bool>,
     /// Why TLS with one of the shard's members has failed, if it has since a leader was last reached.
@@ -127,6 +131,8 @@ impl ShardLink {
             deadlines: Deadlines::default(),
             state: None,
             holding: None,
+            is_upgraded: false,
+            stamps: Stamps::default(),
             has_had_slots: None,
             refusal: None,
             finding: Finding::default(),
@@ -228,6 +234,7 @@ impl ShardLink {
         self.dialer.is_connecting().then_some(())?;
 
         self.opened += 1;
+        (self.is_upgraded, self.stamps) = (false, Stamps::default());
         self.dialer.handle_open(Connection {
             id,
             link: Link::new(now),

@@ -8,6 +8,7 @@ use super::{
 use crate::LinkId;
 use base::{
     limits::Timing,
+    record::Version,
     shards::{Holding, ShardId},
     time::Instant,
 };
@@ -44,6 +45,11 @@ impl ShardLinks {
     /// Returns the state last received from the shard.
     pub(super) fn state(&self, shard: ShardId) -> Option<&State> {
         self.all.get(&shard)?.state.as_ref()
+    }
+
+    /// Whether the shard has reported that it has committed the libraries with this stamp, or later ones.
+    pub(super) fn has_libraries(&self, shard: ShardId, stamp: Version) -> bool {
+        self.all.get(&shard).is_some_and(|shard_link| shard_link.stamps.committed >= stamp)
     }
 
     /// Returns the slot ownership last received from the shard.

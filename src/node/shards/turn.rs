@@ -31,6 +31,7 @@ macro_rules! routing {
             timing: &$shards.timing,
             owners: &$shards.owners,
             shard_links: &$shards.shard_links,
+            assignment: $shards.assignment.as_ref(),
             me: $shards.me(),
         }
     };
@@ -69,6 +70,15 @@ impl Shards {
         }
     }
 
+    /// Whether this node leads a shard that lacks the latest libraries, so that [`Shards::copy_libraries`] is due.
+    pub(crate) fn lacks_libraries(&mut self, strong: &Engine, tables: &Tables) -> bool {
+        self.library_sync.is_behind(strong, tables)
+    }
+
+    pub(crate) fn copy_libraries(&mut self, strong: &mut Engine, turn: &mut Turn<'_>) {
+        self.is_dirty |= self.library_sync.catch_up(&mut self.shard_links, strong, turn);
+    }
+
     /// On a leader, logs the shard state change that follows from received assignments, states and invitations. `own`
     /// is the state of this node.
     pub(crate) fn update_shard_state(
@@ -88,7 +98,7 @@ impl Shards {
             in_reach,
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
-        let mut to_renumber = Vec::new();
+        let (libraries, mut to_renumber) = (turn.tables.libraries().stamp, Vec::new());
         let may_join = |(_, assignment): &(ShardId, TargetAssignment)| {
             own.keys == 0
                 && !own.role.lacks_users
@@ -109,7 +119,7 @@ impl Shards {
             let assignment = if shard_state.me == ShardId::FIRST {
                 invited = planner.invited(&shard_state.assignment);
                 to_renumber = planner.to_renumber(&shard_state.assignment);
-                planner.next(&shard_state.assignment)
+                planner.next(&shard_state.assignment, libraries)
             } else {
                 self.assignment
                     .clone()
@@ -158,7 +168,7 @@ impl Shards {
         &mut self,
         now: Instant,
         (local_status, reached): (LocalStatus<'_>, LocalAddress<'_>),
-        strong: &mut Engine,
+        (strong, tables): (&mut Engine, &Tables),
         rng: &mut Rng,
     ) {
         if let Some(shard_state) = strong.committed_shard_state()
@@ -177,6 +187,7 @@ impl Shards {
         if !strong.events().is_wanted() {
             self.incoming.drop_messages(strong.subscriptions());
         }
+        self.library_sync.answer(&mut self.origins, strong, tables);
         self.answer_origins(local_status, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
             if let Some(shard_link) = self.shard_links.get_mut(&shard)

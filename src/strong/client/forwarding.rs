@@ -245,7 +245,7 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
     // executes the batch up to the first request that belongs to another shard, and the rest becomes a new attempt.
     let is_in_order = is_fenced || requests.context.extent == Extent::Shard;
     let end = if is_in_order { first + 1 } else { requests.len() };
-    (*first..end).any(|at| requests.verdict(at, shard_state) == Verdict::Elsewhere)
+    (*first..end).any(|at| requests.verdict(at, shard_state, false) == Verdict::Elsewhere)
 }
 
 /// Whether the first request spans several shards, including this one.
@@ -253,7 +253,7 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
     let Some(shard_state) = tables.sharded() else { return false };
     match requests.route(*first, tables.slots()) {
-        Route::Every => true,
+        Route::Every | Route::Libraries => true,
         Route::Split => {
             let keys = requests.called(*first).keys_of(requests.args(*first));
             keys.iter().any(|(key, _)| shard_state.serves(Slot::of(key, tables.slots()).0))

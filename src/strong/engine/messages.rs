@@ -23,7 +23,7 @@ use crate::{
 use base::{
     members::{Configuration, Votes},
     probe::{Hook, Mutant, planted, reached},
-    record::NodeId,
+    record::{NodeId, Version},
     rng::Rng,
     shards::{ShardId, ShardState},
     slot::Slot,
@@ -31,7 +31,7 @@ use base::{
 };
 use data::{
     command::eviction::Policy,
-    store::strong::Tables,
+    store::strong::{Libraries, Tables},
     tx::{Replies, Route},
 };
 use net::LinkId;
@@ -587,7 +587,36 @@ impl Engine {
         }
     }
 
+    /// Logs another shard's encoded libraries, unless this shard has the same or later ones (S12). Returns false if
+    /// this node can't do so at the moment.
+    pub fn copy_libraries(&mut self, turn: &mut Turn<'_>, encoded: &[u8]) -> bool {
+        self.follow_log(turn);
+        if turn.is_mixed || self.log.writing_mode().is_none() {
+            return false;
+        }
+        match Libraries::decode(encoded) {
+            Some(copy) if copy.stamp > turn.tables.libraries().stamp => {
+                self.log.change_silently(turn, |tx| tx.set_libraries(&copy));
+                self.log.propose(turn.tables);
+            }
+            Some(_) => {}
+            None => tracing::warn!("the libraries of another shard can't be read"),
+        }
+        true
+    }
+
+    /// Whether the last change of the libraries in a leader's tables is committed.
+    pub fn has_committed_libraries(&self, tables: &Tables) -> bool {
+        tables.libraries().changed() <= self.log.committed_version()
+    }
+
     fn propose_shard_state(&mut self, turn: &mut Turn<'_>, shard_state: &ShardState) {
+        // The stamp of a joining cluster can't be compared with those of the first shard (S12).
+        let joins = shard_state.me != ShardId::FIRST && turn.tables.shard_state().is_none();
+        if joins && turn.tables.libraries().stamp != Version::NONE {
+            tracing::warn!("this cluster becomes a shard, and drops its own libraries");
+            self.log.change_silently(turn, |tx| tx.set_libraries(&Libraries::default()));
+        }
         log_shard_state(turn, &mut self.log, shard_state);
         self.log.propose(turn.tables);
         if let Some(leader) = &mut self.leader {

@@ -25,6 +25,7 @@
 //! | `levels` | the client of database 1 or 2 |
 //! | `register` | the values that one key of database 1 or 2 may hold |
 //! | `users` | the client that creates users and loads scripts |
+//! | `functions` | the client that loads and calls functions |
 //! | `pubsub` | subscribers, clients that cache keys, keyspace events and eviction |
 //! | `idle` | many shards without requests or faults |
 
@@ -33,6 +34,7 @@ mod clients;
 mod cluster;
 mod connection;
 mod faults;
+mod functions;
 mod history;
 mod idle;
 mod levels;

@@ -13,6 +13,7 @@ use super::{
     clients::{Clients, Context},
     connection::Connection,
     faults::Faults,
+    functions::FunctionClient,
     levels::LevelClient,
     members::Replacements,
     model::Action,
@@ -55,6 +56,7 @@ struct Run<'a> {
     scans: ScanClient,
     levels: [LevelClient<'a>; 2],
     users: UserClient<'a>,
+    functions: FunctionClient<'a>,
     pubsub: PubSub<'a>,
     /// The nodes of clusters that are or were shards.
     open: Vec<usize>,
@@ -77,6 +79,7 @@ pub fn run(case: &Case, shards: &Shards, events: bool) -> Report {
         scans: ScanClient::new(case.seed),
         levels: [Db::QUORUM, Db::EVENTUAL].map(|db| LevelClient::new(setup, db)),
         users: UserClient::new(setup),
+        functions: FunctionClient::new(setup),
         pubsub: PubSub::new(setup),
         open: Vec::from_iter(0..shards.size),
         losses: 0,
@@ -123,6 +126,7 @@ impl Run<'_> {
                 self.levels[0].turn,
                 self.levels[1].turn,
                 self.users.next_turn(),
+                self.functions.next_turn(),
                 self.pubsub.turn,
                 self.operator.turn,
                 self.replacements.next_turn(),
@@ -145,6 +149,7 @@ impl Run<'_> {
             self.scans.run(world, context)?;
             self.levels.iter_mut().try_for_each(|client| client.run(world, context))?;
             self.users.run(world, context)?;
+            self.functions.run(world, context)?;
             self.pubsub.run(world, context)?;
         }
         self.faults.is_enabled = false;
@@ -158,6 +163,7 @@ impl Run<'_> {
             self.levels.iter_mut().for_each(|client| client.speed_up(now));
         }
         if !step.is_of_levels() {
+            self.functions.speed_up(now);
             let tag = (0..self.setup.used_slots).find(|tag| slot == Some(self.setup.slot_of(*tag)));
             if tag.is_some() || slot.is_none() {
                 self.clients.speed_up(now, tag);
@@ -215,6 +221,7 @@ impl Run<'_> {
         for node in self.users.members() {
             self.wait_for("users", |run| run.users.audit(&mut run.world, context!(run), node))?;
         }
+        self.wait_for("functions", |run| run.functions.unequal(&run.world, &run.observer))?;
         let nodes = (0..self.world.hosts.len()).filter_map(|node| self.world.node(node));
         nodes.for_each(|node| node.store().strong.check());
         Ok(settled_ms)
@@ -353,6 +360,7 @@ impl Run<'_> {
         let (world, context) = (&mut self.world, context!(self));
         self.levels.iter_mut().try_for_each(|client| client.drain(world, context))?;
         self.pubsub.receive(world, context)?;
+        self.functions.receive(world, context)?;
         self.clients.receive(world, context)
     }
 
@@ -414,6 +422,7 @@ impl Run<'_> {
         report.coverage.answered = self.clients.answered;
         let counts = [
             ("agreements in database 2", self.levels[1].agreed),
+            ("calls of functions", self.functions.checked),
             ("checks of users and scripts", self.users.checked),
             ("events of evictions", self.pubsub.keyspace.evictions),
             ("failed or lost requests", self.clients.failed),
