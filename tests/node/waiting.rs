@@ -339,6 +339,55 @@ fn each_acknowledged_element_is_delivered_once_and_in_order_under_faults() {
     assert!(delivered > 20 * seeds as usize, "only {delivered} were delivered");
 }
 
+/// Three nodes with the stream `s`, whose group `g` has yet to deliver the entry 1-0.
+fn with_one_entry() -> Three {
+    let mut three = Three::new();
+    assert_eq!(three.ask(0, "XADD s 1 f v\r\nXGROUP CREATE s g 0"), "1-0 +OK");
+    three
+}
+
+const TAKE: &str = "XREADGROUP GROUP g ann STREAMS s >";
+const CLAIM: &str = "XREADGROUP GROUP g bob BLOCK 0 CLAIM 8000 STREAMS s >";
+const CLAIMED: &str = "s 1-0 f v :";
+
+#[test]
+fn blocked_consumers_claim_an_entry_in_turn_whenever_it_has_been_idle() {
+    let mut three = with_one_entry();
+    three.ask(0, TAKE);
+    let clients = [1, 0, 2].map(|node| three.wait(node, CLAIM));
+    for client in clients {
+        assert_eq!(three.heard(client, 7700), "");
+        assert!(three.heard(client, 350).starts_with(CLAIMED));
+    }
+}
+
+#[test]
+fn a_blocked_consumer_claims_an_idle_entry_after_a_failover() {
+    let mut three = with_one_entry();
+    three.ask(0, TAKE);
+    let client = three.wait(1, CLAIM);
+    three.cluster.advance(Millis(2000));
+    three.cluster.crash(three.nodes[0]);
+    assert_eq!(three.heard(client, 5700), "");
+    assert!(three.heard(client, 500).starts_with(CLAIMED));
+}
+
+#[test]
+fn a_blocked_consumer_claims_an_entry_that_was_delivered_or_backdated_while_it_waited() {
+    let mut three = with_one_entry();
+    three.ask(0, "XGROUP SETID s g $");
+    let client = three.wait(1, CLAIM);
+    three.cluster.advance(Millis(3000));
+    assert_eq!(three.ask(2, "XCLAIM s g ann 0 1 FORCE JUSTID"), "1-0");
+    assert_eq!(three.heard(client, 7700), "");
+    assert!(three.heard(client, 500).starts_with(CLAIMED));
+
+    let client = three.wait(1, CLAIM);
+    three.ask(2, "XCLAIM s g ann 0 1 IDLE 7000");
+    assert_eq!(three.heard(client, 800), "");
+    assert!(three.heard(client, 400).starts_with(CLAIMED));
+}
+
 #[test]
 fn a_consumer_of_a_watched_stream_aborts_no_transaction_at_any_node() {
     for node in 0..2 {

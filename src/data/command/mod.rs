@@ -12,6 +12,7 @@ pub mod eviction;
 pub mod glob;
 pub mod help;
 pub mod lcs;
+pub mod missing;
 pub mod op;
 pub mod parameters;
 pub mod script;
@@ -40,7 +41,7 @@ pub use self::{
     request::{Eval, Script, Subscribe},
     run::databases::Selected,
     spec::Spec,
-    types::dump::convert::value_of,
+    types::{dump::convert::value_of, streams::has_new_stream_option},
 };
 
 /// The helpers with which a command function parses its arguments.

@@ -63,5 +63,6 @@ fn is_met(need: &Need, held: Option<Collection<'_>>) -> bool {
         Need::Elements(kind) => held.is_some_and(|held| held.head.kind == *kind),
         Need::EntryAfter(ms, seq) => wakes_reader(held, Id { ms: *ms, seq: *seq }),
         Need::GroupEntry(name) => wakes_group(held, name),
+        Need::IdleEntry(..) => false,
     }
 }

@@ -23,6 +23,8 @@ pub struct Wait {
     pub(crate) needs: Vec<(Box<[u8]>, Need)>,
     /// `None` if the command blocks without a timeout.
     pub timeout_ms: Option<u64>,
+    /// If set, the command is also run again after this time, although its keys have not changed.
+    pub recheck_ms: Option<u64>,
     /// State that the command needs when it is run again, possibly by another leader.
     pub state: Vec<u8>,
 }
@@ -37,6 +39,9 @@ pub(crate) enum Need {
     /// A stream with an entry that the consumer group of this name has not delivered. Also met if the group has ceased
     /// to exist.
     GroupEntry(Arc<[u8]>),
+    /// A stream with an entry that has been pending in the group of this name for this many milliseconds. Time meets
+    /// this need, and not a change to the key: see [`Wait::recheck_ms`].
+    IdleEntry(Arc<[u8]>, u64),
 }
 
 /// The numbers of the clients that are blocked on one key, grouped by need. No set is empty.
@@ -47,6 +52,8 @@ pub struct Waiters {
     queues: HashTable<Queue>,
     /// Keys that have changed while clients were blocked on them, in the order in which they changed.
     ready: VecDeque<(StrongDb, Box<[u8]>)>,
+    /// The numbers of the clients whose commands must be run again whatever their keys hold.
+    pub again: BTreeSet<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -60,7 +67,7 @@ struct Queue {
 
 impl std::hash::Hash for Waiters {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        (self.queues.len(), &self.ready).hash(state);
+        (self.queues.len(), &self.ready, &self.again).hash(state);
     }
 }
 
@@ -143,6 +150,28 @@ impl Waiters {
             && !std::mem::replace(&mut queue.is_ready, true)
         {
             self.ready.push_back((db, queue.key.clone()));
+        }
+    }
+
+    /// Schedules the clients that wait for the same idle entries as `wait` does. They are run together, so that the one
+    /// that blocked first gets the entry, whichever timer has fired.
+    pub fn recheck(&mut self, wait: &Wait, tables: &Tables) {
+        for (key, own) in wait.needs.iter().filter(|(_, need)| matches!(need, Need::IdleEntry(..)))
+        {
+            self.schedule(wait.db, tables.key(key), |need| need == own);
+        }
+    }
+
+    /// Schedules the clients that are blocked on a key with a need that `is_chosen` accepts.
+    pub(super) fn schedule(
+        &mut self,
+        db: StrongDb,
+        key: Key<'_>,
+        is_chosen: impl Fn(&Need) -> bool,
+    ) {
+        if let Some(queue) = self.queues.find(key.hash(), |queue| queue.is(db, key)) {
+            let chosen = queue.waits.iter().filter(|(need, _)| is_chosen(need));
+            self.again.extend(chosen.flat_map(|(_, numbers)| numbers));
         }
     }
 

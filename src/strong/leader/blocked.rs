@@ -14,7 +14,7 @@ use base::{
     members::Votes,
     probe::{Mutant, planted},
     record::NodeId,
-    time::Instant,
+    time::{Instant, Millis},
 };
 use data::{
     store::strong::Tables,
@@ -30,10 +30,10 @@ pub(crate) struct BlockedClients {
     last: u64,
     numbers: BTreeMap<JobId, u64>,
     timeouts: BTreeSet<(Instant, u64)>,
+    /// When the commands that wait for idle stream entries must look again.
+    rechecks: BTreeSet<(Instant, u64)>,
     /// The remaining blocked commands on the key that is being served.
     due: Due,
-    /// The blocked commands that must be run again whatever their keys hold, oldest last.
-    again: Vec<u64>,
     /// The followers whose link has closed since their last new batch.
     silenced: Votes,
 }
@@ -44,31 +44,41 @@ struct Blocked {
     job: Option<Job>,
     wait: Wait,
     until: Option<Instant>,
+    recheck_at: Option<Instant>,
 }
 
 impl BlockedClients {
     /// Whether any blocked command is due to be run again, as after a change to its key.
     #[inline]
     pub(crate) fn has_ready(&self) -> bool {
-        self.queues.has_ready() || !self.due.is_empty() || !self.again.is_empty()
+        self.queues.has_ready() || !self.due.is_empty() || !self.queues.again.is_empty()
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         if self.has_ready() {
             Some(Instant::ZERO)
         } else {
-            self.timeouts.first().map(|(until, _)| *until)
+            self.timeouts.first().into_iter().chain(self.rechecks.first()).map(|(at, _)| *at).min()
         }
     }
 
-    pub(crate) fn add(&mut self, job: Job, wait: Wait, until: Option<Instant>, tables: &Tables) {
+    pub(crate) fn add(
+        &mut self,
+        job: Job,
+        wait: Wait,
+        until: Option<Instant>,
+        now: Instant,
+        tables: &Tables,
+    ) {
         self.last += 1;
         let number = if planted(Mutant::ServesTheLast) { !self.last } else { self.last };
         let id = job.id();
         self.queues.add(number, &wait, tables);
         self.timeouts.extend(until.map(|until| (until, number)));
         self.numbers.insert(id, number);
-        self.all.insert(number, Blocked { job: Some(job), wait, until });
+        let recheck_at = wait.recheck_ms.map(|ms| now + Millis(ms));
+        self.rechecks.extend(recheck_at.map(|at| (at, number)));
+        self.all.insert(number, Blocked { job: Some(job), wait, until, recheck_at });
     }
 
     /// Returns the next blocked command to run. [`BlockedClients::put_back`] or [`BlockedClients::remove`] must be
@@ -76,8 +86,13 @@ impl BlockedClients {
     pub(crate) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<Job> {
         loop {
             let ready = self.due.poll(&mut self.queues, tables);
-            let (number, is_over) = match ready.or_else(|| self.again.pop()) {
+            let (number, is_over) = match ready.or_else(|| self.queues.again.pop_first()) {
                 Some(number) => (number, false),
+                None if self.rechecks.first().is_some_and(|(at, _)| *at <= now) => {
+                    let (_, number) = self.rechecks.pop_first()?;
+                    self.queues.recheck(&self.all.get(&number)?.wait, tables);
+                    continue;
+                }
                 None if self.timeouts.first()?.0 <= now => (self.timeouts.pop_first()?.1, true),
                 None => return None,
             };
@@ -93,13 +108,17 @@ impl BlockedClients {
         }
     }
 
-    /// Returns a job that is still blocked to its original position in the queue.
-    pub(crate) fn put_back(&mut self, job: Job) {
-        if let Some(blocked) =
-            self.numbers.get(&job.id()).and_then(|number| self.all.get_mut(number))
-        {
-            blocked.job = Some(job);
+    /// Returns a job that is still blocked to its original position in the queue. `wait` is the result of its latest
+    /// run, at `now`.
+    pub(crate) fn put_back(&mut self, job: Job, wait: &Wait, now: Instant) {
+        let Some(&number) = self.numbers.get(&job.id()) else { return };
+        let Some(blocked) = self.all.get_mut(&number) else { return };
+        blocked.job = Some(job);
+        if let Some(at) = blocked.recheck_at {
+            self.rechecks.remove(&(at, number));
         }
+        blocked.recheck_at = wait.recheck_ms.map(|ms| now + Millis(ms));
+        self.rechecks.extend(blocked.recheck_at.map(|at| (at, number)));
     }
 
     pub(crate) fn remove(&mut self, id: JobId, tables: &Tables) {
@@ -111,6 +130,9 @@ impl BlockedClients {
         self.queues.remove(number, &blocked.wait, tables);
         if let Some(until) = blocked.until {
             self.timeouts.remove(&(until, number));
+        }
+        if let Some(at) = blocked.recheck_at {
+            self.rechecks.remove(&(at, number));
         }
     }
 
@@ -125,7 +147,7 @@ impl BlockedClients {
     /// Schedules all blocked commands to be run again, because their keys may have moved to another shard, or may no
     /// longer be allowed in one request.
     pub(crate) fn on_new_shard_state(&mut self) {
-        self.again = self.all.keys().rev().copied().collect();
+        self.queues.again = self.all.keys().copied().collect();
     }
 
     /// Handles a blocked command that its node has resent, because its link is back or, with `ends`, because it must
@@ -135,7 +157,10 @@ impl BlockedClients {
         let blocked = self.all.get_mut(&number)?;
         if blocked.job.as_ref()?.is_suspended {
             self.queues.touch(&blocked.wait, tables);
-            self.again.extend(tables.shard_state().map(|_| number));
+            // A suspended command has missed its rechecks and any new shard state.
+            if blocked.recheck_at.is_some() || tables.shard_state().is_some() {
+                self.queues.again.insert(number);
+            }
         }
         if let Some(until) = blocked.until {
             self.timeouts.remove(&(until, number));

@@ -85,7 +85,7 @@ impl Leader {
         wait: Wait,
         sessions: &mut Sessions,
         post: &mut Post,
-        tables: &Tables,
+        turn: &Turn<'_>,
     ) {
         let Some(block) = &mut job.block else { return };
         let until = wait.timeout_ms.map(|ms| block.end(Millis(ms)));
@@ -95,7 +95,7 @@ impl Leader {
             JobId::Remote(id) => self.report_blocked(id, &wait.state, post),
         }
         reached(Hook::WaitBegun);
-        self.blocked.add(job, wait, until, tables);
+        self.blocked.add(job, wait, until, turn.now.mono, turn.tables);
     }
 
     /// Handles a blocking command that another node has resent, and that this leader has already accepted. With `ends`

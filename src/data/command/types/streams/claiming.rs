@@ -203,6 +203,10 @@ impl Claims {
         let mut edit = changes.edit(Stream::again(tx, key));
         notify_of_consumer(tx, key, (word(args, 2), word(args, 3)));
         tx.edit_quietly(key, &mut edit);
+        if self.claim_options.delivered_ms < self.claim_options.wall_ms && !self.claimed.is_empty()
+        {
+            tx.on_backdated(key);
+        }
         Ok(())
     }
 

@@ -3,6 +3,9 @@
 //!
 //! The first run updates the consumer's seen time. A rerun while the client is blocked changes nothing unless it
 //! delivers entries.
+//!
+//! With CLAIM, the ID `>` first delivers the group's idle pending entries, and then new ones up to COUNT. As in
+//! Redis, any other ID turns CLAIM off for its stream and for those that follow.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -12,9 +15,10 @@ use super::{
     changes::Changes,
     fields::Reader,
     id::Id,
+    idle::Idle,
     layout::{Consumer, Group, Pending},
     request::{Request, begin_reply, begin_stream},
-    stream::Stream,
+    stream::{ALL_IDS, Stream},
 };
 use crate::{
     command::{
@@ -28,7 +32,7 @@ use crate::{
         sequence::Edit,
         strong::{Collection, Kind},
     },
-    tx::{Need, Tx},
+    tx::{NEEDS_UPGRADE, Need, Tx},
 };
 use base::proto::Args;
 
@@ -36,6 +40,9 @@ const NO_GROUP: [&str; 3] =
     ["NOGROUP No such key '", "' or consumer group '", "' in XREADGROUP with GROUP option"];
 const NO_DOLLAR: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
     this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty \
+    result set.";
+const NO_PLUS: &str = "ERR The + ID is meaningless in the context of XREADGROUP: you want to read the history of \
+    this consumer by specifying a proper ID, or use the > ID to get new messages. The + ID would just return an empty \
     result set.";
 
 /// The parameters of the request, which apply to each stream.
@@ -45,11 +52,19 @@ struct Delivery<'a> {
     consumer: &'a [u8],
     count_max: usize,
     needs_ack: bool,
+    idle_min_ms: Option<u64>,
     wall_ms: u64,
 }
 
-/// Each key with the ID after which pending entries are requested, or `None` if new entries are requested.
-type RequestedIds<'a> = SmallVec<[(Key<'a>, Option<Id>); 2]>;
+/// What the request asks of one stream.
+#[derive(Debug)]
+struct Asked<'a> {
+    key: Key<'a>,
+    /// The ID after which pending entries are requested, or `None` if new entries are requested.
+    behind: Option<Id>,
+    /// The entries to claim, if the check of the request has already found them.
+    idle: Option<Idle>,
+}
 
 /// The entries that one stream delivers.
 #[derive(Debug)]
@@ -58,17 +73,30 @@ enum Delivered {
     Again(Vec<Id>),
     /// The positions of new entries, counted from the first entry, because ranks shift when a group changes.
     New(Range<usize>),
+    /// With CLAIM: the claimed entries as they were before, and the positions of the new entries.
+    Claimed(Vec<Pending>, Range<usize>),
 }
 
 pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let request = Request::parse(tx, args, true)?;
     let (group, consumer) =
         request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
-    let Request { count_max, needs_ack, .. } = request;
-    let delivery = Delivery { group, consumer, count_max, needs_ack, wall_ms: tx.wall_ms };
-    let mut found = SmallVec::<[_; 2]>::new();
-    for (key, behind) in delivery.check(tx, request)? {
-        let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
+    let Request { count_max, needs_ack, idle_min_ms, .. } = request;
+    // A node of protocol 18 finds no keys after CLAIM, so it forwards the request without checking access to them.
+    if idle_min_ms.is_some() && tx.is_mixed {
+        return Err(Fixed(NEEDS_UPGRADE));
+    }
+    let mut delivery =
+        Delivery { group, consumer, count_max, needs_ack, idle_min_ms, wall_ms: tx.wall_ms };
+    let (mut found, mut recheck_ms) = (SmallVec::<[_; 2]>::new(), u64::MAX);
+    for Asked { key, behind, idle } in delivery.check(tx, request)? {
+        delivery.idle_min_ms.take_if(|_| behind.is_some());
+        let idle = idle.or_else(|| delivery.find_idle(Stream::again(tx, key)));
+        if let Some(idle) = &idle {
+            tx.charge(idle.examined, 0);
+            recheck_ms = recheck_ms.min(idle.recheck_ms);
+        }
+        let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind, idle);
         if delivered.is_some() || tx.block_state().is_none() {
             notify_of_consumer(tx, key, (group, consumer));
             tx.edit_quietly(key, &mut edit);
@@ -76,12 +104,8 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         found.extend(delivered.map(|delivered| (key, delivered)));
     }
     if found.is_empty() {
-        let waits = |timeout| {
-            let name = Arc::<[u8]>::from(group);
-            let needs = request.keys.iter().map(|key| (key, Need::GroupEntry(Arc::clone(&name))));
-            tx.wait(needs, timeout, Vec::new())
-        };
-        if !request.wait.is_some_and(waits) {
+        if !request.wait.is_some_and(|timeout| delivery.wait(tx, request.keys, timeout, recheck_ms))
+        {
             reply.null_list();
         }
         return Ok(());
@@ -89,7 +113,7 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     begin_reply(found.len(), reply);
     for (key, delivered) in found {
         begin_stream(key.bytes, reply);
-        delivered.write(Stream::again(tx, key), reply);
+        delivered.write(Stream::again(tx, key), delivery.wall_ms, reply);
     }
     Ok(())
 }
@@ -116,11 +140,12 @@ pub(super) fn notify_of_consumer(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (
 }
 
 impl<'a> Delivery<'a> {
-    fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, RequestedIds<'a>> {
+    fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, SmallVec<[Asked<'a>; 2]>> {
         // The changes to each stream may contain the group's name once and the consumer's name twice.
         tx.changes_room()
             .check_count(request.keys.len(), self.group.len() + 2 * self.consumer.len())?;
         let (mut asked, mut room, mut counts) = (SmallVec::new(), tx.reply_room(), BTreeMap::new());
+        let mut idle_min_ms = self.idle_min_ms;
         for (at, id) in request.ids.iter().enumerate() {
             let key = key(tx, request.keys, at)?;
             let stream = Stream::read(tx, key)?;
@@ -128,16 +153,62 @@ impl<'a> Delivery<'a> {
             let group = stream.group(self.group).ok_or(no_group)?;
             let behind = match id {
                 b"$" => return Err(Fixed(NO_DOLLAR)),
+                b"+" => return Err(Fixed(NO_PLUS)),
                 b">" => None,
                 // Redis treats the greatest ID as `>`.
                 id => Some(Id::parse(id)?).filter(|id| *id != Id::MAX),
             };
+            let is_repeated = counts.contains_key(key.bytes);
             let delivered =
                 if request.keys.len() > 1 { counts.entry(key.bytes).or_default() } else { &mut 0 };
-            self.take_room((stream, group), (behind, delivered), &mut room)?;
-            asked.push((key, behind));
+            idle_min_ms.take_if(|_| behind.is_some());
+            let (mut idle, mut rest) = (None, Self { idle_min_ms, ..self });
+            if is_repeated && self.idle_min_ms.is_some() {
+                // What the stream's earlier mentions leave to claim is not known yet, so assume the most.
+                let pending = stream.pending_in(group, None, ALL_IDS);
+                let entries = pending.filter_map(|pending| stream.entry(pending.id));
+                let new = stream.all.range(stream.entries_behind(group.last_id, *delivered));
+                stream.shapes().take_room(entries.chain(new), &mut room)?;
+            } else if let Some(found) = rest.find_idle(stream) {
+                let entries = found.entries.iter().filter_map(|pending| stream.entry(pending.id));
+                stream.shapes().take_room(entries, &mut room)?;
+                rest.count_max -= found.entries.len();
+                idle = Some(found);
+            }
+            rest.take_room((stream, group), (behind, delivered), &mut room)?;
+            asked.push(Asked { key, behind, idle });
         }
         Ok(asked)
+    }
+
+    /// Searches for the entries to claim. Returns `None` without CLAIM.
+    #[inline]
+    fn find_idle(self, stream: Stream<'_>) -> Option<Idle> {
+        let idle_min_ms = self.idle_min_ms?;
+        let group = stream.group(self.group)?;
+        Some(Idle::find((stream, group), (idle_min_ms, self.wall_ms), self.count_max))
+    }
+
+    /// Blocks the request until the group has a new entry. With CLAIM, it is also run again after `recheck_ms`. Returns
+    /// false if the request may not block.
+    fn wait(
+        self,
+        tx: &mut Tx<'_>,
+        keys: Args<'_>,
+        timeout_ms: Option<u64>,
+        recheck_ms: u64,
+    ) -> bool {
+        let name = Arc::<[u8]>::from(self.group);
+        let idle = self.idle_min_ms.map(|ms| Need::IdleEntry(Arc::clone(&name), ms));
+        let of_each = [Some(Need::GroupEntry(name)), idle];
+        let needs = keys
+            .iter()
+            .flat_map(|key| of_each.iter().flatten().map(move |need| (key, need.clone())));
+        let is_blocked = tx.wait(needs, timeout_ms, Vec::new());
+        if self.idle_min_ms.is_some() {
+            tx.recheck_after(recheck_ms);
+        }
+        is_blocked
     }
 
     /// Subtracts the reply for one stream from `room`. A request may name a stream several times, so `delivered` counts
@@ -177,9 +248,14 @@ impl<'a> Delivery<'a> {
 
     /// Returns the edit for one stream and the entries that it delivers. A stream without new entries is left out of
     /// the reply, but a stream without pending entries gets an empty list.
-    fn deliver(self, stream: Stream<'_>, behind: Option<Id>) -> (Edit, Option<Delivered>) {
+    fn deliver(
+        self,
+        stream: Stream<'_>,
+        behind: Option<Id>,
+        idle: Option<Idle>,
+    ) -> (Edit, Option<Delivered>) {
         let (mut changes, delivered_ms) = (Changes::default(), self.wall_ms);
-        let mut group = stream.group(self.group).expect("the request was checked");
+        let group = stream.group(self.group).expect("the request was checked");
         let mut consumer = stream.active_consumer(group, self.consumer, self.wall_ms);
         let delivered = if let Some(behind) = behind {
             let ids = self.history((stream, group), consumer, behind).map(|old| {
@@ -194,37 +270,61 @@ impl<'a> Delivery<'a> {
                 old.id
             });
             Some(Delivered::Again(ids.collect()))
+        } else if let Some(Idle { entries, .. }) = idle {
+            for old in entries.iter().copied() {
+                let (owner, deliveries) = (consumer.number, old.deliveries.saturating_add(1));
+                changes.put_pending(
+                    group,
+                    Some(old),
+                    Pending { owner, delivered_ms, deliveries, ..old },
+                );
+                consumer.active_ms = Some(delivered_ms);
+            }
+            let rest = Self { count_max: self.count_max - entries.len(), ..self };
+            let new = rest.deliver_new((stream, group), &mut consumer, &mut changes);
+            (new.is_some() || !entries.is_empty())
+                .then(|| Delivered::Claimed(entries, new.unwrap_or_default()))
         } else {
-            let some = stream.entries_behind(group.last_id, self.count_max);
-            (!some.is_empty()).then(|| {
-                let (summary, first) = (stream.summary(), stream.entries().start);
-                // New entries can already be pending only after XGROUP SETID or XCLAIM FORCE.
-                let later = group.last_id..=Id::MAX;
-                let may_be_pending = some.len() == 1
-                    || stream
-                        .pending_in(group, None, later)
-                        .any(|pending| pending.id > group.last_id);
-                for id in stream.all.range(some.clone()).map(|entry| Reader(entry).id()) {
-                    group = summary.advance(group, id);
-                    if self.needs_ack {
-                        let new =
-                            Pending { id, owner: consumer.number, delivered_ms, deliveries: 1 };
-                        let old = may_be_pending.then(|| stream.pending(group, id)).flatten();
-                        changes.put_pending(group, old, new);
-                        consumer.active_ms = Some(delivered_ms);
-                    }
-                }
-                changes.put_group(self.group, group);
-                Delivered::New(some.start - first..some.end - first)
-            })
+            self.deliver_new((stream, group), &mut consumer, &mut changes).map(Delivered::New)
         };
         changes.put_consumer(group, self.consumer, consumer);
         (changes.edit(stream), delivered)
     }
+
+    /// Delivers the group's next entries, and returns their positions if there are any.
+    #[inline]
+    fn deliver_new(
+        self,
+        (stream, mut group): (Stream<'_>, Group),
+        consumer: &mut Consumer,
+        changes: &mut Changes,
+    ) -> Option<Range<usize>> {
+        let some = stream.entries_behind(group.last_id, self.count_max);
+        if some.is_empty() {
+            return None;
+        }
+        let (summary, first, delivered_ms) =
+            (stream.summary(), stream.entries().start, self.wall_ms);
+        // New entries can already be pending only after XGROUP SETID or XCLAIM FORCE.
+        let later = group.last_id..=Id::MAX;
+        let may_be_pending = some.len() == 1
+            || stream.pending_in(group, None, later).any(|pending| pending.id > group.last_id);
+        for id in stream.all.range(some.clone()).map(|entry| Reader(entry).id()) {
+            group = summary.advance(group, id);
+            if self.needs_ack {
+                let new = Pending { id, owner: consumer.number, delivered_ms, deliveries: 1 };
+                let old = may_be_pending.then(|| stream.pending(group, id)).flatten();
+                changes.put_pending(group, old, new);
+                consumer.active_ms = Some(delivered_ms);
+            }
+        }
+        changes.put_group(self.group, group);
+        Some(some.start - first..some.end - first)
+    }
 }
 
 impl Delivered {
-    fn write(self, stream: Stream<'_>, reply: Reply<'_, '_>) {
+    fn write(self, stream: Stream<'_>, wall_ms: u64, reply: Reply<'_, '_>) {
         let shapes = stream.shapes();
         match self {
             Self::Again(ids) => {
@@ -242,6 +342,17 @@ impl Delivered {
             Self::New(some) => {
                 let first = stream.entries().start;
                 shapes.write(stream.all.range(first + some.start..first + some.end), reply);
+            }
+            Self::Claimed(claimed, some) => {
+                reply.array(claimed.len() + some.len());
+                for old in claimed {
+                    let entry = shapes.entry(stream.entry(old.id).unwrap_or_default());
+                    entry.write_claimed((old.idle_ms(wall_ms), old.deliveries), reply);
+                }
+                let first = stream.entries().start;
+                for element in stream.all.range(first + some.start..first + some.end) {
+                    shapes.entry(element).write_claimed((0, 0), reply);
+                }
             }
         }
     }

@@ -132,6 +132,19 @@ impl<'a> Entry<'a> {
     #[inline]
     pub(super) fn write(self, reply: Reply<'_, '_>) {
         reply.array(2);
+        self.write_id_and_fields(reply);
+    }
+
+    /// Writes the entry as XREADGROUP CLAIM does: with its idle time and its number of earlier deliveries.
+    pub(super) fn write_claimed(self, (idle_ms, deliveries): (u64, u64), reply: Reply<'_, '_>) {
+        reply.array(4);
+        self.write_id_and_fields(reply);
+        reply.integer(idle_ms as i64);
+        reply.integer(deliveries as i64);
+    }
+
+    #[inline(always)]
+    fn write_id_and_fields(self, reply: Reply<'_, '_>) {
         self.id.write(reply);
         reply.array(2 * self.len);
         for (name, value) in self.fields() {

@@ -24,6 +24,10 @@ impl Id {
         self.bits().checked_add(1).map(Self::from_bits)
     }
 
+    pub(super) fn previous(self) -> Option<Self> {
+        self.bits().checked_sub(1).map(Self::from_bits)
+    }
+
     /// Parses `ms-seq`, or `ms` alone, which means sequence number 0.
     pub(super) fn parse<'a>(text: &[u8]) -> Checked<'a, Self> {
         Self::parse_with(text, 0)
@@ -46,8 +50,8 @@ impl Id {
         let Some(text) = text.strip_prefix(b"(") else {
             return Self::parse_or_limit_with(text, u64::MAX);
         };
-        let before = Self::parse_with(text, u64::MAX)?.bits().checked_sub(1);
-        before.map(Self::from_bits).ok_or(Fixed("ERR invalid end ID for the interval"))
+        let before = Self::parse_with(text, u64::MAX)?.previous();
+        before.ok_or(Fixed("ERR invalid end ID for the interval"))
     }
 
     #[inline]

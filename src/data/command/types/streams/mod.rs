@@ -22,14 +22,17 @@ mod changes;
 mod entries;
 mod fields;
 mod id;
+mod idle;
 mod layout;
 mod nodes;
 mod progress;
+mod references;
 mod stream;
 mod whole;
 mod words;
 
 mod claiming;
+mod deleting;
 mod delivering;
 mod groups;
 mod info;
@@ -46,6 +49,17 @@ pub(crate) use whole::{
 };
 
 use crate::command::spec::{Group, Spec, count, joined, rows, specs};
+use base::proto::Args;
+
+/// Whether a request for the command `name` has a stream option that a node of protocol 18 does not know.
+#[must_use]
+pub fn has_new_stream_option(name: &str, args: Args<'_>) -> bool {
+    match name {
+        "xadd" | "xtrim" => writing::has_policy(args, name == "xadd"),
+        "xread" | "xreadgroup" => request::has_claim_or_plus(args),
+        _ => false,
+    }
+}
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
     "xadd" -5 [1 0 1 Change] "write denyoom fast" "stream"
@@ -64,13 +78,18 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
         reading::xrange::<true>;
     "xread" -4 [1 -1 1 Read "STREAMS"] "readonly blocking movablekeys" "stream"
         "XREAD [options] STREAMS key ... id ..."
-        "Return the entries after the given IDs; $ means only new ones; options: COUNT n, BLOCK ms"
+        "Return the entries after the given IDs; $ means only new ones, + the last one; options: COUNT n, BLOCK ms"
         reading::xread, request::find_keys;
     "xdel" -3 [1 0 1 Remove] "write fast" "stream"
         "XDEL key id [id ...]" "Delete entries and return how many existed"
-        writing::xdel;
+        deleting::xdel;
+    "xdelex" -5 [1 0 1 Remove] "write fast" "stream"
+        "XDELEX key [policy] IDS n id ..."
+        "Delete entries; the policy is KEEPREF, DELREF (pending entries too) or ACKED (only if all groups are done)"
+        deleting::xdelex;
     "xtrim" -4 [1 0 1 Remove] "write" "stream"
-        "XTRIM key MAXLEN|MINID [~] n [LIMIT n]" "Delete the oldest entries and return how many; ~ may leave some"
+        "XTRIM key MAXLEN|MINID [~] n [LIMIT n]"
+        "Delete the oldest entries and return how many; ~ may leave some; also takes a policy, as XDELEX does"
         writing::xtrim;
     "xsetid" -3 [1 0 1 Change] "write denyoom fast" "stream"
         "XSETID key id [options]" "Set the last ID of a stream; options: ENTRIESADDED n, MAXDELETEDID id"
@@ -79,11 +98,14 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
         "XGROUP subcommand [argument ...]" "Create and delete groups and consumers; see XGROUP HELP";
     "xreadgroup" -7 [4 -1 1 Read "STREAMS"] "write blocking movablekeys" "stream"
         "XREADGROUP GROUP group consumer ..."
-        "Like XREAD, for a group: the ID > gets new entries, other IDs pending ones; extra option: NOACK"
+        "Like XREAD, for a group: the ID > gets new entries, other IDs pending ones; extra options: NOACK, CLAIM ms"
         delivering::xreadgroup, request::find_keys;
     "xack" -4 [1 0 1 Change] "write fast" "stream"
         "XACK key group id [id ...]" "Acknowledge entries and return how many were pending"
         pending::xack;
+    "xackdel" -6 [1 0 1 ChangeAndRemove] "write fast" "stream"
+        "XACKDEL key group [policy] IDS n id ..." "Acknowledge pending entries, and delete them as XDELEX does"
+        deleting::xackdel;
     "xpending" -3 [1 0 1 Read] "readonly" "stream"
         "XPENDING key group [filter]"
         "Summarize the pending entries, or list them with the filter [IDLE ms] start end count [consumer]"

@@ -92,6 +92,7 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
                 memo = memo.id(last);
                 last
             }
+            b"+" => stream.top_id().previous().unwrap_or(Id::MIN),
             b">" => return Err(Fixed(NEEDS_GROUP)),
             id => Id::parse(id)?,
         };

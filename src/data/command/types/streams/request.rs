@@ -18,8 +18,10 @@ const NO_GROUP_HERE: &str =
     "ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.";
 const NO_NOACK_HERE: &str =
     "ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.";
-const UNBALANCED: &str =
-    "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.";
+const NO_CLAIM_HERE: &str =
+    "ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.";
+const UNBALANCED: &str = "ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be \
+    specified.";
 const UNBALANCED_GROUP: &str = "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be \
     specified.";
 
@@ -34,11 +36,14 @@ pub(super) struct Request<'a> {
     /// GROUP: the names of the group and of the consumer.
     pub(super) reader: Option<(&'a [u8], &'a [u8])>,
     pub(super) needs_ack: bool,
+    /// CLAIM: pending entries that have been idle for this long are delivered before the new ones.
+    pub(super) idle_min_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Keyword {
     Block,
+    Claim,
     Count,
     Group,
     NoAck,
@@ -48,11 +53,20 @@ enum Keyword {
 impl<'a> Request<'a> {
     pub(super) fn parse(tx: &Tx<'_>, args: Args<'a>, has_group: bool) -> Checked<'a, Self> {
         let (keys, count_max) = (args.first(0), usize::MAX);
-        let mut request =
-            Self { keys, ids: keys, count_max, wait: None, reader: None, needs_ack: true };
+        let mut request = Self {
+            keys,
+            ids: keys,
+            count_max,
+            wait: None,
+            reader: None,
+            needs_ack: true,
+            idle_min_ms: None,
+        };
         for (keyword, at) in options(args) {
             match keyword {
                 Keyword::Block => request.wait = Some(timeout(tx, word(args, at))?),
+                Keyword::Claim if !has_group => return Err(Fixed(NO_CLAIM_HERE)),
+                Keyword::Claim => request.idle_min_ms = Some(idle_time(word(args, at))?),
                 Keyword::Count => {
                     request.count_max =
                         Some(not_negative(args, at)?).filter(|n| *n > 0).unwrap_or(count_max);
@@ -81,6 +95,13 @@ pub(super) fn find_keys(args: Args<'_>) -> Vec<(usize, Access)> {
     places.map(|at| (at, Access::Read)).collect()
 }
 
+/// Whether the request has the option CLAIM or the ID `+`.
+pub(super) fn has_claim_or_plus(args: Args<'_>) -> bool {
+    let keys = find_keys(args).len();
+    options(args).any(|(keyword, _)| keyword == Keyword::Claim)
+        || args.from(args.len() - keys).iter().any(|id| id == b"+")
+}
+
 /// Writes the header of a reply that covers this many streams.
 pub(super) fn begin_reply(streams: usize, reply: Reply<'_, '_>) {
     if reply.style() == Style::Resp3 { reply.map(streams) } else { reply.array(streams) }
@@ -97,12 +118,13 @@ pub(super) fn begin_stream(key: &[u8], reply: Reply<'_, '_>) {
 /// Iterates over the options, each with the index of its first value. Stops at an argument that is not an option, or at
 /// an option that lacks values.
 fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
-    const ALL: [(&str, Keyword, usize); 5] = [
+    const ALL: [(&str, Keyword, usize); 6] = [
         ("block", Keyword::Block, 1),
         ("count", Keyword::Count, 1),
         ("group", Keyword::Group, 2),
         ("noack", Keyword::NoAck, 0),
         ("streams", Keyword::Streams, 1),
+        ("claim", Keyword::Claim, 1),
     ];
     let mut at = 1;
     std::iter::from_fn(move || {
@@ -111,6 +133,11 @@ fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
         at = first + values;
         (at <= args.len()).then_some((keyword, first))
     })
+}
+
+fn idle_time<'a>(text: &[u8]) -> Checked<'a, u64> {
+    let ms = integer(text).ok_or(Fixed("ERR min-idle-time is not an integer or out of range"))?;
+    u64::try_from(ms).map_err(|_| Fixed("ERR min-idle-time must be a positive integer"))
 }
 
 /// Parses a timeout in milliseconds. Returns `None` for 0, which means no limit.

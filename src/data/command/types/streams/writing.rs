@@ -1,10 +1,11 @@
-//! The commands that add and remove entries: XADD, XTRIM, XDEL and XSETID.
+//! The commands that change the ends of a stream: XADD, XTRIM and XSETID.
 
 use super::{
     changes::Changes,
     id::Id,
     layout::{Metadata, STREAM},
     nodes::{NODE_LEN_MAX, in_whole_nodes},
+    references::{Policy, References},
     stream::Stream,
     words::NO_KEY,
 };
@@ -15,7 +16,7 @@ use crate::{
         types::words::{Checked, Done, Reply, count, is, key, number, word},
     },
     messages::Events,
-    store::sequence::Edit,
+    store::{Key, sequence::Edit},
     tx::Tx,
 };
 use base::proto::Args;
@@ -34,6 +35,7 @@ const LIMIT_ALONE: &str =
     "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
 const LIMIT_EXACT: &str = "ERR syntax error, LIMIT cannot be used without the special ~ option";
 const NO_RULE: &str = "ERR syntax error, XTRIM must be called with a trimming strategy";
+const NO_IDMP: &str = "ERR quorate does not support the options IDMP and IDMPAUTO of XADD";
 const EXHAUSTED: &str =
     "ERR The stream has exhausted the last possible ID, unable to add more items";
 const NOT_ABOVE: &str =
@@ -52,6 +54,7 @@ struct Options {
     keep: Option<TrimLimit>,
     is_rough: bool,
     limit: Option<usize>,
+    policy: Option<Policy>,
     must_exist: bool,
     id: NewId,
     /// The index of the first argument after the options, where the fields of XADD start.
@@ -99,15 +102,20 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let metadata = stream.metadata();
     let id = options.id.behind(metadata.last_id, wall_ms)?;
     let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
-    let trimmed = options.trimmed(stream, Some(id)).filter(|(_, removed)| *removed > 0);
-    if let Some((first, removed)) = trimmed {
+    let (first, mut removed) = options.trimmed(stream, Some(id)).unwrap_or_default();
+    if removed > 0 {
         // The metadata of a new stream and a new shape each shift the entries by one rank.
         let first = first.max(1) + usize::from(has_new_shape);
         trim((first, removed), Metadata { last_id: id, ..metadata }, edit);
     }
     tx.edit(key, STREAM, edit);
     tx.notify((Events::STREAM, "xadd"), key);
-    trimmed.into_iter().for_each(|_| tx.notify((Events::STREAM, "xtrim"), key));
+    if options.minds_groups() {
+        removed = options.trim_with_groups(tx, key);
+    }
+    if removed > 0 {
+        tx.notify((Events::STREAM, "xtrim"), key);
+    }
     id.write(reply);
     Ok(())
 }
@@ -115,6 +123,9 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 pub(super) fn xtrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (options, key, edit) = (Options::parse(args, false)?, key(tx, args, 1)?, &mut Edit::new());
     let stream = Stream::to_change(tx, key)?;
+    if options.minds_groups() {
+        return count(options.trim_with_groups(tx, key), reply);
+    }
     let (first, removed) = options.trimmed(stream, None).unwrap_or_default();
     if removed > 0 {
         trim((first, removed), stream.metadata(), edit);
@@ -125,31 +136,12 @@ pub(super) fn xtrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 
 fn trim((first, count): (usize, usize), metadata: Metadata, edit: &mut Edit) {
     edit.remove(first..first + count);
-    let removed = metadata.removed.saturating_add(count as u64);
-    edit.replace(0, &[&Metadata { removed, ..metadata }.element()]);
+    count_trimmed(count, metadata, edit);
 }
 
-pub(super) fn xdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, mut changes, mut deleted) = (key(tx, args, 1)?, Changes::default(), 0_usize);
-    let stream = Stream::to_change(tx, key)?;
-    if !stream.exists() {
-        return count(deleted, reply);
-    }
-    let mut metadata = stream.metadata();
-    for id in args.from(2).iter().map(Id::parse) {
-        let id = id?;
-        if stream.entry(id).is_some() && changes.remove_entry(id) {
-            metadata.max_deleted_id = metadata.max_deleted_id.max(id);
-            metadata.removed = metadata.removed.saturating_add(1);
-            deleted += 1;
-        }
-    }
-    if deleted > 0 {
-        changes.put_metadata(metadata);
-    }
-    let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
-    count(deleted, reply)
+fn count_trimmed(count: usize, metadata: Metadata, edit: &mut Edit) {
+    let removed = metadata.removed.saturating_add(count as u64);
+    edit.replace(0, &[&Metadata { removed, ..metadata }.element()]);
 }
 
 pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -187,6 +179,11 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     Ok(())
 }
 
+/// Whether an XADD (if `adds` is set) or an XTRIM has KEEPREF, DELREF or ACKED.
+pub(super) fn has_policy(args: Args<'_>, adds: bool) -> bool {
+    Options::parse(args, adds).is_ok_and(|options| options.policy.is_some())
+}
+
 /// Parses the argument at `index` as an integer. `error` is returned if it is negative.
 fn unsigned<'a>(args: Args<'_>, index: usize, error: &'static str) -> Checked<'a, usize> {
     usize::try_from(number(args, index)?).map_err(|_| Fixed(error))
@@ -216,12 +213,18 @@ impl Options {
             } else if has_value && is(option, "limit") {
                 options.limit = Some(unsigned(args, at, "ERR The LIMIT argument must be >= 0.")?);
                 at += 1;
+            } else if adds && option == b"*" {
+                break;
+            } else if let (None, Some(policy)) = (options.policy, Policy::parse(option)) {
+                options.policy = Some(policy);
             } else if !adds {
                 return Err(CommandError::Syntax);
             } else if is(option, "nomkstream") {
                 options.must_exist = true;
             } else {
-                options.id = NewId::parse(option)?;
+                let is_idmp = || is(option, "idmp") || is(option, "idmpauto");
+                options.id = NewId::parse(option)
+                    .map_err(|error| if is_idmp() { Fixed(NO_IDMP) } else { error })?;
                 break;
             }
         }
@@ -233,19 +236,60 @@ impl Options {
         }
     }
 
+    /// Whether the request trims with DELREF or ACKED.
+    #[inline]
+    const fn minds_groups(self) -> bool {
+        self.keep.is_some() && matches!(self.policy, Some(Policy::DelRef | Policy::Acked))
+    }
+
+    /// Trims with DELREF or ACKED, and returns the number of entries removed. As in Redis, `~` does not round that
+    /// number down to whole nodes, unless the LIMIT is reached.
+    fn trim_with_groups(self, tx: &mut Tx<'_>, key: Key<'_>) -> usize {
+        let Some(keep) = self.keep else { return 0 };
+        let stream = Stream::again(tx, key);
+        let entries = stream.entries();
+        let excess = keep.excess(stream, entries.len(), None);
+        let allowed = match self.limit.unwrap_or(DEFAULT_LIMIT) {
+            limit @ 1.. if self.is_rough && limit < entries.len().min(excess + NODE_LEN_MAX) => {
+                excess.min(in_whole_nodes(stream, limit))
+            }
+            _ => excess,
+        };
+        if allowed == 0 {
+            return 0;
+        }
+        let (references, mut changes, edit) =
+            (References::of(stream), Changes::default(), &mut Edit::new());
+        let (mut removed, mut examined) = (allowed, allowed);
+        if self.policy == Some(Policy::Acked) {
+            // Under MAXLEN, a later entry goes in place of each one to which a group refers.
+            let len = if matches!(keep, TrimLimit::Last(_)) { entries.len() } else { excess };
+            let runs;
+            (runs, examined) = references.free_among(entries.start..entries.start + len, allowed);
+            removed = runs.iter().map(ExactSizeIterator::len).sum();
+            runs.into_iter().rev().for_each(|run| edit.remove(run));
+        } else {
+            references.remove_all(entries.start..entries.start + allowed, &mut changes);
+            edit.remove(entries.start..entries.start + allowed);
+        }
+        if removed > 0 {
+            count_trimmed(removed, stream.metadata(), edit);
+        }
+        // The elements of the groups come before the entries, so trimming leaves their ranks as they are.
+        let (of_groups, groups) = (&mut changes.edit(stream), references.group_count());
+        tx.charge(examined.max(1) * groups, 0);
+        tx.edit(key, STREAM, edit);
+        tx.edit(key, STREAM, of_groups);
+        removed
+    }
+
     /// Returns the rank of the first entry and the number of entries to trim from there, once the entry `added` has
-    /// been added. Returns `None` without MAXLEN or MINID.
+    /// been added. Returns `None` without MAXLEN or MINID, and with DELREF or ACKED.
     #[inline]
     fn trimmed(self, stream: Stream<'_>, added: Option<Id>) -> Option<(usize, usize)> {
-        let (keep, entries) = (self.keep?, stream.entries());
+        let (keep, entries) = (self.keep.filter(|_| !self.minds_groups())?, stream.entries());
         let len = entries.len() + usize::from(added.is_some());
-        let excess = match keep {
-            TrimLimit::From(least) => {
-                let kept = stream.entries_in(least..=Id::MAX).len();
-                len - kept - usize::from(added >= Some(least))
-            }
-            TrimLimit::Last(count_max) => len.saturating_sub(count_max),
-        };
+        let excess = keep.excess(stream, len, added);
         let allowed = match self.limit.unwrap_or(DEFAULT_LIMIT) {
             limit @ 1.. if self.is_rough => excess.min(limit),
             _ => excess,
@@ -259,11 +303,25 @@ impl Options {
     }
 }
 
+impl TrimLimit {
+    /// Returns how many of the `len` entries are beyond the limit. They include `added`, which is not stored yet.
+    #[inline]
+    fn excess(self, stream: Stream<'_>, len: usize, added: Option<Id>) -> usize {
+        match self {
+            Self::From(least) => {
+                let kept = stream.entries_in(least..=Id::MAX).len();
+                len - kept - usize::from(added >= Some(least))
+            }
+            Self::Last(count_max) => len.saturating_sub(count_max),
+        }
+    }
+}
+
 impl NewId {
+    /// Parses an ID other than `*`.
     #[inline]
     fn parse<'a>(text: &[u8]) -> Checked<'a, Self> {
         match text {
-            b"*" => Ok(Self::Any),
             [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => Ok(Self::InMs(Id::parse(ms)?.ms)),
             _ => Id::parse(text).map(Self::Exactly),
         }

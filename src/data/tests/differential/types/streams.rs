@@ -40,9 +40,19 @@ macro_rules! growing {
 const ALL: &str = concat!(
     growing!(),
     ";XADD <k> <trim> <new> <fields>;XTRIM <k> <trim>;XDEL <k> <id> [known];XSETID <k> <id> [setid];\
-    XSETID <k> <ahead> [setid];\
+    XSETID <k> <ahead> [setid];XDELEX <k> [policy] <ids>;XACKDEL <k> <group> [policy] <ids>;\
+    XACKDEL <k> <group> <ids> <policy>;XTRIM <k> <sparing>;XADD <k> <sparing> <new> <fields>;\
+    XREAD [read] STREAMS <k> <k> + <from>;XREADGROUP GROUP <group> <consumer> STREAMS <k> +;\
     XGROUP SETID <k> <group> <from> ENTRIESREAD <n>;XGROUP CREATE <k> <group> <id> ENTRIESREAD <n>"
 );
+/// Templates for XREADGROUP CLAIM. Redis orders entries with the same delivery time by when it stored that time, so
+/// only entries that XCLAIM has given distinct times are idle long enough.
+const CLAIMING: &str = "XADD <k> <new> <fields>;XADD <k> <new> <fields>;XGROUP CREATE <k> <group> 0 MKSTREAM;\
+    XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;\
+    XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;\
+    XCLAIM <k> <group> <consumer> 0 <known> FORCE TIME <early>;XDEL <k> <known>;XGROUP SETID <k> <group> <known>;\
+    XREADGROUP GROUP <group> <consumer> CLAIM 1000000000 [read] STREAMS <k> <next>;\
+    XREADGROUP GROUP <group> <consumer> COUNT 1 CLAIM 1000000000 STREAMS <k> <k> <next> <next>";
 const WHOLE: &str = "XINFO STREAM <k> FULL COUNT 0";
 
 thread_local! {
@@ -63,6 +73,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "consumer" => of("ann|ann|bob|bob|bo|a\u{1}|", rng),
         "count" => of("COUNT <n>|count 3|count 3|other 1", rng),
         "create" => of("MKSTREAM|mkstream|ENTRIESREAD -1|ENTRIESREAD -2|other", rng),
+        "early" => rng.below(1 << 38).to_string(),
         "fields" => of("f <v>|f <v>|f <v> g <v>|<v> <v>|<pair> [pair]", rng),
         "from" => of("$|0|0|<id>|<id>|<id>", rng).replace("<id>", "<known>"),
         "full" => of("FULL|full COUNT <n>|other", rng),
@@ -70,6 +81,9 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "id" if rng.below(8) > 0 => word("known", rng),
         "id" => {
             of("0|0-0|007|+7|x|1-|-1|1-2-3||1-2-*|18446744073709551616|1-18446744073709551615", rng)
+        }
+        "ids" => {
+            of("IDS 1 <id>|ids 2 <known> <known>|IDS 3 <known> <known> <id>|IDS <n> <known>", rng)
         }
         // Only an entry whose delivery time was set explicitly has been idle that long.
         "idle" => of("0|0|0|-1|1000000000|1000000000|x", rng),
@@ -84,11 +98,16 @@ fn word(name: &str, rng: &mut Rng) -> String {
         }
         "next" => of(">|>|>|0|0|<known>|18446744073709551615-18446744073709551615", rng),
         "pair" => format!("name{} <v>", rng.below(30)),
+        "policy" => of("KEEPREF|delref|DELREF|acked|ACKED", rng),
         "rare" => {
             of("DESTROY <k> <group>|DELCONSUMER <k> <group> <consumer>|SETID <k> g -|other", rng)
         }
         "read" => of("COUNT <n>|count 2|count 2|BLOCK <n>|NOACK|GROUP g ann|other", rng),
         "setid" => of("ENTRIESADDED <n>|ENTRIESADDED 5000|MAXDELETEDID <id>|other 1", rng),
+        // With MAXLEN and ACKED, what Redis removes depends on where its nodes end.
+        "sparing" => {
+            of("MINID <known> <policy>|<policy> MINID <known>|DELREF MAXLEN <n>|ACKED", rng)
+        }
         "trim" => of(
             "MAXLEN <n>|maxlen = 30|MINID <id>|MINID = <known>|MAXLEN ~ 9999|MAXLEN ~ 9999 LIMIT <n>|\
             MAXLEN 5 LIMIT <n>|LIMIT <n>|MAXLEN 1 MINID 1",
@@ -127,16 +146,21 @@ fn level_fields(reply: &mut Reply) {
     reply.items = kept;
 }
 
+/// Drops the idle time of each entry in a reply of XREADGROUP CLAIM.
+fn level_idle_times(reply: &mut Reply) {
+    if reply.items.len() == 4 && reply.items[2].starts_with(":") {
+        reply.items.remove(2);
+    }
+    reply.items.iter_mut().for_each(level_idle_times);
+}
+
 fn level(command: &Words, reply: &mut Reply) {
     match &command[0][..] {
         b"XINFO" => level_fields(reply),
         b"XPENDING" if command.len() > 3 => {
             reply.items.iter_mut().for_each(|pending| drop(pending.items.remove(2)));
         }
-        // Redis 8 has more ids and options, so its error text is longer.
-        b"XREAD" | b"XREADGROUP" if reply.starts_with("-ERR Unbalanced") => {
-            reply.bytes.truncate(26)
-        }
+        b"XREADGROUP" => level_idle_times(reply),
         _ => {}
     }
 }
@@ -149,6 +173,11 @@ fn streams_are_those_of_redis() {
 #[test]
 fn streams_that_only_grow_are_those_of_redis() {
     check(&Forms { name: "growing", commands: growing!(), word, level, whole: WHOLE });
+}
+
+#[test]
+fn idle_entries_are_claimed_as_in_redis() {
+    check(&Forms { name: "claiming", commands: CLAIMING, word, level, whole: WHOLE });
 }
 
 /// Returns the values in a reply, separated by spaces.
@@ -232,6 +261,34 @@ fn streams_go_by_the_clock() {
     assert_eq!(run(host, "XADD a * f v"), "1000-2");
     run(host, "XSETID a 18446744073709551615-18446744073709551614;XADD a * f v");
     assert!(run(host, "XADD a * f v").contains("exhausted"));
+}
+
+#[test]
+fn idle_entries_come_oldest_first_and_before_new_ones() {
+    let (host, read) =
+        (&mut Host::new(4, 1), "XREADGROUP GROUP g bob CLAIM 50 COUNT 2 STREAMS a >");
+    host.wall_ms = 1000;
+    (1..=5).for_each(|ms| drop(run(host, &format!("XADD a {ms} f v"))));
+    run(host, "XGROUP CREATE a g 0;XREADGROUP GROUP g ann COUNT 4 STREAMS a >");
+    run(host, "XCLAIM a g ann 0 4 IDLE 10;XDEL a 1");
+    host.wall_ms = 1050;
+    assert_eq!(run(host, read), "a 4-0 f v 60 2 2-0 f v 50 1");
+    assert_eq!(run(host, read), "a 3-0 f v 50 1 5-0 f v 0 0");
+    host.wall_ms = 1099;
+    assert_eq!(run(host, "XPENDING a g - + 2"), "1-0 ann 99 1 2-0 bob 49 2");
+    assert_eq!(wait(host, read, None).0, Ok("nil".into()));
+}
+
+#[test]
+fn trimming_with_acked_skips_the_entries_that_a_group_needs() {
+    let host = &mut Host::new(4, 1);
+    (1..=7).for_each(|ms| drop(run(host, &format!("XADD a {ms} f v"))));
+    run(host, "XGROUP CREATE a g 0;XGROUP CREATE a h 6;XREADGROUP GROUP g ann STREAMS a >");
+    assert_eq!(run(host, "XACK a g 2 3 5 6 7;XTRIM a MAXLEN 4 ACKED"), "3");
+    assert_eq!(run(host, "XRANGE a - +"), "1-0 f v 4-0 f v 6-0 f v 7-0 f v");
+    run(host, "XADD a ACKED MAXLEN 0 8 f v");
+    assert_eq!(run(host, "XRANGE a - +"), "1-0 f v 4-0 f v 7-0 f v 8-0 f v");
+    assert_eq!(run(host, "XTRIM a MAXLEN ~ 3 DELREF;XPENDING a g"), "1 4-0 4-0 ann 1");
 }
 
 #[test]
@@ -338,6 +395,7 @@ fn streams_name_the_keys_that_they_read() {
         ("XREAD COUNT 1 STREAMS a streams 0 0", "a streams"),
         ("XREADGROUP GROUP streams streams NOACK STREAMS a >", "a"),
         ("XREADGROUP COUNT 1 GROUP g c GROUP streams b STREAMS a >", "a"),
+        ("XREADGROUP GROUP g c CLAIM 5 STREAMS a >", "a"),
         ("XREAD STREAMS a b 0", ""),
     ] {
         let mut stored = Stored::default();
@@ -356,6 +414,7 @@ fn streams_refuse_a_reply_that_repeats_a_large_entry_too_often() {
     for line in [
         format!("XREAD STREAMS{keys}{zeros}"),
         format!("XREADGROUP GROUP g c STREAMS a{keys} >{zeros}"),
+        format!("XREADGROUP GROUP g c CLAIM 0 STREAMS{keys}{}", " >".repeat(600)),
         format!("XCLAIM a g c 0{ones} FORCE"),
     ] {
         assert!(run(host, &line).starts_with("-ERR the reply would"), "{line:.20}");

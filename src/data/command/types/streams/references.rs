@@ -1,0 +1,118 @@
+//! KEEPREF, DELREF and ACKED, which say how the removal of an entry treats the consumer groups that refer to it.
+//!
+//! A group refers to an entry that it has yet to deliver, or that is pending.
+
+use std::ops::{Range, RangeInclusive};
+
+use super::{changes::Changes, fields::Reader, id::Id, layout::Group, stream::Stream};
+use crate::command::types::words::is;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Policy {
+    /// The entry is removed, and stays pending.
+    KeepRef,
+    /// The entry is removed from the stream and from the pending entries of all groups.
+    DelRef,
+    /// The entry is removed only if no group refers to it.
+    Acked,
+}
+
+/// The references of all groups of a stream.
+#[derive(Debug)]
+pub(super) struct References<'a> {
+    stream: Stream<'a>,
+    groups: Vec<Group>,
+    /// The greatest ID that every group has delivered.
+    delivered: Id,
+}
+
+impl Policy {
+    #[inline]
+    pub(super) fn parse(word: &[u8]) -> Option<Self> {
+        let all = [("keepref", Self::KeepRef), ("delref", Self::DelRef), ("acked", Self::Acked)];
+        all.into_iter().find(|(name, _)| is(word, name)).map(|(_, policy)| policy)
+    }
+}
+
+impl<'a> References<'a> {
+    pub(super) fn of(stream: Stream<'a>) -> Self {
+        let groups = Vec::from_iter(stream.groups().map(|(_, group)| group));
+        let delivered = groups.iter().map(|group| group.last_id).min().unwrap_or(Id::MAX);
+        Self { stream, groups, delivered }
+    }
+
+    pub(super) const fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Whether a group refers to `id`, once the group `acknowledging` has acknowledged it.
+    pub(super) fn include(&self, id: Id, acknowledging: Option<Group>) -> bool {
+        let is_other = |group: &&Group| acknowledging.is_none_or(|own| own.number != group.number);
+        let is_pending = |group: &Group| self.stream.pending(*group, id).is_some();
+        id > self.delivered || self.groups.iter().filter(is_other).any(is_pending)
+    }
+
+    /// Removes `id` from the pending entries of all groups, whether or not the stream still has the entry.
+    pub(super) fn remove(&self, id: Id, changes: &mut Changes) {
+        for group in &self.groups {
+            if let Some(pending) = self.stream.pending(*group, id) {
+                changes.remove_pending(*group, pending);
+            }
+        }
+    }
+
+    /// Removes the entries with these ranks from the pending entries of all groups. Entries between them that were
+    /// deleted earlier stay pending, as in Redis.
+    pub(super) fn remove_all(&self, ranks: Range<usize>, changes: &mut Changes) {
+        let Some(ids) = self.ids_of(ranks) else { return };
+        for group in &self.groups {
+            for pending in self.stream.pending_in(*group, None, ids.clone()) {
+                if self.stream.entry(pending.id).is_some() {
+                    changes.remove_pending(*group, pending);
+                }
+            }
+        }
+    }
+
+    /// Finds the first `count_max` entries among `ranks` to which no group refers. Returns their ranks as ascending
+    /// runs, and the number of entries that were examined.
+    pub(super) fn free_among(
+        &self,
+        ranks: Range<usize>,
+        count_max: usize,
+    ) -> (Vec<Range<usize>>, usize) {
+        let (mut runs, mut found, mut examined) = (Vec::<Range<usize>>::new(), 0, 0);
+        let Some(ids) = self.ids_of(ranks.clone()) else { return (runs, 0) };
+        // The entries and the pending entries of each group are sorted by ID, so one pass merges them.
+        let pending_of =
+            |group: &Group| self.stream.pending_in(*group, None, ids.clone()).peekable();
+        let mut lists = Vec::from_iter(self.groups.iter().map(pending_of));
+        for (rank, entry) in ranks.clone().zip(self.stream.all.range(ranks)) {
+            let id = Reader(entry).id();
+            if found == count_max || id > self.delivered {
+                break;
+            }
+            examined += 1;
+            let is_pending = lists.iter_mut().any(|list| {
+                while list.next_if(|pending| pending.id < id).is_some() {}
+                list.peek().is_some_and(|pending| pending.id == id)
+            });
+            if is_pending {
+                continue;
+            }
+            found += 1;
+            match runs.last_mut() {
+                Some(run) if run.end == rank => run.end += 1,
+                _ => runs.push(rank..rank + 1),
+            }
+        }
+        (runs, examined)
+    }
+
+    /// Returns the IDs from the first to the last of the entries with these ranks, unless there are none.
+    fn ids_of(&self, ranks: Range<usize>) -> Option<RangeInclusive<Id>> {
+        let mut ids = self.stream.all.range(ranks).map(|entry| Reader(entry).id());
+        let first = ids.next()?;
+        Some(first..=ids.next_back().unwrap_or(first))
+    }
+}
