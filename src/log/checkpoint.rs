@@ -12,10 +12,11 @@
 //! next startup removes.
 
 use super::{
+    archive::Extension,
     disk::{Disk, DiskError},
     entry::{Entry, EntryError},
     frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_head},
-    header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
+    header::{FORMAT, FORMAT_RESTORED, HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
 };
 
 /// Entries are gathered into frames of this size, so that frame headers cost little.
@@ -43,13 +44,25 @@ pub struct Saved {
 impl<D: Disk> CheckpointWriter<D> {
     /// Begins a checkpoint of everything before `start`. It replaces an unfinished one.
     pub fn begin(disk: &mut D, owner: Owner, start: Seq) -> Result<Self, DiskError> {
+        Self::with_header(disk, Header::new(Kind::Checkpoint, owner, start))
+    }
+
+    /// Begins the checkpoint of a directory that is restored from a backup with this extension.
+    pub fn begin_restored(disk: &mut D, extension: Option<Extension>) -> Result<Self, DiskError> {
+        let version = extension.map_or(FORMAT, |_| FORMAT_RESTORED);
+        Self::with_header(
+            disk,
+            Header { version, ..Header::new(Kind::Checkpoint, Owner::NOBODY, Seq(1)) },
+        )
+    }
+
+    fn with_header(disk: &mut D, header: Header) -> Result<Self, DiskError> {
         Self::discard(disk)?;
         let file = disk.create(UNFINISHED)?;
-        let header = Header::new(Kind::Checkpoint, owner, start);
         disk.write(&file, 0, &header.encode())?;
         Ok(Self {
             file,
-            start,
+            start: header.first,
             seed: header.seed(),
             size: HEADER_SIZE as u64,
             synced: 0,

@@ -30,6 +30,10 @@ pub const HEADER_SIZE: usize = 40;
 /// 1. Records, flushes and bounds.
 /// 2. All other entries, and a directory id in the identity.
 pub const FORMAT: u16 = 2;
+/// The format of a checkpoint that is restored from a backup with an [extension](crate::archive::Extension). It differs
+/// from format 2 only in its number. A restored directory has no identity yet whose format would stop an earlier
+/// release, which would start without the keys that it can't read.
+pub(super) const FORMAT_RESTORED: u16 = 3;
 pub(super) const FORMAT_OLDEST: u16 = 1;
 /// The name of a checkpoint until it is complete.
 pub(super) const UNFINISHED: &str = "checkpoint.tmp";
@@ -59,6 +63,14 @@ impl Kind {
         match self {
             Self::Checkpoint => *b"quorachk",
             Self::Segment => *b"quoralog",
+        }
+    }
+
+    /// Returns the newest format that a file of this kind can have.
+    pub(super) const fn newest_format(self) -> u16 {
+        match self {
+            Self::Checkpoint => FORMAT_RESTORED,
+            Self::Segment => FORMAT,
         }
     }
 
@@ -148,8 +160,9 @@ fn stored_seed(bytes: &[u8]) -> Option<u64> {
 pub(super) fn seeds(kind: Kind, owner: Owner, first: Seq, bytes: &[u8]) -> Vec<u64> {
     let owners = [owner, Owner::NOBODY].into_iter();
     let headers = owners.flat_map(|owner| {
-        let newest_first = (FORMAT_OLDEST..=FORMAT).rev();
-        newest_first.map(move |version| Header { kind, version, owner, first })
+        let likeliest_first =
+            (FORMAT_OLDEST..=FORMAT).rev().chain(FORMAT + 1..=kind.newest_format());
+        likeliest_first.map(move |version| Header { kind, version, owner, first })
     });
     let stored = bytes.get(CHECKED..).and_then(stored_seed);
     headers.map(|header| header.seed()).chain(stored).collect()

@@ -18,7 +18,7 @@ use super::{
     entry::{Entry, EntryError},
     frame::{FrameHead, LAST, Seq},
     frame_reader::{FrameReader, Search, Step},
-    header::{FORMAT, FORMAT_OLDEST, HEADER_SIZE, Header, Kind, Owner, seeds},
+    header::{FORMAT_OLDEST, HEADER_SIZE, Header, Kind, Owner, seeds},
 };
 use base::probe::{Mutant, planted};
 
@@ -362,8 +362,9 @@ impl<D: Disk> Scanner<'_, '_, D> {
 
     fn refusal(&self, header: &Header) -> Option<Fault> {
         let (found, ours) = (header.owner, self.owner);
-        if !(FORMAT_OLDEST..=FORMAT).contains(&header.version) {
-            return Some(Fault::Format { found: header.version, known: FORMAT });
+        let known = header.kind.newest_format();
+        if !(FORMAT_OLDEST..=known).contains(&header.version) {
+            return Some(Fault::Format { found: header.version, known });
         }
         if found == ours || (header.kind == Kind::Checkpoint && found == Owner::NOBODY) {
             return None;

@@ -101,7 +101,6 @@ fn read_rdb(file: &[u8]) -> io::Result<(Strings, Vec<(String, String)>)> {
             }
             Ok(value) => others.push((value.type_name().to_owned(), name)),
             Err(Unfit::Empty) => others.push(("empty".to_owned(), name)),
-            Err(Unfit::ExpiringFields) => others.push(("hash".to_owned(), name)),
             Err(Unfit::TooLarge) => others.push(("large".to_owned(), name)),
             Err(Unfit::Type(kind)) => others.push((kind.to_owned(), name)),
         }

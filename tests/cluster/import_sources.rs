@@ -254,7 +254,7 @@ fn a_second_import_warns_of_old_keys_or_deletes_them() {
 }
 
 #[test]
-fn the_function_libraries_of_a_server_are_counted() {
+fn the_function_libraries_of_a_server_are_imported_if_the_user_may_list_them() {
     if !installed("redis-server") {
         return;
     }
@@ -262,11 +262,13 @@ fn the_function_libraries_of_a_server_are_counted() {
     let redis = Redis::start(folder.path(), "");
     redis.ask(
         "FUNCTION LOAD \"#!lua name=shop\\nredis.register_function('one', function() return 1 end)\"\nSET a 1\n\
-         ACL SETUSER lister on >sesame ~* +@read +function|list\nACL SETUSER reader on >sesame ~* +@read",
+         ACL SETUSER lister on >sesame ~* +@read +function|list\nACL SETUSER reader on >sesame ~* +@read\n\
+         ACL SETUSER counter on >sesame ~* +@read +info",
     );
-    let import = |user| run(&["import", &redis.url(user), "--dry-run"]);
-    for user in ["", "lister"] {
-        assert!(import(user).stdout.contains("libraries of functions: 1"), "{user}");
-    }
+    let nodes = Nodes::start(1);
+    let import = |user| run(&["import", &redis.url(user), "--to", &address(&nodes)]);
     assert!(import("reader").stderr.contains("may have libraries of functions"));
+    assert!(import("counter").stdout.contains("left out    libraries of functions: 1"));
+    assert!(import("lister").stdout.contains("libraries   1"));
+    assert_eq!(nodes.client(0).ask("FCALL one 0"), "1");
 }

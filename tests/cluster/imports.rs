@@ -35,13 +35,11 @@ fn a_file_is_checked_and_then_imported() {
     fs::write(&file, &good).unwrap();
     expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", "0,5"]), 2, &["twice"]);
     let told = run(&["import", &file, "--to", &to, "--dry-run", "--left-out", &list]).stdout;
-    for part in
-        ["importable  21 keys", "expiring fields: 2 keys", "type array: 2 keys", "functions: 1"]
-    {
+    for part in ["importable  23 keys", "type array: 2 keys", "libraries   1"] {
         assert!(told.contains(part), "no {part} in {told}");
     }
     let list = fs::read_to_string(list).unwrap();
-    assert!(list.lines().count() == 5 && list.contains("0\ttype module\tmodule:vectors\n"));
+    assert!(list.lines().count() == 3 && list.contains("0\ttype module\tmodule:vectors\n"));
     let told = run(&["import", &file, "--dry-run", "--db", "0=2"]).stdout;
     for part in
         [r"list:\x1b[2J", "type set for database 2: 3 keys", "database 5 not in --db: 1 key"]

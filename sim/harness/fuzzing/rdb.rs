@@ -4,7 +4,7 @@ use std::io::BufReader;
 
 use data::rdb;
 
-/// Checks that the keys and errors do not depend on the chunk size in which the file is read.
+/// Checks that the keys, libraries and errors do not depend on the chunk size in which the file is read.
 pub fn rdb(data: &[u8]) {
     let read = |part_size| {
         let mut keys = Vec::new();
@@ -13,7 +13,7 @@ pub fn rdb(data: &[u8]) {
                 while let Some(key) = reader.next_key()? {
                     keys.push(format!("{key:?}"));
                 }
-                Ok(reader.verified)
+                Ok((reader.verified, reader.libraries))
             });
         (keys, end.map_err(|error| error.to_string()))
     };

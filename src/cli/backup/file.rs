@@ -5,16 +5,17 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::FileExt as _,
     path::Path,
+    sync::Arc,
 };
 
 use base::{
     record::{Db, Record, Version},
     shards::ShardState,
 };
-use data::store::strong::StrongDb;
+use data::store::strong::{Change, LIBRARIES_SIZE_MAX, Libraries, Library, StrongDb, has_deadline};
 use log::{
     Disk, DiskError, Entry, Owner,
-    archive::{self, Reader},
+    archive::{self, Extension, Reader},
 };
 use node::backup::{BackupReader, Piece};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -47,6 +48,10 @@ pub(crate) struct Contents {
     pub(crate) snapshot: Option<Version>,
     /// Number of keys in the snapshot, by database.
     snapshot_keys: [u64; StrongDb::COUNT],
+    /// The function libraries in the snapshot.
+    pub(crate) libraries: Libraries,
+    /// Whether any snapshot in the file, even an aborted one, has a library or a hash with expiring fields.
+    has_field_expiry_or_libraries: bool,
     /// Whether the cluster ran with `--strong-databases all`.
     all_are_strong: bool,
     /// Whether database 0 is stored as records, as releases before Raft store it.
@@ -84,9 +89,11 @@ impl Contents {
         self.reader.finish().map_err(invalid)
     }
 
-    /// Whether some values are split into pieces, which earlier releases can't read.
-    pub(crate) const fn has_pieces(&self) -> bool {
-        self.reader.has_pieces()
+    /// Returns what a release must be able to read, beyond formats 4 and 5.
+    pub(crate) fn extension(&self) -> Option<Extension> {
+        let newest =
+            self.has_field_expiry_or_libraries.then_some(Extension::FieldExpiryOrLibraries);
+        newest.or_else(|| self.reader.has_pieces().then_some(Extension::Pieces))
     }
 
     pub(crate) fn records(&self) -> u64 {
@@ -118,14 +125,26 @@ impl Contents {
             Piece::Begin(version) => {
                 self.snapshot = Some(version);
                 self.snapshot_keys = Default::default();
+                self.libraries = Libraries::default();
                 self.aborted_parts = self.parts;
                 self.all_are_strong = false;
             }
             Piece::End => {}
-            Piece::Keys(keys) => keys.iter().for_each(|(db, record)| {
-                self.snapshot_keys[usize::from(db.number())] += 1;
-                self.digest = digest_with(self.digest ^ u64::from(db.number()), &record);
+            Piece::Keys(keys) => keys.changes().for_each(|change| match change {
+                Change::Put { db, record } => {
+                    self.snapshot_keys[usize::from(db.number())] += 1;
+                    self.digest = digest_with(self.digest ^ u64::from(db.number()), &record);
+                    self.has_field_expiry_or_libraries |= has_deadline(&record);
+                }
+                Change::Library { name, bytes, .. } => {
+                    self.libraries.replace(name, Library::decode(bytes).map(Arc::new));
+                    self.has_field_expiry_or_libraries = true;
+                }
+                _ => {}
             }),
+        }
+        if self.libraries.size() > LIBRARIES_SIZE_MAX {
+            return Err(invalid("its function libraries are larger than a cluster allows"));
         }
         self.parts += 1;
         Ok(())
@@ -168,8 +187,8 @@ impl BackupFile {
         let header =
             read(&input, &mut record_entry, &mut |offset| progress.bytes(offset, input.size))?;
         contents.finish().map_err(malformed)?;
-        // No checksum distinguishes the formats with pieces from those without, so compare with the contents.
-        if archive::has_pieces(header.format) && !contents.has_pieces() {
+        // No checksum distinguishes the formats with an extension from those without, so compare with the contents.
+        if Extension::of(header.format).is_some_and(|stated| Some(stated) != contents.extension()) {
             return Err(malformed(invalid(
                 "damaged: its content does not match the format in its header",
             )));

@@ -137,8 +137,8 @@ impl Backup {
             };
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
-        if contents.has_pieces() && output.path.is_some() {
-            let format = archive::format_with_pieces(part.is_some());
+        if let Some(extension) = contents.extension().filter(|_| output.path.is_some()) {
+            let format = extension.format(part.is_some()).to_le_bytes();
             output.file.write_all_at(&format, archive::FORMAT_OFFSET).map_err(failed)?;
         }
         output.publish()?;

@@ -16,6 +16,7 @@ use std::{
     io::{self, Seek as _},
     path::Path,
     rc::Rc,
+    sync::Arc,
 };
 
 use base::{
@@ -24,7 +25,7 @@ use base::{
 };
 use data::store::{
     Store,
-    strong::{Change, StrongDb, Tables},
+    strong::{Change, Libraries, Library, StrongDb, Tables},
 };
 use log::{
     Entry,
@@ -82,6 +83,8 @@ pub(super) struct Replayer<'a> {
     seed: u64,
     store: Store,
     tables: Tables,
+    /// The function libraries, which are never spilled.
+    libraries: Libraries,
     parts: Vec<Writer<File>>,
     flushed: [Version; Db::STORED_COUNT],
     bound: u64,
@@ -106,6 +109,7 @@ impl<'a> Replayer<'a> {
             seed,
             store,
             tables: Tables::new(1, seed),
+            libraries: Libraries::default(),
             parts: Vec::new(),
             flushed,
             bound: 0,
@@ -158,6 +162,11 @@ impl<'a> Replayer<'a> {
 
     /// Applies a committed change to the strong databases.
     pub(super) fn change(&mut self, change: Change<'_>) -> io::Result<()> {
+        if let Change::Library { stamp, name, bytes, .. } = change {
+            self.libraries.stamp = stamp;
+            self.libraries.replace(name, Library::decode(bytes).map(Arc::new));
+            return Ok(());
+        }
         if self.parts.is_empty() {
             self.tables.apply_at(change, None);
             while self.tables.has_garbage() {
@@ -205,6 +214,14 @@ impl<'a> Replayer<'a> {
         }
         let begin = |version| BackupWriter::begin(version, |part| visit(Entry::Strong(part), 0.0));
         let mut snapshot = version.map(begin).transpose()?;
+        if let Some((version, snapshot)) = version.zip(snapshot.as_mut()) {
+            for library in self.libraries.iter() {
+                let (stamp, name, bytes) = (self.libraries.stamp, &library.name, &library.encode());
+                snapshot.push(Change::Library { version, stamp, name, bytes }, |part| {
+                    visit(Entry::Strong(part), 0.0)
+                })?;
+            }
+        }
         let mismatches =
             self.drain(strong, 0.0, 1.0, &mut |state, done| match (state, &mut snapshot) {
                 (FinalState::Change(change), _)

@@ -4,7 +4,7 @@
 //! Each shard's snapshot comes with the shard's state (`ShardState`) at the same moment. It is used only for the slots
 //! that the shard served then and that the backup still lacks. So no slot is included twice, and neither are the keys
 //! that a slot move has left behind. A slot that was being moved, or has moved to a shard that was already copied, is
-//! fetched in another round.
+//! fetched in another round. Every shard has all function libraries, so they are taken from the first snapshot alone.
 
 use std::{
     collections::BTreeSet,
@@ -117,6 +117,7 @@ impl<'a> Shards<'a> {
         let mut writer = BackupWriter::begin(version, |part| write(sink, part))?;
         let (mut missing, mut found_at) =
             (SlotSet::of(0..self.assignment.targets.slots()), Instant::now());
+        let all = missing.len();
         sink.copied = 0;
         while !missing.is_empty() {
             let (mut last, mut reasons, before) = (None, Vec::new(), missing.len());
@@ -130,7 +131,8 @@ impl<'a> Shards<'a> {
                         "the version of shard {shard} has passed that of the backup"
                     )));
                 } else if !taken.is_empty() {
-                    snapshot.copy(&taken, &mut writer, sink)?.map_err(|error| {
+                    let is_first = missing.len() == all;
+                    snapshot.copy(&taken, is_first, &mut writer, sink)?.map_err(|error| {
                         self.failed.insert(address.clone());
                         AttemptError::Snapshot(format!("{address}: {error}"))
                     })?;
@@ -217,17 +219,19 @@ impl Snapshot {
         Ok(Self { connection, request, reader, shard_state, version })
     }
 
-    /// Copies the snapshot's keys in `slots` to the backup. The inner error is a failure of the node, the outer one a
-    /// failure to write the backup.
+    /// Copies the snapshot's keys in `slots` to the backup, and its libraries if `with_libraries` is set. The inner
+    /// error is a failure of the node, the outer one a failure to write the backup.
     fn copy(
         &mut self,
         slots: &SlotSet,
+        with_libraries: bool,
         writer: &mut BackupWriter,
         sink: &mut Sink<'_>,
     ) -> Result<io::Result<()>, AttemptError> {
         let all = self.shard_state.holding.owners.slots();
-        let is_taken = |change: &Change<'_>| {
-            change.key().is_some_and(|(_, key)| slots.contains(Slot::of(key, all).0))
+        let is_taken = |change: &Change<'_>| match change {
+            Change::Library { .. } => with_libraries,
+            _ => change.key().is_some_and(|(_, key)| slots.contains(Slot::of(key, all).0)),
         };
         loop {
             let part = match next_part(&mut self.connection, &self.request) {

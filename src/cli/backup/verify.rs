@@ -215,14 +215,14 @@ fn to_json(directory: &str, read: &DirectoryScan, flushes: u64) -> Json {
 
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
     let BackupFile { input, contents, header: Header { format, begun_ms, .. } } = backup;
-    let strong = contents.strong_keys();
+    let (strong, libraries) = (contents.strong_keys(), contents.libraries.iter().len());
     if json {
         let report = json!({
             "file": input.name, "intact": true, "format": format, "bytes": input.size,
             "begun_unix_ms": begun_ms, "keys": Db::ALL.map(|db| contents.keys(db)),
             "strong_keys": strong, "records": contents.records(), "tombstones": contents.tombstones,
             "version": contents.snapshot.map(|version| format!("{:032x}", version.to_bits())),
-            "shard": backup.part().map(ShardPart::json),
+            "libraries": libraries, "shard": backup.part().map(ShardPart::json),
         });
         return report.to_string();
     }
@@ -245,6 +245,7 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
     if contents.are_all_strong() {
         lines.extend(levels.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
     }
+    lines.extend((libraries > 0).then(|| format!("libraries   {libraries}")));
     lines.push(format!("tombstones  {}\nresult      intact", count(contents.tombstones)));
     lines.join("\n")
 }

@@ -3,6 +3,7 @@
 mod append_only;
 mod cluster;
 mod left_out;
+mod libraries;
 mod scan;
 mod source_state;
 
@@ -34,6 +35,7 @@ use super::{
 };
 use cluster::Cluster;
 use left_out::LeftOut;
+use libraries::SourceLibraries;
 use scan::{ScanResult, Server};
 use source_state::SourceState;
 
@@ -54,7 +56,8 @@ Strings, hashes, lists, sets, sorted sets and streams are imported with their ex
 replace keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
 strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
 levels and only strings unless the nodes run with --strong-databases all. A file is checked to its
-end before the first key is written.
+end before the first key is written. Function libraries are imported too, and replace those of the
+same name.
 
 Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
 deletes all keys of the databases that are imported into.
@@ -109,6 +112,10 @@ pub(crate) struct Import {
     #[arg(long)]
     one_node: bool,
 
+    /// Leave out the function libraries
+    #[arg(long)]
+    skip_functions: bool,
+
     /// List all keys that are left out in this new file
     ///
     /// Each line has the database, the reason and the key, separated by tabs.
@@ -153,6 +160,8 @@ struct ImportState {
     seen: u64,
     /// Number of found keys that the source's user may not read.
     denied: u64,
+    /// Number of function libraries that were imported, or that would be in a dry run.
+    libraries: usize,
     left_out: LeftOut,
 }
 
@@ -180,6 +189,7 @@ impl Import {
             taken: 0,
             seen: 0,
             denied: 0,
+            libraries: 0,
             left_out,
         };
         if self.dry_run && self.to.is_some() {
@@ -258,7 +268,7 @@ impl Import {
         });
         drop(progress);
         let checked = checked.map_err(|failure| failure.and("nothing was imported"))?;
-        run.left_out.libraries = checked.libraries;
+        run.left_out.libraries = checked.libraries_too_large;
         if checked.is_aof_base || input.path.as_deref().is_some_and(append_only::is_base) {
             let why = format!(
                 "{} is only the base of an append-only folder, and lacks all later writes; {}",
@@ -280,7 +290,6 @@ impl Import {
         if !checked.verified {
             warn(format_args!("{} has no checksum, so damage may go unnoticed", input.name));
         }
-        let mut read = Ok(());
         if !self.dry_run {
             self.connect(&mut run)?.total = total;
             let mode = if self.replace_all { " replace-all" } else { "" };
@@ -288,9 +297,11 @@ impl Import {
             if let Some(loader) = &mut run.loader {
                 loader.enable_resume(&self.resume, &input, &job)?;
             }
-            run.prepare(self.replace_all)?;
-            read = read_file(&input, |key, _| run.take(key)).map(drop);
         }
+        run.take_libraries(&Vec::from_iter(checked.libraries.iter()), self.skip_functions)?;
+        run.prepare(self.replace_all)?;
+        let read =
+            if self.dry_run { Ok(()) } else { read_file(&input, |key, _| run.take(key)).map(drop) };
         run.finish(&input.name, read, self.json)
     }
 
@@ -316,12 +327,15 @@ impl Import {
             }
             None => (slice::from_ref(source), vec![state]),
         };
+        let mut libraries = SourceLibraries::default();
         for (target, state) in targets.iter().zip(&states) {
             self.refuse_stale_server(target, state.why_stale())?;
             state.warnings().for_each(|text| warn(format_args!("{target} {text}")));
+            let mut primary =
+                cluster.is_some().then(|| Server::connect(target, &options)).transpose()?;
+            libraries.add(target, primary.as_mut().unwrap_or(&mut first), state)?;
         }
-        run.left_out.libraries =
-            states.iter().filter_map(|state| state.libraries).max().unwrap_or(0);
+        run.left_out.libraries = libraries.denied;
         if !self.dry_run {
             self.connect(&mut run)?;
         }
@@ -329,6 +343,8 @@ impl Import {
         if self.replace_all && states.iter().any(SourceState::is_quorate) {
             run.refuse_same_cluster(&mut first)?;
         }
+        let codes = Vec::from_iter(libraries.readable.values().map(Vec::as_slice));
+        run.take_libraries(&codes, self.skip_functions)?;
         run.prepare(self.replace_all)?;
         // Connect to each primary only when its turn comes, because the server may close an idle connection.
         let mut only = cluster.is_none().then_some(first);
@@ -412,6 +428,17 @@ impl ImportState {
         Ok(total)
     }
 
+    /// Loads function libraries, or counts them as left out if `skip` is set. This precedes all other changes, so that
+    /// a cluster that refuses them stays as it was.
+    fn take_libraries(&mut self, codes: &[&[u8]], skip: bool) -> Result<(), Failure> {
+        if skip {
+            self.left_out.libraries += codes.len() as u64;
+            return Ok(());
+        }
+        self.libraries = codes.len();
+        self.loader.as_mut().map_or(Ok(()), |loader| loader.load_libraries(codes))
+    }
+
     /// Flushes the destination databases if `replace_all` is set, and otherwise warns if they have keys. Does nothing
     /// in a resumed run.
     fn prepare(&mut self, replace_all: bool) -> Result<(), Failure> {
@@ -472,11 +499,12 @@ impl ImportState {
     }
 
     fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {
+        let of_key = key.expires_at_ms;
+        let ends_at_ms = key.content.as_ref().map_or(of_key, |value| value.ends_at_ms(of_key));
         let reason = match (self.databases.get(&key.db), &key.content) {
             (None, _) => not_selected(key.db),
-            _ if key.expires_at_ms.is_some_and(|end| end <= now_ms()) => "expired".to_owned(),
+            _ if ends_at_ms.is_some_and(|end| end <= now_ms()) => "expired".to_owned(),
             (_, Err(Unfit::Empty)) => "empty".to_owned(),
-            (_, Err(Unfit::ExpiringFields)) => "hash with expiring fields".to_owned(),
             (_, Err(Unfit::TooLarge)) => "too large".to_owned(),
             (_, Err(Unfit::Type(name))) => format!("type {name}"),
             (Some(db), Ok(value)) => match (value, db.is_strong().or(self.all_are_strong)) {
@@ -540,7 +568,7 @@ impl ImportState {
                 "source": source, "to": to, "complete": outcome.is_ok(), "importable": self.taken,
                 "written": written, "written_before": before, "refused": refused, "existing": self.kept,
                 "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
-                "seconds": took.as_secs_f64(),
+                "libraries": self.libraries, "seconds": took.as_secs_f64(),
             });
             print(format_args!("{report}\n"));
             return outcome;
@@ -550,6 +578,9 @@ impl ImportState {
             None => format!("importable  {}; nothing was written", keys(self.taken)),
         };
         print(format_args!("source      {source}\n{result}\n"));
+        if self.libraries > 0 {
+            print(format_args!("libraries   {}\n", self.libraries));
+        }
         if before > 0 {
             print(format_args!("resumed     after {}\n", keys(before)));
         }

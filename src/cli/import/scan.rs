@@ -4,7 +4,7 @@
 //! The user needs SCAN, GET and PTTL, and DUMP for types other than strings; other commands are used if they are
 //! allowed. SCAN also returns keys that the user may not read, which are reported as denied.
 
-use std::fmt::Display;
+use std::{collections::BTreeMap, fmt::Display};
 
 use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
 use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
@@ -45,6 +45,9 @@ struct KeysToFetch<'a> {
     strings: Vec<(&'a [u8], usize)>,
     collections: Vec<&'a [u8]>,
 }
+
+/// The code of function libraries, by name.
+pub(super) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 type Visit<'a> = dyn FnMut(ScanResult<'_>) -> Result<(), Failure> + 'a;
 
@@ -101,7 +104,6 @@ impl Server {
             return Err(self.failure(LOADING));
         }
         Ok(SourceState {
-            libraries: self.libraries(info.as_deref())?,
             info,
             is_replica: reports("role", b"replica"),
             is_cluster: reports("mode", b"cluster"),
@@ -109,19 +111,26 @@ impl Server {
         })
     }
 
-    /// Returns the number of function libraries, from INFO or else from FUNCTION LIST. `None` if the user may run
-    /// neither.
-    fn libraries(&mut self, info: Option<&str>) -> Result<Option<u64>, Failure> {
-        let count = |line: &str| line.strip_prefix("number_of_libraries:")?.parse().ok();
-        if let Some(count) = info.and_then(|info| info.lines().find_map(count)) {
-            return Ok(Some(count));
-        }
-        Ok(match self.ask(&["FUNCTION", "LIST"])? {
-            Value::Array(libraries) => Some(libraries.len() as u64),
-            Value::Error(why) if why.starts_with("NOPERM") => None,
-            // Functions came with Redis 7.0.
-            _ => Some(0),
-        })
+    /// Returns the name and the code of each function library. `None` if the server is older than Redis 7.0, or does
+    /// not allow FUNCTION LIST.
+    pub(super) fn libraries(&mut self) -> Result<Option<Libraries>, Failure> {
+        let mut request = Vec::new();
+        append_request(&["FUNCTION", "LIST", "WITHCODE"], &mut request);
+        let reply =
+            self.connection.send(&request).and_then(|()| self.connection.read_reply_of_any_size());
+        let reply = reply.map_err(|error| self.failure(error))?;
+        let library = |library: &Value| {
+            let text = |field| Some(library.field(field)?.text()?.to_vec());
+            text("library_name").zip(text("library_code"))
+        };
+        let libraries = match &reply {
+            Value::Array(all) => all.iter().map(library).collect(),
+            Value::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR") => {
+                return Ok(None);
+            }
+            _ => None,
+        };
+        libraries.map(Some).ok_or_else(|| self.unexpected(&reply))
     }
 
     /// Whether a database has this key.

@@ -14,8 +14,6 @@ pub(super) struct SourceState {
     pub(super) is_replica: bool,
     pub(super) is_cluster: bool,
     pub(super) reports_quorate: bool,
-    /// Number of function libraries on the server. `None` if the user may not ask.
-    pub(super) libraries: Option<u64>,
 }
 
 impl SourceState {
@@ -30,6 +28,12 @@ impl SourceState {
             db.parse().ok().zip(rest.split(',').next()?.parse().ok())
         };
         self.info.iter().flat_map(|info| info.lines()).filter_map(database)
+    }
+
+    /// Returns the number of function libraries. `None` without INFO.
+    pub(super) fn library_count(&self) -> Option<u64> {
+        self.info.as_ref()?;
+        Some(self.field("number_of_libraries").and_then(|count| count.parse().ok()).unwrap_or(0))
     }
 
     /// Returns why the server is known to lack writes, if it is.
@@ -90,10 +94,6 @@ impl SourceState {
                 self.info.is_none() && self.is_replica,
                 "is a replica, and may be stale: only INFO shows whether it is in sync",
             ),
-            (
-                self.libraries.is_none(),
-                "refuses FUNCTION LIST, so it may have libraries of functions; those are not imported",
-            ),
         ];
         warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
     }
@@ -109,7 +109,6 @@ mod tests {
             is_replica: false,
             is_cluster: false,
             reports_quorate: false,
-            libraries: Some(0),
         }
     }
 

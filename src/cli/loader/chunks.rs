@@ -13,12 +13,15 @@ const ELEMENTS_MAX: usize = 4096;
 /// with XCLAIM.
 const PENDING_MAX: usize = 5000;
 
-type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
+pub(super) type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
 
-/// Calls `send` with each request that is needed to build `value` in `key`. The key must not exist.
+/// Calls `send` with each request that is needed to build `value` in `key`. The key must not exist. The fields
+/// of a hash get their expiry times afterwards, from [`expire_fields`].
 pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
     match value {
-        Value::Hash(all) => add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send),
+        Value::Hash(all, _) => {
+            add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send)
+        }
         Value::List(all) => add([b"RPUSH", key], all.iter().map(|element| [element]), send),
         Value::Set(all) => add([b"SADD", key], all.iter().map(|member| [member]), send),
         Value::SortedSet(members, scores) => {
@@ -38,10 +41,26 @@ pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Resu
     }
 }
 
+/// Calls `send` with the requests that give the fields of a hash their expiry times. Fields with the same time share a
+/// request.
+pub(super) fn expire_fields<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
+    let Value::Hash(all, expiries) = value else { return Ok(()) };
+    let times = expiries.iter().zip(all.iter().step_by(2));
+    let mut fields = Vec::from_iter(times.filter_map(|(at_ms, field)| Some((at_ms?, field))));
+    fields.sort_by_key(|(at_ms, _)| *at_ms);
+    fields.chunk_by(|one, next| one.0 == next.0).try_for_each(|same| {
+        let at_ms = digits(same[0].0);
+        add([b"HPEXPIREAT", key], same.iter().map(|(_, field)| [*field]), &mut |args| {
+            let (head, fields) = args.split_at(2);
+            send(&[head, &[&at_ms, b"FIELDS", &digits(fields.len() as u64)], fields].concat())
+        })
+    })
+}
+
 /// Returns the command whose reply equals [`Value::count`].
 pub(super) const fn length_command(value: &Value) -> &'static [u8] {
     match value {
-        Value::Hash(_) => b"HLEN",
+        Value::Hash(..) => b"HLEN",
         Value::List(_) => b"LLEN",
         Value::Set(_) => b"SCARD",
         Value::SortedSet(..) => b"ZCARD",
@@ -116,7 +135,7 @@ fn digits(number: u64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use data::rdb::Consumer;
+    use data::rdb::{Consumer, Expiries};
 
     use super::*;
 
@@ -127,6 +146,7 @@ mod tests {
             Ok::<(), ()>(())
         };
         fill(b"key", value, &mut send).unwrap();
+        expire_fields(b"key", value, &mut send).unwrap();
         all
     }
 
@@ -136,6 +156,23 @@ mod tests {
         let elements = std::iter::repeat_n(&b"x"[..], ELEMENTS_MAX + 1).chain([&large[..], b"y"]);
         let sent = requests(&Value::List(elements.collect()));
         assert_eq!(Vec::from_iter(sent.iter().map(|args| args.len() - 2)), [ELEMENTS_MAX, 1, 1, 1]);
+    }
+
+    #[test]
+    fn fields_that_expire_together_share_a_request() {
+        let mut expiries = Expiries::default();
+        [(0, 9), (2, 5), (3, 9)].into_iter().for_each(|(field, at_ms)| expiries.set(field, at_ms));
+        let hash = Value::Hash(b"a1b2c3d4e5".chunks(1).collect(), expiries);
+        let lines =
+            requests(&hash).into_iter().map(|args| String::from_utf8(args.join(&b' ')).unwrap());
+        assert_eq!(
+            Vec::from_iter(lines),
+            [
+                "HSET key a 1 b 2 c 3 d 4 e 5",
+                "HPEXPIREAT key 5 FIELDS 1 c",
+                "HPEXPIREAT key 9 FIELDS 2 a d"
+            ]
+        );
     }
 
     /// Of the last three pending entries, only the second is still in the stream.

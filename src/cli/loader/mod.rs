@@ -17,6 +17,7 @@ use std::{
 };
 
 use clap::Args;
+use data::rdb;
 use os::PRIVATE_FILE_MODE;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -162,6 +163,26 @@ impl Loader {
         )))
     }
 
+    /// Loads the function libraries with these texts, all or none. They replace libraries of the same name. Call it
+    /// before the first key is written.
+    pub(super) fn load_libraries(&mut self, codes: &[&[u8]]) -> Result<(), Failure> {
+        if codes.is_empty() {
+            return Ok(());
+        }
+        let payload = rdb::dump_libraries(codes.iter().copied());
+        let reply = self.pipeline.call(&[b"FUNCTION", b"RESTORE", &payload, b"REPLACE"]);
+        let node = &self.pipeline.node;
+        let Value::Error(error) = reply.map_err(|error| node.unreachable(&error))? else {
+            return Ok(());
+        };
+        Err(Failure::Remote(format!(
+            "{node} refused the function libraries, so no key was written: {}\n\
+             If the cluster runs an earlier release, upgrade all nodes. To do without the libraries, add \
+             --skip-functions",
+            escape_controls(error)
+        )))
+    }
+
     fn call_in(&mut self, db: Destination, request: &[&str]) -> Result<Value, Failure> {
         self.pipeline.call_in(db, request).map_err(|error| self.pipeline.node.unreachable(&error))
     }
@@ -188,7 +209,7 @@ impl Loader {
         self.advance();
         if self.position <= self.resumed_at {
             self.written_before += 1;
-            if expires_at_ms.is_none() {
+            if content.ends_at_ms(expires_at_ms).is_none() {
                 self.sample = Some((db, key.to_vec()));
             }
             return Ok(());

@@ -3,7 +3,8 @@
 //!
 //! A string is one SET, and a small collection one RESTORE. A large collection is filled [in pieces](super::chunks)
 //! under a temporary name, its length is checked, and then it is renamed. So no client sees it half written, and
-//! repeating a run duplicates no elements.
+//! repeating a run duplicates no elements. Valkey can't restore Redis' payload of a hash with expiring fields, so it
+//! gets such a hash like a large one.
 
 use std::{collections::VecDeque, io};
 
@@ -45,6 +46,16 @@ pub(crate) enum Content<'a> {
     String(&'a [u8]),
 }
 
+impl Content<'_> {
+    /// Returns when a key with this content and the expiry time `of_key` ceases to exist.
+    pub(crate) fn ends_at_ms(self, of_key: Option<u64>) -> Option<u64> {
+        match self {
+            Self::Collection(value) => value.ends_at_ms(of_key),
+            Self::String(_) => of_key,
+        }
+    }
+}
+
 /// Why a large collection was not written.
 enum WriteError {
     Connection(io::Error),
@@ -67,6 +78,8 @@ pub(crate) struct Pipeline {
     unavailable_in_a_row: usize,
     /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
     has_shards: bool,
+    /// Whether the node is a Valkey server. `None` until that matters.
+    is_valkey: Option<bool>,
     /// The position of the last key that was acknowledged before any was refused.
     pub(crate) acknowledged: u64,
     /// Number of keys that were acknowledged.
@@ -94,6 +107,7 @@ impl Pipeline {
             db: Destination::STRONG,
             unavailable_in_a_row: 0,
             has_shards: false,
+            is_valkey: None,
             acknowledged: 0,
             written: 0,
             refused: 0,
@@ -119,7 +133,7 @@ impl Pipeline {
                 self.queue(&[b"SET", key, value, b"PXAT", expires_at], pending)
             }
             (Content::String(value), None) => self.queue(&[b"SET", key, value], pending),
-            (Content::Collection(value), expires_at) if value.size() <= RESTORED_SIZE_MAX => {
+            (Content::Collection(value), expires_at) if self.can_restore(value)? => {
                 let (expires_at, payload) = (expires_at.unwrap_or(b"0"), rdb::dump(value));
                 self.queue(&[b"RESTORE", key, expires_at, &payload, b"REPLACE", b"ABSTTL"], pending)
             }
@@ -165,6 +179,12 @@ impl Pipeline {
         }
     }
 
+    /// Sends one request that concerns no database, and waits for the reply.
+    pub(crate) fn call(&mut self, request: &[&[u8]]) -> io::Result<Value> {
+        self.finish()?;
+        self.connection.call(request)
+    }
+
     fn select(&mut self, db: Destination) -> io::Result<()> {
         self.try_select(db)?.map_or(Ok(()), |error| {
             Err(io::Error::other(format!("SELECT {}: {}", db.number(), escape_controls(error))))
@@ -184,6 +204,17 @@ impl Pipeline {
         Ok(None)
     }
 
+    /// Returns whether a collection can be written with one RESTORE.
+    fn can_restore(&mut self, value: &rdb::Value) -> io::Result<bool> {
+        if value.has_expiring_fields() && self.is_valkey.is_none() {
+            self.finish()?;
+            let hello = self.connection.hello(false)?;
+            self.is_valkey = Some(hello.field("server").and_then(Value::text) == Some(b"valkey"));
+        }
+        let is_foreign = value.has_expiring_fields() && self.is_valkey == Some(true);
+        Ok(value.size() <= RESTORED_SIZE_MAX && !is_foreign)
+    }
+
     fn set_large(
         &mut self,
         key: &[u8],
@@ -193,7 +224,7 @@ impl Pipeline {
     ) -> io::Result<()> {
         self.finish()?;
         let name = if self.has_shards { name_in_slot_of(key) } else { incomplete_name(key) };
-        match self.fill(&name, value).and_then(|()| self.rename(&name, key, expires_at)) {
+        match self.fill(&name, value).and_then(|()| self.rename(&name, key, expires_at, value)) {
             Ok(()) => self.on_reply(&pending, None),
             Err(WriteError::Connection(error)) => {
                 self.out.clear();
@@ -214,17 +245,7 @@ impl Pipeline {
 
     fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), WriteError> {
         self.call_checked(&[b"DEL", name])?;
-        let mut count = 0;
-        chunks::fill(name, value, &mut |args| {
-            append_request(args, &mut self.out);
-            count += 1;
-            if count < WINDOW && self.out.len() < chunks::SIZE {
-                Ok(())
-            } else {
-                self.exchange(std::mem::take(&mut count))
-            }
-        })?;
-        self.exchange(count)?;
+        self.call_all(|send| chunks::fill(name, value, send))?;
         // Eviction or a flush may have taken the first pieces.
         if self.call_checked(&[chunks::length_command(value), name])?
             != Value::Integer(value.count() as i64)
@@ -233,7 +254,26 @@ impl Pipeline {
                 "it was evicted or changed while it was written".to_owned(),
             ));
         }
-        Ok(())
+        // Only now may fields expire, which changes the length.
+        self.call_all(|send| chunks::expire_fields(name, value, send))
+    }
+
+    /// Pipelines the requests that `produce` passes to its argument, and waits for all replies.
+    fn call_all(
+        &mut self,
+        produce: impl FnOnce(&mut chunks::Send<'_, WriteError>) -> Result<(), WriteError>,
+    ) -> Result<(), WriteError> {
+        let mut count = 0;
+        produce(&mut |args| {
+            append_request(args, &mut self.out);
+            count += 1;
+            if count < WINDOW && self.out.len() < chunks::SIZE {
+                Ok(())
+            } else {
+                self.exchange(std::mem::take(&mut count))
+            }
+        })?;
+        self.exchange(count)
     }
 
     fn rename(
@@ -241,15 +281,15 @@ impl Pipeline {
         name: &[u8],
         key: &[u8],
         expires_at: Option<&[u8]>,
+        value: &rdb::Value,
     ) -> Result<(), WriteError> {
+        let can_expire = expires_at.is_some() || value.ends_at_ms(None).is_some();
         if let Some(expires_at) = expires_at {
             self.call_checked(&[b"PEXPIREAT", name, expires_at])?;
         }
         match self.call_checked(&[b"RENAME", name, key]) {
             // The temporary key has already expired, so the key itself must not exist either.
-            Err(WriteError::Refused(error))
-                if expires_at.is_some() && error == "ERR no such key" =>
-            {
+            Err(WriteError::Refused(error)) if can_expire && error == "ERR no such key" => {
                 self.call_checked(&[b"DEL", key])
             }
             renamed => renamed,

@@ -39,6 +39,7 @@ impl KeyAssembler {
                 self.small.apply_at(change, None);
                 return drain(&mut self.small, visit);
             }
+            Change::Library { .. } => return Ok(()),
             _ => {}
         }
         self.large.apply_at(change, None);
@@ -54,9 +55,10 @@ fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let Some((db, record)) = tables.records().next() else { return Ok(()) };
     let stored =
         tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
-    match stored.filter(|stored| !stored.elements.is_empty()).map(value_of) {
+    let has_content = |value: &Value| value.count() > 0 || matches!(value, Value::Stream(_));
+    match stored.filter(|stored| !stored.elements.is_empty()).map(value_of).filter(has_content) {
         Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,
-        // All elements of the collection were lost in a repair.
+        // All elements of the collection were lost in a repair, or all fields of the hash had expired.
         None => visit(Destination::Numbered(db.number()), Record { value: None, ..record }, None)?,
     }
     let (key, version) = (record.key.to_vec(), record.version);

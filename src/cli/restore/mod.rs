@@ -16,7 +16,7 @@ use std::{
 use base::record::{Db, Record};
 use clap::Args;
 use data::rdb::Value;
-use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
+use log::{CheckpointWriter, Disk as _, Entry, OpenError};
 use node::backup::{BackupReader, Piece};
 use os::{Directory, NodeError};
 use serde_json::json;
@@ -59,7 +59,8 @@ that has data, use --to.
 
 With --to, each key of the backup goes to the database of its number, and overwrites the key of the
 same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
-go there; a backup with keys in several databases then needs --only-db.
+go there; a backup with keys in several databases then needs --only-db. Function libraries
+replace those of the same name.
 The default --timeout is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
@@ -96,6 +97,12 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     #[arg(requires = "to", conflicts_with_all = ["data", "db"])]
     only_db: Vec<(Destination, Option<Destination>)>,
+
+    /// Leave out the function libraries
+    ///
+    /// It needs --to. They are also left out with --only-db, and with a --db that lacks 0.
+    #[arg(long, requires = "to", conflicts_with = "data")]
+    skip_functions: bool,
 
     #[command(flatten)]
     resume: ResumeFlags,
@@ -149,7 +156,8 @@ impl Restore {
                 escape_controls(name)
             )));
         }
-        let mut checkpoint = CheckpointWriter::begin(&mut directory, Owner::NOBODY, Seq(1))?;
+        let mut checkpoint =
+            CheckpointWriter::begin_restored(&mut directory, backup.contents.extension())?;
         let mut progress = Progress::new("writing");
         let mut write = |entry: Entry<'_>| Ok(checkpoint.push(&mut directory, entry)?);
         backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
@@ -249,6 +257,16 @@ impl Restore {
         Ok(loader)
     }
 
+    /// Loads the function libraries of the backup, unless the flags leave them out. Returns how many it loaded.
+    fn load_libraries(&self, contents: &Contents, loader: &mut Loader) -> Result<usize, Failure> {
+        let is_wanted = !self.skip_functions
+            && self.only_db.is_empty()
+            && DbFlag::wanted(&self.db).contains(&Db::STRONG);
+        let libraries = contents.libraries.iter().filter(|_| is_wanted);
+        let codes = Vec::from_iter(libraries.map(|library| &*library.code));
+        loader.load_libraries(&codes).map(|()| codes.len())
+    }
+
     fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
         let (options, url_database) =
             (self.login.options()?.for_targets(to)?, Destination::from_url(to)?);
@@ -258,13 +276,16 @@ impl Restore {
             .routes(contents, url_database)
             .map_err(|failure| failure.and("nothing was restored"))?;
         let mut loader = self.connect(to, &options, &backup, &routes)?;
+        let libraries = self.load_libraries(contents, &mut loader)?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
         let mut set = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
             let Record { db, key, version, expires_at_ms, value, .. } = record;
             let Some(route) = routes.iter().find(|route| route.from == from) else { return Ok(()) };
+            let has_fields =
+                collection.and_then(|value| value.ends_at_ms(None)).is_none_or(|end| end > wall_ms);
             if value.is_none() || Some(version) <= contents.flushed[db.index()] {
                 deleted += 1;
-            } else if let Some(value) = record.visible(wall_ms) {
+            } else if let Some(value) = record.visible(wall_ms).filter(|_| has_fields) {
                 let content = collection.map_or(Content::String(value), Content::Collection);
                 return loader.set(route.to, key, content, expires_at_ms);
             } else {
@@ -282,7 +303,7 @@ impl Restore {
             let report = json!({
                 "to": to.to_string(), "complete": outcome.is_ok(), "written": written,
                 "written_before": before, "refused": loader.pipeline.refused, "deleted": deleted,
-                "expired": expired, "seconds": begun.elapsed().as_secs_f64(),
+                "expired": expired, "libraries": libraries, "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json),
             });
             print(format_args!("{report}\n"));
@@ -291,6 +312,10 @@ impl Restore {
         print(format_args!(
             "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
         ));
+        match contents.libraries.iter().len() {
+            0 => {}
+            all => print(format_args!("{libraries} of {all} function libraries loaded\n")),
+        }
         if before > 0 {
             print(format_args!("resumed after {}\n", keys(before)));
         }

@@ -16,8 +16,11 @@ use super::{
     layout::{SkippedPart, skip},
     packed::{Item, Packing},
     streams,
-    value::{Strings, Value},
+    value::{Expiries, Strings, Value},
 };
+
+/// The latest expiry time of a field that Redis loads.
+const LOADED_EXPIRY_MS_MAX: u64 = (1 << 48) - 1;
 
 /// A decoded value, or the reason why it cannot be stored.
 pub type Decoded = Result<Value, Unfit>;
@@ -34,22 +37,23 @@ pub(super) fn value<R: BufRead>(
         1 => Value::List(plain(from, 1)?),
         2 => Value::Set(plain(from, 1)?),
         3 | 5 => plain_sorted_set(from, code == 5)?,
-        4 => Value::Hash(plain(from, 2)?),
+        4 => Value::Hash(plain(from, 2)?, Expiries::default()),
         7 => return skipped(from, "module", &[SkippedPart::Numbers(1), SkippedPart::Module]),
-        9 => Value::Hash(packed(from, Packing::Zipmap, 2)?),
+        9 => Value::Hash(packed(from, Packing::Zipmap, 2)?, Expiries::default()),
         10 => Value::List(packed(from, Packing::Ziplist, 1)?),
         11 => Value::Set(packed(from, Packing::Intset, 1)?),
         12 => packed_sorted_set(from, Packing::Ziplist)?,
-        13 => Value::Hash(packed(from, Packing::Ziplist, 2)?),
+        13 => Value::Hash(packed(from, Packing::Ziplist, 2)?, Expiries::default()),
         14 => Value::List(quicklist(from, Packing::Ziplist)?),
-        16 => Value::Hash(packed(from, Packing::Listpack, 2)?),
+        16 => Value::Hash(packed(from, Packing::Listpack, 2)?, Expiries::default()),
         17 => packed_sorted_set(from, Packing::Listpack)?,
         18 => Value::List(quicklist(from, Packing::Listpack)?),
         20 => Value::Set(packed(from, Packing::Listpack, 1)?),
         15 | 19 | 21 => Value::Stream(Box::new(streams::read(from, code)?)),
-        22 if valkey => Value::Hash(expiring_hash_of_valkey(from)?),
+        22 if valkey => expiring_hash_of_valkey(from)?,
         _ if valkey => return Ok(None),
-        22..=25 => Value::Hash(expiring_hash(from, code)?),
+        22 | 24 => plain_expiring_hash(from, code == 24)?,
+        23 | 25 => packed_expiring_hash(from, code == 25)?,
         26 | 27 => Value::Stream(Box::new(streams::read(from, code)?)),
         28 => return skipped(from, "array", &[SkippedPart::Array]),
         _ => return Ok(None),
@@ -153,38 +157,64 @@ fn parsed(digits: &[u8]) -> Option<f64> {
     str::from_utf8(digits).ok()?.parse().ok().filter(|score: &f64| !score.is_nan())
 }
 
-/// Reads a Redis hash in which each field has an expiry, which is 0 for none. Type codes 24 and 25 start with the
-/// earliest expiry.
-fn expiring_hash<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Strings> {
-    let (mut all, mut expires) = (Strings::default(), false);
-    from.input.skip(if code >= 24 { 8 } else { 0 })?;
-    if code.is_multiple_of(2) {
-        from.each(|from| {
-            expires |= from.input.number()? != 0;
-            (0..2).try_for_each(|_| from.add_string(&mut all))
-        })?;
-    } else {
-        from.packed(Packing::Listpack, |from, items| {
-            [items.item()?, items.item()?]
-                .into_iter()
-                .for_each(|item| from.add_item(item, &mut all));
-            expires |= items.integer()? != 0;
-            Some(())
-        })?;
-    }
-    from.unsupported = expires.then_some(Unfit::ExpiringFields).or(from.unsupported);
-    Ok(all)
+/// Reads a Redis hash in which each field is preceded by its expiry time, or by 0 for none. With `has_earliest` the
+/// hash starts with the earliest time, and the others count from 1 at that time. Only release candidates of 7.4 lack
+/// it.
+fn plain_expiring_hash<R: BufRead>(
+    from: &mut Decoder<'_, R>,
+    has_earliest: bool,
+) -> io::Result<Value> {
+    let (mut all, mut expiries) = (Strings::default(), Expiries::default());
+    let earliest = if has_earliest { u64::from_le_bytes(from.input.array()?) } else { 1 };
+    from.each(|from| {
+        let at_ms = match from.input.number()? {
+            0 => 0,
+            offset => earliest.saturating_add(offset - 1),
+        };
+        (0..2).try_for_each(|_| from.add_string(&mut all))?;
+        add_expiry_of_redis(at_ms, &all, &mut expiries).ok_or_else(|| from.malformed())
+    })?;
+    Ok(Value::Hash(all, expiries))
 }
 
-/// Reads a Valkey hash in which each field and value are followed by an expiry, which is -1 for none.
-fn expiring_hash_of_valkey<R: BufRead>(from: &mut Decoder<'_, R>) -> io::Result<Strings> {
-    let mut all = Strings::default();
+/// Reads a Redis hash from a listpack in which each field and value are followed by an expiry time, or by 0 for none.
+fn packed_expiring_hash<R: BufRead>(
+    from: &mut Decoder<'_, R>,
+    has_earliest: bool,
+) -> io::Result<Value> {
+    let (mut all, mut expiries) = (Strings::default(), Expiries::default());
+    from.input.skip(if has_earliest { 8 } else { 0 })?;
+    from.packed(Packing::Listpack, |from, items| {
+        (0..2).try_for_each(|_| items.item().map(|item| from.add_item(item, &mut all)))?;
+        add_expiry_of_redis(items.integer()?.try_into().ok()?, &all, &mut expiries)
+    })?;
+    Ok(Value::Hash(all, expiries))
+}
+
+/// Sets the expiry time of the last field in `all`, unless it is 0. Returns `None` if the time is out of range.
+fn add_expiry_of_redis(at_ms: u64, all: &Strings, expiries: &mut Expiries) -> Option<()> {
+    if at_ms > 0 {
+        expiries.set(last_field(all), at_ms);
+    }
+    (at_ms <= LOADED_EXPIRY_MS_MAX).then_some(())
+}
+
+/// Reads a Valkey hash in which each field and value are followed by an expiry time, or by -1 for none.
+fn expiring_hash_of_valkey<R: BufRead>(from: &mut Decoder<'_, R>) -> io::Result<Value> {
+    let (mut all, mut expiries) = (Strings::default(), Expiries::default());
     from.each(|from| {
         (0..2).try_for_each(|_| from.add_string(&mut all))?;
-        if i64::from_le_bytes(from.input.array()?) != -1 {
-            from.unsupported = Some(Unfit::ExpiringFields);
+        match i64::from_le_bytes(from.input.array()?) {
+            -1 => {}
+            at_ms @ 0.. => expiries.set(last_field(&all), at_ms as u64),
+            _ => return Err(from.malformed()),
         }
         Ok(())
     })?;
-    Ok(all)
+    Ok(Value::Hash(all, expiries))
+}
+
+/// Returns the index of the last field in `all`. A hash that is too large stops growing, and so do its expiry times.
+const fn last_field(all: &Strings) -> usize {
+    (all.len() / 2).saturating_sub(1)
 }

@@ -25,8 +25,6 @@ const PACKED_SIZE_MAX: u64 = 1 << 30;
 pub enum Unfit {
     /// A collection without elements, which Redis drops too.
     Empty,
-    /// A hash in which some fields have an expiry.
-    ExpiringFields,
     /// One of the value's strings, or the value as a whole, exceeds a size limit.
     TooLarge,
     /// A type that is not supported here, with its name.

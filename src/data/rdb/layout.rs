@@ -5,6 +5,11 @@ use std::io::{self, BufRead};
 use super::input::Input;
 use SkippedPart::{Bytes, Each, Element, Module, Numbers, Text};
 
+/// The code with which Redis announces what modules have attached to a key. It precedes the key's type code, in a file
+/// and in a payload, and is followed by `METADATA_CLASSES`.
+pub(super) const KEY_METADATA: u8 = 243;
+pub(super) const METADATA_CLASSES: &[SkippedPart] = &[Each(&[Bytes(4), Module])];
+
 /// A part of a value. Each takes at least one byte, so a loop over a declared count stops at the end of the file.
 #[derive(Clone, Copy)]
 pub(super) enum SkippedPart {

@@ -3,17 +3,19 @@
 //! This is the intermediate form between the formats of Redis and the layouts of the store, so that neither depends on
 //! the other.
 
-use std::ops::Range;
+use std::{num::NonZeroU64, ops::Range};
 
 /// The overhead in bytes that is counted for each string (`STRING_COST`), and for each other part of a value, such as a
 /// stream entry (`PART_COST`).
 pub(super) const STRING_COST: usize = 8;
 pub(super) const PART_COST: usize = 48;
+/// The latest expiry time that a command of Redis gives a field, in the year 4199. Valkey allows later ones.
+const FIELD_EXPIRY_MS_MAX: u64 = (1 << 46) - 1;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Alternating fields and values.
-    Hash(Strings),
+    /// Alternating fields and values, and when the fields expire.
+    Hash(Strings, Expiries),
     List(Strings),
     Set(Strings),
     /// The members, and the score of each, which is never NaN.
@@ -27,6 +29,13 @@ pub enum Value {
 pub struct Strings {
     bytes: Vec<u8>,
     ends: Vec<usize>,
+}
+
+/// The expiry times of the fields of a hash, in Unix milliseconds, by the index of the field.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Expiries {
+    /// Ends with the last field that expires, so it is empty for most hashes.
+    times: Vec<Option<NonZeroU64>>,
 }
 
 /// A stream ID: milliseconds and a sequence number.
@@ -79,7 +88,7 @@ impl Value {
     #[must_use]
     pub const fn type_name(&self) -> &'static str {
         match self {
-            Self::Hash(_) => "hash",
+            Self::Hash(..) => "hash",
             Self::List(_) => "list",
             Self::Set(_) => "set",
             Self::SortedSet(..) => "zset",
@@ -92,7 +101,7 @@ impl Value {
     #[must_use]
     pub fn count(&self) -> usize {
         match self {
-            Self::Hash(all) => all.len() / 2,
+            Self::Hash(all, _) => all.len() / 2,
             Self::List(all) | Self::Set(all) | Self::SortedSet(all, _) => all.len(),
             Self::Stream(stream) => stream.entries.len(),
             Self::String(_) => 1,
@@ -103,7 +112,7 @@ impl Value {
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
-            Self::Hash(all) | Self::List(all) | Self::Set(all) | Self::SortedSet(all, _) => {
+            Self::Hash(all, _) | Self::List(all) | Self::Set(all) | Self::SortedSet(all, _) => {
                 all.size()
             }
             Self::Stream(stream) => {
@@ -114,12 +123,27 @@ impl Value {
         }
     }
 
+    /// Whether the value is a hash in which some field expires.
+    #[must_use]
+    pub const fn has_expiring_fields(&self) -> bool {
+        matches!(self, Self::Hash(_, expiries) if !expiries.times.is_empty())
+    }
+
+    /// Returns when a key with this value ceases to exist: at its own expiry time `of_key`, or when its last field
+    /// expires.
+    #[must_use]
+    pub fn ends_at_ms(&self, of_key: Option<u64>) -> Option<u64> {
+        let Self::Hash(_, expiries) = self else { return of_key };
+        let last = expiries.iter().take(self.count()).try_fold(0, |last, at| Some(at?.max(last)));
+        of_key.into_iter().chain(last).min()
+    }
+
     /// Whether a field, member, group or consumer occurs twice. The check sorts them, so decoding leaves it to the
     /// caller.
     #[must_use]
     pub fn has_duplicates(&self) -> bool {
         match self {
-            Self::Hash(all) => has_duplicates(all.iter().step_by(2)),
+            Self::Hash(all, _) => has_duplicates(all.iter().step_by(2)),
             Self::List(_) | Self::String(_) => false,
             Self::Set(all) | Self::SortedSet(all, _) => has_duplicates(all.iter()),
             Self::Stream(stream) => {
@@ -129,6 +153,27 @@ impl Value {
                     || stream.groups.iter().any(in_group)
             }
         }
+    }
+}
+
+impl Expiries {
+    /// Sets the expiry time of the field with this index. A time beyond the range of Redis becomes the nearest one in
+    /// that range.
+    pub fn set(&mut self, index: usize, at_ms: u64) {
+        if self.times.len() <= index {
+            self.times.resize(index + 1, None);
+        }
+        self.times[index] = NonZeroU64::new(at_ms.clamp(1, FIELD_EXPIRY_MS_MAX));
+    }
+
+    /// Iterates over the time of each field. It yields `None` without end after the last one, so zip it with the
+    /// fields.
+    pub fn iter(&self) -> impl Iterator<Item = Option<u64>> + Clone {
+        self.times.iter().map(|at| at.map(NonZeroU64::get)).chain(std::iter::repeat(None))
+    }
+
+    pub(super) fn earliest(&self) -> Option<u64> {
+        self.times.iter().flatten().min().map(|at| at.get())
     }
 }
 
@@ -170,7 +215,7 @@ impl Strings {
         all.clone().step_by(2).zip(all.skip(1).step_by(2))
     }
 
-    const fn size(&self) -> usize {
+    pub(super) const fn size(&self) -> usize {
         self.bytes.len() + STRING_COST * self.len()
     }
 }

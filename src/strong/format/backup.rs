@@ -6,7 +6,7 @@
 //!
 //! A string or a small collection is one put. A large collection is the put of an empty one, and edits that push its
 //! elements. Other puts may come between these, but the next large collection starts only after the last of them. A put
-//! or an edit with a large value is split into [pieces](super::pieces).
+//! or an edit with a large value is split into [pieces](super::pieces). Each function library is one change too.
 
 use std::fmt;
 
@@ -62,7 +62,7 @@ impl<'a> Keys<'a> {
         Change::all(self.0).filter_map(put)
     }
 
-    /// Returns the puts, and the edits that fill large collections.
+    /// Returns the puts, the edits that fill large collections, and the libraries.
     pub fn changes(self) -> impl Iterator<Item = Change<'a>> {
         Change::all(self.0).flatten()
     }
@@ -179,6 +179,10 @@ fn check(
     snapshot: Version,
     open: &mut Option<u64>,
 ) -> Result<(), MalformedPart> {
+    if let Some(Change::Library { version, .. }) = change {
+        let newer = MalformedPart("a library is newer than its image");
+        return (version <= snapshot).then_some(()).ok_or(newer);
+    }
     if let Some(Change::Edit { db, version, key, base, expires_at_ms, steps }) = change {
         let fits = *open == Some(fingerprint((db, key), version, expires_at_ms))
             && base == Base::of(version)
@@ -220,12 +224,17 @@ impl BackupWriter {
         write(&part).map(|()| Self { part: vec![KEYS], parts: 0 })
     }
 
-    /// Adds a put, or an edit of a large collection.
+    /// Adds a put, an edit of a large collection, or a library.
     pub fn push<E>(
         &mut self,
         change: Change<'_>,
         mut write: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
+        // A node's snapshot has the stamp of the libraries even if all were deleted. A new cluster does not need it,
+        // and earlier releases could not read it.
+        if matches!(change, Change::Library { bytes: [], .. }) {
+            return Ok(());
+        }
         if change.is_large(VALUE_SIZE_MAX) {
             return self.push_in_pieces(change, PART_SIZE, write);
         }

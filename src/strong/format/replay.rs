@@ -4,7 +4,7 @@
 //! without tables: the keys of the snapshot, and the changes that the log shows to be committed, are passed to a
 //! callback. Only the uncommitted entries stay in memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::{
     backup::MalformedPart,
@@ -46,6 +46,8 @@ pub struct Replay {
     has_gap: bool,
     all_are_strong: bool,
     shard_state: Option<ShardState>,
+    /// The names of the libraries, which a later snapshot has to delete.
+    libraries: BTreeSet<Box<[u8]>>,
     counts: ChangeCounts,
 }
 
@@ -171,10 +173,13 @@ impl Replay {
         }
     }
 
-    /// Starts a snapshot, which replaces all earlier keys.
+    /// Starts a snapshot, which replaces all earlier keys and libraries.
     fn begin(&mut self, version: Version, last: Position, import: Import, visit: Visit<'_>) {
         if self.counts.records > 0 {
             StrongDb::all().for_each(|db| visit(Change::Flush { db, version }));
+        }
+        for name in &self.libraries {
+            visit(Change::Library { version, stamp: Version::NONE, name, bytes: &[] });
         }
         let Self { is_alone, promised, all_are_strong, .. } = *self;
         let kept = Self { is_alone, promised, all_are_strong, ..Self::default() };
@@ -260,6 +265,14 @@ impl Replay {
                     self.version = self.version.max(version);
                     continue;
                 }
+                Change::Library { version, name, bytes, .. } => {
+                    if bytes.is_empty() {
+                        self.libraries.remove(name);
+                    } else {
+                        self.libraries.insert(name.into());
+                    }
+                    version
+                }
                 Change::Put { record, .. } if record.db != Db::STRONG => return Err(unreadable),
                 _ => change.version().ok_or(unreadable)?,
             };
@@ -289,7 +302,7 @@ impl ChangeCounts {
 #[cfg(test)]
 mod tests {
     use super::{super::backup::BackupWriter, *};
-    use data::store::strong::Tables;
+    use data::store::strong::{Library, Tables};
 
     const SLOTS: u32 = 8;
 
@@ -330,6 +343,13 @@ mod tests {
             let mut writer = BackupWriter::begin(Version::from_bits(version), &mut take).unwrap();
             writer
                 .push(Change::Put { db: StrongDb::FIRST, record: record("saved", 1) }, &mut take)
+                .unwrap();
+            let library =
+                Library { name: (*b"shop").into(), code: Box::default(), functions: Vec::new() };
+            let (version, name, bytes) =
+                (Version::from_bits(version), &library.name, &library.encode());
+            writer
+                .push(Change::Library { version, stamp: version, name, bytes }, &mut take)
                 .unwrap();
             writer.finish(take).unwrap();
             read
@@ -401,6 +421,7 @@ mod tests {
         assert_eq!(adopted.commit(at(6, 9)), ["new", "saved"]);
         dropped.append(at(0, 0), 1, put("theirs", 1));
         assert_eq!(dropped.commit(at(1, 1)), ["theirs"]);
+        assert_eq!([&adopted, &dropped].map(|read| read.1.libraries().iter().len()), [1, 0]);
         assert!(!adopted.0.has_gap() && !dropped.0.has_gap());
     }
 

@@ -6,7 +6,7 @@ use crate::{
         hashes, sets, sorted_sets,
         streams::{self, Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending},
     },
-    rdb::{Consumer, Group, Id, Pending, Stream, Value},
+    rdb::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value},
     store::{
         sequence::Edit,
         strong::{Collection, CollectionHeader, Kind},
@@ -18,7 +18,17 @@ use base::rng::Rng;
 #[must_use]
 pub fn value_of(collection: Collection<'_>) -> Value {
     match collection.head.kind {
-        Kind::Hash => Value::Hash(hashes::pairs(collection).flat_map(<[_; 2]>::from).collect()),
+        Kind::Hash => {
+            let (mut all, mut expiries) = (Strings::default(), Expiries::default());
+            for (index, field) in hashes::fields(collection).enumerate() {
+                all.push(field.name);
+                all.push(field.value);
+                if let Some(at_ms) = field.expires_at_ms {
+                    expiries.set(index, at_ms);
+                }
+            }
+            Value::Hash(all, expiries)
+        }
         Kind::List => Value::List(collection.elements.iter().collect()),
         Kind::Set => Value::Set(sets::members(collection).collect()),
         Kind::SortedSet => {
@@ -35,7 +45,11 @@ pub fn value_of(collection: Collection<'_>) -> Value {
 /// Builds a new collection from `value`. Returns `None` for a string, and for an inconsistent stream.
 pub(super) fn build(rng: &mut Rng, value: &Value) -> Option<(CollectionHeader, Edit)> {
     Some(match value {
-        Value::Hash(all) => hashes::build(rng, all.pairs(0..all.len()).collect()),
+        Value::Hash(all, expiries) => {
+            let field =
+                |((name, value), expires_at_ms)| hashes::Field { name, value, expires_at_ms };
+            hashes::build(rng, all.pairs(0..all.len()).zip(expiries.iter()).map(field).collect())
+        }
         Value::List(all) => {
             let mut edit = Edit::new();
             all.iter().for_each(|element| edit.push(&[element]));

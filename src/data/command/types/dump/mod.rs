@@ -1,12 +1,13 @@
 //! DUMP and RESTORE: a key's value in the [format of Redis](crate::rdb), so that keys can move between Redis and this
 //! store.
 //!
-//! RESTORE logs the elements, not the payload. IDLETIME and FREQ are validated but have no effect.
+//! RESTORE logs the elements, not the payload. IDLETIME and FREQ are validated but have no effect. As in Redis,
+//! hash fields whose time has passed are restored too, and then expire like any others.
 
 pub(crate) mod convert;
 
 use super::{
-    sorted_sets, streams,
+    hashes, sorted_sets, streams,
     words::{Checked, Done, Reply, is, key, number, value_or_null, word},
 };
 use crate::{
@@ -24,8 +25,6 @@ use base::proto::Args;
 const MALFORMED: &str = "ERR Bad data format";
 const TOO_LARGE: &str = "ERR the payload has a string over proto-max-bulk-len, a name over 65,535 bytes, or more than \
     one request can write; quorate import copies larger collections";
-const EXPIRING_FIELDS: &str =
-    "ERR the payload is a hash whose fields expire; here only whole keys do";
 const OTHER_TYPE: &str =
     "ERR Bad data format: the payload is of a module, or of a type that does not exist here";
 
@@ -59,11 +58,13 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
 fn check_size(mut room: Room, current: Collection<'_>) -> Done<'static> {
     let total = current.elements.size();
     match current.head.kind {
-        Kind::Hash | Kind::List | Kind::Set => {
-            room.check(total, current.elements.iter().map(<[u8]>::len))
-        }
-        // The stored size is misleading for these types: a sorted set may store a member twice, and a stream stores its
-        // field names only once.
+        Kind::List | Kind::Set => room.check(total, current.elements.iter().map(<[u8]>::len)),
+        // The stored size is misleading for these types: a hash may have an index and expired fields, a sorted set may
+        // store a member twice, and a stream stores its field names only once.
+        Kind::Hash => room.check(
+            total,
+            hashes::fields(current).map(|field| field.name.len() + field.value.len()),
+        ),
         Kind::SortedSet => {
             room.check(total, sorted_sets::members(current).map(|(member, _)| member.len()))
         }
@@ -97,16 +98,18 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
     let value = match rdb::load(payload, tx.limits.changes_size_max as u64) {
         Ok(Ok(value)) => value,
         Ok(Err(Unfit::Empty)) | Err(BadPayload::Malformed) => return Err(Fixed(MALFORMED)),
-        Ok(Err(Unfit::ExpiringFields)) => return Err(Fixed(EXPIRING_FIELDS)),
         Ok(Err(Unfit::TooLarge)) => return Err(Fixed(TOO_LARGE)),
         Ok(Err(Unfit::Type(_))) | Err(BadPayload::UnknownType(_)) => return Err(Fixed(OTHER_TYPE)),
         Err(BadPayload::Checksum) => {
             return Err(Fixed("ERR DUMP payload version or checksum are wrong"));
         }
     };
+    if value.has_expiring_fields() {
+        tx.check_upgraded()?;
+    }
     tx.charge(0, value.size());
     let longest = match &value {
-        Value::Hash(all) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {
+        Value::Hash(all, _) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {
             all.iter().map(<[u8]>::len).max()
         }
         Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),

@@ -1,7 +1,7 @@
 //! Tests that DUMP payloads go from Redis to quorate and back, in each encoding that Redis chooses for them.
 
 use base::rng::Rng;
-use quorate_data::rdb::{self, Unfit, Value};
+use quorate_data::rdb::{self, Expiries, Unfit, Value};
 
 use super::of;
 use crate::{
@@ -190,9 +190,12 @@ fn old_encodings_are_read() {
             ziplist(&[14, 1], &[b"\x01a", b"\x40\x01b", b"\x80\x00\x00\x00\x01c"]),
             Value::List(strings("a b c")),
         ),
-        (ziplist(&[13], &[b"\x01f", b"\xf2"]), Value::Hash(strings("f 1"))),
+        (ziplist(&[13], &[b"\x01f", b"\xf2"]), Value::Hash(strings("f 1"), Expiries::default())),
         (ziplist(&[12], &[b"\x01m", b"\x031.5"]), Value::SortedSet(strings("m"), vec![1.5])),
-        (b"\x09\x09\x01\x01f\x01\x02v..\xff".to_vec(), Value::Hash(strings("f v"))),
+        (
+            b"\x09\x09\x01\x01f\x01\x02v..\xff".to_vec(),
+            Value::Hash(strings("f v"), Expiries::default()),
+        ),
         (
             b"\x03\x02\x01a\x032.5\x01b\xff".to_vec(),
             Value::SortedSet(strings("a b"), vec![2.5, f64::NEG_INFINITY]),
@@ -200,6 +203,60 @@ fn old_encodings_are_read() {
     ] {
         assert_eq!(rdb::load(&rdb::seal(body, 6), 1000), Ok(Ok(value)));
     }
+}
+
+/// The bodies are a hash whose field `f` expires at 7 ms and whose field `g` does not, in each encoding.
+#[test]
+fn expiring_fields_are_read_in_all_encodings() {
+    let hash = |at_ms| {
+        let mut expiries = Expiries::default();
+        expiries.set(0, at_ms);
+        Value::Hash(b"fvgw".chunks(1).collect(), expiries)
+    };
+    let load = |parts: &[&[u8]], version| rdb::load(&rdb::seal(parts.concat(), version), 1000);
+    let [five, seven, none, late] = [5, 7, -1, i64::MAX].map(i64::to_le_bytes);
+    let listpack: &[u8] =
+        b"\x17\x17\0\0\0\x06\0\x81f\x02\x81v\x02\x07\x01\x81g\x02\x81w\x02\0\x01\xff";
+    let of_valkey = |at: &[u8]| load(&[b"\x16\x02\x01f\x01v", at, b"\x01g\x01w", &none], 80);
+    let relative =
+        |earliest: &[u8]| load(&[b"\x18", earliest, b"\x02\x03\x01f\x01v\0\x01g\x01w"], 12);
+    for loaded in [
+        load(&[b"\x16\x02\x07\x01f\x01v\0\x01g\x01w"], 12),
+        load(&[b"\x17", listpack], 12),
+        relative(&five),
+        load(&[b"\x19", &seven, listpack], 12),
+        // The value is preceded by what a module has attached to its key.
+        load(&[b"\xf3\x01name\x02\x09\0\x19", &seven, listpack], 13),
+        of_valkey(&seven),
+        rdb::load(&rdb::dump(&hash(7)), 1000),
+    ] {
+        assert_eq!(loaded, Ok(Ok(hash(7))));
+    }
+    assert_eq!(of_valkey(&late), Ok(Ok(hash((1 << 46) - 1))));
+    for malformed in [of_valkey(&(-2_i64).to_le_bytes()), relative(&late), relative(&none)] {
+        assert_eq!(malformed, Err(rdb::BadPayload::Malformed));
+    }
+}
+
+#[test]
+fn restored_fields_expire_and_need_an_upgraded_cluster() {
+    let (host, mut expiries) = (&mut Host::new(4, 1), Expiries::default());
+    expiries.set(0, 5);
+    expiries.set(1, 4_102_444_800_000);
+    let payload = rdb::dump(&Value::Hash(b"a1b2c3".chunks(1).collect(), expiries));
+    let restore = with_payload("RESTORE h 0 <p>", &payload);
+    host.limits.is_mixed = true;
+    assert!(ours(host, &restore).starts_with("-"));
+    host.limits.is_mixed = false;
+    assert!(ours(host, &restore).starts_with("+OK"));
+    let payload = body(&ours(host, &words("DUMP h")));
+    assert!(ours(host, &with_payload("RESTORE copy 0 <p>", &payload)).starts_with("+OK"));
+    for key in ["h", "copy"] {
+        let times = ours(host, &words(&format!("HPEXPIRETIME {key} FIELDS 3 a b c"))).items;
+        let wanted = [":-2", ":4102444800000", ":-1"];
+        assert!((0..3).all(|at| times[at].starts_with(wanted[at])), "{times:?}");
+    }
+    host.tables.check();
 }
 
 /// Returns a stream as Redis 6.2 writes it: the entries 2-0, 3-0 and 4-0, and a group that has read up to `last`.
@@ -237,8 +294,6 @@ fn what_expands_too_far_or_does_not_exist_here_is_refused() {
     host.limits.changes_size_max = 32 << 20;
     for (payload, why) in [
         (list(200), "more than one request can write"),
-        (rdb::seal(b"\x16\x01\x05\x01f\x01v".to_vec(), 12), "fields expire"),
-        (rdb::seal(b"\x16\x01\x01f\x01v\x01\0\0\0\0\0\0\0".to_vec(), 80), "fields expire"),
         (rdb::seal(b"\x07\x01\x00".to_vec(), 12), "module"),
         (rdb::seal(vec![99], 99), "does not exist here"),
     ] {
