@@ -53,7 +53,7 @@ pub fn info(spec: &Spec, reply: &mut ReplyWriter<'_>) {
     // The command tips, which are always empty.
     reply.set(0);
     reply.set(spec.keys.len());
-    spec.keys.iter().for_each(|keys| key_specification(keys, reply));
+    spec.keys.iter().for_each(|keys| key_specification(spec, keys, reply));
     match spec.subcommands() {
         [] => reply.set(0),
         subs => {
@@ -64,7 +64,7 @@ pub fn info(spec: &Spec, reply: &mut ReplyWriter<'_>) {
 }
 
 /// Writes one key specification in the format of Redis' COMMAND INFO.
-fn key_specification(keys: &Keys, reply: &mut ReplyWriter<'_>) {
+fn key_specification(spec: &Spec, keys: &Keys, reply: &mut ReplyWriter<'_>) {
     let typed = |kind: &str, numbers: &[(&str, i64)], reply: &mut ReplyWriter<'_>| {
         reply.map(2);
         reply.bulk(b"type");
@@ -78,7 +78,8 @@ fn key_specification(keys: &Keys, reply: &mut ReplyWriter<'_>) {
     };
     reply.map(3);
     reply.bulk(b"flags");
-    words(keys.access.flags(), reply);
+    let variable: &[&str] = if spec.has_variable_access() { &["variable_flags"] } else { &[] };
+    words(&[keys.access.flags(), variable].concat(), reply);
     reply.bulk(b"begin_search");
     if keys.keyword.is_empty() {
         typed("index", &[("index", keys.first as i64)], reply);
@@ -91,7 +92,7 @@ fn key_specification(keys: &Keys, reply: &mut ReplyWriter<'_>) {
     }
     reply.bulk(b"find_keys");
     if keys.step == 0 {
-        typed("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], reply);
+        typed("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1 + keys.last)], reply);
     } else {
         // After STREAMS, the first half of the arguments are keys and the second half are their IDs.
         let limit = if !keys.keyword.is_empty() && keys.last < 0 { 2 } else { 0 };

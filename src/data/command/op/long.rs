@@ -16,10 +16,16 @@ const PART: u128 = 10_u128.pow(PART_DIGITS as u32);
 const STEP: u32 = 59;
 
 /// A C `long double`. A parsed value is finite or infinite, but never NaN.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub(super) struct Long(X87DoubleExtended);
 
 impl Long {
+    pub(super) const ZERO: Self = Self(X87DoubleExtended::ZERO);
+
+    pub(super) fn largest() -> Self {
+        Self(X87DoubleExtended::largest())
+    }
+
     /// Parses a decimal or hexadecimal number. Returns `None` if it is invalid, overflows, or underflows to zero.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(Some(text).filter(|text| text.len() <= TEXT_SIZE_MAX)?).ok()?;
@@ -54,6 +60,14 @@ impl Long {
 
     pub(super) fn plus(self, other: Self) -> Self {
         Self((self.0 + other.0).value)
+    }
+
+    pub(super) fn negated(self) -> Self {
+        Self(-self.0)
+    }
+
+    pub(super) fn is_finite(self) -> bool {
+        self.0.is_finite()
     }
 
     /// Formats the number in decimal. Returns `None` for infinity and NaN.

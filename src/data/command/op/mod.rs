@@ -26,7 +26,7 @@ pub use options::{Condition, Expiry, Refusal, SetReply, TimeForm, Unit};
 pub(super) use {
     bits::mask,
     expiry::End,
-    number::{float_sum, is_float},
+    number::{Float, float_sum, is_float},
     options::When,
 };
 

@@ -1,4 +1,4 @@
-//! Parsers for commands on one string: SET with its options, DELEX, and the commands on parts of a value.
+//! Parsers for commands on strings: SET and MSETEX with their options, DELEX, and the commands on parts of a value.
 //!
 //! A `size_max` parameter is the maximum size of a value in the database that the command is for.
 
@@ -100,11 +100,44 @@ pub(in crate::command) fn pairs(args: Args<'_>, size_max: usize) -> Checked<'_, 
     if !pairs.len().is_multiple_of(2) {
         return Err(wrong_count(args));
     }
+    checked_pairs(pairs, size_max)
+}
+
+fn checked_pairs(pairs: Args<'_>, size_max: usize) -> Checked<'_, Args<'_>> {
     for (key, value) in pairs.pairs() {
         checked_key(key)?;
         checked_value(value, size_max)?;
     }
     Ok(pairs)
+}
+
+/// Parses MSETEX into its keys and values, the condition that every key must meet, and their expiry.
+pub(in crate::command) fn mset_ex_options(
+    args: Args<'_>,
+    size_max: usize,
+) -> Checked<'_, (Args<'_>, Condition<'_>, Expiry)> {
+    let count = integer(word(args, 1)).filter(|count| (1..=i32::MAX.into()).contains(count));
+    let count = count.ok_or(CommandError::Fixed("ERR invalid numkeys value"))? as usize;
+    if count > args.from(2).len() / 2 {
+        return Err(CommandError::Fixed("ERR wrong number of key-value pairs"));
+    }
+    let (mut condition, mut end) = (Condition::Always, None);
+    let mut options = args.from(2 + 2 * count).iter();
+    while let Some(option) = options.next() {
+        let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
+        if is("nx") && condition != Condition::Present {
+            condition = Condition::Absent;
+        } else if is("xx") && condition != Condition::Absent {
+            condition = Condition::Present;
+        } else if is("keepttl") {
+            Timed::Fixed(Expiry::Keep).replace(&mut end, CommandError::Syntax)?;
+        } else {
+            let timed = expiry::timed(option, || options.next().ok_or(CommandError::Syntax))?;
+            timed.ok_or(CommandError::Syntax)?.replace(&mut end, CommandError::Syntax)?;
+        }
+    }
+    let expiry = end.unwrap_or(Timed::Fixed(Expiry::Never)).expiry("msetex")?;
+    Ok((checked_pairs(args.from(2).first(2 * count), size_max)?, condition, expiry))
 }
 
 /// Parses GETRANGE and SUBSTR.

@@ -6,8 +6,9 @@
 pub(super) mod bits;
 pub(crate) mod databases;
 pub(super) mod expiry;
+pub(super) mod increx;
 pub(crate) mod keys;
-pub(super) mod other;
+pub(crate) mod other;
 pub(super) mod strings;
 
 pub(super) mod words;

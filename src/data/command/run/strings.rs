@@ -16,7 +16,8 @@ use crate::{
         },
         parse::{expiry, keys, number, several, strings, word},
     },
-    store::strong::Prefetched,
+    messages::Events,
+    store::{Key, strong::Prefetched},
     tx::Tx,
 };
 use base::proto::{Args, integer, reply::ReplyWriter};
@@ -131,6 +132,11 @@ pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     count((!condition.compares() || condition.is_met(tx.get(key)?)) && tx.delete(key), reply)
 }
 
+pub(crate) fn delifeq<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (condition, key) = (Condition::Equal(value(tx, args, 2)?), key(tx, args, 1)?);
+    count(condition.is_met(tx.get(key)?) && tx.delete(key), reply)
+}
+
 pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let all = keys(args)?;
     let (mut keys, mut size, start) = (all, 0, reply.mark());
@@ -172,6 +178,35 @@ pub(crate) fn msetnx<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         put_all(tx, pairs);
     }
     count(is_free, reply)
+}
+
+pub(crate) fn msetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (pairs, condition, expiry) = strings::mset_ex_options(args, tx.limits.value_size_max)?;
+    if condition == Condition::Always && expiry != Expiry::Keep && tx.is_leaderless() {
+        pairs.pairs().for_each(|(key, value)| tx.set_record(tx.key(key), value, expiry));
+        return count(true, reply);
+    }
+    let meets = |(key, _)| condition.is_met(tx.meet(tx.key(key)).map(|(_, held)| held));
+    let is_met = condition == Condition::Always || pairs.pairs().all(meets);
+    if is_met {
+        pairs.pairs().for_each(|(key, value)| put_expiring(tx, tx.key(key), value, expiry));
+    }
+    count(is_met, reply)
+}
+
+/// Sets one key of MSETEX and publishes its events. Unlike for SET, Redis publishes `expire` before `set`.
+fn put_expiring(tx: &mut Tx<'_>, key: Key<'_>, value: &[u8], expiry: Expiry) {
+    let wall_ms = tx.wall_ms;
+    let held = if expiry == Expiry::Keep { tx.meet(key).map(|(_, held)| held) } else { None };
+    if let End::Open(expires_at_ms) = expiry.end(held, wall_ms) {
+        tx.put(key, value, expires_at_ms);
+        if matches!(expiry, Expiry::At(_) | Expiry::In(_)) {
+            tx.notify((Events::GENERIC, "expire"), key);
+        }
+        tx.notify((Events::STRING, "set"), key);
+    } else if tx.delete(key) {
+        tx.notify((Events::GENERIC, "del"), key);
+    }
 }
 
 fn put_all(tx: &mut Tx<'_>, mut pairs: Args<'_>) {

@@ -77,14 +77,14 @@ impl Server {
         Self::start_as("redis-server", name)
     }
 
-    /// Like `start`, but requires Redis 8.4 or later.
+    /// Like `start`, but requires Redis 8.8 or later.
     pub(crate) fn start_recent(name: &str) -> Option<Self> {
         let program =
             std::env::var("QUORATE_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());
         let mut server = Self::start_as(&program, name)?;
-        let is_recent = !server.ask(&[crate::words("DIGEST key")]).starts_with("-");
+        let is_recent = !server.ask(&[crate::words("INCREX key UBOUND 0")]).starts_with("-");
         if !is_recent {
-            eprintln!("SKIPPED: the comparison of replies, for {program} is older than 8.4");
+            eprintln!("SKIPPED: the comparison of replies, for {program} is older than 8.8");
         }
         is_recent.then_some(server)
     }

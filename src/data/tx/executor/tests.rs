@@ -129,7 +129,8 @@ fn commands_that_read_before_they_write_need_a_strong_database() {
         DECRBY k -9223372036854775807; INCRBYFLOAT k .5; GETSET k v; SETNX k v; SET k v gEt; SET k v nx GET nx; \
         SET k v XX; SET k v IFEQ nx; SET k v GET IFNE ''; SET k v KEEPTTL; GETEX k PERSIST; DELEX k IFEQ v; \
         SETRANGE k 1 v; SETBIT k 1 1; PERSIST k; EXPIRE k 1; PEXPIREAT k 1 GT; MSETNX k v; RENAME k l; \
-        RENAMENX k l; COPY k l REPLACE DB 5";
+        RENAMENX k l; COPY k l REPLACE DB 5; DELIFEQ k v; INCREX k; INCREX k UBOUND 0; MSETEX 1 k v NX; \
+        MSETEX 1 k v XX; MSETEX 1 k v KEEPTTL";
     for line in lines.split("; ") {
         let name = line.split(' ').next().expect("a name").to_uppercase();
         let error = run(line).expect_err(line).0;

@@ -111,7 +111,11 @@ fn is_small(node: &Node, work: Work<'_>) -> bool {
     let Work::Command(called, args) = work else { return false };
     let values_max = node.settings().requests.reply_size_max / VALUE_SIZE_MAX;
     let is_short = args.len() <= OPS_PER_SLICE && args.size() <= SLICE_SIZE;
-    !called.is_split() || (is_short && (called.name != "mget" || args.len() <= values_max))
+    if is_short {
+        args.len() <= values_max || called.name != "mget"
+    } else {
+        !called.is_split() && called.name != "msetex"
+    }
 }
 
 fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {

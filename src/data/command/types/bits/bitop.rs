@@ -18,33 +18,65 @@ const BLOCK_SIZE: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operator {
     And,
+    /// The bits of the first source that another one has too.
+    AndOr,
+    /// The bits of the first source that no other one has.
+    Diff,
+    /// The bits of the other sources that the first one does not have.
+    Diff1,
     Not,
+    /// The bits that exactly one source has.
+    One,
     Or,
     Xor,
 }
 
+const OPERATORS: [(&str, Operator); 8] = [
+    ("AND", Operator::And),
+    ("ANDOR", Operator::AndOr),
+    ("DIFF", Operator::Diff),
+    ("DIFF1", Operator::Diff1),
+    ("NOT", Operator::Not),
+    ("ONE", Operator::One),
+    ("OR", Operator::Or),
+    ("XOR", Operator::Xor),
+];
+
 pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let operator = Operator::parse(word(args, 1))?;
-    if operator == Operator::Not && args.len() > 4 {
-        return Err(Fixed("ERR BITOP NOT must be called with a single source key."));
-    }
-    let (target, mut size, mut sources) = (key(tx, args, 2)?, 0, BTreeMap::new());
+    let operator = Operator::parse(args)?;
+    let (target, mut size, mut sources) = (key(tx, args, 2)?, 0, BTreeMap::<_, usize>::new());
     for at in 3..args.len() {
         let source = key(tx, args, at)?;
         size = size.max(tx.read_part(source)?.map_or(0, |current| current.value.len()));
-        // Each source is read at most once: a repeat changes nothing in AND and OR, and cancels the source in XOR.
-        let counts: &mut bool = sources.entry(source.bytes).or_default();
-        *counts = !*counts || operator != Operator::Xor;
+        if at > 3 || !operator.sets_first_apart() {
+            *sources.entry(source.bytes).or_default() += 1;
+        }
     }
-    sources.retain(|_, counts| *counts);
-    let mut result = Vec::with_capacity(size);
-    for (at, source) in sources.into_keys().enumerate() {
+    let (mut result, mut repeated) = (Vec::with_capacity(size), Vec::new());
+    for (at, (source, times)) in sources.into_iter().enumerate() {
         let source = tx.get(tx.key(source))?.map_or(&[][..], |current| current.value);
-        operator.combine(&mut result, source, at == 0);
+        for _ in 0..operator.passes(times) {
+            if operator == Operator::One {
+                add_common(&mut repeated, &result, source);
+            }
+            operator.combine(&mut result, source, at == 0);
+        }
     }
     result.resize(size, 0);
+    if operator.sets_first_apart() {
+        let first = tx.get(key(tx, args, 3)?)?.map_or(&[][..], |current| current.value);
+        operator.apply_first(&mut result, first);
+    }
+    result.iter_mut().zip(repeated).for_each(|(byte, repeated)| *byte &= !repeated);
     store(tx, target, &result);
     count(size, reply)
+}
+
+/// Sets the bits in `common` that both `one` and `other` have.
+fn add_common(common: &mut Vec<u8>, one: &[u8], other: &[u8]) {
+    common.resize(common.len().max(one.len().min(other.len())), 0);
+    let bytes = common.iter_mut().zip(one.iter().zip(other));
+    bytes.for_each(|(byte, (one, other))| *byte |= one & other);
 }
 
 /// Stores `new` under `key`. If the key holds a string that has no expiry and is not longer than `new`, only the part
@@ -77,10 +109,42 @@ fn difference(old: &[u8], new: &[u8]) -> Option<Range<usize>> {
 }
 
 impl Operator {
-    fn parse<'a>(text: &[u8]) -> Checked<'a, Self> {
-        let all = [("and", Self::And), ("not", Self::Not), ("or", Self::Or), ("xor", Self::Xor)];
-        let found = all.into_iter().find(|(name, _)| is(text, name));
-        found.map(|(_, operator)| operator).ok_or(CommandError::Syntax)
+    /// Parses the operator of a request, and checks the number of its sources.
+    fn parse(args: Args<'_>) -> Checked<'_, Self> {
+        let is_named = |(name, _): &(&str, _)| word(args, 1).eq_ignore_ascii_case(name.as_bytes());
+        let (name, operator) = OPERATORS.into_iter().find(is_named).ok_or(CommandError::Syntax)?;
+        let needs = match args.len() - 3 {
+            2.. if operator == Self::Not => " must be called with a single source key.",
+            1 if operator.sets_first_apart() => " must be called with at least two source keys.",
+            _ => return Ok(operator),
+        };
+        Err(CommandError::Word("ERR BITOP ", name.as_bytes(), needs))
+    }
+
+    /// Whether the operator compares the first source with the union of the others.
+    const fn sets_first_apart(self) -> bool {
+        matches!(self, Self::AndOr | Self::Diff | Self::Diff1)
+    }
+
+    /// Returns how often a source that is named `times` times must be combined. More would not change the result.
+    fn passes(self, times: usize) -> usize {
+        match self {
+            Self::One => times.min(2),
+            Self::Xor => times % 2,
+            _ => 1,
+        }
+    }
+
+    /// Turns the union of the other sources into the result. `first` is not longer, and counts as padded with zeros.
+    fn apply_first(self, union: &mut [u8], first: &[u8]) {
+        let (common, rest) = union.split_at_mut(first.len());
+        let pairs = common.iter_mut().zip(first);
+        match self {
+            Self::Diff => pairs.for_each(|(byte, first)| *byte = first & !*byte),
+            Self::Diff1 => return pairs.for_each(|(byte, first)| *byte &= !first),
+            _ => pairs.for_each(|(byte, first)| *byte &= first),
+        }
+        rest.fill(0);
     }
 
     /// Combines `source` into `result`. Both count as padded with zeros, so the work is bounded by the size of
@@ -91,8 +155,9 @@ impl Operator {
         match self {
             Self::And => pairs.for_each(|(byte, other)| *byte &= other),
             Self::Not => return result.extend(source.iter().map(|byte| !byte)),
-            Self::Or => pairs.for_each(|(byte, other)| *byte |= other),
             Self::Xor => pairs.for_each(|(byte, other)| *byte ^= other),
+            // The other operators start from the union of their sources.
+            _ => pairs.for_each(|(byte, other)| *byte |= other),
         }
         if self == Self::And && !is_first {
             result.truncate(source.len());

@@ -20,7 +20,8 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Bits
         "BITFIELD_RO key [GET type offset ...]" "Like BITFIELD, but it only reads"
         fields::bitfield::<false>;
     "bitop" -4 [2 0 1 Overwrite, 3 -1 1 Read] "write denyoom" "bitmap"
-        "BITOP AND|OR|XOR|NOT destination key ..." "Combine strings bit by bit, store the result and return its size"
+        "BITOP operator destination key ..."
+        "Combine strings bit by bit, store the result and return its size: AND, OR, XOR, NOT, DIFF, DIFF1, ANDOR, ONE"
         bitop::bitop;
     "bitpos" -3 [1 0 1 Read] "readonly" "bitmap"
         "BITPOS key 0|1 [start [end [BYTE|BIT]]]" "Return the position of the first bit with the given value"

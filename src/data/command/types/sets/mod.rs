@@ -59,7 +59,7 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Set
     "sintercard" -3 [1 0 0 Read] "readonly movablekeys" "set"
         "SINTERCARD numkeys key ... [LIMIT n]" "Count the members that all these sets have"
         algebra::sintercard;
-    "sinterstore" -3 [1 0 1 Change, 2 -1 1 Read] "write denyoom" "set"
+    "sinterstore" -3 [1 0 1 Overwrite, 2 -1 1 Read] "write denyoom" "set"
         "SINTERSTORE destination key [key ...]" "Store the result of SINTER and return its size"
         algebra::store::<INTERSECTION>;
     "sunion" -2 [1 -1 1 Read] "readonly" "set"

@@ -28,7 +28,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "offset" if rng.below(20) == 0 => word("far", rng),
         "offset" => of("|#", rng) + &rng.below(40).to_string(),
         "operation" => of("<get>|<write>|<write>|overflow <overflow>", rng),
-        "operator" => of("AND|and|OR|or|XOR|xor|not|nand", rng),
+        "operator" => of("AND|and|OR|or|XOR|xor|not|nand|DIFF|diff1|ANDOR|one|ONE", rng),
         "overflow" => of("WRAP|sat|FAIL", rng),
         "text" => of("|a|foobar|\u{7f}", rng).repeat(1 << rng.below(10)),
         "type" if rng.below(4) == 0 => of("i64|u63|i1|u1|u8", rng),

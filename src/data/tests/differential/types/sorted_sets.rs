@@ -42,7 +42,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "cut" if rng.below(4) > 0 => return of("|(", rng) + &word("near", rng),
         "at" => "<near>|<near>|<near>|<near>|0|0|-1|-1|x|9223372036854775807|-9223372036854775808",
         "combine" => {
-            "WITHSCORES|withscores|AGGREGATE MIN|aggregate max|AGGREGATE sum|AGGREGATE x|LIMIT 1"
+            "WITHSCORES|withscores|AGGREGATE MIN|aggregate max|AGGREGATE sum|AGGREGATE count|AGGREGATE x|LIMIT 1"
         }
         "count" => "0|1|2|5|100|-1|x|9223372036854775807",
         "cut" => "-inf|+inf|(inf|(-inf|inf|0|-0|(0|(-0|1.5|x|nan|((1",
