@@ -4,7 +4,7 @@
 //! `UPDATE_DOCS=1 cargo test --test docs` updates both. Review the difference.
 
 use base::time::Millis;
-use data::command::{parameters, spec::Group, table::TABLE};
+use data::command::{missing, parameters, spec::Group, table::TABLE};
 use harness::cluster::{Cluster, Setup};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -233,6 +233,81 @@ fn the_list_of_commands_is_current() {
     let text = read(&path);
     let (head, _) = text.split_once(BEGIN).expect("a place for the list");
     let current = format!("{head}{BEGIN}{}{}", commands(), settings());
+    if update() {
+        fs::write(&path, &current).expect("a writable document");
+    } else {
+        assert_same(&current, &text);
+    }
+}
+
+/// The features that quorate lacks, as (name, commands, reason or alternative). A command is selected by its name, by
+/// the name of its parent, or by its group in Redis after an `@`.
+const MISSING_FEATURES: [(&str, &str, &str); 7] = [
+    ("modules", "module", "Modules can't be loaded. Keep such data in Redis."),
+    ("vector sets", "@module", "Keep them in Redis."),
+    ("arrays", "@array", "Use a list or a hash."),
+    ("newer stream commands", "@stream", "Use XCLAIM or XAUTOCLAIM to pass on pending entries."),
+    (
+        "Redis replication",
+        "psync replconf replicaof slaveof sync",
+        "[Add members](../operate/members.md#add-a-node), or [import data](../move/from-redis.md#move-the-data).",
+    ),
+    (
+        "moving keys and slots",
+        "cluster migrate restore-asking trimslots",
+        "[Shards](../operate/shards.md) move their slots themselves. DUMP and RESTORE copy a key.",
+    ),
+    ("diagnostics", "hotkeys latency lolwut memory", "Use INFO, SLOWLOG or `quorate top`."),
+];
+
+/// Lists commands in capital letters. Subcommands follow the name of their command, unless that is missing too.
+fn listed(names: &[&str]) -> Vec<String> {
+    let mut commands: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for name in names {
+        let (command, subcommand) = name.split_once('|').unwrap_or((name, ""));
+        let subcommands = commands.entry(command).or_default();
+        subcommands.extend((!names.contains(&command)).then_some(subcommand));
+    }
+    let shown = |(command, subcommands): (&str, Vec<&str>)| {
+        format!("{command} {}", subcommands.join(" / ")).trim_end().to_uppercase()
+    };
+    commands.into_iter().map(shown).collect()
+}
+
+fn missing_commands() -> String {
+    let mut text = String::from("| feature | what is missing | instead |\n|---|---|---|\n");
+    let mut left = Vec::from_iter(missing::commands());
+    for (feature, selectors, instead) in MISSING_FEATURES {
+        let is_selected = |(name, group): &mut (&str, &str)| {
+            let is_match = |selector: &str| {
+                name.split('|').next() == Some(selector)
+                    || selector.strip_prefix('@') == Some(*group)
+            };
+            selectors.split(' ').any(is_match)
+        };
+        let mut names =
+            listed(&Vec::from_iter(left.extract_if(.., is_selected).map(|(name, _)| name)));
+        if feature == "modules" {
+            names.extend(
+                missing::MODULES.map(|(_, prefix)| format!("`{}*`", prefix.to_uppercase())),
+            );
+        }
+        assert!(!names.is_empty(), "{feature}: nothing is missing");
+        let _ = writeln!(text, "| {feature} | {} | {instead} |", names.join(", "));
+    }
+    assert!(left.is_empty(), "MISSING_FEATURES has no row for {left:?}");
+    text
+}
+
+#[test]
+fn the_list_of_missing_commands_is_current() {
+    const MARK: &str =
+        "<!-- This table is written by `UPDATE_DOCS=1 cargo test --test docs`. -->\n\n";
+    let path = folder().join("reference/differences.md");
+    let text = read(&path);
+    let (head, rest) = text.split_once(MARK).expect("a place for the table");
+    let (_, tail) = rest.split_once("\n\n").expect("text after the table");
+    let current = format!("{head}{MARK}{}\n{tail}", missing_commands());
     if update() {
         fs::write(&path, &current).expect("a writable document");
     } else {

@@ -1,13 +1,13 @@
 //! Which commands a selector allows.
 
-use super::{
-    rules::{self, RuleError},
-    unsupported,
-};
-use crate::command::{Spec, spec::CATEGORIES};
+use super::rules::{self, RuleError};
+use crate::command::{Spec, missing, spec::CATEGORIES};
 use base::proto::Args;
 
 const WORDS: usize = Spec::COUNT.div_ceil(64);
+/// The commands that only Valkey or Redis Sentinel has. Rules may name them like the [`missing`] commands of Redis.
+const FOREIGN: &str = "client|capa client|import-source commandlog commandlog|get commandlog|help commandlog|len \
+    commandlog|reset script|show sentinel";
 
 /// The allowed commands, and the rules that produced them. The rules are kept as they were given, because a later
 /// release may add commands to a category.
@@ -55,7 +55,9 @@ impl Commands {
                 *self = if allows { Self::all() } else { Self::default() };
                 return Ok(());
             }
-            _ if unsupported::is_named(&rule) => {}
+            // A rule about something that only Redis has is kept and has no effect. Any other unknown name is refused,
+            // so that a misspelled `-flushal` is not mistaken for a working ban.
+            Some(category) if missing::is_category(category) => {}
             Some(category) => {
                 if !CATEGORIES.contains(&category) {
                     return Err(RuleError::UnknownCommand);
@@ -63,6 +65,8 @@ impl Commands {
                 let of = Spec::all().filter(|spec| spec.is_of(category.as_bytes()));
                 of.for_each(|spec| self.set(spec, allows));
             }
+            None if missing::is_command(rule.as_bytes()) => {}
+            None if FOREIGN.split(' ').any(|name| name == rule) => {}
             None => self.apply_command(allows, &rule)?,
         }
         self.note(allows, &rule);

@@ -9,7 +9,6 @@ mod log;
 mod password;
 mod rules;
 mod selector;
-mod unsupported;
 mod user;
 mod users;
 

@@ -6,7 +6,7 @@
 use std::{fmt, sync::Arc};
 
 use super::{Accounts, events, is_user};
-use crate::{connections::Connections, hlc_ms, numbering};
+use crate::{capacity::disk::Fullness, connections::Connections, hlc_ms, numbering};
 use base::{
     record::{
         Db, VALUE_SIZE_MAX, Version,
@@ -26,6 +26,7 @@ use data::{
     tx::NEEDS_UPGRADE,
 };
 use leaderless::Replica;
+use strong::protocol18;
 
 /// Key of a record in the first shard whose version is that of the last SCRIPT FLUSH.
 pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
@@ -83,9 +84,8 @@ pub(crate) struct CatalogWriter<'a> {
     /// Whether all members run a release that knows the setting `strong-databases`.
     pub(crate) all_are_upgraded: bool,
     pub(crate) settings: &'a mut Settings,
-    /// Whether scripts are stored as records. They are not on a full disk, which must not keep a client from releasing
-    /// its lock.
-    pub(crate) stores_scripts: bool,
+    /// How full the disk is, which decides whether scripts are stored as records.
+    pub(crate) fullness: Fullness,
 }
 
 /// Changes of users and keyspace events.
@@ -120,6 +120,9 @@ impl CatalogWriter<'_> {
             return refusal;
         }
         let rules = user.rules();
+        if !self.all_are_upgraded && !protocol18::can_read_rules(&rules) {
+            return Answer::Error(NEEDS_UPGRADE.into());
+        }
         if (name.len() + rules.len()).saturating_sub(size_before) > room {
             return Answer::Error(NO_ROOM.into());
         }

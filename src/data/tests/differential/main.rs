@@ -10,6 +10,7 @@
 
 #![cfg(unix)]
 
+mod command_table;
 #[path = "../../tx/tests/drawing.rs"]
 mod drawing;
 #[path = "../../tx/tests/host.rs"]
