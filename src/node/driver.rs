@@ -1,6 +1,11 @@
 //! The types that a node and its driver exchange, apart from raw bytes.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+};
 
 use base::{
     limits::{Limits, Timing},
@@ -99,6 +104,14 @@ pub struct ClusterOptions {
     pub advertise: Option<MemberAddress>,
 }
 
+/// Options of the Unix socket, on which a node serves clients as on its main port.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct UnixSocketOptions {
+    pub path: PathBuf,
+    /// The permissions of the socket's file. As in Redis, 0 leaves them to the umask.
+    pub mode: u32,
+}
+
 /// What the node wants its driver to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
@@ -150,14 +163,48 @@ pub struct Addresses {
     pub from: SocketAddr,
     /// The node's address.
     pub to: SocketAddr,
+    /// Whether the client connected to the Unix socket. It then counts as a client of the main port at localhost, and
+    /// `from` and `to` say so.
+    pub is_unix: bool,
 }
 
 impl Addresses {
     /// A placeholder for simulated connections.
-    pub const UNKNOWN: Self = Self { from: NOWHERE, to: NOWHERE };
+    pub const UNKNOWN: Self = Self::tcp(NOWHERE, NOWHERE);
+
+    #[must_use]
+    pub const fn tcp(from: SocketAddr, to: SocketAddr) -> Self {
+        Self { from, to, is_unix: false }
+    }
 }
 
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// One end of a client's connection. It is displayed as in Redis' CLIENT LIST and SLOWLOG.
+#[derive(Clone, Debug)]
+pub(crate) enum Endpoint {
+    Tcp(SocketAddr),
+    Unix(Arc<UnixSocketOptions>),
+}
+
+impl Endpoint {
+    /// Returns the text for MONITOR, where Redis writes a Unix socket differently.
+    pub(crate) fn for_monitor(&self) -> String {
+        match self {
+            Self::Tcp(address) => address.to_string(),
+            Self::Unix(socket) => format!("unix:{}", socket.path.display()),
+        }
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => write!(f, "{address}"),
+            Self::Unix(socket) => write!(f, "{}:0", socket.path.display()),
+        }
+    }
+}
 
 /// A batch of entries for the log.
 #[derive(Debug)]

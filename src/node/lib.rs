@@ -40,7 +40,7 @@ pub use crate::{
     connections::state::Connected,
     driver::{
         Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, NodeConfig, Origin,
-        Proof, SentinelOptions,
+        Proof, SentinelOptions, UnixSocketOptions,
     },
     monitoring::{
         expiry::{CertificateEnds, expiry_warning},

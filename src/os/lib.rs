@@ -24,6 +24,7 @@ pub use network::{
     join::{JoinResponse, send_join_request},
     listener::{BindError, Listeners},
     own_address::{ListenError, OwnMembers, listen_addresses, own_members},
+    unix_socket::{UnixSocketError, check_socket_path},
 };
 pub use process::{
     memory::avoid_huge_pages,

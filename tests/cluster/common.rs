@@ -7,6 +7,7 @@ use std::{
     fs,
     io::{self, BufRead as _, BufReader, Read, Write as _},
     net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream},
+    os::{fd::OwnedFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{
@@ -404,10 +405,20 @@ impl Client {
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(Self::new)
     }
 
+    /// Connects to a Unix socket, which is read and written like any stream socket. Returns `None` if nothing listens.
+    pub(crate) fn try_connect_unix(path: &str) -> Option<Self> {
+        let stream = UnixStream::connect(path).ok()?;
+        Some(Self::with_timeouts(OwnedFd::from(stream).into()))
+    }
+
     fn new(stream: TcpStream) -> Self {
+        stream.set_nodelay(true).expect("an option of TCP");
+        Self::with_timeouts(stream)
+    }
+
+    fn with_timeouts(stream: TcpStream) -> Self {
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
-        stream.set_nodelay(true).expect("an option of TCP");
         Self { reader: BufReader::new(stream) }
     }
 

@@ -94,7 +94,7 @@ impl Fixture {
         let link = self.links;
         self.links += 1;
         let address = |ip: Ipv4Addr, port| SocketAddr::from((ip, port));
-        let addresses = Addresses { from: address(from, 5000), to: address(HERE, 9000) };
+        let addresses = Addresses::tcp(address(from, 5000), address(HERE, 9000));
         self.node.handle_open(self.now, LinkId(link), Origin::Accepted(addresses));
         if let Some(proof) = proof {
             self.node.handle_proved(LinkId(link), proof);
@@ -182,7 +182,7 @@ fn an_open_node_serves_only_its_own_machine() {
 #[test]
 fn a_client_of_another_machine_that_came_while_the_log_was_read_is_refused_too() {
     let mut fixture = Fixture::new(Access::default(), None);
-    let addresses = Addresses { from: (ELSEWHERE, 5000).into(), to: (HERE, 9000).into() };
+    let addresses = Addresses::tcp((ELSEWHERE, 5000).into(), (HERE, 9000).into());
     let links = vec![(LinkId(0), addresses, Some(Box::new(Connection::new())))];
     fixture.node.handle_connected(fixture.now, Connected { links, count: 1 });
     let found = fixture.ask(0, b"PING\n");

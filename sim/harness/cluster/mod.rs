@@ -570,5 +570,5 @@ impl Cluster {
 /// Returns the source and destination addresses of a client's connection.
 fn addresses(client: usize, port: usize) -> Addresses {
     let local = |port: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16));
-    Addresses { from: local(40_000 + client % 20_000), to: local(port) }
+    Addresses::tcp(local(40_000 + client % 20_000), local(port))
 }

@@ -31,6 +31,10 @@ impl Subject {
         db: Option<u16>,
     ) -> Result<Self, Failure> {
         let targets = Targets::parse_with(lists, None)?;
+        if let Some(unix) = targets.iter().find(|target| target.unix_socket.is_some()) {
+            let why = "bench measures over TCP only; give HOST:PORT";
+            return Err(Failure::Refused(format!("bad address \"{unix}\": {why}")));
+        }
         let options = options.for_targets(&targets)?;
         let (mut nodes, mut failures) = (Vec::new(), Vec::new());
         for target in targets.iter() {

@@ -98,7 +98,9 @@ impl Connection {
         options: &ConnectOptions,
         timeout: Duration,
     ) -> io::Result<Self> {
-        let stream = Stream::new(socket, &target.host, options.tls())?;
+        // The TLS options are still needed for other nodes, which are reached over TCP.
+        let tls = options.tls().filter(|_| target.unix_socket.is_none());
+        let stream = Stream::new(socket, &target.host, tls)?;
         let reader = BufReader::new(stream);
         let mut connection = Self { reader, timeout, server: None, refusal: None };
         connection.set_timeout(timeout)?;

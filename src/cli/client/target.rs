@@ -3,6 +3,7 @@
 use std::{
     io,
     net::{Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _},
+    os::fd::OwnedFd,
     sync::mpsc,
     thread,
     time::Duration,
@@ -15,12 +16,16 @@ use crate::cli::failure::Failure;
 
 /// The port of an address without one.
 const DEFAULT_PORT: u16 = 9000;
+/// What the URL of a Unix socket begins with.
+const UNIX_SCHEME: &str = "unix://";
 
 /// The address of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) host: String,
     pub(crate) port: u16,
+    /// The path of a Unix socket. With one, the host is localhost and the port is 0.
+    pub(crate) unix_socket: Option<String>,
     /// The credentials in the URL. The next two fields also come from the URL.
     pub(super) login: Option<Credentials>,
     pub(crate) database: Option<u16>,
@@ -38,6 +43,13 @@ impl Target {
             let shown = without_password(text);
             Failure::Refused(format!("bad address {shown:?}: {error}"))
         };
+        if let Some(path) = text.trim().strip_prefix(UNIX_SCHEME) {
+            if !path.starts_with('/') || path.contains('?') || port.is_some() {
+                return Err(refuse(&"write unix:///PATH, without a login, a port or options"));
+            }
+            let (host, unix_socket) = ("localhost".to_owned(), Some(path.to_owned()));
+            return Ok(Self { host, port: 0, unix_socket, login: None, database: None, tls: None });
+        }
         // If the port is given separately, no part of a bare IPv6 address can be meant as the port.
         let bracketed = text.parse::<Ipv6Addr>().ok().filter(|_| port.is_some());
         let address = bracketed.map_or_else(|| text.to_owned(), |ip| format!("[{ip}]"));
@@ -50,7 +62,7 @@ impl Target {
             (own, port) => own.or(port).unwrap_or(DEFAULT_PORT),
         };
         let login = password.map(|password| Credentials { user, password });
-        Ok(Self { host, port, login, database, tls })
+        Ok(Self { host, port, unix_socket: None, login, database, tls })
     }
 
     /// Returns the failure for an I/O error with this server, with a hint at the likely cause.
@@ -64,7 +76,16 @@ impl Target {
     }
 
     /// Connects to the first address of the host that accepts. `timeout` applies to each address.
+    ///
+    /// A connection to a Unix socket is returned as a `TcpStream` too: reads, writes and their timeouts are the same
+    /// for all stream sockets.
     pub(crate) fn dial(&self, timeout: Duration) -> io::Result<TcpStream> {
+        if let Some(path) = &self.unix_socket {
+            // Unlike a blocking connect, this one fails at once if the server's backlog is full.
+            let stream = TcpStream::from(OwnedFd::from(mio::net::UnixStream::connect(path)?));
+            stream.set_nonblocking(false)?;
+            return Ok(stream);
+        }
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.resolve(timeout)? {
             match TcpStream::connect_timeout(&address, timeout) {
@@ -110,6 +131,9 @@ impl std::fmt::Debug for Credentials {
 
 impl std::fmt::Display for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(path) = &self.unix_socket {
+            return write!(f, "{UNIX_SCHEME}{path}");
+        }
         if self.host.contains(':') {
             return write!(f, "[{}]:{}", self.host, self.port);
         }
@@ -132,13 +156,20 @@ mod tests {
             ("::1", None, "[::1]:9000"),
             ("2001:db8::5:1", Some(7000), "[2001:db8::5:1]:7000"),
             ("redis://u:p@db1:7000/2", None, "db1:7000"),
+            ("unix:///run/quorate.sock", None, "unix:///run/quorate.sock"),
         ] {
             let target = Target::parse_with(text, port).expect(text);
             assert_eq!(target.to_string(), shown);
             assert_eq!(target.login.is_some(), text.contains('@'));
             assert_eq!(target.database, text.ends_with("/2").then_some(2));
         }
-        for (text, port) in [("127.1", None), ("2001:db8::5:1", None), ("db1:7000", Some(7001))] {
+        for (text, port) in [
+            ("127.1", None),
+            ("2001:db8::5:1", None),
+            ("db1:7000", Some(7001)),
+            ("unix://quorate.sock", None),
+            ("unix:///run/quorate.sock", Some(7000)),
+        ] {
             let error = Target::parse_with(text, port).expect_err(text).to_string();
             assert!(error.starts_with(&format!("bad address {text:?}: ")), "{error}");
         }

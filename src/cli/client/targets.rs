@@ -47,7 +47,8 @@ impl Targets {
 
     /// Makes this node the last one to be tried.
     pub(crate) fn demote(&mut self, failed: &Target) {
-        self.0.sort_by_key(|target| target.host == failed.host && target.port == failed.port);
+        let failed = failed.to_string();
+        self.0.sort_by_key(|target| target.to_string() == failed);
     }
 
     /// Connects and logs in to one of the nodes. `timeout` applies unless `--timeout` is given.

@@ -56,7 +56,8 @@ pub(crate) fn alternative(name: &str) -> Option<Alternative> {
         "tls-cert-file" => Setting("tls-cert", ""),
         "tls-key-file" => Setting("tls-key", ""),
         "tls-port" => Setting("tls-cert", ": the one port then speaks TLS too"),
-        "unixsocket" => Nothing("a node listens on TCP only"),
+        "unixsocket" => Setting("unix-socket", ""),
+        "unixsocketperm" => Setting("unix-socket-perm", ""),
         _ => return None,
     })
 }

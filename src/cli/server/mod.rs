@@ -66,6 +66,10 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
         *port = listeners.add_port(*port)?;
         ports += &format!("cluster    port {port}, for clients in cluster mode\n");
     }
+    if let Some(options) = &access.unix_socket {
+        listeners.add_unix(options).map_err(Failure::refused)?;
+        ports += &format!("socket     {}, for clients on this machine\n", options.path.display());
+    }
     let http = http.map(|address| listeners.add(address)).transpose()?;
     access.access.http_port = http.as_ref().map(SocketAddr::port);
     let pages =

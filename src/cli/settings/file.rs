@@ -13,7 +13,7 @@ use os::text_file;
 use tempfile::NamedTempFile;
 use toml_edit::{DocumentMut, Item, Value};
 
-use super::setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of};
+use super::setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of, names_of};
 use crate::cli::{
     config_file::{
         self,
@@ -22,9 +22,11 @@ use crate::cli::{
     failure::Failure,
 };
 
-/// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and no log file (as
-/// in redis.conf).
-const MAY_BE_EMPTY: [&str; 4] = ["join", "listen", "log-file", "peers"];
+/// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and (as in
+/// redis.conf) no log file and no Unix socket.
+const MAY_BE_EMPTY: [&str; 5] = ["join", "listen", "log-file", "peers", "unix-socket"];
+/// The setting whose number is octal. It is taken as it is written, because TOML would turn 0o770 into 504.
+const OCTAL: &str = "unix-socket-perm";
 
 pub(super) fn read<'a>(
     path: &Path,
@@ -38,11 +40,20 @@ pub(super) fn read<'a>(
         let origin = Origin::File { path: path.to_owned(), line };
         let refuse = |why: String| Failure::Refused(format!("{origin}: {why}"));
         let flag = flag_of(name, item, command).map_err(refuse)?;
-        let value =
-            value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?;
+        if let Some(other) = names_of(flag).find(|key| *key != name && document.contains_key(key)) {
+            return Err(refuse(format!("{name} and {other} are the same setting; remove one")));
+        }
+        let octal = item.span().filter(|_| item.is_integer() && name_of(flag) == OCTAL);
+        let value = match octal.and_then(|span| document.raw().get(span)) {
+            Some(written) => written.to_owned(),
+            None => {
+                value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?
+            }
+        };
         if !value.trim().is_empty() || item.is_array() && !flag.get_default_values().is_empty() {
-            settings.push((flag, Setting { name: name.to_owned(), value: value.into(), origin }));
-        } else if !MAY_BE_EMPTY.contains(&name) {
+            let name = name_of(flag).to_owned();
+            settings.push((flag, Setting { name, value: value.into(), origin }));
+        } else if !MAY_BE_EMPTY.contains(&name_of(flag)) {
             return Err(refuse(format!("{name} is empty; give it a value, or remove the line")));
         }
     }
@@ -53,7 +64,7 @@ fn flag_of<'a>(name: &str, item: &Item, command: &'a Command) -> Result<&'a Arg,
     if !item.is_value() {
         return Err(format!("{name:?} is a table, but all settings are at the top level"));
     }
-    let flag = command.get_arguments().find(|flag| name_of(flag) == name);
+    let flag = command.get_arguments().find(|flag| names_of(flag).any(|key| key == name));
     if name == CONFIG || flag.is_some_and(is_for_one_start) {
         return Err(format!("{name} can't be in a file; use --{name}"));
     }

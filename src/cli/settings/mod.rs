@@ -33,11 +33,11 @@ use super::{
     files::paths,
 };
 pub(super) use flags::Flags;
-use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of};
+use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of};
 
 /// Whether a node's file may have this key.
 pub(super) fn is_setting(name: &str) -> bool {
-    Flags::add_to(Command::new("quorate")).get_arguments().any(|flag| name_of(flag) == name)
+    Flags::add_to(Command::new("quorate")).get_arguments().flat_map(names_of).any(|key| key == name)
 }
 
 /// Converts a clap error in the flags of a node into a failure. Adds a hint for users who type the flags of
@@ -82,7 +82,8 @@ impl LoadedSettings {
         let flags: Vec<&Arg> =
             command.get_arguments().filter(|flag| !is_for_one_start(flag)).collect();
         let set = flags.iter().filter_map(|flag| {
-            let setting = from_flag(flag, &given).or_else(|| from_variable(flag))?;
+            let setting = from_flag(flag, &given)
+                .or_else(|| names_of(flag).find_map(|name| from_variable(flag, variable(name))))?;
             Some(with_path_resolved(flag, setting))
         });
         let mut set: Vec<Setting> = set.collect::<Result<_, _>>()?;
@@ -125,7 +126,9 @@ impl LoadedSettings {
     /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other
     /// programs set some with the same prefix.
     pub(super) fn warn_of_mistakes(&self) {
-        let known: Vec<String> = self.all.iter().map(|setting| variable(&setting.name)).collect();
+        let command = Flags::add_to(Command::new("quorate"));
+        let flags = command.get_arguments().filter(|flag| !is_for_one_start(flag));
+        let known: Vec<String> = flags.flat_map(names_of).map(variable).collect();
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for name in names.filter(|name| !known.contains(name) && !is_login_variable(name)) {
             let of_redis = name.strip_prefix("QUORATE_");
@@ -179,8 +182,8 @@ fn from_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
     Some(Setting { name: name_of(flag).to_owned(), value, origin: Origin::Flag })
 }
 
-fn from_variable(flag: &Arg) -> Option<Setting> {
-    let (name, variable) = (name_of(flag), variable(name_of(flag)));
+fn from_variable(flag: &Arg, variable: String) -> Option<Setting> {
+    let name = name_of(flag);
     let mut value = env::var_os(&variable)?;
     let text = value.as_encoded_bytes().trim_ascii();
     // Kubernetes and Docker set QUORATE_PORT to a tcp:// URL for a service named quorate.

@@ -40,6 +40,11 @@ pub(super) fn name_of(flag: &Arg) -> &str {
     flag.get_long().unwrap_or(PORT)
 }
 
+/// Returns the name of a setting, followed by any other names that it is accepted under.
+pub(super) fn names_of(flag: &Arg) -> impl Iterator<Item = &str> {
+    [name_of(flag)].into_iter().chain(flag.get_all_aliases().unwrap_or_default())
+}
+
 pub(super) fn is_switch(flag: &Arg) -> bool {
     !flag.get_action().takes_values()
 }

@@ -91,7 +91,7 @@ fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> 
             OutBuf::new(),
         );
         error.write(&mut ReplyWriter::new(&mut out, batch.requests.context.style));
-        replies.push(out.pending());
+        replies.push_unanswered(out.pending());
     }
     replies
 }
@@ -135,7 +135,7 @@ fn count(
             let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
             note.failed = failed;
             observer.end(now, &note, &words, || SlowLogClient {
-                address: client_info.addresses.from,
+                address: client_info.addr(),
                 name: connection.name().into(),
             });
             count_commands((observer, stats), now, &note, (batch, replies, at..at + times));
@@ -241,7 +241,7 @@ fn give_range(connection: &mut Connection, batch: &Batch, replies: &Replies, ran
         for at in range.clone() {
             let reply = replies.bytes(at, at + 1);
             if let Some(renamed) = connection.renamed_refusal(reply, batch.requests.context.style)
-                && !is_from_script(batch.requests.called(batch.first + at), reply)
+                && !is_from_script(batch, replies, at)
             {
                 connection.give(replies.bytes(given, at));
                 connection.give(&renamed);
@@ -252,11 +252,9 @@ fn give_range(connection: &mut Connection, batch: &Batch, replies: &Replies, ran
     connection.give(replies.bytes(given, range.end));
 }
 
-/// Whether a script has returned this error itself. The script may have written, so its client must not retry it.
-fn is_from_script(called: &Spec, error: &[u8]) -> bool {
-    let outcomes = ["; not written", "; not read", "; nothing read"];
-    called.runs_script()
-        && !outcomes.iter().any(|end| error.trim_ascii_end().ends_with(end.as_bytes()))
+/// Whether a script has returned reply `at` itself. The script may have written, so its client must not retry it.
+fn is_from_script(batch: &Batch, replies: &Replies, at: usize) -> bool {
+    batch.requests.called(batch.first + at).runs_script() && !replies.is_unanswered(at)
 }
 
 /// Whether a transaction ran, which is so if the reply to EXEC is a list.

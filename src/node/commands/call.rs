@@ -213,7 +213,7 @@ impl Call<'_> {
         if observer.settings.slower_than_us == 0 {
             let mut words = Vec::new();
             slow_log::pack(called, args, &mut words);
-            let (address, name) = (client.client_info.addresses.from, client.connection.name());
+            let (address, name) = (client.client_info.addr(), client.connection.name());
             let asker = || SlowLogClient { address, name: name.into() };
             observer.slow_log.note(self.now, 0, &observer.settings, &words, asker);
         }
@@ -228,7 +228,7 @@ impl Call<'_> {
                 monitors.forget(self.link);
             }
             let client = self.node.clients.table.current();
-            let address = client.client_info.addresses.from.to_string();
+            let address = client.client_info.addr().for_monitor();
             monitors.note(self.now, (client.connection.db_number(), &address), called, args);
         }
     }

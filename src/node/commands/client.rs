@@ -1,12 +1,11 @@
 //! CLIENT, which shows and changes this connection and others.
 
-use std::net::SocketAddr;
-
 use super::call::{Call, Outcome, Reply, ok};
 use crate::{
     LinkId,
     conn::{Connection, ReplyMode, Tracking, TrackingMode},
     connections::state::Client,
+    driver::Endpoint,
 };
 use base::{
     proto::{Args, integer},
@@ -321,14 +320,14 @@ impl<'a> KillFilter<'a> {
         Client { connection, client_info, fresh, .. }: &Client,
         now: Instant,
     ) -> bool {
-        let is_at = |address: SocketAddr, wanted: Option<&[u8]>| {
+        let is_at = |address: Endpoint, wanted: Option<&[u8]>| {
             wanted.is_none_or(|wanted| wanted == address.to_string().as_bytes())
         };
         // A connection that has sent nothing yet may be that of a member.
         !fresh
             && self.id.is_none_or(|id| id == connection.id())
-            && is_at(client_info.addresses.from, self.from)
-            && is_at(client_info.addresses.to, self.to)
+            && is_at(client_info.addr(), self.from)
+            && is_at(client_info.laddr(), self.to)
             && self.user.is_none_or(|user| user == connection.login().name())
             && self.age.is_none_or(|age| client_info.since + age <= now)
             && self.client_type.is_none_or(|wanted| wanted == ClientType::of(connection))

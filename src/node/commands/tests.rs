@@ -38,11 +38,7 @@ impl Talk {
             seed: 1,
         };
         let (mut node, address) = (Node::new(config, Now::default()), ([127, 0, 0, 1], 1).into());
-        node.handle_open(
-            Now::default(),
-            LINK,
-            Origin::Accepted(Addresses { from: address, to: address }),
-        );
+        node.handle_open(Now::default(), LINK, Origin::Accepted(Addresses::tcp(address, address)));
         Self { node, seen: 0 }
     }
 

@@ -82,7 +82,7 @@ impl Connections {
         let Some(Client { connection, client_info, .. }) = self.get(link) else { return };
         tracing::warn!(
             id = connection.id(),
-            addr = %client_info.addresses.from,
+            addr = %client_info.addr(),
             name = %connection.name().escape_ascii(),
             user = %connection.login().name().escape_ascii(),
             lib = %connection.library()[0].escape_ascii(),

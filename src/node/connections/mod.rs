@@ -440,8 +440,7 @@ impl Connections {
         while let Some(link) = self.answered.pop() {
             self.change(link, |Client { connection, client_info, .. }| {
                 connection.take_ended(|note, words, name| {
-                    let asker =
-                        || SlowLogClient { address: client_info.addr(), name: name.into() };
+                    let asker = || SlowLogClient { address: client_info.addr(), name: name.into() };
                     if let Some(db) = note.timed {
                         stats.load.on_ended(now.mono, (note.since, db), note.times);
                     }

@@ -1,7 +1,8 @@
 //! SLOWLOG: the latest slow requests.
 
-use std::{borrow::Cow, collections::VecDeque, net::SocketAddr};
+use std::{borrow::Cow, collections::VecDeque};
 
+use crate::driver::Endpoint;
 use base::{
     proto::{Args, reply::ReplyWriter},
     time::Now,
@@ -41,7 +42,7 @@ struct Entry {
 /// The client that sent a request.
 #[derive(Clone, Debug)]
 pub(crate) struct SlowLogClient {
-    pub(crate) address: SocketAddr,
+    pub(crate) address: Endpoint,
     pub(crate) name: Box<[u8]>,
 }
 

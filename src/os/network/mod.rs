@@ -12,4 +12,5 @@ mod routes;
 pub(crate) mod seeds;
 mod socket;
 pub(crate) mod sockets;
+pub(crate) mod unix_socket;
 mod warnings;

@@ -24,6 +24,7 @@ pub(super) const READS: Interest = Interest::READABLE;
 pub(super) const BOTH: Interest = READS.add(Interest::WRITABLE);
 
 pub(super) struct Socket {
+    /// A TCP connection, or a connection to the Unix socket, which has no addresses and none of TCP's options.
     pub(super) stream: TcpStream,
     pub(super) state: State,
     pub(super) layer: Layer,

@@ -1,7 +1,7 @@
 //! Who may connect to a node, and how they prove who they are.
 
 use crate::{config::Password, tls::TlsOptions};
-use node::{Access, ClusterOptions, Node, SentinelOptions};
+use node::{Access, ClusterOptions, Node, SentinelOptions, UnixSocketOptions};
 
 #[derive(Debug, Default)]
 pub struct AccessOptions {
@@ -16,6 +16,8 @@ pub struct AccessOptions {
     pub sentinel: Option<SentinelOptions>,
     /// The options of the cluster port. The listeners must include that port.
     pub cluster: Option<ClusterOptions>,
+    /// The options of the Unix socket. The listeners must include that socket.
+    pub unix_socket: Option<UnixSocketOptions>,
 }
 
 impl AccessOptions {
@@ -30,6 +32,9 @@ impl AccessOptions {
         }
         if let Some(options) = &self.cluster {
             node.set_cluster_port(options.clone());
+        }
+        if let Some(options) = &self.unix_socket {
+            node.set_unix_socket(options.clone());
         }
     }
 

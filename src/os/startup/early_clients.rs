@@ -183,8 +183,8 @@ impl EarlyClients<'_> {
             if self.sockets.len() >= self.links_max {
                 return self.listeners.pause(now, format_args!("the node is loading its data"));
             }
-            let Some(stream) = self.listeners.accept(now) else { return };
-            match self.sockets.open(stream) {
+            let Some(accepted) = self.listeners.accept(now) else { return };
+            match self.sockets.open(accepted) {
                 Ok((link, Addresses { to, .. }))
                     if Some(to.port()) == self.access.sentinel_port() =>
                 {
@@ -204,7 +204,7 @@ impl EarlyClients<'_> {
     fn read(&mut self, link: LinkId) {
         let Some(early) = self.links.open.get_mut(&link) else { return };
         let only_pages = self.sockets.http_port == Some(early.addresses.to.port());
-        if early.connection.is_none() && !only_pages {
+        if early.connection.is_none() && !only_pages && !early.addresses.is_unix {
             match self.sockets.first_byte(link) {
                 Some(TLS_BYTE) => return self.continue_handshake(link),
                 first => early.is_member |= first == Some(PEER_BYTE),

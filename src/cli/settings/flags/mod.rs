@@ -10,6 +10,7 @@ pub(super) mod node;
 pub(super) mod parameters;
 pub(crate) mod sentinel;
 mod tls;
+mod unix_socket;
 
 use std::net::SocketAddr;
 
@@ -21,6 +22,7 @@ use cluster::ClusterFlags;
 use network::NetworkFlags;
 use node::NodeFlags;
 use sentinel::SentinelFlags;
+use unix_socket::UnixSocketFlags;
 
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
@@ -33,6 +35,8 @@ pub(crate) struct Flags {
     #[command(flatten)]
     cluster: ClusterFlags,
     #[command(flatten)]
+    unix_socket: UnixSocketFlags,
+    #[command(flatten)]
     pub(crate) logs: LogFlags,
 }
 
@@ -42,7 +46,8 @@ impl Flags {
         paths::resolve_in_flags(Self::augment_args(command).args(parameters::flags()))
     }
 
-    /// Stores the options for the sentinel port and the cluster port in `access`. `port` is the node's main port.
+    /// Stores the options for the sentinel port, the cluster port and the Unix socket in `access`. `port` is the
+    /// node's main port.
     pub(crate) fn add_client_ports(
         &self,
         config: &Config,
@@ -55,6 +60,7 @@ impl Flags {
         access.sentinel = self.sentinel.options(port, &taken)?;
         taken.extend(access.sentinel.as_ref().map(|options| options.port));
         access.cluster = self.cluster.options(&taken)?;
+        access.unix_socket = self.unix_socket.options()?;
         Ok(())
     }
 }

@@ -101,6 +101,7 @@ impl NetworkFlags {
                 tls,
                 sentinel: None,
                 cluster: None,
+                unix_socket: None,
             },
         ))
     }

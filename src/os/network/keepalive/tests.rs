@@ -170,7 +170,8 @@ impl Pair {
     fn serve(&mut self) -> Option<LinkId> {
         while let Ok((stream, _)) = self.listener.accept() {
             stream.set_nonblocking(true).unwrap();
-            self.acceptor.sockets.open(mio::net::TcpStream::from_std(stream)).unwrap();
+            let stream = mio::net::TcpStream::from_std(stream);
+            self.acceptor.sockets.open(crate::network::listener::Accepted::tcp(stream)).unwrap();
         }
         self.acceptor.serve();
         self.dialer.serve()

@@ -25,6 +25,7 @@ use super::{
     encryption::Encryption,
     keepalive::CommandSender,
     lingering::LingeringCloses,
+    listener::Accepted,
     routes::Routes,
     socket::{BOTH, Keepalive, Layer, READS, ReadOutcome, Socket, State},
     warnings::WarningLimiter,
@@ -136,11 +137,16 @@ impl Sockets {
     }
 
     /// Adds an accepted connection.
-    pub(crate) fn open(&mut self, stream: TcpStream) -> io::Result<(LinkId, Addresses)> {
-        stream.set_nodelay(true)?;
-        let addresses = Addresses { from: stream.peer_addr()?, to: stream.local_addr()? };
+    pub(crate) fn open(&mut self, accepted: Accepted) -> io::Result<(LinkId, Addresses)> {
+        let Accepted { stream, unix } = accepted;
+        let addresses = if let Some(addresses) = unix {
+            addresses
+        } else {
+            stream.set_nodelay(true)?;
+            Addresses::tcp(stream.peer_addr()?, stream.local_addr()?)
+        };
         let link = self.insert(stream, State::Open, READS)?;
-        if self.http_port == Some(addresses.to.port()) {
+        if addresses.is_unix || self.http_port == Some(addresses.to.port()) {
             self.slab[key(link)].layer = Layer::Plain;
         }
         Ok((link, addresses))

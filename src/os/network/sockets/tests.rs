@@ -197,7 +197,8 @@ fn a_handshake_that_stops_is_closed_in_time() {
     let mut remote = StdStream::connect(fixture.peer).expect("it listens");
     let (local, _) = listener.accept().expect("it arrives");
     local.set_nonblocking(true).expect("an option of the socket");
-    let (link, _) = fixture.sockets.open(TcpStream::from_std(local)).expect("it is open");
+    let accepted = Accepted::tcp(TcpStream::from_std(local));
+    let (link, _) = fixture.sockets.open(accepted).expect("it is open");
     remote.write_all(&[TLS_BYTE, 3, 1]).expect("it is open");
     assert_eq!(fixture.wait(), LinkEvent::None);
     assert_eq!(fixture.sockets.read(link), Read::Nothing);
@@ -221,7 +222,8 @@ fn a_link_that_has_ended_in_this_turn_is_not_read() {
     let mut remote = StdStream::connect(fixture.peer).expect("it listens");
     let (local, _) = listener.accept().expect("it arrives");
     local.set_nonblocking(true).expect("an option of the socket");
-    let (link, _) = fixture.sockets.open(TcpStream::from_std(local)).expect("it is open");
+    let accepted = Accepted::tcp(TcpStream::from_std(local));
+    let (link, _) = fixture.sockets.open(accepted).expect("it is open");
     remote.write_all(&[TLS_BYTE]).expect("it is open");
     assert_eq!(fixture.wait(), LinkEvent::None);
     assert_eq!(fixture.sockets.read(link), Read::Nothing);
