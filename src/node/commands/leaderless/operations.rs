@@ -183,7 +183,8 @@ fn begin_fan_out(call: &mut Call<'_>, work: Work<'_>, ops: &[KeptOp]) -> u64 {
     let (db, since, caller) = (call.connection().db(), call.now.mono, call.next_caller());
     let only_sets = ops.iter().all(|op| matches!(op.op().action, Action::Set { .. }));
     let waiting = match work {
-        Work::Command(..) if only_sets => Waiting::Writes,
+        // MSETEX is the only such command whose reply is not OK.
+        Work::Command(called, _) if only_sets && called.name != "msetex" => Waiting::Writes,
         Work::Command(called, args) => {
             let mut requests = Stored::default();
             requests.push(args);
