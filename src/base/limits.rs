@@ -216,8 +216,8 @@ pub struct RequestLimits {
     pub changes_size_max: usize,
     /// How long a script or a transaction may run before it is undone: the setting `script-timeout`.
     pub time_max: Millis,
-    /// Whether hash fields may be given expiry times, which the previous release can't store.
-    pub has_field_expiry: bool,
+    /// Whether a member runs the previous release. Then requests are refused that it could not store or check.
+    pub is_mixed: bool,
 }
 
 impl RequestLimits {
@@ -231,7 +231,7 @@ impl RequestLimits {
         // Twice the largest request, since each change is logged with its key and its version.
         changes_size_max: 2 << 30,
         time_max: Millis(30_000),
-        has_field_expiry: true,
+        is_mixed: false,
     };
 }
 

@@ -139,7 +139,7 @@ pub fn limits_while_mixed(own: RequestLimits) -> RequestLimits {
         // The largest entry that such a node can put into a checkpoint.
         changes_size_max: own.changes_size_max.min(58 << 20),
         time_max: own.time_max.min(Millis(1800)),
-        has_field_expiry: false,
+        is_mixed: true,
     }
 }
 

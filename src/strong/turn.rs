@@ -42,8 +42,8 @@ impl Turn<'_> {
     /// Returns the options that all requests of this turn have in common.
     #[inline]
     pub(crate) const fn options<'o>(&self, mode: Mode) -> Options<'o> {
-        let Self { limits, clock, events, is_mixed, .. } = *self;
-        Options { limits, clock, events, is_mixed, ..Options::new(mode, self.now.wall_ms) }
+        let Self { limits, clock, events, .. } = *self;
+        Options { limits, clock, events, ..Options::new(mode, self.now.wall_ms) }
     }
 }
 

@@ -9,6 +9,9 @@
 //! `pieces-directory.tar.gz` is the directory of a node alone that was killed after `SETRANGE saved 16777216 end`,
 //! `SET small 1`, `SAVE` and an RPUSH of 4,500,000 zero bytes to `logged`. `format-6` is its backup, and `format-7` is
 //! that of the second of two shards after `SETRANGE a 16777216 end`.
+//!
+//! `format-8-directory.tar.gz` is also that of a killed node alone. Its checkpoint has the hash `small` and the library
+//! `saved`, and its log the hash `large` and the library `logged`. In both hashes the field `f` expires.
 
 use std::{collections::BTreeMap, fs, io, path::Path, process::Command};
 
@@ -384,6 +387,38 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
 }
 
 /// This fixture must not change either. It is compressed, because its files are mostly zeros.
+/// Unpacks the directory of a node alone, which has this identity format, verifies it and starts the node.
+fn start_on_packed(name: &str, format: u16) -> Nodes {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let data = nodes.directory(0);
+    fs::create_dir(&data).unwrap();
+    let packed = format!("{}/tests/cluster/{name}", env!("CARGO_MANIFEST_DIR"));
+    assert!(
+        Command::new("tar").args(["-xzf", &packed]).current_dir(&data).status().unwrap().success()
+    );
+    let identity = fs::read_to_string(data.join("identity")).unwrap();
+    assert!(identity.starts_with(&format!("quorate identity {format}\n")));
+    run(&["verify", data.to_str().unwrap()]);
+    nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
+    nodes.start_all();
+    nodes
+}
+
+#[test]
+fn a_directory_with_expiring_fields_and_libraries_is_verified_and_opened() {
+    let nodes = start_on_packed("format-8-directory.tar.gz", 8);
+    let time = "EVAL \"return redis.call('hpexpiretime', KEYS[1], 'fields', 1, 'f')[1]\" 1";
+    for (request, reply) in [
+        (&*format!("{time} small"), "4102444800001"),
+        (&format!("{time} large"), "4102444800002"),
+        ("HLEN large", "2"),
+        ("FCALL saved 0", "1"),
+        ("FCALL logged 0", "2"),
+    ] {
+        assert_eq!(nodes.client(0).ask(request), reply, "{request}");
+    }
+}
+
 #[test]
 fn a_directory_and_backups_with_pieces_are_verified_and_opened() {
     let requests = [
@@ -394,18 +429,7 @@ fn a_directory_and_backups_with_pieces_are_verified_and_opened() {
     let check = |nodes: &Nodes| {
         assert_eq!(requests.map(|request| nodes.client(0).ask(request)), ["end", "1", "4500000"]);
     };
-    let mut nodes = Nodes::prepare(1, &[]);
-    let data = nodes.directory(0);
-    fs::create_dir(&data).unwrap();
-    let packed = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/pieces-directory.tar.gz");
-    assert!(
-        Command::new("tar").args(["-xzf", packed]).current_dir(&data).status().unwrap().success()
-    );
-    assert!(fs::read_to_string(data.join("identity")).unwrap().starts_with("quorate identity 7\n"));
-    run(&["verify", data.to_str().unwrap()]);
-    nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
-    nodes.start_all();
-    check(&nodes);
+    check(&start_on_packed("pieces-directory.tar.gz", 7));
 
     let other = Nodes::start(1);
     for file in ["backup/format-6", "backup/format-7"].map(fixture) {

@@ -23,6 +23,8 @@ pub struct Replies {
     apart: Vec<(usize, Apart)>,
     /// Number of bytes that the parts in `apart` keep allocated.
     apart_size: usize,
+    /// The indexes of the replies that [`Replies::push_unanswered`] has added, in ascending order.
+    unanswered: Vec<usize>,
     pub lookups: Lookups,
     /// The commands that failed inside scripts.
     pub failures: Vec<FailedCall>,
@@ -83,10 +85,24 @@ impl Replies {
         self.end(None);
     }
 
+    /// Adds the error that a node gives to a request for which it has no reply from a leader.
+    pub fn push_unanswered(&mut self, error: &[u8]) {
+        self.unanswered.push(self.len());
+        self.push(error);
+    }
+
+    /// Whether reply `at` comes from [`Replies::push_unanswered`]. Its text does not tell, because a script can return
+    /// any error.
+    #[must_use]
+    pub fn is_unanswered(&self, at: usize) -> bool {
+        self.unanswered.binary_search(&at).is_ok()
+    }
+
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
         self.apart.clear();
+        self.unanswered.clear();
         self.failures.clear();
         (self.apart_size, self.lookups) = (0, Lookups::default());
     }

@@ -16,7 +16,7 @@ use base::{
 };
 use data::command::Spec;
 use quorate_harness::cluster::{Cluster, Setup};
-use types::{HSET, LPUSH, SADD, XADD, ZADD};
+use types::{HSET, HSETEX, LPUSH, SADD, XADD, ZADD};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -28,7 +28,7 @@ const CHOSEN: &str = "QUORATE_BENCHMARK";
 const NO_REP: &str =
     "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
 
-const BENCHMARKS: [(&str, fn()); 27] = [
+const BENCHMARKS: [(&str, fn()); 28] = [
     ("parse-set", parse),
     ("reply-value", reply),
     ("execute-get-p1", || serve(1, 0, "GET", 1)),
@@ -43,6 +43,7 @@ const BENCHMARKS: [(&str, fn()); 27] = [
     ("execute-lrange-100-p128", || types::serve(1, LPUSH, "LRANGE key 0 99")),
     ("execute-hset-p128", || types::serve(1, HSET, HSET)),
     ("execute-hget-p128", || types::serve(1, HSET, "HGET key MEMBER")),
+    ("execute-hsetex-p128", || types::serve(1, HSETEX, HSETEX)),
     ("execute-sadd-p128", || types::serve(1, SADD, SADD)),
     ("execute-zadd-p128", || types::serve(1, ZADD, ZADD)),
     ("execute-zpopmin-p128", || types::serve(1, ZADD, "ZPOPMIN key")),

@@ -11,6 +11,7 @@ const DEPTH: usize = 128;
 
 pub(super) const LPUSH: &str = "LPUSH key VALUE";
 pub(super) const HSET: &str = "HSET key MEMBER VALUE";
+pub(super) const HSETEX: &str = "HSETEX key EX 1000 FIELDS 1 MEMBER VALUE";
 pub(super) const SADD: &str = "SADD key MEMBER";
 pub(super) const ZADD: &str = "ZADD key NUMBER MEMBER";
 pub(super) const XADD: &str = "XADD key * field VALUE";

@@ -201,7 +201,8 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
     // If the request was routed here by its cursor, the scan stops at the first slot of another shard, so that the next
     // cursor leads to that shard.
-    let (has_slot, follows_cursor) = (shown_slots(tx), tx.scope.slot.is_some());
+    let (has_slot, follows_cursor) =
+        (shown_slots(tx), tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
     let mut limit = TimeLimit::of(tx, pattern.is_some());
     let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
     let next = ScanCursor(cursor).advance(

@@ -4,12 +4,16 @@
 use super::words::Done;
 use crate::{
     command::{
+        CommandError::Fixed,
         op::Answer,
         parse::{word, wrong_count},
     },
     tx::Tx,
 };
 use base::proto::{Args, reply::ReplyWriter};
+
+/// The work of INFO, as a number of keys that could be read in that time.
+const INFO_KEYS: usize = 256;
 
 pub(crate) fn ping<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     match args.len() {
@@ -27,6 +31,15 @@ pub(crate) fn echo<'a>(_: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'
 
 pub(crate) fn time<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     Answer::time(tx.wall_ms).write(reply);
+    Ok(())
+}
+
+/// INFO in a script. In a transaction, the client's node answers it.
+pub(crate) fn info<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let node = tx.info().ok_or(Fixed("ERR INFO is not available here"))?;
+    let speaks_cluster = tx.scope.speaks_cluster;
+    reply.lines(&node.render(args.from(1), tx.tables(), speaks_cluster).map_err(Fixed)?);
+    tx.charge(INFO_KEYS, 0);
     Ok(())
 }
 

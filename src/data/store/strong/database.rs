@@ -17,7 +17,10 @@ use crate::store::{
     sequence::{Pack, Sequence, Tree},
     table::Table,
 };
-use base::record::{Encoded, Record, Version};
+use base::{
+    probe::{Mutant, planted},
+    record::{Encoded, Record, Version},
+};
 use prefetch_index::prefetch_index;
 
 #[derive(Clone, Debug, Default)]
@@ -89,7 +92,7 @@ impl Counts {
 /// Returns when the leader must next look at a record, because the key expires or a field may.
 #[inline(always)]
 fn due_ms(record: &Record<'_>) -> Option<u64> {
-    match deadline_of(record) {
+    match deadline_of(record).filter(|_| !planted(Mutant::OverlooksDeadlines)) {
         Some(deadline) => Some(deadline.min(record.expires_at_ms.unwrap_or(u64::MAX))),
         None => record.expires_at_ms,
     }

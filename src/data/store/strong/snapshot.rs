@@ -68,12 +68,13 @@ impl Snapshot {
         shard_state: Option<VersionedShardState>,
         libraries: &Libraries,
     ) -> Self {
+        let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
         Self {
             version,
             slab_keys,
             slots: 0..u32::MAX,
             shard_state,
-            libraries: libraries.iter().cloned().collect(),
+            libraries: libraries.iter().filter(is_kept).cloned().collect(),
             stamp: Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE),
             at: (0, 0),
             cursor: PageCursor::default(),

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use super::{Expired, Mode, NEEDS_UPGRADE, Place, TURN_KEYS, Tx, WRONG_TYPE};
+use super::{Expired, Mode, Place, TURN_KEYS, Tx, WRONG_TYPE};
 use crate::{
     command::{CommandError, types::hashes},
     messages::Events,
@@ -18,7 +18,12 @@ use crate::{
         waiters::{Need, Wait},
     },
 };
-use base::{buffer::Shared, proto::reply::ReplyWriter, record::Version};
+use base::{
+    buffer::Shared,
+    probe::{Mutant, planted},
+    proto::reply::ReplyWriter,
+    record::Version,
+};
 
 type Checked<T> = Result<T, CommandError<'static>>;
 
@@ -313,11 +318,6 @@ impl Tx<'_> {
 
 /// Methods for hashes with expiring fields.
 impl Tx<'_> {
-    /// Checks that all members can store expiring fields.
-    pub(crate) const fn check_field_expiry(&self) -> Checked<()> {
-        if self.limits.has_field_expiry { Ok(()) } else { Err(CommandError::Fixed(NEEDS_UPGRADE)) }
-    }
-
     /// Sets or clears the deadline of a hash, if it exists.
     pub(crate) fn set_deadline(&mut self, key: Key<'_>, at_ms: Option<NonZeroU64>) {
         let Some(held) = self.tables.edited(self.db, key) else { return };
@@ -337,7 +337,7 @@ impl Tx<'_> {
     pub(super) fn expire_fields(&mut self, key: Key<'_>, found: Found) -> Place {
         let held = self.tables.collection(self.db, found);
         let Some(hash) = held.filter(|_| self.leads()) else {
-            self.needs_leader |= self.mode != Mode::Copy;
+            self.needs_leader |= self.mode != Mode::Copy && !planted(Mutant::HidesFieldAlone);
             let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
             return Place { found: Some(found), is_over };
         };

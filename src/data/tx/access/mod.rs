@@ -90,8 +90,6 @@ pub struct Tx<'a> {
     info: Option<&'a dyn NodeInfo>,
     waiters: Option<&'a mut Waiters>,
     pub(crate) may_block: bool,
-    /// See [`Options::is_mixed`].
-    pub(crate) is_mixed: bool,
     block_state: Option<&'a [u8]>,
     pub(super) shares_values: bool,
     pub(crate) whole_size_max: usize,
@@ -158,7 +156,6 @@ impl<'a> Tx<'a> {
             info: options.info,
             waiters: options.waiters.filter(|waiters| !waiters.is_empty()),
             may_block: options.may_block,
-            is_mixed: options.is_mixed,
             block_state: options.block_state,
             shares_values: options.shares_values,
             whole_size_max: options.whole_size_max,
@@ -481,6 +478,11 @@ impl<'a> Tx<'a> {
             offset: offset as u32,
             bytes,
         });
+    }
+
+    /// Checks that no member runs the previous release, for a command that needs that.
+    pub(crate) const fn check_upgraded(&self) -> Result<(), CommandError<'static>> {
+        if self.limits.is_mixed { Err(CommandError::Fixed(NEEDS_UPGRADE)) } else { Ok(()) }
     }
 
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {

@@ -34,8 +34,6 @@ pub struct Options<'a> {
     pub info: Option<&'a dyn NodeInfo>,
     /// The blocked clients, whose keys are marked as ready when they change.
     pub waiters: Option<&'a mut Waiters>,
-    /// Whether a member, or a node of another shard, runs protocol 18.
-    pub is_mixed: bool,
     /// Whether a blocking command may block. Otherwise it replies as if it had timed out.
     pub may_block: bool,
     /// The [`Wait::state`] of a blocked command that is being run again.
@@ -64,7 +62,6 @@ impl Options<'_> {
             audience: None,
             info: None,
             waiters: None,
-            is_mixed: false,
             may_block: true,
             block_state: None,
             shortage: None,

@@ -22,8 +22,7 @@ use crate::{
 };
 use base::rng::Rng;
 
-pub use members::Field;
-pub(crate) use members::expire;
+pub(crate) use members::{Field, expire};
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
     "hset" -4 [1 0 1 Change] "write denyoom fast" "hash"
@@ -116,14 +115,8 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
 };
 
 /// Iterates over the fields of a hash that have not expired.
-pub fn fields(hash: Collection<'_>) -> impl Iterator<Item = Field<'_>> + Clone {
+pub(crate) fn fields(hash: Collection<'_>) -> impl Iterator<Item = Field<'_>> + Clone {
     Members::from(hash).fields()
-}
-
-/// Decodes one element of a hash. Returns `None` for an expired field, and for an element of the index.
-#[must_use]
-pub fn decode(head: CollectionHeader, element: &[u8]) -> Option<Field<'_>> {
-    members::is_live(head, element).then(|| Field::of(head, element))
 }
 
 /// Whether all fields of a hash have expired.

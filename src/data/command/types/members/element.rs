@@ -24,17 +24,17 @@ pub(in crate::command::types) type Pair<'a> = (&'a [u8], &'a [u8]);
 
 /// A field of a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Field<'a> {
-    pub name: &'a [u8],
-    pub value: &'a [u8],
+pub(crate) struct Field<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) value: &'a [u8],
     /// When the field expires, in Unix milliseconds. Below 2^48.
-    pub expires_at_ms: Option<u64>,
+    pub(crate) expires_at_ms: Option<u64>,
 }
 
 impl<'a> Field<'a> {
     /// Decodes an element that is not an index entry.
     #[inline]
-    pub(in crate::command::types) fn of(head: CollectionHeader, element: &'a [u8]) -> Self {
+    pub(super) fn of(head: CollectionHeader, element: &'a [u8]) -> Self {
         let (name, value) = split(head, element);
         Self { name, value, expires_at_ms: expiry(head, element) }
     }
@@ -137,7 +137,7 @@ pub(super) fn has_expired(head: CollectionHeader, expires_at_ms: Option<u64>) ->
 
 /// Whether an element is a member that has not expired.
 #[inline(always)]
-pub(in crate::command::types) fn is_live(head: CollectionHeader, element: &[u8]) -> bool {
+pub(super) fn is_live(head: CollectionHeader, element: &[u8]) -> bool {
     head.deadline.is_none() || !(is_index(element) || has_expired(head, expiry(head, element)))
 }
 

@@ -34,8 +34,7 @@ mod read;
 mod update;
 mod write;
 
-pub use element::Field;
-pub(super) use element::is_live;
+pub(crate) use element::Field;
 pub(super) use layout::Members;
 pub(super) use read::{all, card, random, random_one, scan};
 pub(crate) use update::expire;

@@ -83,7 +83,7 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
     let Request { count_max, needs_ack, idle_min_ms, .. } = request;
     // A node of protocol 18 finds no keys after CLAIM, so it forwards the request without checking access to them.
-    if idle_min_ms.is_some() && tx.is_mixed {
+    if idle_min_ms.is_some() && tx.limits.is_mixed {
         return Err(Fixed(NEEDS_UPGRADE));
     }
     let mut delivery =

@@ -197,7 +197,7 @@ fn many_fields_expire_at_once_and_are_removed_in_slices() {
 fn no_field_gets_an_expiry_time_while_a_member_cannot_store_it() {
     let host = &mut Host::new(4, 1);
     ask(host, "HSET h f 1");
-    host.limits.has_field_expiry = false;
+    host.limits.is_mixed = true;
     for line in ["HEXPIRE h 9 FIELDS 1 f", "HGETEX h EX 9 FIELDS 1 f", "HSETEX h EX 9 FIELDS 1 f 2"] {
         assert!(text(&ask(host, line)).contains("all members to be upgraded"), "{line}");
     }
