@@ -20,7 +20,9 @@ pub(crate) struct TimeoutFlag {
     /// Give up on a silent node after this long
     ///
     /// Give a time like 2, 500ms or 1m. 0 means no limit. The notes of each command give its default.
-    #[arg(short, long, value_name = "SECONDS", value_parser = parse, help_heading = None)]
+    // Clap passes a global flag up to the top level by its id, and there `timeout` is a setting of the node.
+    #[arg(id = "tool-timeout", short = 't', long = "timeout", value_name = "SECONDS")]
+    #[arg(value_parser = parse, help_heading = None)]
     pub(crate) timeout: Option<Duration>,
 }
 
