@@ -6,7 +6,7 @@ use super::{
     catalog_writer::CatalogWriter,
     scripts::{KEPT_SIZE_MAX, key_of},
 };
-use crate::hlc_ms;
+use crate::{capacity::disk::Fullness, hlc_ms};
 use base::{
     record::{Db, Version},
     time::Millis,
@@ -21,6 +21,9 @@ const TEXTS_SIZE_MAX: usize = 1024 * 1024;
 /// No script is stored while the next batch of the log has at least this many bytes. One transaction may contain more
 /// scripts than a batch can hold.
 const GATHERED_MAX: usize = log::PAYLOAD_SIZE_MAX / 16 * 11;
+/// SCRIPT LOAD stores a script of up to this many bytes in the reserve of a full disk. Clients load a script to release
+/// a lock or to take a job from a queue, and a full disk must not prevent that.
+const RESERVE_SCRIPT_SIZE_MAX: usize = 128 * 1024;
 
 /// A script on its way to another shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -60,9 +63,24 @@ impl CatalogWriter<'_> {
         Answer::Bulk(script::hex(&hash).into_bytes().into())
     }
 
+    /// Whether a script has its record, or the disk has room for SCRIPT LOAD to write it.
+    pub(crate) fn can_load(&self, hash: &Hash, text: &[u8]) -> bool {
+        self.fits(text, true)
+            || self.replica.store.get(Db::USERS, &key_of(hash)).is_some_and(|it| it.value.is_some())
+    }
+
+    /// Whether the disk has room for the record of a script. `by_load` is whether it comes from SCRIPT LOAD.
+    const fn fits(&self, text: &[u8], by_load: bool) -> bool {
+        match self.fullness {
+            Fullness::Fine | Fullness::Low => true,
+            Fullness::Full => by_load && text.len() <= RESERVE_SCRIPT_SIZE_MAX,
+            Fullness::Stalled => false,
+        }
+    }
+
     /// Writes the record of a cached script. If that is not possible now, the next use of the script tries again.
     pub(crate) fn store_script(&mut self, hash: &Hash) {
-        if self.stores_scripts
+        if self.accounts.scripts.peek(hash).is_some_and(|it| self.fits(&it.text, it.is_loaded))
             && self.replica.group_commit.gathered() < GATHERED_MAX
             && let Some(value) = self.accounts.scripts.get(hash).map(|cached| cached.value())
             && self.write(&Op::set(&key_of(hash), &value)) == Answer::Ok

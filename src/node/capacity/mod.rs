@@ -36,7 +36,7 @@ const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory
     evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there";
 const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
-const NO_DISK: &str =
+pub(crate) const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
 
 /// Eviction may fall behind the writes by an eighth of the limit, or by this many bytes if that is more.

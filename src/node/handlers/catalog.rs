@@ -21,8 +21,7 @@ macro_rules! catalog_writer {
             replica: &mut $node.replica,
             all_are_upgraded: $node.peers.all_have_keepalive,
             settings: &mut $node.monitoring.observer.settings,
-            stores_scripts: $node.capacity.disk.space.fullness
-                < $crate::capacity::disk::Fullness::Full,
+            fullness: $node.capacity.disk.space.fullness,
         }
     };
 }
