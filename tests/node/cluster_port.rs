@@ -154,6 +154,9 @@ fn a_refusal_is_clusterdown_on_the_cluster_port_only() {
     let mut three = start();
     let own_errors = "SET k \"-NOREPLICAS a\"\r\nGET k\r\nEVAL \"return {err='NOREPLICAS b'}\" 1 k";
     assert_eq!(ask(&mut three, 1, own_errors), "+OK -NOREPLICAS a -NOREPLICAS b");
+    // This script has written, although its error reads like a refusal of the node.
+    let imitation = "EVAL \"redis.call('incr', KEYS[1]) return {err='NOREPLICAS c; not written'}\" 1 n\r\nGET n";
+    assert_eq!(ask(&mut three, 1, imitation), "-NOREPLICAS c; not written 1");
     // A node that has never had a leader keeps its clients.
     three.isolate(1);
     three.restart(1);

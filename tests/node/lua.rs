@@ -128,8 +128,7 @@ fn the_compiler_takes_only_text_of_a_limited_size() {
 
 #[test]
 fn scripts_reach_nothing_outside() {
-    let names =
-        "os io debug package require dofile loadfile print getfenv setfenv newproxy internal";
+    let names = "io debug package require dofile loadfile print getfenv setfenv newproxy internal";
     for name in names.split(' ') {
         let scripts = format!("return {name}\nloadstring('return {name}')()");
         all_fail_with("nonexistent global variable", &scripts);
@@ -143,6 +142,7 @@ fn nothing_that_scripts_share_can_be_changed() {
         "x = 1
         KEYS = 1
         redis.call = 1
+        os.clock = 1
         rawset(_G, 'x', 1)
         setmetatable(math, {})
         table.insert(string, 1)
@@ -208,6 +208,24 @@ fn the_clock_is_read_more_often_when_strings_are_large() {
     };
     assert_eq!(compare("100"), ":1\r\n");
     assert!(compare("9e6").contains("30000 ms (script-timeout); nothing written"));
+}
+
+#[test]
+fn os_has_only_a_clock_that_advances() {
+    thread_local!(static MICROS: Cell<u64> = const { Cell::new(2_500_000) });
+    let names = "local all = {} for name in pairs(os) do all[#all + 1] = name end return all";
+    assert_eq!(run(names), "*1\r\n$5\r\nclock\r\n");
+    assert_eq!(eval_by(|| MICROS.get(), "return os.clock() * 1000"), ":2500\r\n");
+    // Without a clock, the time follows from the steps.
+    let wait = |seconds| {
+        format!(
+            "local to, n = os.clock() + {seconds}, 0 while os.clock() < to do n = n + 1 end return n"
+        )
+    };
+    let rounds = run(&wait("0.01"));
+    assert!(rounds.starts_with(':') && rounds != ":0\r\n", "{rounds}");
+    assert_eq!(run(&wait("0.01")), rounds);
+    all_fail_with("300000 instructions; nothing written", &wait("1"));
 }
 
 #[test]

@@ -277,7 +277,7 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     } else {
         replicas(node, asker, text);
     }
-    replication_ids(node, text);
+    replication_ids(&node.cluster, text);
     line(text, format_args!("members:{}", node.members.len()));
     line(text, format_args!("peers_went_behind:{}", node.monitoring.stats.behind));
     removal(node, asker, text);
@@ -304,8 +304,8 @@ pub(super) fn connected(peers: &Peers) -> impl Iterator<Item = &Peer> {
 
 /// Writes the ID of the shard's history. Unlike in Redis, a failover does not start a new one, so there is never a
 /// second ID. Zeros stand for none, which is also the first ID until the node knows the identity of its cluster.
-fn replication_ids(node: &Node, text: &mut String) {
-    let (high, low) = node.cluster.identity().map_or((0, 0), |identity| {
+pub(super) fn replication_ids(cluster: &Cluster, text: &mut String) {
+    let (high, low) = cluster.identity().map_or((0, 0), |identity| {
         let bytes = identity.to_bits().to_le_bytes();
         (xxh3_128_with_seed(&bytes, 1), xxh3_128_with_seed(&bytes, 2) as u32)
     });

@@ -8,5 +8,6 @@ mod leader;
 pub(crate) mod memory;
 mod metrics;
 pub(crate) mod pages;
+pub(crate) mod script_info;
 mod shards;
 pub(crate) mod status;

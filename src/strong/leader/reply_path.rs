@@ -105,7 +105,7 @@ impl ReplyPath {
             Self::Client(_) => {}
             Self::Follower { blocks, .. } => {
                 let reply = replies.bytes(at, at + 1);
-                let is_costly = tx.take_has_seen_audience() || *blocks || tx.has_done_enough();
+                let is_costly = tx.take_is_unrepeatable() || *blocks || tx.has_done_enough();
                 let size_max =
                     if is_costly { FOLLOWER_COSTLY_READ_SIZE_MAX } else { FOLLOWER_READ_SIZE_MAX };
                 let is_recomputed = (reply.len() > size_max && !requests.may_write(at))
