@@ -133,6 +133,15 @@ pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
     )
 }
 
+/// Returns the error for a command of protocol 19, if the shard's leader is old or has fallen silent on a new link.
+pub(super) fn not_upgraded(shard: ShardId, may_write: bool) -> String {
+    let outcome = if may_write { "not written" } else { "nothing read" };
+    format!(
+        "NOREPLICAS the leader of shard {shard} has not confirmed that it knows this command; upgrade that shard if it \
+         runs an earlier release; {outcome}"
+    )
+}
+
 pub(super) fn not_copied(shard: ShardId) -> String {
     format!(
         "INDOUBT the libraries are changed, but shard {shard} has not confirmed that; it gets the change once it is \

@@ -6,7 +6,7 @@
 
 use super::{
     message::Stamps,
-    routing_table::{Destination, RoutingTable, in_doubt, not_copied, unreached},
+    routing_table::{Destination, RoutingTable, in_doubt, not_copied, not_upgraded, unreached},
     split::{Share, SplitRequest, step},
 };
 use base::{
@@ -20,7 +20,7 @@ use base::{
     shards::ShardId,
     slot::Slot,
 };
-use data::tx::{Context, Extent, Lookups, NEEDS_UPGRADE, Replies, Requests, Route};
+use data::tx::{Context, Extent, Lookups, Replies, Requests, Route};
 use std::collections::{BTreeMap, VecDeque};
 use strong::{Batch, Routed, protocol18};
 
@@ -313,9 +313,11 @@ impl Scatter {
             return true;
         }
         let mut routed = self.routed(requests, routing, self.items.len());
-        if let Some(place) = first_too_new(&routed, requests, routing) {
-            let (_, at, share) = &routed[place];
-            self.fail((*at, share.as_ref()), NEEDS_UPGRADE, requests);
+        if let Some(place) = first_too_new(&routed, requests, routing)
+            && let (Destination::To(shard), at, share) = &routed[place]
+        {
+            let why = not_upgraded(*shard, requests.may_write(*at));
+            self.fail((*at, share.as_ref()), &why, requests);
             return true;
         }
         routed.retain(|(destination, ..)| all || !matches!(destination, Destination::To(_)));
