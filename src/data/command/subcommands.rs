@@ -128,6 +128,8 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "CONFIG REWRITE" "Save the parameters in the configuration file";
     "config|set" -4 Server [] "admin noscript loading stale" ""
         "CONFIG SET name value [name value ...]" "Set parameters of this node until it stops";
+    "debug|error" 3 Server [] "admin noscript loading stale" ""
+        "DEBUG ERROR message" "Return this error";
     "debug|help" 2 Server [] "loading stale" ""
         "DEBUG HELP" "Print this help";
     "debug|protocol" 3 Server [] "admin noscript loading stale" ""

@@ -22,6 +22,10 @@ const UNACCOUNTED_MIN: u64 = 100 << 20;
 pub(crate) struct Account {
     /// Resident memory of the process, if the system reports it.
     resident: Option<u64>,
+    /// Resident memory before the data was loaded, and the highest so far.
+    startup_and_peak: Option<(u64, u64)>,
+    /// Bytes that record the use of keys, for eviction.
+    usage: u64,
     /// Bytes of the streams and log entries that are kept for peers. `peer_most` is the largest number of bytes that
     /// one peer has not acknowledged.
     peers: u64,
@@ -43,8 +47,8 @@ pub(crate) struct Account {
 
 /// Returns the bytes in use for each purpose. Including `other`, they add up to the memory of the process.
 pub(super) fn memory_by_purpose(node: &Node) -> [(&'static str, u64); 8] {
-    let Account { resident, peers, buffers, log, undo, .. } = account(node);
-    let ((values, dead), usage) = (node.replica.store.memory(), node.capacity.usage.size());
+    let Account { resident, usage, peers, buffers, log, undo, .. } = account(node);
+    let (values, dead) = node.replica.store.memory();
     let known = values + dead + usage + peers + buffers + log + undo;
     [
         ("data", values),
@@ -63,21 +67,20 @@ pub(super) fn write_overhead(node: &Node, text: &mut String) {
     let account = account(node);
     line(text, format_args!("mem_clients_normal:{}", account.buffers));
     line(text, format_args!("mem_aof_buffer:{}", account.log));
-    let measured = node.monitoring.stats.load.measured.unwrap_or_default();
-    let (Some(resident), Some(peak), Some(startup)) =
-        (measured.resident_bytes, measured.peak_bytes, measured.startup_bytes)
+    let (Some(resident), Some((startup, peak))) = (account.resident, account.startup_and_peak)
     else {
         return;
     };
-    let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
-    let overhead = startup + account.overhead() + node.capacity.usage.size();
-    // Redis divides by what its allocator has handed out, which is not measured here.
-    let needed = account.dataset + overhead;
+    let needed = account.needed();
     line(text, format_args!("used_memory_peak_perc:{:.2}%", 100.0 * ratio(resident, peak)));
-    line(text, format_args!("used_memory_overhead:{overhead}"));
+    line(text, format_args!("used_memory_overhead:{}", needed - account.dataset));
     line(text, format_args!("used_memory_startup:{startup}"));
     line(text, format_args!("mem_fragmentation_ratio:{:.2}", ratio(resident, needed)));
     line(text, format_args!("mem_fragmentation_bytes:{}", resident as i64 - needed as i64));
+}
+
+fn ratio(part: u64, whole: u64) -> f64 {
+    part as f64 / whole.max(1) as f64
 }
 
 pub(crate) fn account(node: &Node) -> Account {
@@ -98,8 +101,11 @@ pub(crate) fn account(node: &Node) -> Account {
     let sum = |count: fn(&data::store::Store, Db) -> u64| {
         Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
     };
+    let measured = node.monitoring.stats.load.measured.unwrap_or_default();
     Account {
         resident: node.monitoring.stats.load.resident(),
+        startup_and_peak: measured.startup_bytes.zip(measured.peak_bytes),
+        usage: node.capacity.usage.size(),
         peers: streams + node.strong.entries_size(),
         peer_most: owed.max().unwrap_or(0),
         buffers: node.clients.census(&node.strong).buffered as u64,
@@ -122,6 +128,13 @@ impl Account {
         self.tables() + self.peers + self.buffers + self.log + self.undo
     }
 
+    /// Returns the memory that the process needs. It takes the place of what Redis' allocator has handed out, which is
+    /// not measured here.
+    fn needed(&self) -> u64 {
+        let startup = self.startup_and_peak.map_or(0, |(startup, _)| startup);
+        startup + self.dataset + self.overhead() + self.usage
+    }
+
     /// Writes the reply to MEMORY STATS.
     pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
         let used = || StrongDb::all().zip(self.records).filter(|(_, records)| *records > 0);
@@ -130,16 +143,29 @@ impl Account {
             ("replication.backlog", self.peers),
             ("clients.normal", self.buffers),
             ("aof.buffer", self.log),
-            ("overhead.total", self.overhead()),
+            ("overhead.total", self.needed() - self.dataset),
             ("keys.count", self.keys),
             ("keys.bytes-per-key", each),
             ("dataset.bytes", self.dataset),
         ];
-        let resident = self.resident.map(|bytes| ("total.allocated", bytes));
-        reply.map(used().count() + figures.len() + usize::from(resident.is_some()));
-        for (name, figure) in resident.into_iter().chain(figures) {
+        let (mut of_process, mut ratios) = (Vec::new(), Vec::new());
+        of_process.extend(self.resident.map(|bytes| ("total.allocated", bytes)));
+        if let Some((resident, (startup, peak))) = self.resident.zip(self.startup_and_peak) {
+            of_process.extend([("peak.allocated", peak), ("startup.allocated", startup)]);
+            ratios.extend([
+                ("dataset.percentage", 100.0 * ratio(self.dataset, self.needed() - startup)),
+                ("peak.percentage", 100.0 * ratio(resident, peak)),
+                ("fragmentation", ratio(resident, self.needed())),
+            ]);
+        }
+        reply.map(of_process.len() + figures.len() + ratios.len() + used().count());
+        for (name, figure) in of_process.into_iter().chain(figures) {
             reply.bulk(name.as_bytes());
             reply.integer(figure as i64);
+        }
+        for (name, figure) in ratios {
+            reply.bulk(name.as_bytes());
+            reply.double(format!("{figure:.2}").as_bytes());
         }
         for (db, records) in used() {
             reply.bulk(format!("db.{}", db.number()).as_bytes());
@@ -195,6 +221,23 @@ mod tests {
         assert!(text.contains("$14\r\noverhead.total\r\n:27\r\n"), "{text}");
         assert!(text.contains("$18\r\nkeys.bytes-per-key\r\n:45\r\n"), "{text}");
         assert!(text.ends_with(database), "{text}");
+    }
+
+    #[test]
+    fn a_measured_process_has_peaks_and_ratios() {
+        let mut out = OutBuf::new();
+        let account = Account { dataset: 75, buffers: 25, ..Account::default() };
+        Account { resident: Some(300), startup_and_peak: Some((100, 600)), ..account }
+            .write(&mut ReplyWriter::new(&mut out, Style::Resp3));
+        let text = String::from_utf8_lossy(out.pending()).replace("\r\n", " ");
+        assert!(
+            text.starts_with("%13 $15 total.allocated :300 $14 peak.allocated :600 "),
+            "{text}"
+        );
+        assert!(text.contains(" overhead.total :125 "), "{text}");
+        let ratios =
+            "dataset.percentage ,75.00 $15 peak.percentage ,50.00 $13 fragmentation ,1.50 ";
+        assert!(text.ends_with(ratios), "{text}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! DEBUG SLEEP and DEBUG PROTOCOL, with which client libraries test themselves.
+//! DEBUG ERROR, DEBUG PROTOCOL and DEBUG SLEEP, with which client libraries test themselves.
 
 use super::call::{Call, Outcome, Reply};
 use crate::{client::sleep::Delayed, conn::Connection};
@@ -50,6 +50,18 @@ const PUSH: &[u8] = b">2\r\n$16\r\nserver-cpu-usage\r\n:42\r\n\
     $40\r\nSome real reply following the push reply\r\n";
 const NO_SAMPLE: &str = "ERR Wrong protocol type name. Please use one of the following: \
     string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false";
+
+/// DEBUG ERROR. In plain text only a known code marks a line as an error, so there the message follows `ERR`.
+pub(super) fn error<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let message = word(args, 2);
+    if reply.style() == Style::Plain {
+        reply.error(format_args!("ERR {}", String::from_utf8_lossy(message)));
+    } else {
+        let line = message.iter().map(|&byte| if b"\r\n".contains(&byte) { b' ' } else { byte });
+        reply.written(&Vec::from_iter([b'-'].into_iter().chain(line).chain(*b"\r\n")));
+    }
+    Ok(())
+}
 
 pub(super) fn protocol<'a>(
     _: &mut Connection,

@@ -136,6 +136,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("config|resetstat",        OnNode(config::reset_stat),               IN_MULTI),
     ("config|rewrite",          OnNode(config::rewrite),                  IN_MULTI),
     ("config|set",              OnNode(config::set),                      IN_MULTI),
+    ("debug|error",             OnConnection(debug::error),               IN_MULTI),
     ("debug|loadaof",           OnNode(persistence::save),                NO_MULTI),
     ("debug|protocol",          OnConnection(debug::protocol),            IN_MULTI),
     ("debug|reload",            OnNode(persistence::save),                NO_MULTI),
