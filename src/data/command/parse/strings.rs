@@ -89,7 +89,8 @@ pub(in crate::command) fn del_ex_condition(
 ) -> Checked<'_, Condition<'_>> {
     match args.len() {
         2 => Ok(Condition::Always),
-        4 => compared(word(args, 2), || Ok(word(args, 3)), size_max)?.ok_or(CommandError::Syntax),
+        4 => compared(word(args, 2), || Ok(word(args, 3)), size_max)?
+            .ok_or(CommandError::Fixed("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")),
         _ => Err(wrong_count(args)),
     }
 }

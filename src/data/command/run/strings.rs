@@ -129,7 +129,9 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (condition, key) =
         (strings::del_ex_condition(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
-    count((!condition.compares() || condition.is_met(tx.get(key)?)) && tx.delete(key), reply)
+    let not_a_string = Fixed("ERR Key should be of string type if conditions are specified");
+    let is_met = !condition.compares() || condition.is_met(tx.get(key).map_err(|_| not_a_string)?);
+    count(is_met && tx.delete(key), reply)
 }
 
 pub(crate) fn delifeq<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -246,11 +248,10 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, by: i64, reply: Reply<'_, '_>) -> Do
 }
 
 pub(crate) fn incrbyfloat<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let by = strings::float(args)?;
     let key = key(tx, args, 1)?;
     let (before, end) =
         tx.get(key)?.map_or((&b"0"[..], None), |held| (held.value, held.expires_at_ms));
-    let sum = float_sum(before, by).map_err(Fixed)?;
+    let sum = float_sum(before, strings::float(args)?).map_err(Fixed)?;
     tx.put(key, sum.as_bytes(), end);
     reply.bulk(sum.as_bytes());
     Ok(())

@@ -129,7 +129,7 @@ impl<'a> Options<'a> {
             if is(option, "fields") {
                 fields.is_none().then_some(()).ok_or(FIELDS_TWICE)?;
                 args.get(at).ok_or_else(|| wrong_count(args))?;
-                let count = at_least(args, at, 1, "ERR invalid number of fields")?;
+                let count = field_count(args, at, "ERR invalid number of fields")?;
                 let words = count.saturating_mul(1 + usize::from(is_hsetex));
                 fields = Some(take(args.from(at + 1), words)?);
                 at += 1 + words;
@@ -162,16 +162,22 @@ pub(super) fn fields_and_condition(args: Args<'_>) -> Checked<'_, (Args<'_>, Opt
             fields.is_none().then_some(()).ok_or(FIELDS_TWICE)?;
             args.get(at + 1)
                 .ok_or(Fixed("ERR FIELDS requires at least numfields and one field argument"))?;
-            let count = at_least(args, at, 1, "ERR Parameter `numFields` should be greater than 0")?;
+            let count =
+                field_count(args, at, "ERR Parameter `numFields` should be greater than 0")?;
             fields = Some(take(args.from(at + 1), count)?);
             at += 1 + count;
         } else {
-            let named = Condition::of_option(option).ok_or(CommandError::UnknownArgument(option))?;
+            let named =
+                Condition::of_option(option).ok_or(CommandError::UnknownArgument(option))?;
             conflicts |= condition.replace(named).is_some_and(|earlier| earlier != named);
         }
     }
     let fields = fields.ok_or(NO_FIELDS)?;
-    if conflicts { Err(Fixed("ERR Multiple condition flags specified")) } else { Ok((fields, condition)) }
+    if conflicts {
+        Err(Fixed("ERR Multiple condition flags specified"))
+    } else {
+        Ok((fields, condition))
+    }
 }
 
 /// Parses `FIELDS n field [field ...]` after the key, for the commands that have no options.
@@ -184,6 +190,12 @@ pub(super) fn only_fields(args: Args<'_>) -> Checked<'_, Args<'_>> {
         return Err(Fixed("ERR The `numfields` parameter must match the number of arguments"));
     }
     Ok(args.from(4))
+}
+
+/// Parses the number after FIELDS in a command that has options. As in Redis, it must fit in 31 bits.
+fn field_count<'a>(args: Args<'_>, index: usize, error: &'static str) -> Checked<'a, usize> {
+    let count = at_least(args, index, 1, error)?;
+    if i32::try_from(count).is_ok() { Ok(count) } else { Err(Fixed(error)) }
 }
 
 fn take(rest: Args<'_>, count: usize) -> Checked<'_, Args<'_>> {
