@@ -2,14 +2,14 @@
 
 use crate::{
     case::{Dialect, Op},
-    dialect::encode,
+    dialect::encode_literally,
     history::Outcome,
 };
 
 /// Formats a request as a line of the text protocol.
 pub fn request(op: &Op) -> String {
     let mut bytes = Vec::new();
-    encode(Dialect::Text, op, &mut bytes);
+    encode_literally(Dialect::Text, op, &mut bytes);
     let text = String::from_utf8_lossy(&bytes);
     let words: Vec<String> = text.split_whitespace().map(|word| value(word.as_bytes())).collect();
     words.join(" ")

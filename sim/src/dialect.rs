@@ -1,10 +1,13 @@
 //! Encodes requests and decodes replies, in RESP and in the text protocol.
 
 use crate::{
-    case::{Condition, Dialect, FATAL_KEY, Op, Part, Step},
+    case::{Condition, Dialect, FATAL_KEY, Op, Part, Step, Target},
     history::Outcome,
 };
+use wire::line;
+pub(crate) use wire::words;
 
+mod fields;
 pub mod messages;
 mod pages;
 pub mod queues;
@@ -12,6 +15,7 @@ pub mod records;
 mod scripts;
 mod transaction;
 pub mod values;
+mod wire;
 
 /// The error of a node whose clock is wrong.
 const CLOCK_ERROR: &str = "ERR the clock of this node is ";
@@ -27,6 +31,9 @@ const NO_REPLICAS: &str = "NOREPLICAS ";
 
 /// The error for a request that is not retried, because it may be what stopped its leader.
 pub const SUSPECT: &str = "ERR the leader stopped while it was running this request";
+
+/// Part of the error from a node that has not heard from all members since an upgrade.
+pub const NOT_UPGRADED: &str = "needs all members to be upgraded";
 
 /// The error of INCR on a value that is not an integer.
 const NOT_NUMBER: &str = "ERR value is not an integer";
@@ -44,6 +51,14 @@ const NOT_SET: &str = "Not Set";
 const LIST_END: &str = "END";
 
 pub fn encode(dialect: Dialect, op: &Op, out: &mut Vec<u8>) {
+    match op.key().and_then(Target::of) {
+        Some(target) => fields::encode(op, target, out),
+        None => encode_literally(dialect, op, out),
+    }
+}
+
+/// Encodes a request as one for string keys, even if its key stands for a [`Target`].
+pub fn encode_literally(dialect: Dialect, op: &Op, out: &mut Vec<u8>) {
     match op {
         Op::Add { key, by: 1 } => words(dialect, &["INCR", key], out),
         Op::Add { key, by: -1 } => words(dialect, &["DECR", key], out),
@@ -236,6 +251,15 @@ pub fn encode_select(dialect: Dialect, db: u8, out: &mut Vec<u8>) {
 /// Decodes the reply to `op` at the front of `bytes`. Returns the outcome and the size of the reply, or `None` if the
 /// reply is not complete yet.
 pub fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize)> {
+    if let Some(target) = op.key().and_then(Target::of) {
+        let (outcome, size) = fields::decode(op, target, bytes)?;
+        let outcome = match outcome {
+            Outcome::Wrong(line) if line.contains(NOT_UPGRADED) => Outcome::Refused,
+            Outcome::Wrong(line) => error(op, &line).unwrap_or(Outcome::Wrong(line)),
+            outcome => outcome,
+        };
+        return Some((outcome, size));
+    }
     if let Op::Both { .. }
     | Op::Discard { .. }
     | Op::GetBoth { .. }
@@ -383,39 +407,6 @@ enum Reply {
     Null,
     Ok,
     Other(String),
-}
-
-pub(crate) fn words(dialect: Dialect, words: &[&str], out: &mut Vec<u8>) {
-    match dialect {
-        Dialect::Resp => {
-            head(b'*', words.len(), out);
-            for word in words {
-                head(b'$', word.len(), out);
-                out.extend_from_slice(word.as_bytes());
-                out.extend_from_slice(b"\r\n");
-            }
-        }
-        Dialect::Text => {
-            out.extend_from_slice(words.join(" ").as_bytes());
-            out.push(b'\n');
-        }
-    }
-}
-
-/// Appends the header line of a RESP array or bulk string.
-fn head(mark: u8, count: usize, out: &mut Vec<u8>) {
-    out.push(mark);
-    out.extend_from_slice(count.to_string().as_bytes());
-    out.extend_from_slice(b"\r\n");
-}
-
-/// Returns the first line of `bytes`, and its size including the terminator `end`.
-fn line<'a>(bytes: &'a [u8], end: &[u8]) -> Option<(&'a str, usize)> {
-    let size = bytes.windows(end.len()).position(|window| window == end)?;
-    Some((
-        std::str::from_utf8(&bytes[..size]).unwrap_or("bytes that are no text"),
-        size + end.len(),
-    ))
 }
 
 fn resp(bytes: &[u8]) -> Option<(Reply, usize)> {

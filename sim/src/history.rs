@@ -55,6 +55,11 @@ impl Entry {
         self.op.key()
     }
 
+    /// Returns whether the request is for database 1 or 2.
+    pub const fn is_leaderless(&self) -> bool {
+        matches!(self.db, 1 | 2)
+    }
+
     /// Returns the value of a plain SET, with or without an expiry.
     pub fn value(&self) -> Option<&str> {
         self.op.value()

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
-    case::{Case, FaultClass},
+    case::{Case, FIELD_DB, FaultClass},
     describe,
     history::Entry,
     oracle::{Failure, Histories, Replica, messages, queue},
@@ -101,6 +101,10 @@ pub fn explain(case: &Case, report: &Report, failure: &Failure) -> String {
             text,
             "    {start:>10} .. {end:>10} ms  c{client} on n{node}  {what} -> {outcome}"
         );
+    }
+    // `replicas` has only databases 0 to 2.
+    if db == FIELD_DB {
+        return text;
     }
     let _ = writeln!(text, "  replicas");
     for (node, replica) in &report.replicas {

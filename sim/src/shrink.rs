@@ -152,12 +152,13 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
 
     /// Lowers the numbers of the clients, commands and clusters of a case with shards.
     fn reduce_shards(&mut self) {
-        let reductions: [fn(&mut Shards); 13] = [
+        let reductions: [fn(&mut Shards); 14] = [
             |shards| shards.commands = shards.commands.div_ceil(2),
             |shards| shards.commands = shards.commands.max(2) - 1,
             |shards| shards.replacements = shards.replacements.saturating_sub(1),
             |shards| shards.has_scripts = false,
             |shards| shards.has_functions = false,
+            |shards| shards.has_fields = false,
             |shards| shards.has_pubsub = false,
             |shards| shards.has_keyspace_events = false,
             |shards| shards.has_cluster_ports = false,
@@ -245,7 +246,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::case::{Dialect, FaultClass, Op};
+    use crate::case::{Dialect, FIELD_DB, FaultClass, Op};
 
     /// Returns a case with clients of both protocols, several SETs and a DEL.
     fn case() -> Case {
@@ -253,6 +254,7 @@ mod tests {
             let both = [Dialect::Resp, Dialect::Text].map(|d| case.workload.dialects.contains(&d));
             both == [true, true]
                 && case.config.clients > 3
+                && !case.workload.databases.contains(&FIELD_DB)
                 && deletes(case)
                 && sets(case).count() > 1
         };

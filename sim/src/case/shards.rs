@@ -41,6 +41,9 @@ pub struct Shards {
     /// Whether a client loads and calls functions.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub has_functions: bool,
+    /// Whether the string values of clients are stored as fields of hashes, and expire as fields.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub has_fields: bool,
 }
 
 /// Which faults may overlap, and so which requests may fail. At any severity, clocks may jump and a whole shard may be
@@ -92,6 +95,7 @@ impl Shards {
             has_cluster_ports: false,
             has_scripts: false,
             has_functions: false,
+            has_fields: false,
             has_pubsub: false,
             has_keyspace_events: false,
         }
@@ -136,6 +140,7 @@ impl fmt::Display for Shards {
             (self.has_pubsub, "Pub/Sub and caches"),
             (self.has_keyspace_events, "keyspace events"),
             (self.has_functions, "functions"),
+            (self.has_fields, "hash fields"),
         ];
         features.iter().filter(|(is_on, _)| *is_on).try_for_each(|(_, name)| write!(f, "; {name}"))
     }

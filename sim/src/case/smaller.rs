@@ -4,7 +4,7 @@
 //! The caller checks whether the smaller case still fails.
 
 use super::{
-    Case,
+    Case, FIELD_DB,
     config::Config,
     faults::{Fault, FaultKind, When},
 };
@@ -67,8 +67,12 @@ impl Case {
     }
 
     /// Returns the case in which client `kept` also sends the requests of `gone`. It uses the dialect and database of
-    /// `model`, which is one of the two.
+    /// `model`, which is one of the two. None if only one of them uses fields and libraries.
     pub fn with_clients_merged(&self, kept: usize, gone: usize, model: usize) -> Option<Self> {
+        let uses_fields = |client: usize| self.workload.databases[client] == FIELD_DB;
+        if uses_fields(kept) != uses_fields(gone) {
+            return None;
+        }
         let mut case = self.clone();
         let workload = &mut case.workload;
         workload.dialects[kept] = workload.dialects[model];

@@ -1,6 +1,6 @@
 //! Decodes RESP2 and RESP3 replies of any shape, and the numbered elements that the workloads use as values.
 
-use super::line;
+use super::wire::line;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {

@@ -3,12 +3,13 @@
 
 use super::{World, host::Host, net::Event};
 use crate::{
-    case::{Op, Step},
+    case::{FIELD_DB, FIELD_TTL_MAX_MS, Op, Step},
     history::{Entry, Outcome},
     node_config::EPOCH_MS,
     oracle::{self, Failure, Kind, Observed, Replica, convergence, digest},
 };
 use base::record::{Db, Version};
+use data::store::strong::has_deadline;
 use node::Node;
 use raft::DataLoss;
 
@@ -26,6 +27,8 @@ const ONE_BY_ONE_SIZE: usize = 64;
 /// Messages count as slow if they can take longer than this.
 const SLOW_MS: u64 = 50;
 const AGAIN_MS: u64 = 200;
+/// If clocks have differed by more than this, the run does not wait for hash fields to expire.
+const SKEW_MAX_MS: u64 = 20_000;
 
 /// Checks that a node serves a database.
 pub(super) struct Probe {
@@ -438,6 +441,58 @@ impl World<'_> {
                 self.version_monotonicity.fail(db, &key, detail);
             }
         }
+    }
+}
+
+/// The end of a run with hash fields and libraries. The expired fields must disappear although no request names them,
+/// and then each field and library is read once more.
+impl World<'_> {
+    /// Checks the final state of fields and libraries. The cluster must have settled.
+    pub(super) fn end_fields(&mut self) -> Result<(), Failure> {
+        let keys = self.case.workload.keys(FIELD_DB);
+        let leader = self.leader().filter(|_| !keys.is_empty() && self.is_led());
+        let Some((node, _)) = leader else { return Ok(()) };
+        self.await_expiry()?;
+        let (client, first) = (self.case.config.clients + Db::COUNT * node, self.history.len());
+        for key in keys {
+            let (at_ms, ops, db) = (self.net.now_us / 1000, vec![Op::Get { key }], Some(FIELD_DB));
+            let step = Step { at_ms, client, node, fresh: true, ops, db, torn: None };
+            self.sim_clients[client].steps.push_back(step);
+            self.net.schedule(self.net.now_us, Event::Wake(client));
+            while !self.sim_clients[client].is_done() {
+                self.advance(self.case.config.slowest_ms() + 1)?;
+            }
+        }
+        self.false_claim.take().map_or(Ok(()), Err)?;
+        oracle::check_replies(&self.history[first..])?;
+        oracle::fields::check(&self.history, self.case.skew_us(self.net.now_us), self.disaster_loss)
+            .map(drop)
+    }
+
+    /// Waits until no member stores a field with an expiry.
+    fn await_expiry(&mut self) -> Result<(), Failure> {
+        let skew_ms = self.case.skew_us(self.net.now_us) / 1000;
+        if skew_ms > SKEW_MAX_MS {
+            return Ok(());
+        }
+        let until_us =
+            self.net.now_us + (FIELD_TTL_MAX_MS + skew_ms + self.case.settle_ms()) * 1000;
+        while let Some((node, hash)) = self.expiring_hash() {
+            if self.net.now_us > until_us {
+                let detail = format!("n{node} still stores expiring fields in {hash}");
+                return Err(Failure::new(Kind::Liveness, "expired fields", &detail));
+            }
+            self.advance(COMPARE_MS)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a member and the key of one of its hashes that has expiring or expired fields, if there is one.
+    fn expiring_hash(&self) -> Option<(usize, String)> {
+        self.members().find_map(|(id, node)| {
+            let (_, record) = node.store().strong.records().find(|(_, it)| has_deadline(it))?;
+            Some((id, String::from_utf8_lossy(record.key).into_owned()))
+        })
     }
 }
 

@@ -250,6 +250,7 @@ impl<'c> World<'c> {
                 .check(true)
                 .and_then(|()| self.end_queues())
                 .and_then(|()| self.end_pubsub())
+                .and_then(|()| self.end_fields())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(

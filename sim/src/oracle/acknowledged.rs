@@ -23,7 +23,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     let flushes = parts.iter().filter(|entry| entry.op == Op::FlushDb);
     let flushed: BTreeSet<u8> = flushes.map(|entry| entry.db).collect();
     let mut keys: BTreeMap<DbKey, Vec<&Entry>> = BTreeMap::new();
-    let history = parts.iter().map(AsRef::<Entry>::as_ref).filter(|entry| entry.db != 0);
+    let history = parts.iter().map(AsRef::<Entry>::as_ref).filter(|entry| entry.is_leaderless());
     for entry in history.filter(|entry| !flushed.contains(&entry.db)) {
         if let Some(key) = entry.key() {
             keys.entry((entry.db, key.as_bytes().to_vec())).or_default().push(entry);

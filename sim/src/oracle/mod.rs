@@ -2,7 +2,10 @@
 //!
 //! An oracle does not depend on a simulator. It reports the first violation: its own name, the key, and the reason.
 
-use crate::{describe, history::Outcome};
+use crate::{
+    describe,
+    history::{Entry, Outcome},
+};
 pub use evidence::{
     Away, DbKey, DisasterLoss, Held, Observed, Replica, State, Stops, Taken, digest, records,
 };
@@ -17,6 +20,7 @@ pub mod configurations;
 pub mod convergence;
 mod evidence;
 mod failure;
+pub mod fields;
 pub mod flushed;
 mod histories;
 pub mod linear;
@@ -37,13 +41,9 @@ pub mod wait;
 
 /// Runs the oracles that need only the recorded evidence, with no further simulated time.
 pub fn check(observed: &Observed) -> Result<Histories, Failure> {
-    for entry in &observed.history {
-        if let Outcome::Wrong(reply) = &entry.outcome {
-            let detail = format!("{:?} on n{} was answered {reply}", entry.op, entry.node);
-            return Err(Failure::new(Kind::Safety, "replies", &detail));
-        }
-    }
+    check_replies(&observed.history)?;
     let histories = linear::check(observed)?
+        + fields::check(&observed.history, observed.skew_us, observed.lost)?
         + atomic_batch::check(observed)?
         + serial::check(observed)?
         + backup::check(observed)?;
@@ -57,6 +57,17 @@ pub fn check(observed: &Observed) -> Result<Histories, Failure> {
         monotonic_reads::check(observed)?;
     }
     Ok(histories)
+}
+
+/// Checks that each reply has the right form for its request.
+pub fn check_replies(history: &[Entry]) -> Result<(), Failure> {
+    for entry in history {
+        if let Outcome::Wrong(reply) = &entry.outcome {
+            let detail = format!("{:?} on n{} was answered {reply}", entry.op, entry.node);
+            return Err(Failure::new(Kind::Safety, "replies", &detail));
+        }
+    }
+    Ok(())
 }
 
 /// Formats a value without its padding, or `None` as a tombstone.

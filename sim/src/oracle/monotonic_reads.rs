@@ -38,7 +38,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     let mut reads: BTreeMap<(u8, &str, usize), Vec<&Entry>> = BTreeMap::new();
     let mut listed: BTreeMap<(u8, &str), usize> = BTreeMap::new();
     let parts = apart(&observed.history);
-    for entry in parts.iter().map(AsRef::<Entry>::as_ref).filter(|entry| entry.db != 0) {
+    for entry in parts.iter().map(AsRef::<Entry>::as_ref).filter(|entry| entry.is_leaderless()) {
         match &entry.op {
             Op::Del { key } => ends.entry((entry.db, key)).or_default().deleted = true,
             Op::FlushDb => {

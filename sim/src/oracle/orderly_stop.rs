@@ -21,7 +21,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
         // Before the first stop, the cluster may still be forming.
         let leaderless =
             matches!(entry.op, Op::Backup { .. } | Op::FlushAll | Op::Save | Op::SetUser { .. });
-        let strong = entry.db == 0 && !leaderless;
+        let strong = !entry.is_leaderless() && !leaderless;
         strong && entry.client < stops.clients && entry.start_us >= first
     });
     let Some(entry) = asked.find(|entry| failed(entry) && !stops.concern(entry)) else {

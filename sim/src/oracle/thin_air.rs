@@ -18,7 +18,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     let parts = apart(&observed.history);
     let history: Vec<&Entry> = parts.iter().map(AsRef::as_ref).collect();
     let asked = Asked::of(&history);
-    for entry in history.iter().filter(|entry| entry.db != 0) {
+    for entry in history.iter().filter(|entry| entry.is_leaderless()) {
         check_reply(&asked, entry, observed.skew_us)?;
     }
     for (node, replica) in &observed.replicas {

@@ -8,7 +8,7 @@ use crate::{case::Op, history::Entry};
 /// Returns the keys and values of the writes with an expiry. A node does not save them once they have expired.
 pub(crate) fn expiring(history: &[Entry]) -> impl Iterator<Item = (DbKey, Vec<u8>)> {
     history.iter().filter_map(|entry| match &entry.op {
-        Op::SetFor { key, value, .. } if entry.db != 0 => {
+        Op::SetFor { key, value, .. } if entry.is_leaderless() => {
             Some(((entry.db, key.as_bytes().to_vec()), value.as_bytes().to_vec()))
         }
         _ => None,

@@ -124,7 +124,7 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
 }
 
 /// Each of these bugs must be caught by the oracle listed with it. This shows that the oracles for queues, Pub/Sub,
-/// client-side caching, tombstones and long requests work.
+/// client-side caching, tombstones, long requests, hash fields and libraries work.
 #[cfg(feature = "mutants")]
 #[test]
 fn bugs_outside_the_kill_table_fail_their_regression_cases() {
@@ -156,6 +156,9 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::TakesCloneForMove, "convergence"),
         (Mutant::ServesRevokedUser, "access"),
         (Mutant::StallUnnoticed, "health"),
+        (Mutant::HidesFieldAlone, "linear"),
+        (Mutant::OverlooksDeadlines, "expired fields"),
+        (Mutant::SnapshotOmitsLibraries, "log"),
     ] {
         let path = regressions::folder().join(format!("{}.json", mutant.name()));
         let case = regressions::read(&path).expect("a case");

@@ -4,7 +4,8 @@
 //! The others have the faults of an ordinary seed, faults that are aimed at the steps of a change, or both.
 
 use super::{
-    absences, messages, plan::Plan, queues, rolling, scans, schedule::Schedule, users, waits,
+    absences, fields, messages, plan::Plan, queues, rolling, scans, schedule::Schedule, users,
+    waits,
 };
 use crate::{
     case::{
@@ -86,6 +87,7 @@ impl Case {
             case.add_slowness();
         }
         case.shrink_pieces();
+        fields::add(&mut case);
         case
     }
 }

@@ -7,6 +7,7 @@ mod backups;
 mod brief;
 mod config;
 mod directories;
+mod fields;
 mod long_work;
 mod members;
 mod messages;
@@ -114,6 +115,9 @@ impl Case {
             case.add_slowness();
         }
         case.shrink_pieces();
+        if size.operations.is_none() {
+            fields::add(&mut case);
+        }
         case
     }
 

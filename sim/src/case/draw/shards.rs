@@ -115,6 +115,7 @@ fn draw_workload(seed: u64, size: Option<usize>) -> Shards {
         has_pubsub: chance.percent(50),
         has_keyspace_events: chance.percent(35),
         has_functions: chance.percent(40),
+        has_fields: chance.percent(25),
     }
 }
 

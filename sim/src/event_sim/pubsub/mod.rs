@@ -7,11 +7,11 @@ use super::{
     World,
     net::{Event, Owner},
     pubsub_state::Client,
-    queues::NOT_UPGRADED,
 };
 use crate::{
     case::{ClientKind, Form, PubSubConnection, PubSubOp},
     dialect::{
+        NOT_UPGRADED,
         messages::{self, Frame},
         values::Reply,
     },

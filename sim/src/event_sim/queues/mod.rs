@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     case::{Dialect, Leaving, QUEUE_DB, QueueConnection, QueueOp},
-    dialect::{self, queues},
+    dialect::{self, NOT_UPGRADED, queues},
     oracle::queue::{Answer, Request},
     trace::EventKind,
 };
@@ -17,9 +17,6 @@ use node::LinkId;
 
 mod ending;
 mod revocation;
-
-/// Part of the error from a node that has not heard from all members since an upgrade.
-pub(super) const NOT_UPGRADED: &str = "needs all members to be upgraded";
 
 impl World<'_> {
     /// Creates a client for a connection, and schedules its start and its departure. Returns its index.

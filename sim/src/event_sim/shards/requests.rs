@@ -4,7 +4,7 @@ use super::{
     model::{Action, COUNTER, LISTS, NAMES, PIECE_SIZE, Reply, STRINGS},
     setup::Setup,
 };
-use crate::chance::Chance;
+use crate::{case::Shards, chance::Chance};
 use data::command::{op::Answer, script};
 
 /// Writes are numbered above this. No counter gets that high, so a counter's value is never mistaken for the number of
@@ -98,6 +98,8 @@ impl<'a> Source<'a> {
         }
         let key = self.chance.pick(&STRINGS);
         let (form, action) = match self.chance.below(100) {
+            // Fields have no MGET and MSET.
+            0..16 if self.setup.shards.has_fields => (Form::Plain, self.action_on_field(key)),
             0..8 => return self.split(tag, Form::MGet),
             8..16 => return self.split(tag, Form::MSet),
             16..18 => return self.split(tag, Form::Del),
@@ -160,6 +162,7 @@ impl<'a> Source<'a> {
             0..5 => Action::Get(string),
             5..7 => Action::Get(COUNTER),
             7..9 => Action::Set(string, self.numbers(1).start, None),
+            9..13 if self.setup.shards.has_fields => Action::Get(string),
             9..13 => Action::Append(string, self.numbers(1).start),
             13..18 => Action::Increment,
             18..21 => Action::Delete(self.chance.pick(&[string, string, list, COUNTER])),
@@ -172,6 +175,14 @@ impl<'a> Source<'a> {
             26..28 => Action::Pop(list),
             _ => Action::Range(list),
         }
+    }
+
+    /// Draws a read of a key that is a hash, or a write of its field with an expiry.
+    fn action_on_field(&mut self, key: usize) -> Action {
+        if self.setup.evicts || self.chance.percent(60) {
+            return Action::Get(key);
+        }
+        Action::Set(key, self.numbers(1).start, Some(self.chance.pick(&[20, 200, 1000])))
     }
 
     /// Draws an MGET, MSET or DEL of one string key from each of several tags.
@@ -216,9 +227,8 @@ impl Request {
 
     /// Returns the commands to send for the request. Each command gets one reply.
     pub(super) fn commands(&self, setup: &Setup) -> Vec<String> {
-        let written = |(tag, action): &(usize, Action)| {
-            command(&setup.tags[*tag], action, setup.shards.element_size)
-        };
+        let written =
+            |(tag, action): &(usize, Action)| command(&setup.tags[*tag], action, &setup.shards);
         // A multi-key command takes the arguments of the single-key commands, one after the other.
         let joined = |name: &str| {
             let all = self.parts.iter().map(written);
@@ -238,15 +248,15 @@ impl Request {
                 _ => format!("EVALSHA {}", script::hex(&script::hash(SCRIPT.as_bytes()))),
             };
             let keys = NAMES.map(|name| format!("{tag}{name}")).join(" ");
-            let add =
-                |words, one| format!("{words} {} ;", command(tag, one, setup.shards.element_size));
+            let add = |words, one| format!("{words} {} ;", command(tag, one, &setup.shards));
             return vec![all.iter().fold(format!("{head} {} {keys}", NAMES.len()), add)];
         }
         let mut commands = Vec::new();
         if let Form::Watched(key) = self.form {
-            commands.extend(["WATCH", "GET"].map(|name| format!("{name} {tag}{}", NAMES[key])));
+            commands.push(format!("WATCH {tag}{}", NAMES[key]));
+            commands.push(command(tag, &Action::Get(key), &setup.shards));
         }
-        let queued = all.iter().map(|one| command(tag, one, setup.shards.element_size));
+        let queued = all.iter().map(|one| command(tag, one, &setup.shards));
         commands.extend(["MULTI".to_owned()].into_iter().chain(queued).chain(["EXEC".to_owned()]));
         commands
     }
@@ -284,14 +294,24 @@ impl Request {
     }
 }
 
-/// Formats the command for an action on one of a tag's keys. `element_size` is the size of a list element in bytes.
-fn command(tag: &str, action: &Action, element_size: usize) -> String {
+/// Formats the command for an action on one of a tag's keys.
+fn command(tag: &str, action: &Action, shards: &Shards) -> String {
     let key = |key: usize| format!("{tag}{}", NAMES[key]);
+    let expiry = |life: Option<u64>| life.map(|ms| format!(" PX {ms}")).unwrap_or_default();
     let piece = |number: u32, size: usize| {
         let end = format!("{number};");
         ".".repeat(size.saturating_sub(end.len())) + &end
     };
+    // The name of the field is as long as a list element, so that the hashes of some runs are large.
+    let field = || "f".repeat(shards.element_size);
     match *action {
+        Action::Get(at) if shards.has_fields && at != COUNTER => {
+            format!("HGET {} {}", key(at), field())
+        }
+        Action::Set(at, number, life) if shards.has_fields => {
+            let (expiry, value) = (expiry(life), piece(number, PIECE_SIZE));
+            format!("HSETEX {}{expiry} FIELDS 1 {} {value}", key(at), field())
+        }
         Action::Append(at, number) => format!("APPEND {} {}", key(at), piece(number, PIECE_SIZE)),
         Action::BlockingPop(at, ms) => format!("BLPOP {} {}.{:03}", key(at), ms / 1000, ms % 1000),
         Action::Copy(from, to) => format!("COPY {} {} REPLACE", key(from), key(to)),
@@ -301,14 +321,13 @@ fn command(tag: &str, action: &Action, element_size: usize) -> String {
         Action::Pop(at) => format!("LPOP {}", key(at)),
         Action::Push(at, ref numbers) => {
             numbers.clone().fold(format!("RPUSH {}", key(at)), |words, number| {
-                words + " " + &piece(number, element_size)
+                words + " " + &piece(number, shards.element_size)
             })
         }
         Action::Range(at) => format!("LRANGE {} 0 -1", key(at)),
         Action::Rename(from, to) => format!("RENAME {} {}", key(from), key(to)),
         Action::Set(at, number, life) => {
-            let expiry = life.map(|ms| format!(" PX {ms}")).unwrap_or_default();
-            format!("SET {} {}{expiry}", key(at), piece(number, PIECE_SIZE))
+            format!("SET {} {}{}", key(at), piece(number, PIECE_SIZE), expiry(life))
         }
         Action::Version(at) => format!("VERSION {}", key(at)),
         Action::Expire(..) | Action::Flush | Action::Multi(_) => {
@@ -327,7 +346,9 @@ fn reply(action: &Action, answer: &Answer<'_>) -> Option<Reply> {
         (Action::Range(_), Answer::List(all)) => {
             Reply::Value(all.iter().map(numbers).collect::<Option<Vec<_>>>()?.concat())
         }
-        (Action::Version(_), Answer::Bulk(_)) | (_, Answer::Ok) => Reply::Ok,
+        (Action::Set(..), Answer::Integer(1))
+        | (Action::Version(_), Answer::Bulk(_))
+        | (_, Answer::Ok) => Reply::Ok,
         (_, Answer::Bulk(_)) => Reply::Value(numbers(answer)?),
         (_, Answer::Error(error)) if error.starts_with("ERR no such key") => Reply::NoSuchKey,
         (_, Answer::Integer(number)) => Reply::Number(*number),
