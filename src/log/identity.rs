@@ -358,7 +358,8 @@ impl Identity {
         let fsync = if self.run_info.everysec { EVERYSEC } else { ALWAYS };
         let boot = if self.run_info.boot.is_empty() { NO_BOOT } else { &self.run_info.boot };
         let ended = self.ended.map(|last| format!("ended {last}\n")).unwrap_or_default();
-        let has_shards = self.format.is_some_and(|format| format > Format::Shards && format.has_shards());
+        let has_shards =
+            self.format.is_some_and(|format| format > Format::Shards && format.has_shards());
         let shards = if has_shards { "shards yes\n" } else { "" };
         let text = format!(
             "{TITLE} {format}\ncluster {cluster:016x}\nnode {}\nslots {slots}\n\
@@ -415,7 +416,8 @@ impl Identity {
                 None => History::of_earlier_release(unheard, incarnation),
             };
             let has_shards = value("shards").is_some();
-            let later = [Format::Pieces { has_shards }, Format::FieldExpiryOrLibraries { has_shards }];
+            let later =
+                [Format::Pieces { has_shards }, Format::FieldExpiryOrLibraries { has_shards }];
             Some(Self {
                 home,
                 incarnation,
@@ -425,7 +427,9 @@ impl Identity {
                 run_info,
                 ended,
                 history,
-                format: [Format::Raft, Format::Collections, Format::Shards].into_iter().chain(later)
+                format: [Format::Raft, Format::Collections, Format::Shards]
+                    .into_iter()
+                    .chain(later)
                     .find(|known| known.number() == format),
             })
         };

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::{missing, op::errors::TOO_LONG};
+use super::op::errors::TOO_LONG;
 use base::proto::{Style, reply::ReplyWriter};
 use base::{
     proto::{Args, typed},
@@ -62,11 +62,15 @@ pub enum CommandError<'a> {
     UnknownCommand {
         /// The whole request.
         args: Args<'a>,
+        /// Whether Redis has the command.
+        is_missing: bool,
     },
     UnknownSubcommand {
         /// The command in capital letters.
         command: &'static str,
         subcommand: &'a [u8],
+        /// Whether Redis has the subcommand.
+        is_missing: bool,
     },
     ValueSize {
         size: usize,
@@ -89,18 +93,12 @@ impl<'a> CommandError<'a> {
     }
 
     /// If the error is about an unknown command or subcommand that Redis has, returns a sentence that says so.
-    pub(crate) fn missing_note(&self) -> Option<&'static str> {
-        let is_missing = match *self {
-            Self::UnknownCommand { args } => {
-                args.get(0).is_some_and(|name| !name.contains(&b'|') && missing::is_command(name))
-            }
-            Self::UnknownSubcommand { command, subcommand } => {
-                subcommand.len() <= QUOTED_SIZE_MAX
-                    && missing::is_command(&[command.as_bytes(), b"|", subcommand].concat())
-            }
-            _ => false,
-        };
-        is_missing.then_some(MISSING)
+    pub(crate) const fn missing_note(&self) -> Option<&'static str> {
+        match self {
+            Self::UnknownCommand { is_missing: true, .. }
+            | Self::UnknownSubcommand { is_missing: true, .. } => Some(MISSING),
+            _ => None,
+        }
     }
 
     /// Writes the error as a reply. In the plain-text style, advice is added.
@@ -170,11 +168,11 @@ impl fmt::Display for CommandError<'_> {
                 write!(f, "ERR {text} '{}'. Try {command} HELP.", quoted(subcommand))
             }
             Self::UnknownArgument(word) => write!(f, "ERR unknown argument: {}", quoted(word)),
-            Self::UnknownCommand { args } => {
+            Self::UnknownCommand { args, .. } => {
                 write_unknown(f, args)?;
                 self.missing_note().map_or(Ok(()), |note| write!(f, "({note})"))
             }
-            Self::UnknownSubcommand { command, subcommand } => {
+            Self::UnknownSubcommand { command, subcommand, .. } => {
                 write!(f, "ERR unknown subcommand '{}'. Try {command} HELP.", quoted(subcommand))?;
                 self.missing_note().map_or(Ok(()), |note| write!(f, " ({note})"))
             }
@@ -207,7 +205,7 @@ impl fmt::Display for ForPeople<'_> {
                 write!(f, "{error}; usage: {usage}; put a value with spaces in quotes")
             }
             CommandError::Syntax => write!(f, "{error}; try HELP"),
-            CommandError::UnknownCommand { args } => {
+            CommandError::UnknownCommand { args, .. } => {
                 let name = args.get(0).unwrap_or_default();
                 let advice = if typed::is_prompt(name, args.get(1)) {
                     "this looks like a pasted prompt: leave it out"

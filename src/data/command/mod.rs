@@ -15,6 +15,7 @@ pub mod lcs;
 pub mod missing;
 pub mod op;
 pub mod parameters;
+mod redis_names;
 pub mod script;
 pub mod spec;
 pub mod table;

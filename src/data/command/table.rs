@@ -7,6 +7,7 @@ use super::{
     messages,
     op::Action,
     parse::{arity, expiry, keys, strings},
+    redis_names,
     run::{self, keys::read},
     shards,
     spec::{
@@ -367,6 +368,13 @@ const fn with_subcommands(mut specs: [Spec; COMMANDS]) -> [Spec; COMMANDS] {
     specs
 }
 
+#[cold]
+fn unknown_command(args: Args<'_>) -> CommandError<'_> {
+    let is_missing =
+        args.get(0).is_some_and(|name| !name.contains(&b'|') && redis_names::has_command(name));
+    CommandError::UnknownCommand { args, is_missing }
+}
+
 impl Spec {
     /// How many commands and subcommands there are.
     pub const COUNT: usize = TABLE.len() + SUBCOMMANDS.len();
@@ -378,7 +386,7 @@ impl Spec {
     #[inline(always)]
     pub fn of(args: Args<'_>) -> Result<&'static Self, CommandError<'_>> {
         match args.get(0).and_then(lookup) {
-            None => Err(CommandError::UnknownCommand { args }),
+            None => Err(unknown_command(args)),
             Some(spec) if !spec.takes(args.len()) => Err(arity(spec)),
             Some(spec) if spec.has_subcommands() => spec.subcommand_of(args),
             Some(spec) => Ok(spec),
@@ -388,9 +396,13 @@ impl Spec {
     #[inline(never)]
     fn subcommand_of<'a>(&'static self, args: Args<'a>) -> Result<&'static Self, CommandError<'a>> {
         let Some(subcommand) = args.get(1) else { return Ok(self) };
-        let unknown = CommandError::UnknownSubcommand { command: self.title(), subcommand };
+        let unknown = || {
+            let (command, is_missing) =
+                (self.title(), redis_names::has_subcommand(self.name, subcommand));
+            CommandError::UnknownSubcommand { command, subcommand, is_missing }
+        };
         let spec =
-            self.subcommands().iter().find(|sub| sub.is_called(subcommand)).ok_or(unknown)?;
+            self.subcommands().iter().find(|sub| sub.is_called(subcommand)).ok_or_else(unknown)?;
         if spec.takes(args.len()) { Ok(spec) } else { Err(arity(spec)) }
     }
 

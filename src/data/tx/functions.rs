@@ -61,9 +61,7 @@ pub(super) fn run(
 ) {
     let outcome = match called.name {
         // A node of another shard can't see that this leader has a member or an origin with protocol 18.
-        _ if called.is("denyoom") && tx.limits.is_mixed => {
-            Err(Fixed(NEEDS_UPGRADE).into())
-        }
+        _ if called.is("denyoom") && tx.limits.is_mixed => Err(Fixed(NEEDS_UPGRADE).into()),
         "function|delete" => delete(tx, word(args, 2)).map(|()| reply.ok()),
         "function|dump" => return dump(tx, reply),
         "function|flush" => flush(tx, args).map(|()| reply.ok()),

@@ -35,8 +35,9 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{Expired, 
-    Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
+pub use access::{
+    Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Rights,
+    Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;

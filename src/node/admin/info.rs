@@ -442,5 +442,5 @@ pub(super) fn database(db: Numbered, now: Now, text: &mut String) {
     let Numbered { number, keys, expiring, average_end, with_deadline, .. } = db;
     let left = average_end.saturating_sub(now.wall_ms);
     let counts = format_args!("keys={keys},expires={expiring}");
-        line(text, format_args!("db{number}:{counts},avg_ttl={left},subexpiry={with_deadline}"));
+    line(text, format_args!("db{number}:{counts},avg_ttl={left},subexpiry={with_deadline}"));
 }

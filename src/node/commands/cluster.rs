@@ -42,7 +42,7 @@ const ADMINISTRATIVE: [(&str, &str); 4] = [
 /// On the cluster port, replaces the error for an administrative subcommand of Redis Cluster by one that says what to
 /// do instead. Other errors are returned unchanged.
 pub(super) fn explained<'a>(connection: &Connection, error: CommandError<'a>) -> CommandError<'a> {
-    let CommandError::UnknownSubcommand { command: "CLUSTER", subcommand } = error else {
+    let CommandError::UnknownSubcommand { command: "CLUSTER", subcommand, .. } = error else {
         return error;
     };
     let is_named = |name: &str| subcommand.eq_ignore_ascii_case(name.as_bytes());
@@ -57,7 +57,11 @@ pub(super) fn asking<'a>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    if connection.speaks_cluster() { ok(reply) } else { Err(CommandError::UnknownCommand { args }) }
+    if connection.speaks_cluster() {
+        ok(reply)
+    } else {
+        Err(CommandError::UnknownCommand { args, is_missing: false })
+    }
 }
 
 pub(super) fn count_keys_in_slot<'a>(
@@ -181,9 +185,11 @@ fn check_port<'a>(connection: &Connection, args: Args<'a>) -> Outcome<'a> {
     let subcommand = word(args, 1);
     match &subcommand.to_ascii_lowercase()[..] {
         _ if connection.speaks_cluster() => Ok(()),
-        b"myshardid" | b"replicas" | b"slaves" => {
-            Err(CommandError::UnknownSubcommand { command: "CLUSTER", subcommand })
-        }
+        b"myshardid" | b"replicas" | b"slaves" => Err(CommandError::UnknownSubcommand {
+            command: "CLUSTER",
+            subcommand,
+            is_missing: false,
+        }),
         _ => Err(Fixed("ERR This instance has cluster support disabled")),
     }
 }

@@ -83,7 +83,11 @@ impl<'a> Scan<'a> {
 
     /// Returns the next page of `elements`, which start at [`Scan::start`], and the cursor after that page. Each
     /// element has its hash at byte `at`. Elements with the same hash stay on one page.
-    pub(super) fn page<'e>(&self, elements: impl Iterator<Item = &'e [u8]>, at: usize) -> (Vec<&'e [u8]>, u64) {
+    pub(super) fn page<'e>(
+        &self,
+        elements: impl Iterator<Item = &'e [u8]>,
+        at: usize,
+    ) -> (Vec<&'e [u8]>, u64) {
         let hash_of = |element: &[u8]| {
             element
                 .get(at..)

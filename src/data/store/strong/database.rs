@@ -4,7 +4,10 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
-    collection::{Collection, CollectionHeader, Storage, deadline_of, has_deadline, set_tree_size, stored_size, tree_of},
+    collection::{
+        Collection, CollectionHeader, Storage, deadline_of, has_deadline, set_tree_size,
+        stored_size, tree_of,
+    },
     expiry::ExpiryBounds,
     patch::Patch,
 };

@@ -159,7 +159,11 @@ impl<'a> Tx<'a> {
             block_state: options.block_state,
             shares_values: options.shares_values,
             whole_size_max: options.whole_size_max,
-            scope: ShardScope::new(tables.sharded().is_some(), options.shortage, options.is_relayed),
+            scope: ShardScope::new(
+                tables.sharded().is_some(),
+                options.shortage,
+                options.is_relayed,
+            ),
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,

@@ -111,7 +111,13 @@ impl Host {
         let stop = requests.run(0, &mut tx, &mut self.lua, &mut replies, |_, _, _| true);
         let Outcome { saw, expired, .. } = tx.finish();
         self.lua.end_turn();
-        Ran { stop, reply: replies.bytes(0, replies.len()).to_vec(), changes, saw, expired: expired.keys }
+        Ran {
+            stop,
+            reply: replies.bytes(0, replies.len()).to_vec(),
+            changes,
+            saw,
+            expired: expired.keys,
+        }
     }
 
     pub(crate) fn watch(&mut self, key: &[u8]) -> Watched {

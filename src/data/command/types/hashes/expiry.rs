@@ -39,7 +39,8 @@ pub(super) fn hexpire<'a>(
     let current = Members::of(tx.collection(key, Hash)?, Hash);
     let at_ms = time.parse((args, 2), name, wall_ms)?;
     let (names, condition) = fields_and_condition(args)?;
-    let (mut results, is_past): (Results<_>, _) = (smallvec![ABSENT; names.len()], at_ms <= wall_ms);
+    let (mut results, is_past): (Results<_>, _) =
+        (smallvec![ABSENT; names.len()], at_ms <= wall_ms);
     let update = Update::new(current, 0, names.iter(), |at, old| {
         let Some(old) = old else { return Verdict::Keep };
         if condition.is_some_and(|condition| !condition.allows(old.expires_at_ms, at_ms)) {
@@ -112,7 +113,8 @@ pub(super) fn hsetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     }
     let (seed, names) = (tx.rng.bits(), fields.pairs().map(|(name, _)| name));
     let current = Members::of(tx.collection(key, Hash)?, Hash);
-    if must_exist.is_some_and(|must| names.clone().any(|name| current.value(name).is_some() != must))
+    if must_exist
+        .is_some_and(|must| names.clone().any(|name| current.value(name).is_some() != must))
     {
         return count(false, reply);
     }

@@ -134,7 +134,11 @@ pub(crate) fn build(rng: &mut Rng, fields: Vec<Field<'_>>) -> (CollectionHeader,
     if fields.iter().any(|field| field.expires_at_ms.is_some()) {
         return members::build_hash(rng.bits(), &fields);
     }
-    members::build(rng.bits(), Kind::Hash, fields.into_iter().map(|field| (field.name, field.value)))
+    members::build(
+        rng.bits(),
+        Kind::Hash,
+        fields.into_iter().map(|field| (field.name, field.value)),
+    )
 }
 
 pub(super) const fn encoding(hash: Collection<'_>) -> &'static str {

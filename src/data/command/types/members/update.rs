@@ -116,7 +116,11 @@ impl Update {
         } else {
             Method::Edit { lowers_deadline, drops_expiry }
         };
-        Self { head: CollectionHeader { deadline, ..head }, edit: edit_of(current, changes), method }
+        Self {
+            head: CollectionHeader { deadline, ..head },
+            edit: edit_of(current, changes),
+            method,
+        }
     }
 
     /// Applies the changes to the key for which they were prepared.
@@ -165,8 +169,11 @@ pub(crate) fn expire(hash: Collection<'_>, wall_ms: u64, limit: usize) -> (usize
         return (count, None);
     }
     let changes = &mut Changes::from_iter(removals_of(after, limit));
-    let deadline =
-        if changes.len() < expired { deadline } else { after.next_expiry().and_then(NonZeroU64::new) };
+    let deadline = if changes.len() < expired {
+        deadline
+    } else {
+        after.next_expiry().and_then(NonZeroU64::new)
+    };
     (count, Some(Removal { edit: edit_of(after, changes), count: changes.len(), deadline }))
 }
 
@@ -254,8 +261,9 @@ fn edit_of(current: Members<'_>, changes: &mut [Changed<'_>]) -> Edit {
 /// Builds the large layout of a small hash, with `changes` applied.
 #[cold]
 fn enlarged(current: Members<'_>, seed: u64, changes: &[Changed<'_>]) -> (CollectionHeader, Edit) {
-    let is_kept =
-        |field: &Field<'_>| changes.binary_search_by(|it| order(Kind::Hash, it.name, field.name)).is_err();
+    let is_kept = |field: &Field<'_>| {
+        changes.binary_search_by(|it| order(Kind::Hash, it.name, field.name)).is_err()
+    };
     let kept = current.fields().filter(is_kept);
     build(Some(seed), &Vec::from_iter(kept.chain(changes.iter().filter_map(|change| change.new))))
 }

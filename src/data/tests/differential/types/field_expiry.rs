@@ -17,8 +17,9 @@ use crate::{
 };
 
 /// All times are absolute, and either long past or far ahead, so that no reply depends on a clock.
-const COMMANDS: &str = "HSET <k> <f> <v> [pair*];HDEL <k> <f> [f*];HGET <k> <f>;HLEN <k>;HGETALL <k>;HSETNX <k> <f> <v>;\
-    HINCRBY <k> <f> 1;HINCRBYFLOAT <k> <f> 0.5;HSCAN <k> 0 COUNT 9999 NOVALUES;HRANDFIELD <k> 9999;\
+const COMMANDS: &str = "HSET <k> <f> <v> [pair*];HDEL <k> <f> [f*];HGET <k> <f>;HLEN <k>;HGETALL <k>;\
+    HSETNX <k> <f> <v>;HINCRBY <k> <f> 1;HINCRBYFLOAT <k> <f> 0.5;HSCAN <k> 0 COUNT 9999 NOVALUES;\
+    HRANDFIELD <k> 9999;\
     HEXPIREAT <k> <s> [condition] <fields>;HEXPIREAT <k> <s> <fields> [condition];HPEXPIREAT <k> <ms> <fields>;\
     HEXPIRE <k> <relative> <fields>;HPEXPIRE <k> <relative> <fields>;HPERSIST <k> <fields>;HGETDEL <k> <fields>;\
     HEXPIRETIME <k> <fields>;HPEXPIRETIME <k> <fields>;HGETEX <k> [option] <fields>;HGETEX <k> <fields> [option];\
@@ -30,7 +31,9 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "condition" => of("NX|XX|GT|LT|lt|other", rng),
         "fields" if rng.below(30) == 0 => of("FIELDS 0 a|FIELDS 2 a|FIELDS x a|FIELD 1 a", rng),
         "fields" => format!("FIELDS {count} {}", each(0..count, "<f>")),
-        "ms" => of("1|4102444800001|4102444800002|4102444809999|70368744177663|70368744177664", rng),
+        "ms" => {
+            of("1|4102444800001|4102444800002|4102444809999|70368744177663|70368744177664", rng)
+        }
         "option" => of("EXAT <s>|PXAT <ms>|EX <relative>|PERSIST|KEEPTTL|FNX|FXX|PX", rng),
         "pairs" => format!("FIELDS {count} {}", each(0..count, "<f> <v>")),
         "relative" => of("0|-1|x|99999999999999", rng),
@@ -198,7 +201,8 @@ fn no_field_gets_an_expiry_time_while_a_member_cannot_store_it() {
     let host = &mut Host::new(4, 1);
     ask(host, "HSET h f 1");
     host.limits.is_mixed = true;
-    for line in ["HEXPIRE h 9 FIELDS 1 f", "HGETEX h EX 9 FIELDS 1 f", "HSETEX h EX 9 FIELDS 1 f 2"] {
+    for line in ["HEXPIRE h 9 FIELDS 1 f", "HGETEX h EX 9 FIELDS 1 f", "HSETEX h EX 9 FIELDS 1 f 2"]
+    {
         assert!(text(&ask(host, line)).contains("all members to be upgraded"), "{line}");
     }
     assert!(!host.tables.has_had_deadlines());
