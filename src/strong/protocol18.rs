@@ -18,6 +18,7 @@ use base::{
 };
 use data::{
     command::{Spec, has_new_stream_option},
+    store::strong::{Change, has_deadline},
     tx::{NEEDS_UPGRADE, Requests},
 };
 
@@ -28,7 +29,8 @@ const QUEUED_SIZE_MAX: usize = 8 * 1024 * 1024;
 const WATCHED_MAX: usize = 1024;
 const SCRIPT_SIZE_MAX: usize = 128 * 1024;
 /// The prefixes of the commands and categories that protocol 18 does not accept in ACL rules. `ar` is for arrays.
-const NEW_IN_RULES: [&str; 6] = ["@array", "ar", "hotkeys", "increx", "xidmprecord", "xnack"];
+const NEW_IN_RULES: [&str; 7] =
+    ["@array", "ar", "debug|error", "hotkeys", "increx", "xidmprecord", "xnack"];
 /// The commands that a leader of protocol 18 does not know. It would close the link on which one arrives.
 const NEW_COMMANDS: &str = "delifeq increx msetex xackdel xdelex hexpire hexpireat hexpiretime hgetdel hgetex \
     hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl fcall fcall_ro function|delete function|dump \
@@ -172,6 +174,15 @@ pub fn can_read_rules(rules: &[u8]) -> bool {
         [b'+' | b'-', name @ ..] => NEW_IN_RULES.iter().any(|new| name.starts_with(new.as_bytes())),
         _ => false,
     })
+}
+
+/// Whether a node of protocol 18 can store a change of a key that another shard has sent.
+pub(crate) fn can_store(change: &Change<'_>) -> bool {
+    match change {
+        Change::Deadline { .. } => false,
+        Change::Put { record, .. } => !has_deadline(record),
+        _ => true,
+    }
 }
 
 /// Refuses a script that is too large for protocol 18.

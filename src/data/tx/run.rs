@@ -285,8 +285,9 @@ impl Requests {
             let kind = tx.meet(key).map(|(kind, _)| kind);
             let is_changed =
                 kind.is_some() != watch.existed || tx.tables().has_changed(db, key, watch);
-            // Only the leader knows which edits of a stream were quiet, that is, invisible to WATCH.
-            tx.needs_leader |= is_changed && kind == Some(Some(Kind::Stream)) && tx.can_forward();
+            // Only the leader knows which changes of a stream or hash were quiet, that is, invisible to WATCH.
+            let may_be_quiet = matches!(kind, Some(Some(Kind::Hash | Kind::Stream)));
+            tx.needs_leader |= is_changed && may_be_quiet && tx.can_forward();
             is_changed
         });
         tx.select(self.context.db);

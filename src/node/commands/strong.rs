@@ -135,7 +135,9 @@ pub(super) fn submit(call: &mut Call<'_>, request: Request<'_>, after: After) ->
         if after == After::Watch {
             call.connection().multi.on_refused();
         }
-    } else if matches!(request.called.run, Run::Libraries) && lacks_libraries(call.node) {
+    } else if matches!(request.called.run, Run::Libraries)
+        && lacks_libraries(call.node, request.called)
+    {
         call.answer(request, |_, reply| {
             answer_without_libraries(request.called, request.args, reply);
             Ok(())
@@ -147,8 +149,11 @@ pub(super) fn submit(call: &mut Call<'_>, request: Request<'_>, after: After) ->
 }
 
 /// Whether the cluster can't have libraries yet. The leader may then not know the subcommands of FUNCTION.
-fn lacks_libraries(node: &Node) -> bool {
-    !node.peers.all_have_keepalive && !node.replica.store.strong.has_had_libraries()
+/// With shards, a change may concern libraries that this shard has not been able to copy.
+fn lacks_libraries(node: &Node, called: &Spec) -> bool {
+    let tables = &node.replica.store.strong;
+    let may_be_elsewhere = called.may_write && tables.sharded().is_some();
+    !node.peers.all_have_keepalive && !tables.has_had_libraries() && !may_be_elsewhere
 }
 
 /// Submits a request or a transaction that has passed [`access::admit`].

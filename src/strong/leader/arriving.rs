@@ -7,6 +7,7 @@
 use super::origins::{Due, Origins, Response};
 use crate::{
     format::pieces::{ChangePiece, Joiner},
+    protocol18,
     pubsub::backlog::Succession,
     replication::raft_log::RaftLog,
     request_id::OriginId,
@@ -171,9 +172,10 @@ impl Arrival {
             }
             _ => None,
         };
-        let slots = turn.tables.slots();
+        let (slots, is_mixed) = (turn.tables.slots(), turn.is_mixed);
         let is_meant = |change: &Change<'_>| {
-            change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
+            (!is_mixed || protocol18::can_store(change))
+                && change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
         };
         log.change_silently(turn, |tx| {
             Change::all(joined.as_deref().unwrap_or(changes))

@@ -6,6 +6,7 @@ use super::options::{Expiry, Options, Time, fields_and_condition, only_fields};
 use crate::{
     command::{
         error::CommandError,
+        room::{FRAMING_SIZE, Room},
         types::{
             members::{Field, Members, Update, Verdict},
             words::{Done, Reply, count, key, value_or_null, word},
@@ -35,10 +36,13 @@ pub(super) fn hexpire<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     tx.check_upgraded()?;
-    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let (key, wall_ms, room) = (key(tx, args, 1)?, tx.wall_ms, tx.changes_room());
     let current = Members::of(tx.collection(key, Hash)?, Hash);
     let at_ms = time.parse((args, 2), name, wall_ms)?;
     let (names, condition) = fields_and_condition(args)?;
+    if at_ms > wall_ms {
+        check_room(room, current, names)?;
+    }
     let (mut results, is_past): (Results<_>, _) =
         (smallvec![ABSENT; names.len()], at_ms <= wall_ms);
     let update = Update::new(current, 0, names.iter(), |at, old| {
@@ -58,8 +62,9 @@ pub(super) fn hexpire<'a>(
 }
 
 pub(super) fn hpersist<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let key = key(tx, args, 1)?;
+    let (key, room) = (key(tx, args, 1)?, tx.changes_room());
     let (current, names) = (Members::of(tx.collection(key, Hash)?, Hash), only_fields(args)?);
+    check_room(room, current, names)?;
     let mut results: Results<_> = smallvec![ABSENT; names.len()];
     let update = Update::new(current, 0, names.iter(), |at, old| {
         let Some(old) = old else { return Verdict::Keep };
@@ -146,7 +151,9 @@ fn get_and_change<'a>(
     expiry: Expiry,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (current, mut room) = (Members::of(tx.peek(key), Hash), tx.reply_room());
+    let (current, room) = (Members::of(tx.peek(key), Hash), tx.reply_room());
+    let most = current.elements.size().saturating_add(FRAMING_SIZE).saturating_mul(names.len());
+    room.check(most, sizes(current, names))?;
     let (mut values, mut is_changed): (Results<_>, _) = (smallvec![None; names.len()], false);
     let update = Update::new(current, 0, names.iter(), |at, old| {
         values[at] = old.map(|old| old.value);
@@ -154,7 +161,6 @@ fn get_and_change<'a>(
         is_changed |= !matches!(verdict, Verdict::Keep);
         verdict
     });
-    room.take_all(values.iter().flatten().map(|value| value.len()))?;
     reply.array(values.len());
     values.into_iter().for_each(|value| value_or_null(value, reply));
     if is_changed {
@@ -162,6 +168,16 @@ fn get_and_change<'a>(
         announce(tx, key, expiry);
     }
     Ok(())
+}
+
+/// Checks that the values of the named fields can be logged, which a change of their expiry times does.
+fn check_room<'a>(room: Room, current: Members<'_>, names: Args<'_>) -> Done<'a> {
+    room.check(current.elements.size(), sizes(current, names))
+}
+
+/// Iterates over the sizes of the values of the named fields that exist.
+fn sizes(current: Members<'_>, names: Args<'_>) -> impl Iterator<Item = usize> {
+    names.iter().filter_map(move |name| current.value(name)).map(<[u8]>::len)
 }
 
 /// Decides what becomes of a field. A time that has passed removes it.

@@ -212,6 +212,18 @@ impl<'a> Members<'a> {
         })
     }
 
+    /// Returns the first member that has not expired, from a position that 64 random bits choose. Also returns the
+    /// number of expired fields that were skipped.
+    pub(super) fn live_from(self, bits: u64) -> (Option<Pair<'a>>, usize) {
+        let stored = self.stored();
+        let start = ((u128::from(bits) * stored as u128) >> 64) as usize;
+        let all = self.elements.range(start..stored).chain(self.elements.range(0..start));
+        match all.enumerate().find(|(_, element)| is_live(self.head, element)) {
+            Some((skipped, element)) => (Some(split(self.head, element)), skipped),
+            None => (None, stored),
+        }
+    }
+
     /// Returns the earliest expiry time of the fields that have not expired.
     pub(super) fn next_expiry(self) -> Option<u64> {
         if !self.has_index() {

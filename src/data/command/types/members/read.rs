@@ -7,7 +7,7 @@ use super::{
 use crate::{
     command::types::{
         hashed::{RandomRanks, Scan},
-        words::{Done, Reply, count, key},
+        words::{Done, Reply, count, key, value_or_null},
     },
     store::{Key, strong::Kind},
     tx::Tx,
@@ -81,7 +81,13 @@ pub(in crate::command::types) fn random_one<'a>(
         reply.null();
         return Ok(());
     };
-    reply.bulk(by_live_rank(current)(current.rank_by(bits)).0);
+    if current.head.deadline.is_none() {
+        reply.bulk(current.at(current.rank_by(bits)).0);
+        return Ok(());
+    }
+    let (field, skipped) = current.live_from(bits);
+    value_or_null(field.map(|field| field.0), reply);
+    tx.charge(skipped, 0);
     Ok(())
 }
 
@@ -95,7 +101,9 @@ pub(in crate::command::types) fn random<'a>(
     let len = Members::of(tx.read_collection(key, kind)?, kind).len();
     let ranks = RandomRanks::draw(tx.rng, len, count);
     let (current, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
-    let at = by_live_rank(current);
+    let live = current.live_ranks();
+    let at =
+        |rank| current.at(live.as_ref().and_then(|live| live.get(rank)).map_or(rank, |at| *at));
     ranks.check(tx.reply_room(), current.elements.size(), |rank| {
         reply_size(at(rank), true, with_values)
     })?;
@@ -107,14 +115,9 @@ pub(in crate::command::types) fn random<'a>(
         }
         write(at(rank), with_values, reply);
     }
+    // Skipping expired fields has taken a pass over the hash.
+    tx.charge(live.map_or(0, |_| current.elements.len()), 0);
     Ok(())
-}
-
-/// Returns a function that finds a member by its rank among those that have not expired.
-#[inline]
-fn by_live_rank<'a>(current: Members<'a>) -> impl Fn(usize) -> Pair<'a> {
-    let live = current.live_ranks();
-    move |rank| current.at(live.as_ref().and_then(|live| live.get(rank)).map_or(rank, |at| *at))
 }
 
 /// SSCAN and HSCAN. A collection in the small layout is returned as one page, regardless of the cursor.

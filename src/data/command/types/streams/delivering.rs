@@ -20,6 +20,7 @@ use super::{
     request::{Request, begin_reply, begin_stream},
     stream::{ALL_IDS, Stream},
 };
+use crate::command::time_limit::OVERDUE;
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -91,6 +92,9 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let (mut found, mut recheck_ms) = (SmallVec::<[_; 2]>::new(), u64::MAX);
     for Asked { key, behind, idle } in delivery.check(tx, request)? {
         delivery.idle_min_ms.take_if(|_| behind.is_some());
+        if idle.is_none() && delivery.idle_min_ms.is_some() && !tx.check_time() {
+            return Err(OVERDUE);
+        }
         let idle = idle.or_else(|| delivery.find_idle(Stream::again(tx, key)));
         if let Some(idle) = &idle {
             tx.charge(idle.examined, 0);
@@ -148,6 +152,10 @@ impl<'a> Delivery<'a> {
         let mut idle_min_ms = self.idle_min_ms;
         for (at, id) in request.ids.iter().enumerate() {
             let key = key(tx, request.keys, at)?;
+            // With CLAIM, each repetition of a stream reads all its pending entries again.
+            if self.idle_min_ms.is_some() && counts.contains_key(key.bytes) && !tx.check_time() {
+                return Err(OVERDUE);
+            }
             let stream = Stream::read(tx, key)?;
             let no_group = CommandError::Words(&NO_GROUP, key.bytes, self.group);
             let group = stream.group(self.group).ok_or(no_group)?;

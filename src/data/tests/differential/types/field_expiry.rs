@@ -207,3 +207,26 @@ fn no_field_gets_an_expiry_time_while_a_member_cannot_store_it() {
     }
     assert!(!host.tables.has_had_deadlines());
 }
+
+#[test]
+fn a_deadline_at_which_no_field_expires_aborts_no_transaction() {
+    let host = &mut Host::new(4, 1);
+    ask(host, "HSETEX h PX 10 FIELDS 1 f v");
+    let mut follower = host.clone();
+    let mut changes = host.lead(&Ask::One(words("HPEXPIRE h 1000 FIELDS 1 f"))).changes;
+    let transaction = Ask::Multi(vec![host.watch(b"h")], vec![words("HGET h f")]);
+    host.wall_ms += 10;
+    changes.extend(host.lead(&Ask::One(words("HLEN h"))).changes);
+    assert!(follower.tables.apply_all(&changes, |_, _| {}));
+    assert_eq!(follower.run(Mode::Follower, &transaction).stop, Stop::NeedsLeader);
+    assert_eq!(host.lead(&transaction).reply, b"*1\r\n$1\r\nv\r\n");
+}
+
+#[test]
+fn new_times_for_more_values_than_can_be_logged_are_refused() {
+    let host = &mut Host::new(4, 1);
+    ask(host, &format!("HSET h {}", each(0..3, &format!("# {}", "x".repeat(1000)))));
+    host.limits.changes_size_max = 2500;
+    assert!(ask(host, "HEXPIRE h 9 FIELDS 3 0 1 2").starts_with("-"));
+    assert_eq!(texts(&ask(host, "HEXPIRE h 9 FIELDS 2 0 1")), [":1", ":1"]);
+}
