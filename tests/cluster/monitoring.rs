@@ -94,5 +94,5 @@ fn requests_and_bytes_are_counted() {
     let (requests, received) = (grown("total_commands_processed"), grown("total_net_input_bytes"));
     assert!(requests >= 100.0 && received >= 17.0 * 100.0, "{requests} {received}");
     assert!(grown("total_net_output_bytes") > received / 20.0);
-    assert_eq!(after["db0"], "keys=1,expires=0,avg_ttl=0");
+    assert_eq!(after["db0"], "keys=1,expires=0,avg_ttl=0,subexpiry=0");
 }

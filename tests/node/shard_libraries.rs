@@ -56,6 +56,7 @@ fn a_change_is_in_doubt_while_a_shard_is_out_of_reach_and_arrives_there_later() 
         let mut stage = Stage::balanced(2, 3);
         stage.separate(0..3, 3..6);
         let reply = stage.ask(0, &replace(1));
+        stage.run(3000);
         assert_eq!(stage.ask(3, &load("", "g", 2)), "-NOREPLICAS");
         stage.cluster.heal();
         stage.run(3000);

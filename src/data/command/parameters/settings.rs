@@ -173,7 +173,7 @@ settings! {
 
     tcp_keepalive_seconds: u32 = TCP_KEEPALIVE_SECONDS,
         config "tcp-keepalive", flag "tcp-keepalive" "SECONDS",
-        help "Probe clients that are silent this long",
+        help "Probe clients silent this long",
         details "A client that answers no probe is closed after twice that time. A change applies to new connections. \
                  0 turns it off.",
         from_flag |text| without_unit(text, Unit::SECOND),

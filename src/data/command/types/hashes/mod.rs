@@ -71,46 +71,46 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
         "HRANDFIELD key [count [WITHVALUES]]" "Return random fields; with a negative count they may repeat"
         fields::hrandfield;
     "hscan" -3 [1 0 1 Read] "readonly" "hash"
-        "HSCAN key cursor [MATCH glob] [COUNT n] [NOVALUES]" "Return some fields, their values and the next cursor"
+        "HSCAN key cursor [option ...]" "Return some fields and the next cursor; options: MATCH, COUNT, NOVALUES"
         fields::hscan;
     "hsetex" -6 [1 0 1 Change] "write denyoom fast" "hash"
-        "HSETEX key [FNX|FXX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL] FIELDS n field value [field value ...]"
-        "Set fields with an expiry; with FNX only if none exists, with FXX only if all do"
+        "HSETEX key [option ...] FIELDS n f v ..."
+        "Set fields and their expiry; options: FNX, FXX, EX, PX, EXAT, PXAT, KEEPTTL"
         expiry::hsetex;
     "hgetex" -5 [1 0 1 Update] "write fast" "hash"
-        "HGETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST] FIELDS n field [field ...]"
-        "Return the values of fields and change their expiry"
+        "HGETEX key [option] FIELDS n field ..."
+        "Return values and change their expiry; options: EX, PX, EXAT, PXAT, PERSIST"
         expiry::hgetex;
     "hgetdel" -5 [1 0 1 Take] "write fast" "hash"
-        "HGETDEL key FIELDS n field [field ...]" "Return the values of fields and remove them"
+        "HGETDEL key FIELDS n field ..." "Return the values of fields and remove them"
         expiry::hgetdel;
     "hexpire" -6 [1 0 1 Change] "write fast" "hash"
-        "HEXPIRE key seconds [NX|XX|GT|LT] FIELDS n field [field ...]" "Let fields expire after some seconds"
+        "HEXPIRE key s [option] FIELDS n f ..." "Let fields expire after s seconds; options: NX, XX, GT, LT"
         |tx, args, reply| expiry::hexpire(tx, args, ("hexpire", Time::SECONDS), reply);
     "hpexpire" -6 [1 0 1 Change] "write fast" "hash"
-        "HPEXPIRE key ms [NX|XX|GT|LT] FIELDS n field [field ...]" "Let fields expire after some milliseconds"
+        "HPEXPIRE key ms [option] FIELDS n f ..." "Like HEXPIRE, in milliseconds"
         |tx, args, reply| expiry::hexpire(tx, args, ("hpexpire", Time::MILLISECONDS), reply);
     "hexpireat" -6 [1 0 1 Change] "write fast" "hash"
-        "HEXPIREAT key seconds [NX|XX|GT|LT] FIELDS n field [field ...]" "Let fields expire at a Unix time"
+        "HEXPIREAT key s [option] FIELDS n f ..." "Like HEXPIRE, at a Unix time"
         |tx, args, reply| expiry::hexpire(tx, args, ("hexpireat", Time::UNIX_SECONDS), reply);
     "hpexpireat" -6 [1 0 1 Change] "write fast" "hash"
-        "HPEXPIREAT key ms [NX|XX|GT|LT] FIELDS n field [field ...]"
-        "Let fields expire at a Unix time in milliseconds"
+        "HPEXPIREAT key ms [option] FIELDS n f ..."
+        "Like HEXPIREAT, in milliseconds"
         |tx, args, reply| expiry::hexpire(tx, args, ("hpexpireat", Time::UNIX_MILLISECONDS), reply);
     "hpersist" -5 [1 0 1 Change] "write fast" "hash"
-        "HPERSIST key FIELDS n field [field ...]" "Remove the expiry of fields"
+        "HPERSIST key FIELDS n field ..." "Remove the expiry of fields"
         expiry::hpersist;
     "httl" -5 [1 0 1 Read] "readonly fast" "hash"
-        "HTTL key FIELDS n field [field ...]" "Return the seconds until fields expire; -1 if never, -2 if absent"
+        "HTTL key FIELDS n field ..." "Return the seconds until fields expire; -1 if never, -2 if absent"
         |tx, args, reply| expiry::httl(tx, args, Time::SECONDS, reply);
     "hpttl" -5 [1 0 1 Read] "readonly fast" "hash"
-        "HPTTL key FIELDS n field [field ...]" "Like HTTL, in milliseconds"
+        "HPTTL key FIELDS n field ..." "Like HTTL, in milliseconds"
         |tx, args, reply| expiry::httl(tx, args, Time::MILLISECONDS, reply);
     "hexpiretime" -5 [1 0 1 Read] "readonly fast" "hash"
-        "HEXPIRETIME key FIELDS n field [field ...]" "Return the Unix times at which fields expire"
+        "HEXPIRETIME key FIELDS n field ..." "Return the Unix times at which fields expire"
         |tx, args, reply| expiry::httl(tx, args, Time::UNIX_SECONDS, reply);
     "hpexpiretime" -5 [1 0 1 Read] "readonly fast" "hash"
-        "HPEXPIRETIME key FIELDS n field [field ...]" "Like HEXPIRETIME, in milliseconds"
+        "HPEXPIRETIME key FIELDS n field ..." "Like HEXPIRETIME, in milliseconds"
         |tx, args, reply| expiry::httl(tx, args, Time::UNIX_MILLISECONDS, reply);
 };
 
