@@ -391,14 +391,19 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
 fn start_on_packed(name: &str, format: u16) -> Nodes {
     let mut nodes = Nodes::prepare(1, &[]);
     let data = nodes.directory(0);
-    fs::create_dir(&data).unwrap();
+    fs::create_dir(&data).expect("a new folder");
     let packed = format!("{}/tests/cluster/{name}", env!("CARGO_MANIFEST_DIR"));
     assert!(
-        Command::new("tar").args(["-xzf", &packed]).current_dir(&data).status().unwrap().success()
+        Command::new("tar")
+            .args(["-xzf", &packed])
+            .current_dir(&data)
+            .status()
+            .expect("tar")
+            .success()
     );
-    let identity = fs::read_to_string(data.join("identity")).unwrap();
+    let identity = fs::read_to_string(data.join("identity")).expect("an identity");
     assert!(identity.starts_with(&format!("quorate identity {format}\n")));
-    run(&["verify", data.to_str().unwrap()]);
+    run(&["verify", data.to_str().expect("a plain path")]);
     nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
     nodes.start_all();
     nodes

@@ -245,7 +245,8 @@ impl Interpreter {
         });
         let unlimited = self.lua.set_memory_limit(0);
         let raised =
-            match unlimited.and(globals.set_metatable(self.globals.1.metatable())).and(returned) {
+            let restored = globals.set_metatable(self.globals.1.metatable());
+        match unlimited.and(restored).and(returned) {
                 Ok((true, _)) => return budget::error().map_or(Ok(registered), Err),
                 Ok((false, raised)) => raised,
                 Err(error) => Value::Error(error.into()),

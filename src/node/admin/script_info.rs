@@ -12,6 +12,9 @@ use data::{
     tx::NodeInfo,
 };
 
+/// The name of a section of INFO, and the function that writes its lines.
+type Section<'a> = (&'a str, &'a dyn Fn(&mut String));
+
 /// The sections of INFO that a script can't have.
 const MISSING: [&str; 5] = ["clients", "load", "persistence", "stats", "strong"];
 const NOT_IN_SCRIPT: &str = "ERR in a script, INFO has only the sections server, memory, replication, cpu, cluster, \
@@ -37,7 +40,7 @@ impl NodeInfo for ScriptInfo<'_> {
         }
         let monitoring = self.process.monitoring;
         let (load, observer) = (&monitoring.stats.load, &monitoring.observer);
-        let all: [(&str, &dyn Fn(&mut String)); 8] = [
+        let all: [Section<'_>; 8] = [
             ("Server", &|text| info::server(self.process, self.now, speaks_cluster, text)),
             ("Memory", &|text| self.memory(text)),
             ("Replication", &|text| self.replication(text)),

@@ -67,7 +67,7 @@ impl LibrarySync {
     /// Returns the stamps of this shard, if this node leads it and the libraries have ever changed.
     fn own_stamps(&self, strong: &Engine, tables: &Tables) -> Option<Stamps> {
         let logged = Some(tables.libraries().stamp).filter(|stamp| *stamp != Version::NONE)?;
-        strong.serving_term().and(strong.committed_shard_state())?;
+        strong.serving_term().and_then(|_| strong.committed_shard_state())?;
         let is_committed = strong.has_committed_libraries(tables);
         let committed = if is_committed { logged } else { self.reported.committed };
         Some(Stamps { logged, committed, assignment: tables.shard_state()?.assignment.number })
