@@ -147,6 +147,12 @@ named! {
         RetriesSuspect => "retries_suspect",
         /// L3: a key is shown as absent before its deletion is committed.
         AbsenceUncommitted => "absence_uncommitted",
+        /// L9: a follower hides a hash field that has expired by its own clock, without asking the leader.
+        HidesFieldAlone => "hides_field_alone",
+        /// The search for expired keys overlooks the deadlines of hashes.
+        OverlooksDeadlines => "overlooks_deadlines",
+        /// Checkpoints and snapshots leave out the function libraries.
+        SnapshotOmitsLibraries => "snapshot_omits_libraries",
         /// A follower does not tell the leader that a blocked client is gone.
         ServesTheGone => "serves_the_gone",
         /// A blocking command continues after its user was deleted or has lost the permission for it.
