@@ -32,8 +32,8 @@
 //!   with the configuration in Base64. The log may have a later configuration.
 //! - The format is 4, with or without `configuration`, once the log has Raft records, 5 once it has had a collection,
 //!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
-//!   It is 8 once the log has had a hash with expiring fields or a library of functions. From format 7 on, a line
-//!   `shards yes` after the history says that the cluster was given a shard.
+//!   It is 8 once the log has had a hash with expiring fields, a library of functions or a following state. From
+//!   format 7 on, a line `shards yes` after the history says that the cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -76,7 +76,7 @@ pub enum Format {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
-    /// Hashes with expiring fields, or libraries of functions.
+    /// Hashes with expiring fields, libraries of functions, or a following state.
     FieldExpiryOrLibraries {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,

@@ -28,11 +28,12 @@ const QUEUED_SIZE_MAX: usize = 8 * 1024 * 1024;
 const WATCHED_MAX: usize = 1024;
 const SCRIPT_SIZE_MAX: usize = 128 * 1024;
 /// The prefixes of the commands and categories that protocol 18 does not accept in ACL rules. `ar` is for arrays.
-const NEW_IN_RULES: [&str; 6] = ["@array", "ar", "hotkeys", "increx", "xidmprecord", "xnack"];
+const NEW_IN_RULES: [&str; 7] = ["@array", "ar", "follow", "hotkeys", "increx", "xidmprecord", "xnack"];
 /// The commands that a leader of protocol 18 does not know. It would close the link on which one arrives.
 const NEW_COMMANDS: &str = "delifeq increx msetex xackdel xdelex hexpire hexpireat hexpiretime hgetdel hgetex \
     hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl fcall fcall_ro function|delete function|dump \
-    function|flush function|list function|load function|restore function|stats";
+    function|flush function|list function|load function|restore function|stats follow|apply follow|start \
+    follow|status follow|stop";
 
 /// How long a leader may be silent after [`Message::Busy`]. Followers may need as long to apply its changes.
 pub(crate) const FIXED_NOTICE: Millis = Millis(2000);

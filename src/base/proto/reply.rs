@@ -32,10 +32,12 @@ const ERROR_CODES: [&str; 23] = [
     "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN",
     "UNBLOCKED", "WRONGPASS", "WRONGTYPE",
 ];
-/// The additional error codes of the cluster port and the sentinel port. In plain style none of them appears where a
-/// value could, so a value may begin with these words.
-const DISCOVERY_CODES: [&str; 6] =
-    ["CLUSTERDOWN", "IDONTKNOW", "INPROG", "MOVED", "NOGOODSLAVE", "NOQUORUM"];
+/// The additional error codes of the cluster port, the sentinel port and FOLLOW APPLY. In plain style none of them
+/// appears where a value could, so a value may begin with these words.
+#[rustfmt::skip]
+const SPECIAL_CODES: [&str; 8] = [
+    "CLUSTERDOWN", "IDONTKNOW", "INPROG", "MOVED", "NOGOODSLAVE", "NOQUORUM", "NOTFOLLOWING", "POSITION",
+];
 /// How deep lists can nest. COMMAND needs the most.
 const DEPTH_MAX: usize = 8;
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -380,7 +382,7 @@ pub fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
 
 #[cold]
 fn code_in_resp(line: &[u8]) -> Option<&'static str> {
-    code_at_start(&ERROR_CODES, line).or_else(|| code_at_start(&DISCOVERY_CODES, line))
+    code_at_start(&ERROR_CODES, line).or_else(|| code_at_start(&SPECIAL_CODES, line))
 }
 
 #[cold]

@@ -59,7 +59,10 @@ impl MismatchCounter {
             Change::Swap { db, other, .. } => {
                 self.databases.swap(db.number().into(), other.number().into());
             }
-            Change::Library { .. } | Change::ShardState { .. } | Change::Note(_) => {}
+            Change::Following { .. }
+            | Change::Library { .. }
+            | Change::ShardState { .. }
+            | Change::Note(_) => {}
         }
         Some(())
     }

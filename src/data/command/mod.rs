@@ -22,9 +22,11 @@ pub mod tuning;
 
 mod error;
 
+mod follow;
 mod lookup;
 mod messages;
 mod parse;
+pub(crate) mod propagated;
 mod request;
 mod room;
 pub(crate) mod run;
@@ -41,7 +43,9 @@ pub use self::{
     request::{Eval, Script, Subscribe},
     run::databases::Selected,
     spec::Spec,
-    types::{dump::convert::value_of, streams::has_new_stream_option},
+    types::{
+        dump::convert::value_of, hyperloglog::hyperloglog_registers, streams::has_new_stream_option,
+    },
 };
 
 /// The helpers with which a command function parses its arguments.

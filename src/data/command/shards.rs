@@ -50,6 +50,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let accepts = ends_with(args, 3, "yes")?;
+    check_not_following(tx)?;
     let add = |assignment: &mut TargetAssignment, address| {
         if !assignment.has_several() {
             assignment.accepts_cross_slot = accepts;
@@ -69,7 +70,18 @@ fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
 fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let id = integer(word(args, 2)).and_then(|id| u16::try_from(id).ok());
     let id = id.ok_or(Fixed("ERR a shard is named by its number; SHARDS lists them"))?;
+    check_not_following(tx)?;
     answer(change(tx, |assignment| assignment.remove(ShardId(id))), reply)
+}
+
+/// The positions of a shard that follows a source are valid only for the slots that it has.
+fn check_not_following(tx: &mut Tx<'_>) -> Done<'static> {
+    if tx.following().is_on() {
+        return Err(Fixed(
+            "ERR shards can't be added or removed while the cluster follows a source; FOLLOW STOP ends that",
+        ));
+    }
+    Ok(())
 }
 
 fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {

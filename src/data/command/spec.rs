@@ -16,6 +16,8 @@ pub(super) type FindKeys = fn(Args<'_>) -> Vec<(usize, Access)>;
 /// How the databases run a command.
 #[derive(Clone, Copy, Debug)]
 pub enum Run {
+    /// As FOLLOW APPLY, whose argument is a batch of other commands.
+    Batch,
     Function(Function),
     /// By this function, but only inside a transaction or a script. Otherwise the client's node answers the command.
     Inside(Function),
@@ -49,7 +51,7 @@ pub struct Spec {
     pub run: Run,
     /// Whether databases 1 and 2 run the command too, in those of its forms that don't read before they write.
     pub is_leaderless: bool,
-    /// Whether the command can change a key, publish a message or change the assignment of slots to shards.
+    /// Whether the command can change a key, publish a message, or change the shards or the following state.
     pub may_write: bool,
     /// Whether the command is for a type that only the strong databases have.
     pub needs_types: bool,
@@ -270,7 +272,9 @@ impl Spec {
             && !matches!(self.name.as_bytes(), b"watch")
             && !self.blocks;
         let publishes = contains(self.name, "publish");
-        let may_write = self.may_write || is_script || publishes || contains(self.name, "shards|");
+        let changes_state = contains(self.name, "shards|")
+            || matches!(self.name.as_bytes(), b"follow|apply" | b"follow|start" | b"follow|stop");
+        let may_write = self.may_write || is_script || publishes || changes_state;
         let names_several = !matches!(self.keys, [] | [Keys { last: 0, step: 1, .. }]);
         let is_compound = matches!(run, Run::Function(_))
             && ((names_several && !self.is_split())
@@ -304,14 +308,14 @@ impl Spec {
     #[must_use]
     pub fn is_nestable(&self) -> bool {
         !matches!(self.run, Run::Never)
-            && !matches!(self.name, "flushall" | "watch")
-            && !self.changes_shards()
+            && !matches!(self.name, "flushall" | "follow|status" | "watch")
+            && !(self.may_write && self.group == Group::Server)
     }
 
     /// Whether the command changes the assignment: the list of shards and the slots of each.
     #[must_use]
     pub fn changes_shards(&self) -> bool {
-        self.may_write && self.group == Group::Server
+        self.may_write && self.group == Group::Server && self.name.starts_with("shards|")
     }
 
     /// Whether the command changes the libraries of functions.
@@ -440,6 +444,7 @@ impl Spec {
             "cluster|countkeysinslot" | "cluster|getkeysinslot" => Scope::Visible,
             "flushdb" | "records" | "swapdb" => Scope::Database,
             "flushall" | "monitor" | "snapshot" => Scope::Everything,
+            "follow|apply" | "follow|start" | "follow|stop" => Scope::Everything,
             _ => Scope::Named,
         }
     }

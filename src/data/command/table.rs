@@ -3,6 +3,7 @@
 
 use super::{
     error::CommandError,
+    follow,
     lookup::Index,
     messages,
     op::Action,
@@ -20,9 +21,9 @@ use base::{proto::Args, record::STRONG_VALUE_SIZE_MAX};
 
 const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);
 static FIRST_ROWS: [Spec; ROWS.len() + count(MORE_ROWS)] = joined(ROWS, MORE_ROWS);
-const MORE_ROWS: &[&[Spec]] = &[messages::ROWS, shards::ROWS];
+const MORE_ROWS: &[&[Spec]] = &[messages::ROWS, shards::ROWS, follow::ROWS];
 const MORE_SUBCOMMANDS: &[&[Spec]] =
-    &[messages::SUBCOMMANDS, shards::SUBCOMMANDS, types::streams::SUBCOMMANDS];
+    &[messages::SUBCOMMANDS, shards::SUBCOMMANDS, follow::SUBCOMMANDS, types::streams::SUBCOMMANDS];
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] =
     with_subcommands(numbered(joined(&FIRST_ROWS, types::ROWS), 0));

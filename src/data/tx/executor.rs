@@ -96,7 +96,7 @@ fn function_of<'a>(called: &'static Spec, args: Args<'a>) -> Result<Function, Co
             let name = if called.calls_function() { "FCALL" } else { "EVAL" };
             Eval::parse(called, args).and(Err(CommandError::NeedsStrong { name }))
         }
-        Run::Function(_) | Run::Never => Err(CommandError::Fixed(NOT_IN_TRANSACTION)),
+        Run::Batch | Run::Function(_) | Run::Never => Err(CommandError::Fixed(NOT_IN_TRANSACTION)),
     }
 }
 

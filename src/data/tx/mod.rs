@@ -16,6 +16,7 @@
 //! | `run` | executing requests, each atomically |
 //! | `script` | the commands of a script |
 //! | `functions` | the subcommands of FUNCTION |
+//! | `follow` | FOLLOW APPLY, and the refusal of other writes while a shard follows |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
@@ -24,6 +25,7 @@ mod access;
 mod due;
 mod excerpt;
 mod executor;
+mod follow;
 mod functions;
 mod judge;
 mod listing;

@@ -404,7 +404,7 @@ impl Requests {
         let writes = |index| Spec::of(self.words.get(index)).is_ok_and(|called| called.may_write);
         let may_write = called.may_write || (first + 1..end).any(writes);
         self.list.push(Request { called, first: first as u32, may_write });
-        let runs_here = matches!(called.run, Run::Function(_) | Run::Libraries | Run::Script);
+        let runs_here = !matches!(called.run, Run::Inside(_) | Run::Never);
         (is_transaction || runs_here).then_some(end)
     }
 }

@@ -3,7 +3,10 @@
 //! A request that must be atomic must stay within one slot, even if this shard has all the slots that it names.
 //! Otherwise it would work only until one of them moves.
 
-use super::requests::{Extent, Requests};
+use super::{
+    follow,
+    requests::{Extent, Requests},
+};
 use crate::{
     command::{ScanOptions, Spec, scan_options, spec::Scope},
     messages::Place,
@@ -91,6 +94,8 @@ impl Requests {
         match called.name {
             "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" => Route::Every,
             "exec" => self.route_of_transaction(at, slots),
+            "follow|apply" => follow::slot_of(args, slots).map_or(Route::Anywhere, Route::Slot),
+            "follow|start" | "follow|status" | "follow|stop" => Route::Every,
             "publish" | "spublish" => Route::Slot(Slot::of(args.get(1).unwrap_or_default(), slots)),
             "scan" => match scan_options(args) {
                 Ok(ScanOptions { cursor, .. })

@@ -2,7 +2,7 @@
 
 use super::{
     access::{Rights, TURN_KEYS, Tx},
-    functions,
+    follow, functions,
     judge::Judge,
     replies::Replies,
     requests::{Extent, Requests},
@@ -170,8 +170,8 @@ impl Requests {
     }
 
     /// Checks that this shard serves the slots of request `at`, and that the request adds no data while the shard is
-    /// out of memory or disk space. Called only if there are several shards, or if this one is full and the sender
-    /// could not know. Returns false if it has answered the request with an error.
+    /// out of memory or disk space, and does not write while the shard follows a source. Called only if one of these
+    /// can apply. Returns false if it has answered the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
         let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);
@@ -191,9 +191,10 @@ impl Requests {
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
-                let Some(error) = tx.scope.shortage.filter(|_| self.adds_data(at)) else {
-                    return Ok(true);
-                };
+                let is_refused = tx.refuses_writes() && self.has_flag(at, "write");
+                let refusal = is_refused.then(|| follow::refusal(tx)).flatten();
+                let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
+                let Some(error) = refusal.as_deref().or(shortage) else { return Ok(true) };
                 let is_transaction = self.called(at).name == "exec";
                 let head = if is_transaction {
                     "EXECABORT Transaction discarded because of: "
@@ -208,11 +209,11 @@ impl Requests {
         }
     }
 
-    /// Whether request `at` adds data, or is a transaction with such a command. The commands of a script are checked
-    /// when it runs.
-    fn adds_data(&self, at: usize) -> bool {
+    /// Whether request `at` has this command flag, or is a transaction with such a command. The commands of a script
+    /// are checked when it runs.
+    fn has_flag(&self, at: usize, flag: &str) -> bool {
         let commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
-        commands.chain([self.called(at)]).any(|called| called.is("denyoom"))
+        commands.chain([self.called(at)]).any(|called| called.is(flag))
     }
 
     /// Checks after one of its commands whether a request may continue, or must be undone. Its changes start at byte
@@ -240,7 +241,7 @@ impl Requests {
         }
     }
 
-    /// Runs a request that may need Lua: a script, a subcommand of FUNCTION or a transaction.
+    /// Runs a request that may need Lua: a script, a subcommand of FUNCTION, a transaction or FOLLOW APPLY.
     #[inline(never)]
     fn run_several(
         &self,
@@ -260,6 +261,10 @@ impl Requests {
             called if matches!(called.run, Run::Libraries | Run::Script) => self
                 .step((called, self.args(at)), (changes, &mut judge), tx, lua, reply)
                 .and_then(|()| self.check(at, tx, changes, reply.size() - size)),
+            called if matches!(called.run, Run::Batch) => {
+                follow::apply((self, self.args(at)), (tx, &mut judge), lua, reply);
+                self.check(at, tx, changes, reply.size() - size)
+            }
             _ => self.run_transaction((at, &mut judge), tx, lua, reply),
         };
         if !matches!(outcome, Err(Failure::Stop(_))) {

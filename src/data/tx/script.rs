@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{access::Tx, judge::Judge, requests::Requests, route::Route};
+use super::{access::Tx, follow, judge::Judge, requests::Requests, route::Route};
 use crate::{
     command::{
         CommandError, Eval, Script, Spec,
@@ -100,24 +100,32 @@ struct Caller<'t, 'a> {
 }
 
 impl Caller<'_, '_> {
-    /// Refuses a command that needs keys outside the script's slot. With a single shard, only counts it.
-    #[inline]
-    fn check_slot(&mut self, called: &'static Spec, request: Args<'_>) -> Result<(), &'static str> {
+    /// Refuses a command that needs keys outside the script's slot, or that writes while the shard follows a source.
+    #[inline(never)]
+    fn admit(&mut self, called: &'static Spec, request: Args<'_>) -> Result<(), String> {
+        if self.tx.scope.is_in_batch {
+            return follow::check_shard(self.tx, called, request);
+        } else if self.tx.refuses_writes() && called.is("write") {
+            return follow::refusal(self.tx).map_or(Ok(()), Err);
+        }
         let scope = &self.tx.scope;
-        let lists_keys = || called.keys.is_empty() && called.scope() == Scope::Visible;
         // As in Redis Cluster, KEYS and its relatives cover the slots that this shard serves.
-        if scope.speaks_cluster && lists_keys() {
+        if scope.speaks_cluster && lists_keys(called) {
             return Ok(());
         }
         if let Some(shard_state) = self.tx.shard_state().filter(|_| scope.is_sharded) {
             let named = scope.slot.map_or(Route::Anywhere, Route::Slot);
             if named.with_keys((called, request), shard_state.holding.owners.slots()) != named {
-                return Err(if lists_keys() { ALL_SHARDS } else { OTHER_SLOT });
+                return Err(String::from(if lists_keys(called) { ALL_SHARDS } else { OTHER_SLOT }));
             }
         }
         self.judge.on_call((called, request));
         Ok(())
     }
+}
+
+fn lists_keys(called: &Spec) -> bool {
+    called.keys.is_empty() && called.scope() == Scope::Visible
 }
 
 impl Commands for Caller<'_, '_> {
@@ -141,7 +149,11 @@ impl Commands for Caller<'_, '_> {
                 ));
             }
         };
-        self.check_slot(called, request)?;
+        if self.tx.scope.is_guarded {
+            self.admit(called, request)?;
+        } else if !(self.tx.scope.speaks_cluster && lists_keys(called)) {
+            self.judge.on_call((called, request));
+        }
         let (work, tx) = (self.tx.work, &mut *self.tx);
         self.out.clear();
         let style = if is_resp3 { Style::Resp3 } else { Style::Resp };

@@ -1,6 +1,7 @@
 //! Tests of requests on tables, without a node. `tests/differential` compares their replies with those of Redis.
 
 mod drawing;
+mod following;
 mod functions;
 mod host;
 mod libraries;

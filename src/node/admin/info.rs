@@ -278,6 +278,9 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
         replicas(node, asker, text);
     }
     replication_ids(&node.cluster, text);
+    if let Some(source) = node.store().strong.following().source() {
+        line(text, format_args!("following_source:{source}"));
+    }
     line(text, format_args!("members:{}", node.members.len()));
     line(text, format_args!("peers_went_behind:{}", node.monitoring.stats.behind));
     removal(node, asker, text);

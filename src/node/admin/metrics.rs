@@ -94,6 +94,8 @@ pub(super) fn metrics(node: &Node, now: Now) -> String {
     out.begin("ready", "Whether /readyz says so.").is(u8::from(unready(node, &problems).is_none()));
     let has = |name| (name, u8::from(problems.iter().any(|problem| problem.kind.name() == name)));
     out.begin("problem", "Whether this node has the problem.").by("problem", Kind::NAMES.map(has));
+    out.begin("following", "Whether the cluster follows another server, and refuses other writes.")
+        .is(u8::from(node.store().strong.following().is_on()));
     request_metrics(node, &mut out);
     cluster_metrics(node, &mut out);
     peer_metrics(node, now, &mut out);

@@ -89,6 +89,7 @@ fn json_for(node: &Node, now: Now, hides_clients: bool) -> String {
         "term": node.strong.raft().term().0,
         "log": { "committed": node.strong.raft().leader_commit().0, "applied": node.strong.applied().index.0 },
         "strong_databases": numbering::name(node.strong.all_are_strong()),
+        "following": store.strong.following().source(),
         "slots": { "all": node.setup.slots, "without_leader": slots_vacant(node) },
         "highest_ballot": node.strong.ballot(),
         "members": members_json(node, now),

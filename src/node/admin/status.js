@@ -68,7 +68,11 @@ function show(status, before) {
   fill("about", [`quorate ${status.version}, up for ${time(status.uptime_ms)}`]);
   const problems = status.problems.map(({ critical, name, text }) =>
     notice(critical ? "critical" : "warning", name.replaceAll("_", " "), text));
-  fill("problems", problems.length ? problems : [notice("good", "healthy", "This node knows of no problem.")]);
+  if (!problems.length) problems.push(notice("good", "healthy", "This node knows of no problem."));
+  if (status.following != null) {
+    problems.push(notice("warning", "following", `${status.following}; other writes are refused until FOLLOW STOP`));
+  }
+  fill("problems", problems);
   const limit = memory.limit_bytes ? `of ${bytes(memory.limit_bytes)}, ` : "";
   fill("figures", [
     figure("voting nodes", `${majority.voters} of ${status.members.length}`, `${majority.needed} needed`),

@@ -76,6 +76,9 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     if let Some(change) = change {
         line(format_args!("change     {change}"));
     }
+    if let Some(source) = node.store().strong.following().source() {
+        line(format_args!("following  {source}; other writes are refused until FOLLOW STOP"));
+    }
     if let Some(report) = shard_report(node, now) {
         line(format_args!("shard      {}", report.place()));
         report.moves().into_iter().for_each(|moves| line(format_args!("moves      {moves}")));

@@ -241,7 +241,8 @@ impl Eviction {
 /// Whether the policy allows any key to be evicted.
 pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
     let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
-    policy.order.is_some() && caches.iter().any(|db| keys(db) > 0)
+    let is_kept = |db| db == Db::STRONG && store.strong.following().is_on();
+    policy.order.is_some() && caches.iter().any(|db| keys(db) > 0 && !is_kept(db))
 }
 
 /// Whether the policy would evict keys of some database if that database were listed in `max-memory-databases`.

@@ -48,6 +48,7 @@ pub(super) fn takes(
     match called.name {
         _ if called.is_leaderless && !is_strong => None,
         "flushall" => Some(After::FlushAll),
+        "follow|apply" | "follow|start" | "follow|status" | "follow|stop" => Some(After::Nothing),
         "records" => is_strong.then_some(After::Nothing),
         "snapshot" => Some(After::Nothing),
         "watch" => connection.can_watch(args.from(1), size_max).then_some(After::Watch),
@@ -219,15 +220,17 @@ fn enqueue(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
             return Err(refusal.into_owned());
         }
         Db::ALL.into_iter().for_each(|db| call.client().wrote.note(db));
-    } else if request.transaction.is_none() && !matches!(request.called.run, Run::Script) {
+    } else if request.transaction.is_none()
+        && !matches!(request.called.run, Run::Batch | Run::Script)
+    {
         call.node.strong.submit(call.now.mono, call.link, &request);
         return Ok(());
     }
     enqueue_compound(call, request)
 }
 
-/// Queues a script, transaction or FLUSHALL. Attaches the text of scripts, which the leader may not know yet, and
-/// whether this node is short of room, which the leader does not know.
+/// Queues a script, a transaction, FLUSHALL or FOLLOW APPLY. Attaches the text of scripts, which the leader may not
+/// know yet, and whether this node is short of room, which the leader does not know.
 #[inline(never)]
 fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
     let queued = request.transaction.map(|(queued, _)| queued);

@@ -40,6 +40,8 @@ enum Merged {
     /// KEYS: the keys from all shards.
     Names(Vec<Vec<u8>>),
     Ok,
+    /// FOLLOW STATUS: one list for each shard, which starts with the shard's number.
+    Shards(Vec<Answer<'static>>),
     Sum(i64),
     /// MGET: one value for each key.
     Values(Vec<Answer<'static>>),
@@ -50,6 +52,11 @@ pub(super) fn step(called: &Spec) -> usize {
     called.keys.first().map_or(1, |keys| keys.step.max(1))
 }
 
+fn shard_number(shard: &Answer<'_>) -> Option<i64> {
+    let Answer::List(fields) = shard else { return None };
+    if let Some(Answer::Integer(number)) = fields.first() { Some(*number) } else { None }
+}
+
 impl SplitRequest {
     /// Creates the state for a request that names its keys, or else covers all `slots` slots.
     pub(super) fn new(called: &Spec, args: Args<'_>, slots: u32) -> Self {
@@ -58,7 +65,8 @@ impl SplitRequest {
             _ => Share::Keys((1..args.len()).step_by(step(called)).collect()),
         };
         let merged = match called.name {
-            "flushall" | "flushdb" | "mset" => Merged::Ok,
+            "flushall" | "flushdb" | "follow|start" | "follow|stop" | "mset" => Merged::Ok,
+            "follow|status" => Merged::Shards(Vec::new()),
             "keys" => Merged::Names(Vec::new()),
             "mget" => Merged::Values(vec![Answer::Nil; args.len() - 1]),
             "randomkey" => Merged::RandomKeys(Vec::new()),
@@ -84,6 +92,10 @@ impl SplitRequest {
             (Some(key), Merged::RandomKeys(all), _) => all.extend(name(key)),
             (Some(Answer::List(names)), Merged::Names(all), _) => {
                 all.extend(names.into_iter().filter_map(name))
+            }
+            (Some(Answer::List(shards)), Merged::Shards(all), _) => {
+                all.extend(shards);
+                all.sort_by_key(shard_number);
             }
             (Some(Answer::Ok), Merged::Ok, _) => {}
             (Some(Answer::Integer(count)), Merged::Sum(sum), _) => *sum = sum.saturating_add(count),
@@ -132,7 +144,7 @@ impl SplitRequest {
             }
             (None, Merged::Ok) => reply.ok(),
             (None, Merged::Sum(sum)) => reply.integer(*sum),
-            (None, Merged::Values(all)) => {
+            (None, Merged::Shards(all) | Merged::Values(all)) => {
                 reply.array(all.len());
                 all.iter().for_each(|value| value.write(reply));
             }

@@ -617,6 +617,10 @@ impl Engine {
             tracing::warn!("this cluster becomes a shard, and drops its own libraries");
             self.log.change_silently(turn, |tx| tx.set_libraries(&Libraries::default()));
         }
+        if joins && turn.tables.following().is_on() {
+            tracing::warn!("this empty cluster becomes a shard, and stops following its source");
+            self.log.change_silently(turn, |tx| tx.stop_following());
+        }
         log_shard_state(turn, &mut self.log, shard_state);
         self.log.propose(turn.tables);
         if let Some(leader) = &mut self.leader {

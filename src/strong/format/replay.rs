@@ -265,6 +265,10 @@ impl Replay {
                     self.version = self.version.max(version);
                     continue;
                 }
+                Change::Following { version, .. } => {
+                    self.version = self.version.max(version);
+                    continue;
+                }
                 Change::Library { version, name, bytes, .. } => {
                     if bytes.is_empty() {
                         self.libraries.remove(name);

@@ -18,9 +18,13 @@ pub(in crate::command) enum End {
 }
 
 impl Expiry {
-    /// Returns the new expiry if the operation is executed at `wall_ms`.
+    /// Returns the new expiry if the operation is executed at `wall_ms`, and the times up to `due_ms` have passed.
     #[inline]
-    pub(in crate::command) fn end(self, held: Option<Held<'_>>, wall_ms: u64) -> End {
+    pub(in crate::command) fn end(
+        self,
+        held: Option<Held<'_>>,
+        (wall_ms, due_ms): (u64, u64),
+    ) -> End {
         let at = match self {
             Self::At(at) => at,
             Self::In(span) => i64::try_from(wall_ms).unwrap_or(i64::MAX).saturating_add(span),
@@ -28,7 +32,7 @@ impl Expiry {
             Self::Never => return End::Open(None),
         };
         match u64::try_from(at) {
-            Ok(at) if at > wall_ms => End::Open(Some(at)),
+            Ok(at) if at > due_ms => End::Open(Some(at)),
             Ok(_) | Err(_) => End::Over,
         }
     }
@@ -38,7 +42,7 @@ impl Expiry {
     #[must_use]
     #[inline]
     pub fn unheld(self, wall_ms: u64) -> Option<Option<u64>> {
-        match self.end(None, wall_ms) {
+        match self.end(None, (wall_ms, wall_ms)) {
             End::Over => None,
             End::Open(end) => Some(end),
         }

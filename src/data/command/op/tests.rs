@@ -136,11 +136,11 @@ fn answers_have_the_style_of_the_connection() {
 
 #[test]
 fn a_time_is_absolute_or_relative_and_one_in_the_past_is_over() {
-    let end = |expiry: Expiry| expiry.end(Some(held(b"old")), NOW);
+    let end = |expiry: Expiry| expiry.end(Some(held(b"old")), (NOW, NOW));
     assert_eq!(end(Expiry::In(5)), End::Open(Some(55)));
     assert_eq!(end(Expiry::At(60)), End::Open(Some(60)));
     assert_eq!(end(Expiry::Keep), End::Open(Some(70)));
-    assert_eq!(Expiry::Keep.end(None, NOW), End::Open(None));
+    assert_eq!(Expiry::Keep.end(None, (NOW, NOW)), End::Open(None));
     assert_eq!(end(Expiry::Never), End::Open(None));
     assert_eq!(end(Expiry::At(50)), End::Over);
     assert_eq!(end(Expiry::In(i64::MAX)), End::Open(Some(i64::MAX as u64)));
@@ -166,7 +166,7 @@ fn expire_checks_its_conditions() {
         (-1, lt, [true, true]),
         (80, When { ends: true, ..lt }, [false, false]),
     ] {
-        let end = Expiry::At(at).end(None, NOW);
+        let end = Expiry::At(at).end(None, (NOW, NOW));
         assert_eq!(
             [Some(70), None].map(|before| when.is_met(before, end)),
             expected,

@@ -16,7 +16,7 @@ pub(crate) fn expire<'a, const SCALE: i64, const ABSOLUTE: bool>(
 ) -> Done<'a> {
     let names = if ABSOLUTE { ["expireat", "pexpireat"] } else { ["expire", "pexpire"] };
     let (expiry, when) = expire_options(names[usize::from(SCALE == 1)], args, SCALE, ABSOLUTE)?;
-    let (key, end) = (key(tx, args, 1)?, expiry.end(None, tx.wall_ms));
+    let (key, end) = (key(tx, args, 1)?, expiry.end(None, tx.times()));
     let is_met = tx.meet(key).is_some_and(|(_, held)| when.is_met(held.expires_at_ms, end));
     if is_met {
         apply_end(tx, key, end);

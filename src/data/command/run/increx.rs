@@ -73,13 +73,13 @@ fn add<'a, N: Number>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     let ([_, zero, _], [lower, upper]) = (N::landmarks(), options.bounds::<N>()?);
-    let (expiry, key, wall_ms) = (options.expiry()?, key(tx, args, 1)?, tx.wall_ms);
+    let (expiry, key, times) = (options.expiry()?, key(tx, args, 1)?, tx.times());
     let (held, place) = tx.get_to_put(key, false);
     let held = held?;
     let before = held.map_or(Ok(zero), |held| N::stored(held.value)).map_err(Fixed)?;
     let had_expiry = held.is_some_and(|held| held.expires_at_ms.is_some());
     let expiry = if options.keeps_expiry && had_expiry { Expiry::Keep } else { expiry };
-    let end = expiry.end(held, wall_ms);
+    let end = expiry.end(held, times);
     let after = match before.plus(by) {
         Some(sum) if lower <= sum && sum <= upper => sum,
         _ if !options.saturates => {

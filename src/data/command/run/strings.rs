@@ -66,7 +66,7 @@ fn set_if<'a>(
     (condition, answer, expiry): (Condition<'a>, SetReply, Expiry),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (value, key, wall_ms) = (value(tx, args, at)?, key(tx, args, 1)?, tx.wall_ms);
+    let (value, key, times) = (value(tx, args, at)?, key(tx, args, 1)?, tx.times());
     let is_blind =
         condition == Condition::Always && answer == SetReply::Outcome && expiry != Expiry::Keep;
     if is_blind && tx.is_leaderless() {
@@ -81,7 +81,7 @@ fn set_if<'a>(
         }
         held => held?,
     };
-    let (is_met, end) = (condition.is_met(held), expiry.end(held, wall_ms));
+    let (is_met, end) = (condition.is_met(held), expiry.end(held, times));
     match answer {
         SetReply::Flag => reply.integer(is_met.into()),
         SetReply::Held => value_or_null(held.map(|held| held.value), reply),
@@ -113,12 +113,12 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         }
         Err(_) => return read(tx, args, Action::Refused(Refusal::NotAnInteger), reply),
     };
-    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let (key, times) = (key(tx, args, 1)?, tx.times());
     let Some(held) = tx.get_to_put(key, true).0? else {
         reply.null();
         return Ok(());
     };
-    let end = expiry.end(Some(held), wall_ms);
+    let end = expiry.end(Some(held), times);
     reply.bulk(held.value);
     if end != End::Open(held.expires_at_ms) {
         apply_end(tx, key, end);
@@ -196,9 +196,9 @@ pub(crate) fn msetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 
 /// Sets one key of MSETEX and publishes its events. Unlike for SET, Redis publishes `expire` before `set`.
 fn put_expiring(tx: &mut Tx<'_>, key: Key<'_>, value: &[u8], expiry: Expiry) {
-    let wall_ms = tx.wall_ms;
+    let times = tx.times();
     let held = if expiry == Expiry::Keep { tx.meet(key).map(|(_, held)| held) } else { None };
-    if let End::Open(expires_at_ms) = expiry.end(held, wall_ms) {
+    if let End::Open(expires_at_ms) = expiry.end(held, times) {
         tx.put(key, value, expires_at_ms);
         if matches!(expiry, Expiry::At(_) | Expiry::In(_)) {
             tx.notify((Events::GENERIC, "expire"), key);

@@ -14,12 +14,14 @@
 //!                  9 shard state  0 u8, version u128, size u32, the shard state as `base::shards` encodes it
 //!                 10 deadline  database u8, version u128, key, base u64, Unix milliseconds u64 or 0 for none
 //!                 11 library  0 u8, version u128, stamp u128, size u32, name, size u32, the library or nothing
+//!                 12 following  0 u8, version u128, size u16, stream, size u16, position or source
 //! ```
 //! Integers are little-endian. A key is preceded by its size in 16 bits.
 
 use std::num::NonZeroU64;
 
 use super::collection::is_portable;
+use super::following::Following;
 use super::libraries::Library;
 use crate::store::sequence::Steps;
 use base::record::{
@@ -40,6 +42,7 @@ const COPY: u8 = 8;
 const SHARD_STATE: u8 = 9;
 const DEADLINE: u8 = 10;
 const LIBRARY: u8 = 11;
+const FOLLOWING: u8 = 12;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -125,6 +128,13 @@ pub enum Change<'a> {
         db: StrongDb,
         version: Version,
     },
+    /// Sets the position in a stream of the source that this shard follows or, if `stream` is empty, the description of
+    /// that source. An empty `value` deletes it.
+    Following {
+        version: Version,
+        stream: &'a [u8],
+        value: &'a [u8],
+    },
     /// Stores the library `name`. The bytes are an encoded [`Library`] of that name, or empty to delete it. Also sets
     /// the stamp of the libraries, which is all that a change with an empty name does.
     Library {
@@ -184,6 +194,9 @@ impl<'a> Change<'a> {
                 head(out, EXPIRE, db, version).sized(key).u64(at_ms.unwrap_or(0))
             }
             Self::Flush { db, version } => head(out, FLUSH, db, version),
+            Self::Following { version, stream, value } => {
+                head(out, FOLLOWING, StrongDb::FIRST, version).sized(stream).sized(value)
+            }
             Self::Library { version, stamp, name, bytes } => {
                 head(out, LIBRARY, StrongDb::FIRST, version).version(stamp).long(name).long(bytes)
             }
@@ -216,6 +229,13 @@ impl<'a> Change<'a> {
         let size: usize = parts.iter().map(|part| part.len()).sum();
         let head = Body::of(out).u8(NOTE).u32(1 + size as u32).u8(kind);
         parts.iter().fold(head, |body, part| body.rest(part));
+    }
+
+    /// Makes the encoded `Note` at the start of `bytes` include all of them.
+    #[inline]
+    pub(crate) fn extend_note(bytes: &mut [u8]) {
+        let (head, body) = bytes.split_at_mut(1 + size_of::<u32>());
+        head[1..].copy_from_slice(&(body.len() as u32).to_le_bytes());
     }
 
     /// Iterates over the changes in `bytes`. A change that can't be decoded yields `None` and ends the iteration.
@@ -289,6 +309,7 @@ impl<'a> Change<'a> {
                 Self::Deadline { db, version, key, base, at_ms: NonZeroU64::new(fields.u64()?) }
             }
             FLUSH => Self::Flush { db, version },
+            FOLLOWING => Self::following(version, &mut fields)?,
             LIBRARY => Self::library(version, &mut fields)?,
             SHARD_STATE => Self::ShardState {
                 version,
@@ -298,6 +319,13 @@ impl<'a> Change<'a> {
             _ => return None,
         };
         Some((change, fields.rest()?))
+    }
+
+    /// Decodes the rest of a `Following` change.
+    #[cold]
+    fn following(version: Version, fields: &mut Fields<'a>) -> Option<Self> {
+        let (stream, value) = (fields.sized()?, fields.sized()?);
+        Following::is_fit(stream, value).then_some(Self::Following { version, stream, value })
     }
 
     /// Decodes the rest of a `Library` change.
@@ -320,6 +348,7 @@ impl<'a> Change<'a> {
             | Self::Edit { version, .. }
             | Self::Expire { version, .. }
             | Self::Flush { version, .. }
+            | Self::Following { version, .. }
             | Self::Library { version, .. }
             | Self::ShardState { version, .. }
             | Self::Splice { version, .. }
@@ -340,6 +369,7 @@ impl<'a> Change<'a> {
             | Self::Splice { db, key, .. } => Some((db, key)),
             Self::Put { db, record } => Some((db, record.key)),
             Self::Flush { .. }
+            | Self::Following { .. }
             | Self::Library { .. }
             | Self::ShardState { .. }
             | Self::Note(_)

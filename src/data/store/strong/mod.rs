@@ -12,11 +12,13 @@
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `expiry` | where in the tables keys are about to expire |
+//! | `following` | the source that the shard follows, and its positions |
 //! | `libraries` | the libraries of FUNCTION LOAD |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
 //! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
 //! | `unfold` | a large collection as changes of bounded size |
+//! | `whole` | a key with all that it holds |
 //! | `tables` | all of these together |
 
 mod change;
@@ -24,6 +26,7 @@ mod collection;
 mod database;
 mod deletions;
 mod expiry;
+mod following;
 mod large;
 mod libraries;
 mod patch;
@@ -32,6 +35,7 @@ mod snapshot;
 mod tables;
 mod undo;
 mod unfold;
+mod whole;
 
 pub use change::{Base, Change, StrongDb};
 pub(crate) use collection::deadline_of;
@@ -39,6 +43,9 @@ pub use collection::{
     Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, stored_size,
 };
 pub use database::{Counts, Found};
+pub use following::{
+    Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STREAM_NAME_SIZE_MAX, STREAMS_MAX,
+};
 pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,
@@ -46,6 +53,7 @@ pub use libraries::{
 pub use snapshot::SnapshotId;
 pub(crate) use tables::EditTarget;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
+pub use whole::{SharedKey, WholeKey};
 
 #[cfg(test)]
 mod large_tests;

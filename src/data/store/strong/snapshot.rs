@@ -1,33 +1,44 @@
 //! A `Snapshot` shows all keys as they were at one version, taken without a fork and without a pause.
 //!
 //! Its reader goes through the tables in slices, and skips records that are newer than the snapshot. The first change
-//! to a key that the reader has not reached saves the old record in the snapshot. A key may be emitted twice, with the
-//! same record. The tree of a large collection is cloned when the reader or a change reaches it, and is emitted over
-//! several slices.
+//! to a key that the reader has not reached saves the old record in the snapshot. The tree of a large collection is
+//! cloned when the reader or a change reaches it, and is emitted over several slices.
+//!
+//! Each key is emitted once. The reader takes the keys of a slot in the order of their fingerprints, so whether it has
+//! reached a key is known from the key alone, however the table is rebuilt meanwhile.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use slab::Slab;
 
 use super::{
     change::{Change, StrongDb},
     collection::tree_of,
-    database::{Database, Found},
+    database::{Counts, Database, Found},
+    following::Following,
     large::{LargeChange, PendingLargeChanges},
     libraries::{Libraries, Library},
     undo::VersionedShardState,
     unfold::Unfolding,
+    whole::{SharedKey, SharedValue, WholeKey},
 };
-use crate::store::{cursor::PageCursor, large::Large, sequence::Pruned};
+use crate::store::{key::Key, large::Large, sequence::Pruned, table::fingerprint};
 use base::{
     buffer::OutBuf,
     probe::{Mutant, planted},
-    record::Version,
+    record::{Record, Version},
     shards::Slots,
 };
 
 /// The reader advances in the tables only while fewer than this many trees are waiting to be emitted.
 const TREES_MAX: usize = 16;
+/// The cost of looking at a group of buckets, in the budget of a slice.
+const GROUP_COST: usize = 16;
+/// The bytes that a name in `Snapshot::ignored` takes besides its own.
+const NAME_COST: usize = 48;
 
 /// Identifies a snapshot that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,17 +50,24 @@ pub(super) struct Snapshot {
     /// For each database number, the index of the `Database` that it mapped to when the snapshot started. A flush or
     /// swap does not change these.
     pub(super) slab_keys: [usize; StrongDb::COUNT],
+    /// The statistics of each database when the snapshot started.
+    pub(super) counts: [Counts; StrongDb::COUNT],
     /// The slots whose keys the snapshot contains.
     slots: Slots,
     /// The shard state, until it is emitted, which happens before all keys.
     shard_state: Option<VersionedShardState>,
+    /// The following state, until it is emitted with the shard state.
+    following: Following,
     /// The libraries that are not emitted yet. They follow the shard state, and precede all keys.
-    libraries: VecDeque<Arc<Library>>,
+    pub(super) libraries: VecDeque<Arc<Library>>,
     /// The stamp of the libraries, until it is emitted after them. `None` if no library was ever stored.
     stamp: Option<Version>,
-    /// The reader's position, as (database, slot). `cursor` holds the bucket.
-    at: (usize, u32),
-    cursor: PageCursor,
+    /// The reader's position, as (database, slot, fingerprint).
+    at: (usize, u32, u64),
+    /// By database, the keys whose records are no newer than the snapshot, but were stored after its start, by an undo
+    /// or a slot move. What such a key held at the start has been saved. `ignored_size` is the memory of the names.
+    ignored: [BTreeSet<Box<[u8]>>; StrongDb::COUNT],
+    ignored_size: usize,
     /// The small records that were saved before a change, encoded as `Put` changes.
     handed: OutBuf,
     /// The large records that were saved before a change, shared rather than copied. `kept_size` is the sum of their
@@ -64,20 +82,24 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) fn new(
         version: Version,
-        slab_keys: [usize; StrongDb::COUNT],
+        (slab_keys, databases): ([usize; StrongDb::COUNT], &Slab<Database>),
         shard_state: Option<VersionedShardState>,
         libraries: &Libraries,
+        following: Following,
     ) -> Self {
         let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
         Self {
             version,
             slab_keys,
+            counts: slab_keys.map(|slab_key| databases[slab_key].counts),
             slots: 0..u32::MAX,
             shard_state,
+            following,
             libraries: libraries.iter().filter(is_kept).cloned().collect(),
             stamp: Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE),
-            at: (0, 0),
-            cursor: PageCursor::default(),
+            at: (0, 0, 0),
+            ignored: Default::default(),
+            ignored_size: 0,
             handed: OutBuf::new(),
             kept: VecDeque::new(),
             kept_size: 0,
@@ -86,10 +108,11 @@ impl Snapshot {
         }
     }
 
-    /// Restricts the snapshot to the keys of `slots`, and removes and returns its shard state. Must be called before
-    /// anything is read or changed.
+    /// Restricts the snapshot to the keys of `slots`, drops its following state, and removes and returns its shard
+    /// state. Must be called before anything is read or changed.
     pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
         (self.at.1, self.slots) = (slots.start, slots);
+        self.following = Following::default();
         self.shard_state.take()
     }
 
@@ -98,35 +121,61 @@ impl Snapshot {
     }
 
     pub(super) const fn memory(&self) -> usize {
-        self.handed.capacity() + self.kept_size
+        self.handed.capacity() + self.kept_size + self.ignored_size
+    }
+
+    /// Returns the database of a key that the reader has yet to reach, or `None` for any other key.
+    fn ahead(&self, slab_key: usize, key: Key<'_>) -> Option<StrongDb> {
+        let db = StrongDb::all().find(|db| self.slab_keys[db.index()] == slab_key)?;
+        let position = (db.index(), key.slot.0, fingerprint(key.hash()));
+        (self.slots.contains(&key.slot.0) && position >= self.at).then_some(db)
+    }
+
+    /// Whether a record has been in the tables since the snapshot started.
+    #[inline]
+    fn is_original(&self, db: StrongDb, record: &Record<'_>) -> bool {
+        record.version <= self.version && !self.ignored[db.index()].contains(record.key)
     }
 
     /// Saves a record that is about to change, if the snapshot still needs it.
     pub(super) fn on_change(
         &mut self,
-        (slab_key, slot): (usize, u32),
+        (slab_key, key): (usize, Key<'_>),
         database: &Database,
         found: Found,
     ) {
         let current = database.encoded(found);
-        let db = StrongDb::all()
-            .find(|db| self.slab_keys[db.index()] == slab_key && self.slots.contains(&slot));
-        if let Some(db) = db
-            .filter(|db| (db.index(), slot) >= self.at && current.record().version <= self.version)
+        if let Some(db) = self.ahead(slab_key, key)
+            && self.is_original(db, &current.record())
+            && !self.share(db, database, found)
         {
-            match (tree_of(&current.record()), database.large(found)) {
-                (Some(number), _) => self.trees.push_back(Unfolding::new(
-                    db,
-                    &current.record(),
-                    database.trees[number].clone(),
-                )),
-                (None, Some(large)) => {
-                    self.kept.push_back((db, large.clone()));
-                    self.kept_size += large.bytes().len();
-                }
-                (None, None) => Change::encode_put(db, current.bytes(), self.handed.tail()),
-            }
+            Change::encode_put(db, current.bytes(), self.handed.tail());
         }
+    }
+
+    /// Notes that a key is getting a record with this version. Its previous record must have gone to
+    /// [`Snapshot::on_change`].
+    pub(super) fn on_store(&mut self, (slab_key, key): (usize, Key<'_>), version: Version) {
+        if version <= self.version
+            && let Some(db) = self.ahead(slab_key, key)
+            && self.ignored[db.index()].insert(key.bytes.into())
+        {
+            self.ignored_size += NAME_COST + key.bytes.len();
+        }
+    }
+
+    /// Queues a tree or a large string without copying it. Returns false for any other record.
+    fn share(&mut self, db: StrongDb, database: &Database, found: Found) -> bool {
+        let record = database.encoded(found).record();
+        if let Some(number) = tree_of(&record) {
+            self.trees.push_back(Unfolding::new(db, &record, database.trees[number].clone()));
+        } else if let Some(large) = database.large(found) {
+            self.kept.push_back((db, large.clone()));
+            self.kept_size += large.bytes().len();
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Emits about `budget` bytes of libraries. Returns whether all have been emitted with budget to spare.
@@ -146,16 +195,22 @@ impl Snapshot {
         true
     }
 
-    /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
-    /// size.
-    fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
+    /// Emits about `budget` bytes of the small records that writers have replaced. Returns their size.
+    fn read_handed(&mut self, budget: usize, mut show: impl FnMut(StrongDb, Record<'_>)) -> usize {
         let mut taken = 0;
         for change in Change::all(self.handed.pending()) {
             let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
             taken += 2 + record.encoded_size();
-            show(Change::Put { db, record });
+            show(db, record);
         }
         self.handed.consume(taken);
+        taken
+    }
+
+    /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
+    /// size.
+    fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
+        let mut taken = self.read_handed(budget, |db, record| show(Change::Put { db, record }));
         while taken < budget
             && let Some((db, large)) = self.kept.pop_front()
         {
@@ -179,10 +234,10 @@ impl Snapshot {
         (mut budget, has_edits): (usize, bool),
         mut show: impl FnMut(Change<'_>),
     ) -> bool {
-        const SLOT_COST: usize = 16;
         if let Some((version, shard_state)) = self.shard_state.take() {
             show(Change::ShardState { version, bytes: &shard_state.encode() });
         }
+        std::mem::take(&mut self.following).changes(self.version).for_each(&mut show);
         if !self.read_libraries(budget, &mut show) {
             return false;
         }
@@ -197,42 +252,98 @@ impl Snapshot {
         }
         // The tables get a share of the budget too, or writers could keep the reader from ever finishing.
         budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
-        while budget > 0
-            && self.trees.len() < TREES_MAX
-            && let Some(db) = StrongDb::new(self.at.0 as u8)
-        {
-            let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
-            budget = budget.saturating_sub(SLOT_COST);
-            let rest = database.page(slot, self.cursor, |current| {
-                budget = budget.saturating_sub(current.bytes().len());
-                match (current.record(), tree_of(&current.record())) {
-                    (record, tree)
-                        if record.version > self.version
-                            && !(tree.is_some() && planted(Mutant::SnapshotSeesEdits)) => {}
-                    (record, Some(number)) => self.trees.push_back(Unfolding::new(
-                        db,
-                        &record,
-                        database.trees[number].clone(),
-                    )),
-                    (record, None) if self.aside.wants(&record) => {
-                        self.aside.add_record(db, database, current)
-                    }
-                    (record, None) => show(Change::Put { db, record }),
-                }
-                budget > 0
-            });
-            self.cursor = rest.unwrap_or_default();
-            if rest.is_none() {
-                self.at = if database.table(slot + 1).is_some() && slot + 1 < self.slots.end {
-                    (self.at.0, slot + 1)
-                } else {
-                    (self.at.0 + 1, self.slots.start)
-                };
+        self.scan(databases, budget, |snapshot, db, database, found| {
+            let record = database.encoded(found).record();
+            if tree_of(&record).is_some() {
+                snapshot.share(db, database, found);
+            } else if snapshot.aside.wants(&record) {
+                snapshot.aside.add_record(db, record, database.large(found));
+            } else {
+                show(Change::Put { db, record });
             }
+            true
+        });
+        self.is_read()
+    }
+
+    /// Passes about `budget` bytes of small keys to `show`, and returns how much of the budget that took. Stops at a
+    /// large key, which [`Snapshot::take_shared`] then returns.
+    pub(super) fn read_keys(
+        &mut self,
+        databases: &Slab<Database>,
+        budget: usize,
+        mut show: impl FnMut(WholeKey<'_>),
+    ) -> usize {
+        let taken = self.read_handed(budget, |db, record| show(WholeKey::inline(db, record)));
+        let left = budget.saturating_sub(taken);
+        let scanned = self.scan(databases, left, |snapshot, db, database, found| {
+            let is_small = !snapshot.share(db, database, found);
+            if is_small {
+                show(WholeKey::inline(db, database.encoded(found).record()));
+            }
+            is_small
+        });
+        taken + scanned
+    }
+
+    /// Removes a large key that the reader has reached, or that was saved before a change.
+    pub(super) fn take_shared(&mut self) -> Option<SharedKey> {
+        if let Some((db, large)) = self.kept.pop_front() {
+            self.kept_size -= large.bytes().len();
+            return Some(SharedKey(SharedValue::String(db, large)));
         }
+        self.trees.pop_front().map(|tree| SharedKey(SharedValue::Tree(tree)))
+    }
+
+    /// Whether all keys have been emitted.
+    pub(super) fn is_read(&self) -> bool {
         self.at.0 == StrongDb::COUNT
             && self.handed.is_empty()
             && self.kept.is_empty()
             && self.trees.is_empty()
+    }
+
+    /// Advances the reader, and passes the records of the snapshot to `visit`, until `budget` is used up or `visit`
+    /// returns false. Returns the cost of the records that were passed over, or for which `visit` returned true.
+    fn scan(
+        &mut self,
+        databases: &Slab<Database>,
+        budget: usize,
+        mut visit: impl FnMut(&mut Self, StrongDb, &Database, Found) -> bool,
+    ) -> usize {
+        let (mut taken, mut is_stopped) = (0, false);
+        while taken < budget
+            && !is_stopped
+            && self.trees.len() < TREES_MAX
+            && let Some(db) = StrongDb::new(self.at.0 as u8)
+        {
+            let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
+            let ((records, mut next), mut last) = (database.ordered(slot, self.at.2), None);
+            taken += GROUP_COST;
+            for (fingerprint, found) in records {
+                // The position can't lie between two keys with the same fingerprint.
+                if (is_stopped || taken >= budget) && last.is_some_and(|last| last < fingerprint) {
+                    next = Some(fingerprint);
+                    break;
+                }
+                let current = database.encoded(found);
+                let is_wanted = self.is_original(db, &current.record())
+                    || (planted(Mutant::SnapshotSeesEdits) && tree_of(&current.record()).is_some());
+                if !is_wanted || visit(self, db, database, found) {
+                    taken += current.bytes().len();
+                } else {
+                    is_stopped = true;
+                }
+                last = Some(fingerprint);
+            }
+            self.at = match next {
+                Some(next) => (self.at.0, slot, next),
+                None if database.table(slot + 1).is_some() && slot + 1 < self.slots.end => {
+                    (self.at.0, slot + 1, 0)
+                }
+                None => (self.at.0 + 1, self.slots.start, 0),
+            };
+        }
+        taken
     }
 }

@@ -26,6 +26,7 @@ const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
 const RESTORE_SHARD_STATE: u8 = 8;
 const RESTORE_LIBRARY: u8 = 11;
+const RESTORE_FOLLOWING: u8 = 12;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = 1024 * 1024;
@@ -88,6 +89,8 @@ pub(super) enum UndoEntry {
     Remove(StrongDb, Vec<u8>),
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
+    /// Restores a part of the following state: the stream and the value of a `Change::Following`.
+    RestoreFollowing(Vec<u8>, Vec<u8>),
     RestoreLarge(StrongDb, Large),
     /// Restores or deletes the library of this name.
     RestoreLibrary(Vec<u8>, OldLibrary),
@@ -156,6 +159,12 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 
+    pub(super) fn record_following(&mut self, stream: &[u8], old: &[u8]) {
+        let before = self.steps.len();
+        Body::of(self.steps.tail()).sized(stream).rest(old);
+        self.end_step(self.steps.len() - before, StrongDb::FIRST, RESTORE_FOLLOWING);
+    }
+
     pub(super) fn keep_library(&mut self, name: &[u8], old: OldLibrary) {
         self.kept_size += old.0.as_deref().map_or(0, Library::size);
         self.libraries.push_back((self.end(), old));
@@ -208,6 +217,10 @@ impl Undo {
                     (version, (end > 0).then_some(end)),
                     fields.rest()?.to_vec(),
                 )
+            }
+            RESTORE_FOLLOWING => {
+                let mut fields = Fields::of(&bytes);
+                UndoEntry::RestoreFollowing(fields.sized()?.to_vec(), fields.rest()?.to_vec())
             }
             RESTORE_LIBRARY => {
                 let (_, old) = self.libraries.pop_back()?;

@@ -2,9 +2,12 @@
 
 use std::num::NonZeroU64;
 
-use super::{Expired, Mode, Place, TURN_KEYS, Tx, WRONG_TYPE};
+use super::{Expired, Place, TURN_KEYS, Tx, WRONG_TYPE};
 use crate::{
-    command::{CommandError, types::hashes},
+    command::{
+        CommandError,
+        types::{hashes, propagation::Edited},
+    },
     messages::Events,
     store::{
         Key,
@@ -75,7 +78,7 @@ impl<'a> Tx<'a> {
     /// at once.
     pub(crate) fn peek(&self, key: Key<'_>) -> Option<Collection<'_>> {
         let is_open =
-            |found: &Found| self.tables.record(self.db, *found).visible(self.wall_ms).is_some();
+            |found: &Found| self.tables.record(self.db, *found).visible(self.due_ms).is_some();
         let found = self.tables.find(self.db, key).filter(is_open)?;
         self.tables.collection(self.db, found).map(|held| self.as_of_now(held))
     }
@@ -84,7 +87,7 @@ impl<'a> Tx<'a> {
     /// once.
     pub(crate) fn peek_string(&self, key: Key<'_>) -> Option<&[u8]> {
         let record = self.tables.record_of(self.db, key).filter(|record| !record.is_collection)?;
-        record.visible(self.wall_ms)
+        record.visible(self.due_ms)
     }
 
     /// Fills the list that `reply` has just started with elements of a collection that this command has looked up. The
@@ -174,8 +177,8 @@ impl<'a> Tx<'a> {
     /// hash a deadline in the future.
     #[inline(always)]
     fn as_of_now<'c>(&self, mut held: Collection<'c>) -> Collection<'c> {
-        if held.head.deadline.is_some_and(|deadline| deadline.get() <= self.wall_ms) {
-            held.head.deadline = NonZeroU64::new(self.wall_ms.saturating_add(1));
+        if held.head.deadline.is_some_and(|deadline| deadline.get() <= self.due_ms) {
+            held.head.deadline = NonZeroU64::new(self.due_ms.saturating_add(1));
         }
         held
     }
@@ -302,10 +305,23 @@ impl Tx<'_> {
         }
         let (db, base, version) = (self.db, Base::of(held.stamp.0), self.next_version()?);
         self.work.1 += steps.0.len();
+        if self.propagates {
+            self.log_commands(key, steps, [held.stamp.1, expires_at_ms]);
+        }
         Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
             .encode(self.changes);
         let steps_at = self.changes.len() - steps.0.len();
         Some(LoggedEdit { stamp: (version, expires_at_ms), steps_at, removed: effect.removed })
+    }
+
+    /// Logs the commands that a Redis replica gets for an edit that is not applied yet.
+    #[inline(never)]
+    fn log_commands(&mut self, key: Key<'_>, steps: Steps<'_>, expiry: [Option<u64>; 2]) {
+        let (found, start) = (self.tables.find(self.db, key), self.changes.len());
+        if let Some(before) = found.and_then(|found| self.tables.collection(self.db, found)) {
+            Edited { key: key.bytes, before, steps, expiry }.encode_note(self.changes);
+        }
+        self.work.1 += self.changes.len() - start;
     }
 
     #[inline(always)]
@@ -336,14 +352,14 @@ impl Tx<'_> {
     #[cold]
     pub(super) fn expire_fields(&mut self, key: Key<'_>, found: Found) -> Place {
         let held = self.tables.collection(self.db, found);
-        let Some(hash) = held.filter(|_| self.leads()) else {
-            self.needs_leader |= self.mode != Mode::Copy && !planted(Mutant::HidesFieldAlone);
+        let Some(hash) = held.filter(|_| self.leads() && !self.only_hides()) else {
+            self.needs_leader |= !self.only_hides() && !planted(Mutant::HidesFieldAlone);
             let is_over = held.is_some_and(|hash| hashes::is_empty(self.as_of_now(hash)));
             return Place { found: Some(found), is_over };
         };
         let watched = self.tables.record(self.db, found).version;
         let limit = FIELDS_MIN + TURN_KEYS.saturating_sub(self.work.0) / KEYS_PER_FIELD;
-        let (count, removal) = hashes::expire(hash, self.wall_ms, limit);
+        let (count, removal) = hashes::expire(hash, self.due_ms, limit);
         let (head, start) = (hash.head, self.changes.len());
         if let Some(mut removal) = removal {
             self.work.0 += removal.count * KEYS_PER_FIELD;

@@ -83,6 +83,8 @@ pub struct Tx<'a> {
 
     mode: Mode,
     pub(crate) wall_ms: u64,
+    /// An expiry time has passed if it is at most this. Equal to `wall_ms`, except in FOLLOW APPLY, where it is 0.
+    pub(crate) due_ms: u64,
     pub(crate) limits: RequestLimits,
     pub(crate) clock: Option<Clock>,
     pub(crate) events: Events,
@@ -93,6 +95,7 @@ pub struct Tx<'a> {
     block_state: Option<&'a [u8]>,
     pub(super) shares_values: bool,
     pub(crate) whole_size_max: usize,
+    propagates: bool,
     pub(crate) scope: ShardScope<'a>,
 
     /// The selected database.
@@ -149,6 +152,7 @@ impl<'a> Tx<'a> {
         Self {
             mode: options.mode.under(tables.shard_state()),
             wall_ms: options.wall_ms,
+            due_ms: options.wall_ms,
             limits: options.limits,
             clock: options.clock,
             events: options.events,
@@ -159,7 +163,8 @@ impl<'a> Tx<'a> {
             block_state: options.block_state,
             shares_values: options.shares_values,
             whole_size_max: options.whole_size_max,
-            scope: ShardScope::new(tables.sharded().is_some(), options.shortage, options.is_relayed),
+            propagates: options.propagates,
+            scope: ShardScope::new(tables, options.shortage, options.is_relayed),
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
@@ -222,6 +227,12 @@ impl<'a> Tx<'a> {
     pub(super) fn read_clock(&mut self) -> Option<u64> {
         self.is_unrepeatable = true;
         self.clock.map(|clock| clock())
+    }
+
+    /// Returns the time from which a time to live counts, and the time up to which an expiry has passed.
+    #[inline(always)]
+    pub(crate) const fn times(&self) -> (u64, u64) {
+        (self.wall_ms, self.due_ms)
     }
 
     pub const fn select(&mut self, db: StrongDb) {
@@ -314,7 +325,7 @@ impl<'a> Tx<'a> {
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
         let usual = self.tables.record_of(self.db, key).filter(|record| {
-            record.expires_at_ms.is_none_or(|end| end > self.wall_ms)
+            record.expires_at_ms.is_none_or(|end| end > self.due_ms)
                 && record.encoded_size() < SHARED_SIZE_MIN
         });
         let Some(Record { version, value: Some(value), is_collection: false, .. }) = usual else {
@@ -616,11 +627,11 @@ impl<'a> Tx<'a> {
         self.saw = self.saw.max(self.tables.last_change(self.db, key, version));
         self.work.0 += 1;
         self.needs_leader |= self.mode == Mode::Keyless;
-        if record.and_then(|record| record.expires_at_ms).is_some_and(|end| end <= self.wall_ms) {
+        if record.and_then(|record| record.expires_at_ms).is_some_and(|end| end <= self.due_ms) {
             return self.expire(key);
         }
         if let Some((found, deadline)) = found.zip(record.as_ref().and_then(deadline_of))
-            && deadline <= self.wall_ms
+            && deadline <= self.due_ms
         {
             return self.expire_fields(key, found);
         }
@@ -630,13 +641,19 @@ impl<'a> Tx<'a> {
     /// Handles a key that has expired. The leader logs a deletion, so that no member shows the key afterwards (L9).
     #[cold]
     fn expire(&mut self, key: Key<'_>) -> Place {
-        if self.mode != Mode::Copy {
+        if !self.only_hides() {
             self.expired += Expired { keys: self.leads().into(), fields: 0 };
             self.remove(key);
             self.expiries.extend(self.events.is_on().then_some(self.saw));
             self.notify((Events::EXPIRED, "expired"), key);
         }
         Place { found: self.tables.find(self.db, key), is_over: true }
+    }
+
+    /// Whether keys and fields whose time has passed count as absent, but stay. While the shard follows a source, only
+    /// that source deletes them.
+    fn only_hides(&self) -> bool {
+        self.mode == Mode::Copy || self.tables.following().is_on()
     }
 
     fn remove(&mut self, key: Key<'_>) {

@@ -46,6 +46,8 @@ pub struct Options<'a> {
     pub shares_values: bool,
     /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
     pub whole_size_max: usize,
+    /// Whether each edit of a collection is logged with its commands for Redis replicas (`propagation`).
+    pub propagates: bool,
 }
 
 impl Options<'_> {
@@ -68,6 +70,7 @@ impl Options<'_> {
             is_relayed: false,
             shares_values: false,
             whole_size_max: usize::MAX,
+            propagates: false,
         }
     }
 }
@@ -151,8 +154,11 @@ pub(crate) struct ShardScope<'a> {
     /// The error for requests that add data while this shard is full. Set for requests from a node that can't see how
     /// full this shard is.
     pub(crate) shortage: Option<&'static str>,
-    /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`.
+    /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`, or because the shard
+    /// follows a source.
     pub(crate) is_guarded: bool,
+    /// Whether the running commands are those of FOLLOW APPLY.
+    pub(crate) is_in_batch: bool,
     /// See [`Options::is_relayed`].
     pub(crate) is_relayed: bool,
     /// The slot of the keys that the request names.
@@ -165,16 +171,14 @@ pub(crate) struct ShardScope<'a> {
 
 impl ShardScope<'_> {
     #[inline]
-    pub(crate) const fn new(
-        is_sharded: bool,
-        shortage: Option<&'static str>,
-        is_relayed: bool,
-    ) -> Self {
-        let is_guarded = is_sharded || shortage.is_some();
+    pub(crate) fn new(tables: &Tables, shortage: Option<&'static str>, is_relayed: bool) -> Self {
+        let is_sharded = tables.sharded().is_some();
+        let is_guarded = is_sharded || shortage.is_some() || tables.following().is_on();
         Self {
             is_sharded,
             shortage,
             is_guarded,
+            is_in_batch: false,
             is_relayed,
             slot: None,
             asked: None,

@@ -79,6 +79,7 @@ impl Tx<'_> {
             }
             Change::Splice { offset, bytes, .. } => self.splice((key, 0), offset as usize, bytes),
             Change::Flush { .. }
+            | Change::Following { .. }
             | Change::Library { .. }
             | Change::ShardState { .. }
             | Change::Note(_)

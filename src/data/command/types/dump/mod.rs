@@ -86,7 +86,7 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
         value => Ok(convert::build(tx.rng, &value).ok_or(Fixed(MALFORMED))?),
     };
     match built {
-        _ if end.is_some_and(|end| end <= tx.wall_ms) => drop(tx.delete(key)),
+        _ if end.is_some_and(|end| end <= tx.due_ms) => drop(tx.delete(key)),
         Ok((head, mut edit)) => tx.put_collection(key, (head, end), &mut edit),
         Err(string) => tx.put(key, &string, end),
     }

@@ -35,11 +35,11 @@ pub(super) fn hexpire<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     tx.check_upgraded()?;
-    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let (key, (wall_ms, due_ms)) = (key(tx, args, 1)?, tx.times());
     let current = Members::of(tx.collection(key, Hash)?, Hash);
     let at_ms = time.parse((args, 2), name, wall_ms)?;
     let (names, condition) = fields_and_condition(args)?;
-    let (mut results, is_past): (Results<_>, _) = (smallvec![ABSENT; names.len()], at_ms <= wall_ms);
+    let (mut results, is_past): (Results<_>, _) = (smallvec![ABSENT; names.len()], at_ms <= due_ms);
     let update = Update::new(current, 0, names.iter(), |at, old| {
         let Some(old) = old else { return Verdict::Keep };
         if condition.is_some_and(|condition| !condition.allows(old.expires_at_ms, at_ms)) {
@@ -47,7 +47,7 @@ pub(super) fn hexpire<'a>(
             return Verdict::Keep;
         }
         results[at] = if is_past { REMOVED } else { CHANGED };
-        with_expiry(old, Expiry::At(at_ms), wall_ms)
+        with_expiry(old, Expiry::At(at_ms), due_ms)
     });
     if results.iter().any(|result| *result >= CHANGED) {
         update.apply(tx, key);
@@ -104,8 +104,8 @@ pub(super) fn hgetdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 }
 
 pub(super) fn hsetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, wall_ms, limit) = (key(tx, args, 1)?, tx.wall_ms, tx.limits.value_size_max);
-    let Options { fields, expiry, must_exist } = Options::parse(args, true, wall_ms)?;
+    let (key, due_ms, limit) = (key(tx, args, 1)?, tx.due_ms, tx.limits.value_size_max);
+    let Options { fields, expiry, must_exist } = Options::parse(args, true, tx.wall_ms)?;
     tx.check_upgraded()?;
     if let Some(size) = fields.iter().map(<[u8]>::len).find(|size| *size > limit) {
         return Err(CommandError::ValueSize { size, limit });
@@ -120,13 +120,13 @@ pub(super) fn hsetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let update = Update::new(current, seed, names, |at, old| {
         let (name, value) = (word(fields, 2 * at), word(fields, 2 * at + 1));
         let field = Field { name, value, expires_at_ms: old.and_then(|old| old.expires_at_ms) };
-        match with_expiry(field, expiry, wall_ms) {
+        match with_expiry(field, expiry, due_ms) {
             Verdict::Keep => Verdict::Set(field),
             verdict => verdict,
         }
     });
     update.apply(tx, key);
-    if is_new && matches!(expiry, Expiry::At(at_ms) if at_ms <= wall_ms) {
+    if is_new && matches!(expiry, Expiry::At(at_ms) if at_ms <= due_ms) {
         // Redis creates the key, and deletes it again.
         tx.notify((Events::NEW, "new"), key);
     }
@@ -148,7 +148,7 @@ fn get_and_change<'a>(
     let (mut values, mut is_changed): (Results<_>, _) = (smallvec![None; names.len()], false);
     let update = Update::new(current, 0, names.iter(), |at, old| {
         values[at] = old.map(|old| old.value);
-        let verdict = old.map_or(Verdict::Keep, |old| with_expiry(old, expiry, tx.wall_ms));
+        let verdict = old.map_or(Verdict::Keep, |old| with_expiry(old, expiry, tx.due_ms));
         is_changed |= !matches!(verdict, Verdict::Keep);
         verdict
     });
@@ -163,9 +163,9 @@ fn get_and_change<'a>(
 }
 
 /// Decides what becomes of a field. A time that has passed removes it.
-fn with_expiry(field: Field<'_>, expiry: Expiry, wall_ms: u64) -> Verdict<'_> {
+fn with_expiry(field: Field<'_>, expiry: Expiry, due_ms: u64) -> Verdict<'_> {
     match expiry {
-        Expiry::At(at_ms) if at_ms <= wall_ms => Verdict::Remove,
+        Expiry::At(at_ms) if at_ms <= due_ms => Verdict::Remove,
         Expiry::At(at_ms) => Verdict::Set(Field { expires_at_ms: Some(at_ms), ..field }),
         Expiry::Clear if field.expires_at_ms.is_some() => {
             Verdict::Set(Field { expires_at_ms: None, ..field })
@@ -177,7 +177,7 @@ fn with_expiry(field: Field<'_>, expiry: Expiry, wall_ms: u64) -> Verdict<'_> {
 /// Publishes the keyspace events for fields that were changed by [`with_expiry`].
 fn announce(tx: &mut Tx<'_>, key: Key<'_>, expiry: Expiry) {
     match expiry {
-        Expiry::At(at_ms) if at_ms <= tx.wall_ms => {
+        Expiry::At(at_ms) if at_ms <= tx.due_ms => {
             tx.notify((Events::HASH, "hdel"), key);
             if tx.events.is_on() && tx.peek(key).is_none() {
                 tx.notify((Events::GENERIC, "del"), key);

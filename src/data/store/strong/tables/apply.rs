@@ -13,14 +13,16 @@ use crate::store::{
     strong::{
         change::{Change, StrongDb},
         collection::{CollectionHeader, has_deadline, stored_size, tree_of},
-        database::{Database, EXPIRED_COST, Found},
+        database::{Counts, Database, EXPIRED_COST, Found},
         deletions::Deletions,
+        following::Following,
         large::LargeChange,
         libraries::{Libraries, Library},
         patch::Patch,
         quiet::QuietEdits,
         snapshot::{Snapshot, SnapshotId},
         undo::{Binding, OldBindings, UndoEntry},
+        whole::{SharedKey, SharedValue, WholeKey},
     },
 };
 use base::{
@@ -91,6 +93,9 @@ impl Tables {
             (Change::Library { version, stamp, name, bytes }, _) => {
                 self.set_library((stamp, version), name, bytes)
             }
+            (Change::Following { version, stream, value }, _) => {
+                self.set_following(version, stream, value)
+            }
             (Change::Note(_), _) | (_, None) => {}
         }
     }
@@ -115,7 +120,7 @@ impl Tables {
             self.has_had_deadlines |= has_deadline(record);
         }
         self.save(db, key, found, record.encoded_size());
-        self.count_in(record.version, stored_size(record));
+        self.count_in((db, key), record.version, stored_size(record));
         self.databases[self.bindings[db.index()].slab_key].put(
             key,
             found,
@@ -127,7 +132,7 @@ impl Tables {
     /// Like [`Tables::put_at`], for a string that already has its own allocation. The string is not copied.
     fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
         self.save(db, key, found, record.bytes().len());
-        self.count_in(record.record().version, record.bytes().len() as u64);
+        self.count_in((db, key), record.record().version, record.bytes().len() as u64);
         let database = &mut self.databases[self.bindings[db.index()].slab_key];
         database.put_large(key, found, record, (self.slots, self.seed));
     }
@@ -166,6 +171,7 @@ impl Tables {
         (self.deletions, self.keeps_undo, self.shard_state) =
             (Deletions::after(version), keeps_undo, None);
         self.quiet_edits = QuietEdits::default();
+        self.following = Following::default();
         self.libraries = Libraries::default();
         self.libraries.changed = version;
     }
@@ -231,13 +237,26 @@ impl Tables {
             let slab_key = self.bindings[db.index()].slab_key;
             let database = &self.databases[slab_key];
             self.snapshots.iter_mut().for_each(|(_, snapshot)| {
-                snapshot.on_change((slab_key, key.slot.0), database, found)
+                snapshot.on_change((slab_key, key), database, found)
             });
         }
     }
 
+    /// Tells the open snapshots that a key is getting a record with this version.
     #[inline(always)]
-    pub(super) fn count_in(&mut self, version: Version, size: u64) {
+    pub(super) fn announce_to_snapshots(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
+        if !self.snapshots.is_empty() {
+            let slab_key = self.bindings[db.index()].slab_key;
+            self.snapshots
+                .iter_mut()
+                .for_each(|(_, snapshot)| snapshot.on_store((slab_key, key), version));
+        }
+    }
+
+    /// Adds a record that is about to be stored to the totals, and announces it to the open snapshots.
+    #[inline(always)]
+    fn count_in(&mut self, (db, key): (StrongDb, Key<'_>), version: Version, size: u64) {
+        self.announce_to_snapshots(db, key, version);
         let (keys, bytes) = self.keys_and_bytes;
         (self.version, self.keys_and_bytes) = (self.version.max(version), (keys + 1, bytes + size));
     }
@@ -294,7 +313,7 @@ impl Tables {
                     self.undo.record_patch(db, &patch.inverse(current));
                 }
                 self.count_out(db, key, found);
-                self.count_in(patch.part.version, patch.encoded_size() as u64);
+                self.count_in((db, key), patch.part.version, patch.encoded_size() as u64);
                 self.databases[slab_key].patch(key, found, patch);
             }
             Some(_) | None => {
@@ -352,6 +371,15 @@ impl Tables {
         }
         (self.libraries.stamp, self.libraries.changed) = (stamp, version);
         (self.version, self.has_had_libraries) = (self.version.max(version), true);
+    }
+
+    #[cold]
+    fn set_following(&mut self, version: Version, stream: &[u8], value: &[u8]) {
+        let old = self.following.replace(stream, value);
+        if self.keeps_undo {
+            self.undo.record_following(stream, &old);
+        }
+        (self.version, self.has_followed) = (self.version.max(version), true);
     }
 
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
@@ -428,6 +456,7 @@ impl Tables {
                     self.libraries.replace(&name, old);
                     (self.libraries.stamp, self.libraries.changed) = versions;
                 }
+                UndoEntry::RestoreFollowing(stream, old) => _ = self.following.replace(&stream, &old),
                 UndoEntry::RestoreShardState(old) => self.shard_state = old,
                 UndoEntry::Remove(db, key) => self.remove(db, self.key(&key)),
                 UndoEntry::Restore(db, bytes) => {
@@ -461,14 +490,15 @@ impl Tables {
         slab_keys.iter().for_each(|slab_key| self.databases[*slab_key].holders += 1);
         SnapshotId(self.snapshots.insert(Snapshot::new(
             self.version,
-            slab_keys,
+            (slab_keys, &self.databases),
             self.shard_state.clone(),
             &self.libraries,
+            self.following.clone(),
         )))
     }
 
-    /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. Nothing may
-    /// have changed since the snapshot started.
+    /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. The
+    /// following state is left out. Nothing may have changed since the snapshot started.
     pub fn narrow_snapshot(
         &mut self,
         snapshot: SnapshotId,
@@ -486,8 +516,7 @@ impl Tables {
     /// emitting them. Its reader must get them from [`Tables::take_large_change`] after each call of
     /// [`Tables::read_snapshot`].
     pub fn set_large_changes_aside(&mut self, snapshot: SnapshotId, value_size_max: usize) {
-        let aside = &mut self.snapshots[snapshot.0].aside;
-        (aside.value_size_max, aside.hashing) = (value_size_max, (self.slots, self.seed));
+        self.snapshots[snapshot.0].aside.value_size_max = value_size_max;
     }
 
     pub fn take_large_change(&mut self, snapshot: SnapshotId) -> Option<LargeChange> {
@@ -525,6 +554,40 @@ impl Tables {
                 }
             },
         )
+    }
+
+    /// Returns the statistics of each database at the start of a snapshot.
+    pub(crate) fn snapshot_counts(&self, snapshot: SnapshotId) -> [Counts; StrongDb::COUNT] {
+        self.snapshots[snapshot.0].counts
+    }
+
+    /// Removes the libraries from a snapshot that has not been read yet.
+    pub(crate) fn take_libraries(&mut self, snapshot: SnapshotId) -> Vec<Arc<Library>> {
+        self.snapshots[snapshot.0].libraries.drain(..).collect()
+    }
+
+    /// Passes about `size` more bytes of a snapshot's small keys to `show`, and returns how much of `size` that took,
+    /// or `None` if no key is left. The large keys must be taken from [`Tables::take_shared_key`] after each call.
+    pub(crate) fn read_small_keys(
+        &mut self,
+        snapshot: SnapshotId,
+        size: usize,
+        show: impl FnMut(WholeKey<'_>),
+    ) -> Option<usize> {
+        let snapshot = &mut self.snapshots[snapshot.0];
+        (!snapshot.is_read()).then(|| snapshot.read_keys(&self.databases, size, show))
+    }
+
+    /// Returns a large key of a snapshot, if one is waiting. Pass it to [`Tables::release_shared_key`] afterwards.
+    pub(crate) fn take_shared_key(&mut self, snapshot: SnapshotId) -> Option<SharedKey> {
+        self.snapshots[snapshot.0].take_shared()
+    }
+
+    /// Drops a key. Its tree is freed incrementally.
+    pub(crate) fn release_shared_key(&mut self, key: SharedKey) {
+        if let SharedValue::Tree(unfolding) = key.0 {
+            self.discard(unfolding.tree);
+        }
     }
 
     pub fn end_snapshot(&mut self, snapshot: SnapshotId) {

@@ -11,12 +11,14 @@ use super::{
     collection::{Collection, tree_of},
     database::{Counts, Database, Found},
     deletions::Deletions,
+    following::Following,
     large::PendingLargeChanges,
     libraries::Libraries,
     quiet::QuietEdits,
     snapshot::Snapshot,
     undo::{Binding, Undo},
     unfold::Unfolding,
+    whole::WholeKey,
 };
 use crate::store::{
     cursor::PageCursor,
@@ -66,6 +68,8 @@ pub struct Tables {
     has_had_shard_state: bool,
     libraries: Libraries,
     has_had_libraries: bool,
+    following: Following,
+    has_followed: bool,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     seed: u64,
@@ -119,6 +123,8 @@ impl Tables {
             has_had_shard_state: false,
             libraries: Libraries::default(),
             has_had_libraries: false,
+            following: Following::default(),
+            has_followed: false,
             slots,
             seed,
         }
@@ -158,6 +164,12 @@ impl Tables {
     pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
         let database = self.database(db);
         database.collection(&database.encoded(found).record())
+    }
+
+    /// Returns a key with all that it holds. `record` is the key's record in these tables.
+    #[must_use]
+    pub fn whole<'a>(&'a self, db: StrongDb, record: Record<'a>) -> WholeKey<'a> {
+        WholeKey { db, record, collection: self.database(db).collection(&record) }
     }
 
     /// Returns the value of a record, unless the record refers to a tree.
@@ -200,6 +212,18 @@ impl Tables {
     #[must_use]
     pub const fn has_had_libraries(&self) -> bool {
         self.has_had_libraries
+    }
+
+    #[inline]
+    #[must_use]
+    pub const fn following(&self) -> &Following {
+        &self.following
+    }
+
+    /// Whether the following state has changed since these tables were created.
+    #[must_use]
+    pub const fn has_followed(&self) -> bool {
+        self.has_followed
     }
 
     /// Whether any hash has had an expiring field since these tables were created.
@@ -395,9 +419,12 @@ impl Tables {
             })
         };
         let shard_state = self.shard_state().map(|shard_state| xxh3_128(&shard_state.encode()));
+        let mut following = Vec::new();
+        self.following.changes(Version::NONE).for_each(|change| change.encode(&mut following));
         StrongDb::all()
             .flat_map(of)
             .chain(shard_state)
+            .chain((!following.is_empty()).then(|| xxh3_128(&following)))
             .chain(self.libraries.iter().map(|library| xxh3_128(&library.encode())))
             .chain([self.libraries.stamp.to_bits()])
             .fold(self.version.to_bits(), u128::wrapping_add)

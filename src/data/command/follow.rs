@@ -1,0 +1,108 @@
+//! FOLLOW, with which `quorate import --follow` makes the cluster repeat the writes of another server
+//! (`docs/internals/following.md`). Each shard has its own state. FOLLOW APPLY runs other commands, so it is in `tx`.
+
+use super::{
+    CommandError::Fixed,
+    Spec,
+    parse::word,
+    run::words::Done,
+    spec::{
+        Group,
+        Run::{self, Function},
+        specs,
+    },
+};
+use crate::{store::strong::SOURCE_SIZE_MAX, tx::Tx};
+use base::{
+    proto::{Args, reply::ReplyWriter},
+    shards::{Phase, ShardId, ShardState, SlotSet},
+};
+
+const BAD_SOURCE: &str = "ERR a source is described by one line of 1 to 512 bytes in UTF-8, without a user, a \
+    password or @";
+const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have yet to move; wait until SHARDS shows \
+    that this is done";
+
+pub(super) const ROWS: &[Spec] = &specs! {
+    "follow" -2 Server [] "" ""
+        "FOLLOW START|APPLY|STATUS|STOP ..." "Repeat the writes of another server, for quorate import --follow";
+};
+
+pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
+    "follow|apply" -6 Server [] "admin noscript" ""
+        "FOLLOW APPLY slot stream expected new [payload ...]"
+        "Run the source's commands atomically and store the new position, if the stream is at the expected one"
+        => Run::Batch;
+    "follow|help" 2 Server [] "loading stale" ""
+        "FOLLOW HELP" "Print this help";
+    "follow|start" 3 Server [] "admin noscript" ""
+        "FOLLOW START source" "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
+        => Function(start);
+    "follow|status" 2 Server [] "admin noscript" ""
+        "FOLLOW STATUS" "Show each shard's number, source, slots and positions"
+        => Function(status);
+    "follow|stop" 2 Server [] "admin noscript" ""
+        "FOLLOW STOP" "Stop following, and accept writes again"
+        => Function(stop);
+};
+
+fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let is_fit = |text: &&str| {
+        (1..=SOURCE_SIZE_MAX).contains(&text.len())
+            && !text.contains(|it: char| it.is_control() || it == '@')
+    };
+    let source = str::from_utf8(word(args, 2)).ok().filter(is_fit).ok_or(Fixed(BAD_SOURCE))?;
+    tx.check_upgraded()?;
+    if !tx.tables().shard_state().is_none_or(is_settled) {
+        return Err(Fixed(SLOTS_MOVE));
+    }
+    match tx.following().source() {
+        Some(other) if other != source => {
+            reply.error(format_args!(
+                "ERR this cluster already follows {other}; FOLLOW STOP ends that"
+            ));
+            return Ok(());
+        }
+        Some(_) => {}
+        None => tx.start_following(source),
+    }
+    reply.ok();
+    Ok(())
+}
+
+/// Whether a shard has exactly the slots that it is to have, and knows of no shard that joins or leaves.
+fn is_settled(shard_state: &ShardState) -> bool {
+    let ShardState { me, holding, assignment, .. } = shard_state;
+    assignment.shards.iter().all(|shard| shard.phase == Phase::Active)
+        && holding.released.is_none()
+        && shard_state.served() == assignment.targets.slots_of(*me)
+}
+
+fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    tx.stop_following();
+    reply.ok();
+    Ok(())
+}
+
+/// Replies with a list of one shard. The client's node joins the lists of all shards.
+fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let (shown, tables) = (tx.shown_slots(), tx.tables());
+    let slots = shown.unwrap_or_else(|| SlotSet::of(0..tables.slots()));
+    let ends = Vec::from_iter(slots.ranges().iter().flat_map(|run| [run.start, run.end - 1]));
+    let following = tables.following();
+    reply.array(1);
+    reply.array(4);
+    reply.integer(tables.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
+    match following.source() {
+        Some(source) => reply.bulk(source.as_bytes()),
+        None => reply.null(),
+    }
+    reply.array(ends.len());
+    ends.into_iter().for_each(|slot| reply.integer(slot.into()));
+    reply.array(2 * following.positions().len());
+    for (stream, position) in following.positions() {
+        reply.bulk(stream);
+        reply.bulk(position);
+    }
+    Ok(())
+}

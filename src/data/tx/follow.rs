@@ -1,0 +1,278 @@
+//! FOLLOW APPLY, which runs a batch of the source's commands together with the change of a position, and the refusal
+//! of all other writes while the shard follows (`docs/internals/following.md`).
+
+use std::borrow::Cow;
+
+use super::{access::Tx, functions, judge::Judge, requests::Requests, script};
+use crate::{
+    command::{Spec, args::word, spec::Run},
+    lua::Engine,
+    store::{
+        PREFETCH_MAX,
+        strong::{POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX, STREAMS_MAX},
+    },
+};
+use base::{
+    buffer::OutBuf,
+    limits::Limits,
+    proto::{
+        Args, Dialect, Progress, Step, Style, Workspace, integer, next_request, reply::ReplyWriter,
+        resp,
+    },
+    shards::ShardId,
+    slot::Slot,
+};
+
+const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
+/// Number of bytes of a command's name that an error repeats.
+const NAME_SIZE_MAX: usize = 64;
+
+/// Returns the error for a write of a client, if the shard follows a source.
+#[cold]
+pub(super) fn refusal(tx: &mut Tx<'_>) -> Option<String> {
+    let source = tx.following().source()?;
+    Some(format!(
+        "READONLY this cluster follows {source} and takes no other writes; quorate import --cut-over or FOLLOW STOP \
+         ends that"
+    ))
+}
+
+/// Returns the slot by which FOLLOW APPLY is routed, if it is valid.
+pub(super) fn slot_of(args: Args<'_>, slots: u32) -> Option<Slot> {
+    let slot = u32::try_from(integer(word(args, 2))?).ok()?;
+    (slot < slots).then_some(Slot(slot))
+}
+
+/// Runs FOLLOW APPLY. If the request exceeds one of its limits, this stops early, and the caller must undo it.
+pub(super) fn apply(
+    (requests, args): (&Requests, Args<'_>),
+    (tx, judge): (&mut Tx<'_>, &mut Judge),
+    lua: &mut Engine,
+    reply: &mut ReplyWriter<'_>,
+) {
+    let (stream, expected, new) = (word(args, 3), word(args, 4), word(args, 5));
+    let checked = check_arguments(args, tx.slots());
+    if let Err(error) = checked.and_then(|()| check_position(tx, stream, expected, new)) {
+        return reply.error(error);
+    }
+    let payload = match args.len() {
+        ..=7 => Cow::Borrowed(args.get(6).unwrap_or_default()),
+        _ => Cow::Owned(Vec::from_iter(args.from(6).iter()).concat()),
+    };
+    let (before, rights) = (tx.savepoint(), tx.rights.take());
+    tx.begin_batch();
+    let mut batch = Batch {
+        requests,
+        tx,
+        judge,
+        lua,
+        changes: before.changes,
+        count: 0,
+        is_in_transaction: false,
+        out: OutBuf::new(),
+    };
+    let outcome = batch.run(&payload);
+    tx.end_batch();
+    tx.rights = rights;
+    match outcome {
+        Ok(()) => {
+            tx.set_position(stream, new);
+            reply.ok();
+        }
+        Err(Halt::Limit) => {}
+        Err(Halt::Error(error)) => {
+            tx.undo_to(before);
+            reply.error(error);
+        }
+    }
+}
+
+fn check_arguments(args: Args<'_>, slots: u32) -> Result<(), String> {
+    let is_word = |at, size_max| {
+        word(args, at).len() <= size_max && word(args, at).iter().all(u8::is_ascii_graphic)
+    };
+    if slot_of(args, slots).is_none() {
+        Err("ERR Invalid or out of range slot".to_owned())
+    } else if word(args, 3).is_empty() || !is_word(3, STREAM_NAME_SIZE_MAX) {
+        Err(format!(
+            "ERR a stream's name has 1 to {STREAM_NAME_SIZE_MAX} printable ASCII characters and no space"
+        ))
+    } else if !is_word(4, POSITION_SIZE_MAX) || !is_word(5, POSITION_SIZE_MAX) {
+        Err(format!(
+            "ERR a position has at most {POSITION_SIZE_MAX} printable ASCII characters and no space"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn check_position(
+    tx: &mut Tx<'_>,
+    stream: &[u8],
+    expected: &[u8],
+    new: &[u8],
+) -> Result<(), String> {
+    let following = tx.following();
+    let stored = following.position(stream);
+    if !following.is_on() {
+        Err(NOT_FOLLOWING.to_owned())
+    } else if stored != expected {
+        let [stream, stored] = [stream, stored].map(String::from_utf8_lossy);
+        Err(format!("POSITION stream '{stream}' is at '{stored}'"))
+    } else if stored.is_empty() && !new.is_empty() && following.positions().len() >= STREAMS_MAX {
+        Err(format!("ERR at most {STREAMS_MAX} streams can have a position"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Why a batch has not run to its end.
+enum Halt {
+    /// The reply to FOLLOW APPLY.
+    Error(String),
+    /// The request has taken too long or written too much, or needs the leader.
+    Limit,
+}
+
+/// The payload of one FOLLOW APPLY while it runs.
+struct Batch<'t, 'a> {
+    requests: &'t Requests,
+    tx: &'t mut Tx<'a>,
+    judge: &'t mut Judge,
+    lua: &'t mut Engine,
+    /// The offset in the log entry at which the batch's changes start.
+    changes: usize,
+    /// Number of commands that have run.
+    count: usize,
+    /// Whether the last MULTI has had no EXEC yet.
+    is_in_transaction: bool,
+    /// The reply to the running command. Only an error is looked at.
+    out: OutBuf,
+}
+
+impl Batch<'_, '_> {
+    fn run(&mut self, mut payload: &[u8]) -> Result<(), Halt> {
+        let limits = Limits { bulk_size_max: self.tx.limits.value_size_max, ..Limits::DEFAULT };
+        let workspace = &mut Workspace::new();
+        while !payload.is_empty() {
+            let (some, mut size) = (resp::pipeline(payload, PREFETCH_MAX, &limits, workspace), 0);
+            let keys = some.clone().filter_map(|(args, _)| args.get(1));
+            self.tx.prefetch(keys, &mut Prefetched::new());
+            for (args, consumed) in some {
+                self.step(args)?;
+                size += consumed;
+            }
+            if size == 0 {
+                size = self.run_first(payload, &limits, workspace)?;
+            }
+            payload = &payload[size..];
+        }
+        if self.is_in_transaction {
+            return Err(Halt::Error("ERR the batch ends between MULTI and EXEC".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Runs a command that is too large for a pipeline, or finds out what is wrong with it. Returns its size.
+    fn run_first(
+        &mut self,
+        payload: &[u8],
+        limits: &Limits,
+        workspace: &mut Workspace,
+    ) -> Result<usize, Halt> {
+        let progress = &mut Progress::default();
+        let step = payload
+            .starts_with(b"*")
+            .then(|| next_request(payload, Dialect::Resp, true, limits, workspace, progress));
+        let error = match step {
+            Some(Step::Complete { args, consumed, .. }) => {
+                return self.step(args).map(|()| consumed);
+            }
+            Some(Step::Broken { error, .. } | Step::TooLarge { error, .. }) => error.to_string(),
+            _ => "ERR Protocol error: expected a complete array of bulk strings".to_owned(),
+        };
+        Err(self.failure(b"unreadable", &error))
+    }
+
+    fn step(&mut self, args: Args<'_>) -> Result<(), Halt> {
+        let shortage = self.requests.context.shortage.as_deref().or(self.tx.scope.shortage);
+        let outcome = match (Spec::of(args), shortage) {
+            (Ok(called), Some(error)) if called.is("denyoom") => {
+                return Err(Halt::Error(error.to_owned()));
+            }
+            (Ok(called), _) => self.call(called, args),
+            (Err(error), _) => Err(error.to_string()),
+        };
+        let tx = &*self.tx;
+        if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
+            return Err(Halt::Limit);
+        }
+        outcome.map_err(|error| self.failure(word(args, 0), &error))?;
+        self.count += 1;
+        Ok(())
+    }
+
+    fn call(&mut self, called: &'static Spec, args: Args<'_>) -> Result<(), String> {
+        self.out.clear();
+        let (tx, reply) = (&mut *self.tx, &mut ReplyWriter::new(&mut self.out, Style::Resp));
+        if tx.scope.is_sharded {
+            check_shard(tx, called, args)?;
+        }
+        match called.run {
+            Run::Function(function) | Run::Inside(function)
+                if called.is_nestable() || called.name == "flushall" =>
+            {
+                tx.call((called, function), args, reply).map_err(|error| error.to_string())?;
+            }
+            Run::Libraries => functions::run((called, args), tx, self.lua, reply),
+            Run::Script => {
+                let state = (tx, self.changes, &mut *self.judge);
+                if script::run(self.requests, (called, args), state, self.lua, reply) {
+                    return Err("ERR the script writes too much".to_owned());
+                }
+            }
+            _ => return self.pass(called),
+        }
+        match self.out.pending() {
+            [b'-', error @ ..] => Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Accepts the commands that a primary sends and that change no data.
+    fn pass(&mut self, called: &Spec) -> Result<(), String> {
+        match (called.name, self.is_in_transaction) {
+            ("exec", false) => return Err("ERR EXEC without MULTI".to_owned()),
+            ("multi", true) => return Err("ERR MULTI calls can not be nested".to_owned()),
+            ("exec" | "multi", _) => self.is_in_transaction ^= true,
+            ("ping" | "replconf" | "script|flush" | "script|load", _) => {}
+            _ => return Err("ERR this command can't be part of a batch".to_owned()),
+        }
+        Ok(())
+    }
+
+    /// Returns the error for the command that follows those that have run.
+    #[cold]
+    fn failure(&self, name: &[u8], error: &str) -> Halt {
+        let (number, name) = (self.count + 1, &name[..name.len().min(NAME_SIZE_MAX)]);
+        let name = name.escape_ascii().to_string().to_ascii_uppercase();
+        Halt::Error(format!("ERR command {number} of the batch ({name}) failed: {error}"))
+    }
+}
+
+/// Checks that a command of a batch is for this shard. Unlike in other requests its keys may be in several slots,
+/// because no slot moves while the shard follows.
+pub(super) fn check_shard(tx: &Tx<'_>, called: &Spec, args: Args<'_>) -> Result<(), String> {
+    let Some(shard_state) = tx.shard_state() else { return Ok(()) };
+    if called.changes_libraries() && shard_state.me != ShardId::FIRST {
+        return Err("ERR only shard 0 changes the libraries of functions".to_owned());
+    }
+    let check = |key: &[u8]| match Slot::of(key, tx.slots()).0 {
+        slot if shard_state.serves(slot) => Ok(()),
+        slot => Err(format!("ERR shard {} does not own slot {slot}", shard_state.me)),
+    };
+    match called.only_key(args) {
+        Some(key) => check(key),
+        None => called.keys_of(args).into_iter().try_for_each(|(key, _)| check(key)),
+    }
+}
