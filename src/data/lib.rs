@@ -10,6 +10,8 @@
 //! | [`lua`] | scripts |
 //! | [`crossings`] | the count of cross-slot requests, which a second shard would refuse |
 //! | [`rdb`] | Redis' RDB files, and the payloads of DUMP |
+//! | [`propagation`] | committed changes as the commands for a Redis replica |
+//! | [`export`] | the keys of the tables as an RDB file |
 //! | [`check`] | whether a history of commands is linearizable, for `quorate check` and the simulator |
 //!
 //! This crate knows nothing of nodes, connections or logs. It does no I/O: the caller supplies time, randomness and
@@ -19,8 +21,10 @@ pub mod acl;
 pub mod check;
 pub mod command;
 pub mod crossings;
+pub mod export;
 pub mod lua;
 pub mod messages;
+pub mod propagation;
 pub mod rdb;
 pub mod store;
 pub mod tx;

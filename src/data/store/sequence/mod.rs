@@ -11,8 +11,10 @@
 //! | `tree` | any number of elements, in leaves |
 //! | `search` | finding a position among sorted elements |
 //! | `edit` | changes of a sequence, and their encoding |
+//! | `diff` | the net effect of an edit |
 //! | `view` | reading a pack or a tree |
 
+mod diff;
 mod edit;
 mod leaf;
 mod pack;
@@ -20,6 +22,7 @@ mod search;
 mod tree;
 mod view;
 
+pub use diff::{Diff, Piece};
 pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
 pub(super) use edit::{INVERTED_MAX, write_push_head};
 pub use pack::Pack;

@@ -96,6 +96,17 @@ impl<'a> Sequence<'a> {
         self.range(0..usize::MAX)
     }
 
+    /// Returns a tree with these elements. The copy of a tree shares its nodes.
+    #[must_use]
+    pub fn to_tree(self) -> Tree {
+        if let Self::Tree(tree) = self {
+            return tree.clone();
+        }
+        let mut tree = Tree::default();
+        self.iter().for_each(|element| tree.insert(tree.len(), element));
+        tree
+    }
+
     #[inline]
     fn leaf(self, rank: usize) -> (Pack<'a>, usize) {
         match self {

@@ -83,6 +83,15 @@ impl Kind {
     }
 }
 
+impl<'a> Collection<'a> {
+    /// Returns the collection of a record that holds its elements inline, as that of a change does.
+    #[must_use]
+    pub fn packed(record: &Record<'a>) -> Option<Self> {
+        let (head, Storage::Packed(pack)) = CollectionHeader::of(record)? else { return None };
+        Some(Self { head, elements: Sequence::Packed(Pack::of(pack)) })
+    }
+}
+
 impl CollectionHeader {
     /// Returns a head without a seed.
     #[must_use]
@@ -165,6 +174,12 @@ pub fn is_empty_collection(record: &Record<'_>) -> bool {
 #[must_use]
 pub fn has_deadline(record: &Record<'_>) -> bool {
     record.is_collection && matches!(record.value, Some([first, ..]) if first & HAS_DEADLINE != 0)
+}
+
+#[inline(always)]
+pub(super) fn is_stream(record: &Record<'_>) -> bool {
+    record.is_collection
+        && matches!(record.value, Some([first, ..]) if first & !TREE == Kind::Stream as u8)
 }
 
 /// Returns the [deadline](CollectionHeader::deadline) of a record, if it has one.

@@ -15,6 +15,8 @@ mod command_table;
 mod drawing;
 #[path = "../../tx/tests/host.rs"]
 mod host;
+mod propagation;
+mod replica;
 mod server;
 mod types;
 

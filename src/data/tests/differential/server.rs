@@ -11,7 +11,7 @@ use std::{
 
 use crate::host::Words;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Reply {
@@ -40,6 +40,12 @@ impl Reply {
 
     pub(crate) fn number(&self) -> Option<i64> {
         str::from_utf8(&self.bytes[1..]).ok()?.trim_end().parse().ok()
+    }
+
+    /// Returns the contents of a bulk string, and nothing for other replies.
+    pub(crate) fn body(&self) -> &[u8] {
+        let body = self.bytes.splitn(2, |byte| *byte == b'\n').nth(1);
+        body.and_then(|body| body.strip_suffix(b"\r\n")).unwrap_or_default()
     }
 
     pub(crate) fn starts_with(&self, text: &str) -> bool {
@@ -89,7 +95,7 @@ impl Server {
         is_recent.then_some(server)
     }
 
-    fn start_as(program: &str, name: &str) -> Option<Self> {
+    pub(crate) fn start_as(program: &str, name: &str) -> Option<Self> {
         let folder = std::env::temp_dir().join(format!("quorate-{}-{name}", std::process::id()));
         let (socket, mut command) = (folder.join("socket"), Command::new(program));
         fs::create_dir(&folder).expect("a new folder");

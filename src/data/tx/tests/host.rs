@@ -34,6 +34,7 @@ pub(crate) struct Host {
     pub(crate) rng: Rng,
     pub(crate) wall_ms: u64,
     pub(crate) context: Context,
+    pub(crate) propagates: bool,
 }
 
 /// The outcome of a request.
@@ -69,6 +70,7 @@ impl Host {
             rng: Rng::new(seed),
             wall_ms: 1_700_000_000_000,
             context,
+            propagates: false,
         }
     }
 
@@ -105,8 +107,8 @@ impl Host {
         let mut encoded = Vec::new();
         requests.encode(0, &mut encoded);
         let requests = Requests::decode(&encoded, |_| self.context.user.clone()).expect("requests");
-        let options =
-            Options { limits: self.limits, clock: self.clock, ..Options::new(mode, self.wall_ms) };
+        let Self { limits, clock, propagates, .. } = *self;
+        let options = Options { limits, clock, propagates, ..Options::new(mode, self.wall_ms) };
         let mut tx = Tx::new(&mut self.tables, &mut changes, &mut self.rng, options);
         let stop = requests.run(0, &mut tx, &mut self.lua, &mut replies, |_, _, _| true);
         let Outcome { saw, expired, .. } = tx.finish();

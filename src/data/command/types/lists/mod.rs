@@ -2,6 +2,9 @@
 
 mod ends;
 mod middle;
+mod propagation;
+
+pub(super) use propagation::propagate;
 
 use crate::{
     command::spec::{Spec, rows},

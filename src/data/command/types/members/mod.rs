@@ -30,12 +30,14 @@
 
 mod element;
 mod layout;
+mod propagation;
 mod read;
 mod update;
 mod write;
 
 pub(crate) use element::Field;
 pub(super) use layout::Members;
+pub(super) use propagation::propagate;
 pub(super) use read::{all, card, random, random_one, scan};
 pub(crate) use update::expire;
 pub(super) use update::{Update, Verdict, build_hash};

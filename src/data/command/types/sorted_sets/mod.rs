@@ -23,6 +23,7 @@ mod edits;
 mod adding;
 mod combining;
 mod popping;
+mod propagation;
 mod ranges;
 mod reading;
 
@@ -30,6 +31,7 @@ pub(crate) use edits::build;
 pub(super) use {
     adding::{NOT_A_FLOAT, Options, add},
     edits::{build_distinct, store},
+    propagation::propagate,
     view::SortedSet,
 };
 
@@ -157,6 +159,14 @@ pub(crate) fn members(
     set: Collection<'_>,
 ) -> impl DoubleEndedIterator<Item = (&[u8], f64)> + ExactSizeIterator + Clone {
     SortedSet::of(Some(set)).range(0..usize::MAX)
+}
+
+/// Like [`members`], for those with these ranks.
+pub(crate) fn members_in(
+    set: Collection<'_>,
+    ranks: std::ops::Range<usize>,
+) -> impl Iterator<Item = (&[u8], f64)> {
+    SortedSet::of(Some(set)).range(ranks)
 }
 
 pub(super) const fn encoding(set: Collection<'_>) -> &'static str {

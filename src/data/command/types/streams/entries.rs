@@ -122,7 +122,7 @@ impl<'a> Entry<'a> {
 
     /// Iterates over the entry's fields as pairs of name and value.
     #[inline(always)]
-    pub(super) fn fields(mut self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    pub(super) fn fields(mut self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone {
         (0..self.len).map(move |_| {
             let name = self.names.as_mut().unwrap_or(&mut self.values).word();
             (name, self.values.word())

@@ -56,6 +56,11 @@ impl Id {
 
     #[inline]
     pub(super) fn write(self, reply: Reply<'_, '_>) {
+        self.with_text(|text| reply.bulk(text));
+    }
+
+    #[inline(always)]
+    pub(super) fn with_text(self, show: impl FnOnce(&[u8])) {
         let (mut text, mut digits) = ([b'-'; 41], itoa::Buffer::new());
         let ms = digits.format(self.ms).as_bytes();
         let dash = ms.len();
@@ -63,7 +68,7 @@ impl Id {
         let seq = digits.format(self.seq).as_bytes();
         let end = dash + 1 + seq.len();
         text[dash + 1..end].copy_from_slice(seq);
-        reply.bulk(&text[..end]);
+        show(&text[..end]);
     }
 
     fn parse_or_limit_with<'a>(text: &[u8], missing_seq: u64) -> Checked<'a, Self> {

@@ -12,7 +12,7 @@ pub(super) const STREAM: CollectionHeader = CollectionHeader::plain(Kind::Stream
 pub(super) const METADATA: u8 = 0;
 pub(super) const SHAPE: u8 = 1;
 pub(super) const GROUP: u8 = 2;
-const OF_GROUP: u8 = 3;
+pub(super) const OF_GROUP: u8 = 3;
 /// The last byte of a group whose `entries_read` can be trusted. Earlier releases miscount after XTRIM and XDEL. They
 /// ignore this byte, and drop it when they change the group.
 const COUNTED_RIGHT: u8 = 1;

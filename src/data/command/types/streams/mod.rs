@@ -20,6 +20,7 @@
 
 mod changes;
 mod entries;
+pub(crate) mod export;
 mod fields;
 mod id;
 mod idle;
@@ -37,12 +38,14 @@ mod delivering;
 mod groups;
 mod info;
 mod pending;
+mod propagation;
 mod reading;
 mod request;
 mod writing;
 
 pub(crate) use delivering::wakes_group;
 pub(crate) use id::Id;
+pub(super) use propagation::{Propagation, has_whole_groups, propagate};
 pub(crate) use reading::wakes_reader;
 pub(crate) use whole::{
     Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, entry_sizes, whole,

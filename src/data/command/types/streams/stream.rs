@@ -134,6 +134,12 @@ impl<'a> Stream<'a> {
         self.values(&[GROUP]).map(move |mut fields| (fields.name(), self.read_group(fields)))
     }
 
+    /// Returns the name of the group with this number. Groups are ordered by name, so this is a scan.
+    pub(super) fn group_name(self, number: u64) -> Vec<u8> {
+        let mut all = self.values(&[GROUP]).map(|mut fields| (fields.name(), fields.number()));
+        all.find(|(_, own)| *own == number).map(|(name, _)| name).unwrap_or_default()
+    }
+
     /// Decodes a group. An `entries_read` stored by an earlier release may be wrong and would stay wrong, so it is
     /// recomputed from the ranks.
     fn read_group(self, value: Reader<'_>) -> Group {

@@ -1,12 +1,13 @@
 //! Runs random commands on each data type. Their replies must equal those of Redis. Their changes must have the same
-//! effect on a follower, be undone completely, and leave an open snapshot unchanged.
+//! effect on a follower and on a Redis replica, be undone completely, and leave an open snapshot unchanged.
 //!
 //! `QUORATE_REDIS_SERVER` names a `redis-server` of 8.8 or later, if the one on the path is older. Without such a
-//! server, everything but the replies is checked.
+//! server, everything but the replies and the replica is checked.
 
 mod bits;
 mod counters;
 mod dump;
+mod export;
 mod field_expiry;
 mod geo;
 mod hashes;
@@ -19,9 +20,12 @@ mod sorted_sets;
 mod streams;
 
 use base::{proto::Style, rng::Rng};
+use export::Export;
+use quorate_data::export::Dialect;
 
 use crate::{
     host::{Ask, Host, Words},
+    replica::Replica,
     server::{Reply, Server},
     store::strong::{Savepoint, SnapshotId, Tables},
     wall_ms, words,
@@ -95,10 +99,13 @@ struct Trial<'f> {
     forms: &'f Forms,
     host: Host,
     redis: Option<Server>,
+    replica: Option<Replica>,
     follower: Tables,
     /// The state at the start of the round: its savepoint, its digest, a snapshot of it, and the tables that the
     /// snapshot is loaded into.
     start: (Savepoint, u128, SnapshotId, Tables),
+    /// The same state as an RDB file.
+    export: Export,
 }
 
 impl Trial<'_> {
@@ -113,6 +120,7 @@ impl Trial<'_> {
         };
         let ran = self.host.lead(&ask);
         assert!(self.follower.apply_all(&ran.changes, |_, _| {}), "{}", shown(command));
+        self.replica.iter_mut().for_each(|replica| replica.send(&ran.changes));
         let mut rest = &ran.reply[..];
         let ours = Reply::read(&mut rest);
         assert!(rest.is_empty(), "more than one reply to {}", shown(command));
@@ -151,6 +159,12 @@ impl Trial<'_> {
                 .split(';')
                 .for_each(|form| self.run(&words(&form.replace("<k>", key))));
         }
+        if let Some(replica) = &mut self.replica {
+            replica.compare(&self.host.tables);
+            let size = 1 + self.host.rng.clone().below(1000) as usize;
+            replica.compare_after_move(&self.host, size);
+        }
+        self.export.finish(&mut self.host.tables);
         while !self.read_snapshot() {}
         let (tables, (savepoint, digest, snapshot, copy)) = (&mut self.host.tables, &self.start);
         tables.end_snapshot(*snapshot);
@@ -166,7 +180,7 @@ impl Trial<'_> {
         tables.forget_undo(tables.savepoint());
         [&undone, copy, &self.follower, tables].into_iter().for_each(Tables::check);
         [&mut self.follower, tables].into_iter().for_each(Tables::free_garbage);
-        self.start = start(tables);
+        (self.start, self.export) = (start(tables), Export::begin(tables, Dialect::Redis));
     }
 }
 
@@ -194,12 +208,18 @@ pub(crate) fn check(forms: &Forms) {
         let (mut host, rng) = (Host::new(4, version), &mut Rng::new(version));
         let mut redis = Server::start_recent(&format!("{}{version}", forms.name));
         redis.iter_mut().for_each(|redis| drop(redis.ask(&[words(&format!("HELLO {version}"))])));
-        host.context.style = style;
+        let mut replica = Replica::start(&format!("{}{version}", forms.name));
+        if let Some(replica) = &mut replica {
+            replica.compares_entries_read = !forms.commands.contains("ENTRIESREAD <n>");
+        }
+        (host.context.style, host.propagates) = (style, replica.is_some());
         let mut trial = Trial {
             forms,
             start: start(&mut host.tables),
+            export: Export::begin(&mut host.tables, Dialect::Redis),
             host,
             redis,
+            replica,
             follower: Tables::new(4, 5),
         };
         for _ in 0..count / ROUND {
@@ -208,6 +228,7 @@ pub(crate) fn check(forms: &Forms) {
                 trial.run(&forms.draw(rng));
                 if rng.below(8) == 0 {
                     trial.read_snapshot();
+                    trial.export.advance(&mut trial.host.tables, 1000);
                 }
             }
             trial.end_round();

@@ -1,0 +1,96 @@
+//! Derives the Redis commands that have the effect of an edit, from its steps and the collection before it.
+//!
+//! The request that caused the edit plays no part. So time, chance and blocking need no special cases, and a new
+//! command needs no code here. Each type adds elements before it removes others, because Redis deletes a collection
+//! that is empty for a moment, and its expiry time with it.
+
+use super::{
+    dump::convert::value_of,
+    lists, members, sorted_sets,
+    streams::{self, Propagation},
+};
+use crate::{
+    command::propagated::Commands,
+    rdb,
+    store::{
+        sequence::{Diff, Pruned, Sequence, Steps},
+        strong::{Change, Collection, Kind},
+    },
+};
+use base::record::fields::Fields;
+
+/// The kind of the note that precedes an edit in the log while a replica is attached. It holds the number of commands
+/// (u32), and the commands.
+pub const COMMANDS_NOTE: u8 = 32;
+/// An edit whose commands have more bytes gets no note, and so replicas must copy all keys again.
+const NOTE_SIZE_MAX: usize = 1 << 30;
+
+/// An edit of the collection at `key`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Edited<'a> {
+    pub(crate) key: &'a [u8],
+    /// The collection before the edit. If it has no elements, the replica does not have the key.
+    pub(crate) before: Collection<'a>,
+    pub(crate) steps: Steps<'a>,
+    /// The key's expiry time before and after the edit.
+    pub(crate) expiry: [Option<u64>; 2],
+}
+
+impl Edited<'_> {
+    /// Appends the note with the commands to a log entry.
+    pub(crate) fn encode_note(self, changes: &mut Vec<u8>) {
+        let start = changes.len();
+        Change::encode_note(COMMANDS_NOTE, &[&0_u32.to_le_bytes()], changes);
+        let (head_end, commands) = (changes.len(), &mut Commands::new(changes));
+        self.write(commands);
+        let count = commands.count as u32;
+        if changes.len() - head_end > NOTE_SIZE_MAX {
+            return changes.truncate(start);
+        }
+        changes[head_end - size_of::<u32>()..head_end].copy_from_slice(&count.to_le_bytes());
+        Change::extend_note(&mut changes[start..]);
+    }
+
+    pub(crate) fn write(self, commands: &mut Commands<'_>) {
+        let Self { key, before, steps, expiry: [mut old_expiry, expiry] } = self;
+        if before.elements.is_empty() {
+            old_expiry = None;
+        }
+        let diff = &Diff::new(steps, before.elements.len());
+        match before.head.kind {
+            _ if steps.0.is_empty() => {}
+            Kind::Hash | Kind::Set => members::propagate(key, before, diff, commands),
+            Kind::List => lists::propagate(key, before.elements, (steps, diff), commands),
+            Kind::SortedSet => sorted_sets::propagate(key, before, diff, commands),
+            Kind::Stream => {
+                if streams::propagate(key, before.elements, (steps, diff), commands)
+                    == Propagation::NeedsRestore
+                {
+                    self.restore_stream(commands);
+                    old_expiry = None;
+                }
+            }
+        }
+        if expiry != old_expiry {
+            commands.expiry(key, expiry);
+        }
+    }
+
+    /// Replaces the key with the stream as it is after the edit, unless a later edit has yet to complete its groups.
+    #[cold]
+    fn restore_stream(self, commands: &mut Commands<'_>) {
+        let (mut tree, pruned) = (self.before.elements.to_tree(), &mut Pruned::default());
+        self.steps.iter().for_each(|step| step.apply(&mut tree, pruned));
+        let after = Collection { elements: Sequence::Tree(&tree), ..self.before };
+        if streams::has_whole_groups(after.elements) {
+            let payload = rdb::dump(&value_of(after));
+            commands.command(&[b"RESTORE", self.key, b"0", &payload, b"REPLACE"]);
+        }
+    }
+}
+
+/// Returns the number of commands in a note and their bytes, or `None` if the note is of another kind.
+pub(crate) fn decode_note(note: &[u8]) -> Option<(usize, &[u8])> {
+    let mut fields = Fields::of(note.strip_prefix(&[COMMANDS_NOTE])?);
+    Some((fields.u32()? as usize, fields.rest()?))
+}
