@@ -19,7 +19,7 @@ use super::{
 };
 
 /// The expiry and the content, by database and key.
-type Keys = BTreeMap<(u8, String), (i64, Vec<Vec<Value>>)>;
+pub(super) type Keys = BTreeMap<(u8, String), (i64, Vec<Vec<Value>>)>;
 
 /// The fields of XINFO, for a stream and its groups, that all servers have.
 const XINFO_FIELDS: [&str; 8] = [
@@ -33,13 +33,13 @@ const XINFO_FIELDS: [&str; 8] = [
     "entries-read",
 ];
 
-fn connect(port: u16) -> Connection {
+pub(super) fn connect(port: u16) -> Connection {
     let client = redis::Client::open(format!("redis://127.0.0.1:{port}")).expect("a URL");
     client.get_connection().expect("a server")
 }
 
 /// Sends a request in which `<k>` stands for the key.
-fn ask<T: redis::FromRedisValue>(connection: &mut Connection, line: &str, key: &[u8]) -> T {
+pub(super) fn ask<T: redis::FromRedisValue>(connection: &mut Connection, line: &str, key: &[u8]) -> T {
     let mut command = redis::Cmd::new();
     for word in line.split(' ') {
         command.arg(if word == "<k>" { key } else { word.as_bytes() });
@@ -47,7 +47,7 @@ fn ask<T: redis::FromRedisValue>(connection: &mut Connection, line: &str, key: &
     command.query(connection).expect(line)
 }
 
-fn keys_at(port: u16) -> Keys {
+pub(super) fn keys_at(port: u16) -> Keys {
     let (connection, mut all) = (&mut connect(port), Keys::new());
     for db in 0..16 {
         ask::<()>(connection, &format!("SELECT {db}"), b"");
@@ -113,13 +113,13 @@ fn text(value: &Value) -> &[u8] {
 
 /// Compares a node's keys with `wanted`. A failure names only the first key that differs, because the values are too
 /// large to print.
-fn expect_keys(port: u16, wanted: &Keys) {
+pub(super) fn expect_keys(port: u16, wanted: &Keys) {
     let held = keys_at(port);
     assert_eq!(Vec::from_iter(held.keys()), Vec::from_iter(wanted.keys()));
     assert_eq!(held.iter().find(|(key, held)| wanted[*key] != **held).map(|(key, _)| key), None);
 }
 
-fn fill(port: u16) {
+pub(super) fn fill(port: u16) {
     run_with_input(
         PROGRAM,
         &["cli", &format!("127.0.0.1:{port}")],
@@ -128,7 +128,7 @@ fn fill(port: u16) {
 }
 
 /// Adds a collection of each type that is too large for one request.
-fn fill_huge(port: u16) {
+pub(super) fn fill_huge(port: u16) {
     let (connection, mut pipe) = (&mut connect(port), redis::pipe());
     for number in 1..=1500 {
         let element = format!("{number:0400}");

@@ -37,7 +37,8 @@ use node::{
     backup::{BackupWriter, Keys, MalformedPart},
     hlc_ms,
 };
-use replay::{MEMORY_MAX, Replayer, StrongFormat};
+use replay::StrongFormat;
+pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
 use serde_json::json;
 pub(crate) use shard_part::ShardPart;
 use std::{

@@ -1,4 +1,4 @@
-//! Replays the entries of a data directory into one record per key, in bounded memory.
+//! Replays the entries of a data directory or a backup into one record per key, in bounded memory.
 //!
 //! When the records outgrow the limit, they and all later entries are spilled to temporary files, partitioned by a hash
 //! of the key. Each file has the entries of its keys in order, and is then replayed in the same way. A change to the
@@ -37,7 +37,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::key_groups::KeyGroups;
 
 /// Maximum bytes of records in memory, unless they all belong to one key or group.
-pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
+pub(crate) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
 /// Number of temporary files that one spill creates. Each level of spilling handles this many times more data.
 const PARTS: usize = 64;
 
@@ -45,12 +45,12 @@ const PARTS: usize = 64;
 type Visit<'a> = dyn FnMut(Entry<'_>, f64) -> io::Result<()> + 'a;
 
 /// A callback that receives the final state of a key and the fraction of the work that is done.
-type VisitKey<'a> = dyn FnMut(FinalState<'_>, f64) -> io::Result<()> + 'a;
+pub(crate) type VisitKey<'a> = dyn FnMut(FinalState<'_>, f64) -> io::Result<()> + 'a;
 
 #[derive(Clone, Copy)]
-enum FinalState<'a> {
-    /// One of the changes that rebuild a key of the strong databases.
-    Change(Change<'a>),
+pub(crate) enum FinalState<'a> {
+    /// A key of the strong databases, and the tables that hold it.
+    Strong(&'a Tables, StrongDb, Record<'a>),
     Record(Record<'a>),
 }
 
@@ -76,7 +76,7 @@ impl StrongFormat {
     }
 }
 
-pub(super) struct Replayer<'a> {
+pub(crate) struct Replayer<'a> {
     folder: &'a Path,
     memory_max: u64,
     /// A random hash seed, so that nobody can choose keys that all fall into one temporary file or hash bucket.
@@ -100,7 +100,7 @@ pub(super) struct Replayer<'a> {
 }
 
 impl<'a> Replayer<'a> {
-    pub(super) fn new(folder: &'a Path, memory_max: u64) -> Self {
+    pub(crate) fn new(folder: &'a Path, memory_max: u64) -> Self {
         let seed = RandomState::new().hash_one(0);
         let (store, flushed) = (Store::new(1, 0, seed), [Version::NONE; Db::STORED_COUNT]);
         Self {
@@ -122,7 +122,7 @@ impl<'a> Replayer<'a> {
     }
 
     /// Applies an entry from the directory's log or checkpoint. For the strong databases use [`Self::change`].
-    pub(super) fn take(&mut self, entry: Entry<'_>) -> io::Result<()> {
+    pub(crate) fn take(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
             Entry::Record(Record { db: Db::USERS, .. }) => {}
             Entry::Record(Record { key, .. }) | Entry::Drop { key, .. }
@@ -161,7 +161,7 @@ impl<'a> Replayer<'a> {
     }
 
     /// Applies a committed change to the strong databases.
-    pub(super) fn change(&mut self, change: Change<'_>) -> io::Result<()> {
+    pub(crate) fn change(&mut self, change: Change<'_>) -> io::Result<()> {
         if let Change::Library { stamp, name, bytes, .. } = change {
             self.libraries.stamp = stamp;
             self.libraries.replace(name, Library::decode(bytes).map(Arc::new));
@@ -224,19 +224,18 @@ impl<'a> Replayer<'a> {
         }
         let mismatches =
             self.drain(strong, 0.0, 1.0, &mut |state, done| match (state, &mut snapshot) {
-                (FinalState::Change(change), _)
-                    if change.key().is_some_and(|(_, key)| !is_own(Db::STRONG, key)) =>
-                {
-                    Ok(())
-                }
+                (FinalState::Strong(.., record), _) if !is_own(Db::STRONG, record.key) => Ok(()),
                 (FinalState::Record(record), _) if !is_own(record.db, record.key) => Ok(()),
-                (FinalState::Change(change), Some(snapshot)) => {
-                    snapshot.push(change, |part| visit(Entry::Strong(part), done))
+                (FinalState::Strong(tables, db, record), Some(snapshot)) => {
+                    unfold(tables, (db, record), |change| {
+                        snapshot.push(change, |part| visit(Entry::Strong(part), done))
+                    })
                 }
-                (
-                    FinalState::Change(Change::Put { record, .. }) | FinalState::Record(record),
-                    _,
-                ) if !record.is_collection => visit(Entry::Record(record), done),
+                (FinalState::Strong(.., record) | FinalState::Record(record), _)
+                    if !record.is_collection =>
+                {
+                    visit(Entry::Record(record), done)
+                }
                 _ => {
                     Err(io::Error::new(io::ErrorKind::InvalidData, "an old table has a collection"))
                 }
@@ -245,6 +244,11 @@ impl<'a> Replayer<'a> {
             snapshot.finish(|part| visit(Entry::Strong(part), 1.0))
         })?;
         Ok(mismatches)
+    }
+
+    /// Passes the final state of each key of a backup to `visit`, tombstones included.
+    pub(crate) fn each_key(self, visit: &mut VisitKey<'_>) -> io::Result<()> {
+        self.drain(StrongFormat::OldTable { next_slot: 0, slots: 0 }, 0.0, 1.0, visit).map(drop)
     }
 
     fn part_of(&mut self, key: &[u8]) -> &mut Writer<File> {
@@ -262,7 +266,7 @@ impl<'a> Replayer<'a> {
         records(&store).try_for_each(|record| self.take(Entry::Record(record)))?;
         let tables = std::mem::replace(&mut self.tables, Tables::new(1, self.seed));
         self.mismatches += tables.skipped();
-        unfold(&tables, |change| self.change(change))
+        tables.records().try_for_each(|key| unfold(&tables, key, |change| self.change(change)))
     }
 
     /// Passes the final state of each key to `visit`. For the progress, these keys are the fraction `share` of all, and
@@ -276,7 +280,9 @@ impl<'a> Replayer<'a> {
     ) -> io::Result<u64> {
         let Self { folder, memory_max, store, tables, parts, flushed, groups, links, .. } = self;
         let mut mismatches = self.mismatches + tables.skipped();
-        unfold(&tables, |change| visit(FinalState::Change(change), done))?;
+        tables
+            .records()
+            .try_for_each(|(db, record)| visit(FinalState::Strong(&tables, db, record), done))?;
         let keeps_old = |key| strong.keeps_old(key) && tables.get(StrongDb::FIRST, key).is_none();
         records(&store)
             .filter(|record| record.version > flushed[record.db.index()])
@@ -381,17 +387,19 @@ fn decode(encoded: &[u8]) -> io::Result<Change<'_>> {
     Change::all(encoded).next().flatten().ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Calls `visit` with the changes that rebuild all keys of the tables.
-fn unfold(tables: &Tables, mut visit: impl FnMut(Change<'_>) -> io::Result<()>) -> io::Result<()> {
-    tables.records().try_for_each(|(db, record)| {
-        let mut visited = Ok(());
-        tables.unfold(db, record, |change| {
-            if visited.is_ok() {
-                visited = visit(change);
-            }
-        });
-        visited
-    })
+/// Calls `visit` with the changes that rebuild a key of the tables.
+fn unfold(
+    tables: &Tables,
+    (db, record): (StrongDb, Record<'_>),
+    mut visit: impl FnMut(Change<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut visited = Ok(());
+    tables.unfold(db, record, |change| {
+        if visited.is_ok() {
+            visited = visit(change);
+        }
+    });
+    visited
 }
 
 fn records(store: &Store) -> impl Iterator<Item = Record<'_>> {

@@ -75,10 +75,14 @@ impl Destination {
 
     /// Returns whether the two can be the same database, depending on the cluster.
     pub(crate) fn may_be(self, other: Self) -> bool {
-        let [own, other] = [self, other].map(|one| match one {
+        self.usual_number() == other.usual_number()
+    }
+
+    /// Returns the number that the database has in a cluster whose databases 1 and 2 are not strong.
+    pub(crate) const fn usual_number(self) -> u8 {
+        match self {
             Self::Level(db) => db.number(),
             Self::Numbered(number) => number,
-        });
-        own == other
+        }
     }
 }

@@ -3,19 +3,22 @@
 //! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
 //! other nodes may start empty or from a backup too: a new cluster takes the newest snapshot of the strong databases,
 //! and merges all other records. `--to` writes each key to a running cluster as a client does, with a new version.
+//! `--rdb` writes a file that Redis or Valkey can load.
 //!
 //! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
 
 mod collections;
+mod rdb;
 
 use std::{
+    io::{self, Write as _},
     path::{Path, PathBuf},
     time::Instant,
 };
 
 use base::record::{Db, Record};
 use clap::Args;
-use data::rdb::Value;
+use data::{export::Dialect, rdb::Value, store::strong::StrongDb};
 use log::{CheckpointWriter, Disk as _, Entry, OpenError};
 use node::backup::{BackupReader, Piece};
 use os::{Directory, NodeError};
@@ -25,11 +28,13 @@ use super::{
     backup::{BackupFile, Contents, DbFlag, ShardPart},
     client::{ConnectOptions, Login, Targets},
     failure::Failure,
+    files::OutputFile,
     loader::{Content, Destination, Loader, ResumeFlags},
-    output::{escape_controls, keys, now_ms, print, warn},
+    output::{escape_controls, keys, now_ms, print, size, warn},
     progress::Progress,
 };
 use collections::KeyAssembler;
+use rdb::{Conversion, Converted};
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
 const UNFINISHED: &str = "checkpoint.tmp";
@@ -48,6 +53,7 @@ Examples:
   quorate restore monday.backup --to localhost:9000 --only-db 0=5      restore database 0 into 5
   quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
+  quorate restore monday.backup --rdb dump.rdb         convert it into a file for Redis or Valkey
 
 The whole backup is checked before anything is written.
 
@@ -61,7 +67,11 @@ With --to, each key of the backup goes to the database of its number, and overwr
 same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
 go there; a backup with keys in several databases then needs --only-db. Function libraries
 replace those of the same name.
-The default --timeout is 60 seconds, and 5 to connect.";
+The default --timeout is 60 seconds, and 5 to connect.
+
+With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load it,
+unless a hash has expiring fields: that needs Redis 7.4, or --valkey and Valkey 9. Temporary files of
+about the size of the backup are kept beside it, or in TMPDIR if it goes to standard output.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -70,38 +80,42 @@ pub(crate) struct Restore {
     file: PathBuf,
 
     /// Create this data directory; it must be empty or not exist
-    #[arg(long, value_name = "DIR", required_unless_present = "to", conflicts_with = "to")]
-    #[arg(conflicts_with_all = ["resume", "resume_file"])]
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["to", "rdb"])]
+    #[arg(conflicts_with_all = ["to", "resume", "resume_file"])]
     data: Option<PathBuf>,
 
     /// Write to a running cluster through one of these nodes
     #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
+    /// Create this RDB file for Redis or Valkey; - is standard output
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "to", "resume", "resume_file"])]
+    rdb: Option<PathBuf>,
+
+    /// Write the expiry times of hash fields as Valkey does, not as Redis does
+    ///
+    /// It needs --rdb.
+    #[arg(long, requires = "rdb", conflicts_with_all = ["data", "to"])]
+    valkey: bool,
+
     /// Restore only these of the databases 0, 1 and 2 [default: all]
     ///
-    /// 0 stands for all strong ones. It needs --to.
-    #[arg(
-        long,
-        value_enum,
-        value_name = "DB,...",
-        value_delimiter = ',',
-        requires = "to",
-        conflicts_with = "data"
-    )]
+    /// 0 stands for all strong ones. It needs --to or --rdb.
+    #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',', conflicts_with = "data")]
     db: Vec<DbFlag>,
 
     /// Restore only these databases, each into database TO
     ///
-    /// Without TO, each goes into the database of the URL, or else the same one. It needs --to.
+    /// Without TO, each goes into the database of the URL, or else the same one. It needs --to or
+    /// --rdb.
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    #[arg(requires = "to", conflicts_with_all = ["data", "db"])]
+    #[arg(conflicts_with_all = ["data", "db"])]
     only_db: Vec<(Destination, Option<Destination>)>,
 
     /// Leave out the function libraries
     ///
-    /// It needs --to. They are also left out with --only-db, and with a --db that lacks 0.
-    #[arg(long, requires = "to", conflicts_with = "data")]
+    /// It needs --to or --rdb. They are also left out with --only-db, and with a --db that lacks 0.
+    #[arg(long, conflicts_with = "data")]
     skip_functions: bool,
 
     #[command(flatten)]
@@ -125,9 +139,10 @@ struct Route {
 
 impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        match &self.data {
-            Some(data) => self.fill_directory(data),
-            None => self.fill_cluster(&Targets::parse(self.to.as_deref().unwrap_or_default())?),
+        match (&self.data, &self.rdb) {
+            (Some(data), _) => self.fill_directory(data),
+            (_, Some(rdb)) => self.write_rdb(rdb),
+            _ => self.fill_cluster(&Targets::parse(self.to.as_deref().unwrap_or_default())?),
         }
     }
 
@@ -136,9 +151,9 @@ impl Restore {
             BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))?;
         if let Some(part) = backup.part() {
             let name = &backup.input.name;
-            warn(format_args!(
-                "{name} has only a part of its cluster: {part}; restore the other parts with --to"
-            ));
+            let advice =
+                if self.rdb.is_some() { "" } else { "; restore the other parts with --to" };
+            warn(format_args!("{name} has only a part of its cluster: {part}{advice}"));
         }
         Ok(backup)
     }
@@ -257,14 +272,49 @@ impl Restore {
         Ok(loader)
     }
 
-    /// Loads the function libraries of the backup, unless the flags leave them out. Returns how many it loaded.
-    fn load_libraries(&self, contents: &Contents, loader: &mut Loader) -> Result<usize, Failure> {
+    /// Returns the code of the backup's function libraries, unless the flags leave them out.
+    fn libraries<'c>(&self, contents: &'c Contents) -> Vec<&'c [u8]> {
         let is_wanted = !self.skip_functions
             && self.only_db.is_empty()
             && DbFlag::wanted(&self.db).contains(&Db::STRONG);
-        let libraries = contents.libraries.iter().filter(|_| is_wanted);
-        let codes = Vec::from_iter(libraries.map(|library| &*library.code));
-        loader.load_libraries(&codes).map(|()| codes.len())
+        contents.libraries.iter().filter(|_| is_wanted).map(|library| &*library.code).collect()
+    }
+
+    fn write_rdb(&self, path: &Path) -> Result<(), Failure> {
+        let (begun, mut output) = (Instant::now(), OutputFile::create(path)?);
+        let backup = self.check()?;
+        let routes = self.routes(&backup.contents, None).and_then(|routes| numbered(&routes));
+        let conversion = Conversion {
+            backup: &backup,
+            routes: routes.map_err(|failure| failure.and("nothing was restored"))?,
+            libraries: self.libraries(&backup.contents),
+            dialect: if self.valkey { Dialect::Valkey } else { Dialect::Redis },
+        };
+        let Converted { version, keys: written, bytes } = conversion.write(&output)?;
+        output.publish()?;
+        let libraries = conversion.libraries.len();
+        let report = if self.json {
+            let report = json!({
+                "file": path.to_string_lossy(), "written": written, "libraries": libraries,
+                "rdb_version": version, "bytes": bytes, "seconds": begun.elapsed().as_secs_f64(),
+                "shard": backup.part().map(ShardPart::json),
+            });
+            format!("{report}\n")
+        } else {
+            format!(
+                "{}: {}, {libraries} of {} function libraries, {} in RDB version {version}\n",
+                output.name,
+                keys(written),
+                backup.contents.libraries.iter().len(),
+                size(bytes)
+            )
+        };
+        match output.path {
+            Some(_) => print(format_args!("{report}")),
+            // The file itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
+            None => drop(io::stderr().write_all(report.as_bytes())),
+        }
+        Ok(())
     }
 
     fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
@@ -276,7 +326,8 @@ impl Restore {
             .routes(contents, url_database)
             .map_err(|failure| failure.and("nothing was restored"))?;
         let mut loader = self.connect(to, &options, &backup, &routes)?;
-        let libraries = self.load_libraries(contents, &mut loader)?;
+        let codes = self.libraries(contents);
+        let libraries = loader.load_libraries(&codes).map(|()| codes.len())?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
         let mut set = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
             let Record { db, key, version, expires_at_ms, value, .. } = record;
@@ -337,6 +388,24 @@ fn unchanged_routes(contents: &Contents, wanted: &[Db]) -> Vec<Route> {
         (from, contents.keys(*db))
     });
     strong.chain(levels).map(|(from, keys)| Route { from, to: from, keys }).collect()
+}
+
+/// Returns each database that has keys, with its number in an RDB file. Such a file knows no levels.
+fn numbered(routes: &[Route]) -> Result<Vec<(Destination, StrongDb)>, Failure> {
+    let mut all = Vec::<(Destination, StrongDb)>::new();
+    for Route { from, to, .. } in routes.iter().filter(|route| route.keys > 0) {
+        let (number, name) = (to.usual_number(), from.number());
+        let is_free = |db: &StrongDb| all.iter().all(|(_, other)| other != db);
+        let db = StrongDb::new(number).filter(is_free).ok_or_else(|| {
+            Failure::Refused(format!(
+                "the backup has keys in the strong database {number} and at the level {name}, which would both be \
+                 database {number} of the file; leave out the level with --db 0, or give it a free number with \
+                 --only-db, like {number},{name}=15"
+            ))
+        })?;
+        all.push((*from, db));
+    }
+    Ok(all)
 }
 
 fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {

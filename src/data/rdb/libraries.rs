@@ -6,17 +6,16 @@
 //! ```
 
 use super::{
-    encode,
     input::Input,
+    opcodes::FUNCTIONS,
+    output::string,
     payload::{seal, unseal},
 };
 
-/// The opcode that precedes the code of a library, in a payload and in a file.
-pub(super) const LIBRARY: u8 = 245;
-/// The opcode that the release candidates of Redis 7.0 used instead.
+/// The opcode that the release candidates of Redis 7.0 used instead of [`FUNCTIONS`].
 const EARLY_LIBRARY: u8 = 246;
 /// The RDB version of Redis 7.0, the first with functions. Every later server accepts it.
-const VERSION: u16 = 10;
+pub(super) const VERSION: u16 = 10;
 /// Bytes that a library counts for in addition to its code, so that a payload of empty ones can't fill the memory.
 const LIBRARY_COST: usize = 32;
 
@@ -24,8 +23,8 @@ const LIBRARY_COST: usize = 32;
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut body = Vec::new();
     for code in codes {
-        body.push(LIBRARY);
-        encode::string(code, &mut body);
+        body.push(FUNCTIONS);
+        string(code, &mut body);
     }
     seal(body, VERSION)
 }
@@ -39,7 +38,7 @@ pub fn load_libraries(payload: &[u8], size_max: usize) -> Result<Vec<Vec<u8>>, &
     let (mut input, mut codes, mut room) = (Input::new(body), Vec::new(), size_max);
     while let Ok(opcode) = input.byte() {
         match opcode {
-            LIBRARY => {}
+            FUNCTIONS => {}
             EARLY_LIBRARY => return Err("ERR Pre-GA function format not supported"),
             _ => return Err("ERR given type is not a function"),
         }

@@ -11,16 +11,21 @@
 //! | `decoder` | the size limits of one value |
 //! | `decode`, `streams` | reading each type code |
 //! | `layout` | skipping data that is not supported here |
-//! | `encode` | writing a value |
+//! | `opcodes` | the codes of what is not a key |
+//! | `output`, `encode` | writing numbers and strings, and a value |
+//! | `file` | writing what a file has around its values |
 //! | `libraries` | the payload of FUNCTION DUMP |
 //! | `payload` | a value with a version and a checksum |
 
 mod decode;
 mod decoder;
-mod encode;
+pub(crate) mod encode;
+pub(crate) mod file;
 mod input;
 mod layout;
 mod libraries;
+mod opcodes;
+pub(crate) mod output;
 mod packed;
 mod payload;
 mod streams;
@@ -35,9 +40,13 @@ pub use value::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value};
 use std::io::{self, BufRead, Read as _};
 
 use crate::store::strong::{LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX};
-use base::record::KEY_SIZE_MAX;
+use base::{proto::integer, record::KEY_SIZE_MAX};
 use input::Input;
 use layout::{KEY_METADATA, METADATA_CLASSES, SkippedPart, skip};
+use opcodes::{
+    DB_SIZES, END, EXPIRY_MS, EXPIRY_SECONDS, FREQUENCY, FUNCTIONS, IDLE_TIME, MODULE_DATA,
+    PROPERTY, SELECT, SLOT_SIZES,
+};
 
 /// The magic strings that an RDB file can start with.
 pub const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
@@ -48,18 +57,6 @@ const END_MARK_SIZE: usize = 40;
 
 /// Number of bytes that are kept of the name and of the value of an auxiliary field.
 const PROPERTY_SIZE_MAX: usize = 32;
-
-const SLOT_SIZES: u8 = 244;
-const FUNCTIONS: u8 = libraries::LIBRARY;
-const MODULE_DATA: u8 = 247;
-const IDLE_TIME: u8 = 248;
-const FREQUENCY: u8 = 249;
-const PROPERTY: u8 = 250;
-const DB_SIZES: u8 = 251;
-const EXPIRY_MS: u8 = 252;
-const EXPIRY_SECONDS: u8 = 253;
-const SELECT: u8 = 254;
-const END: u8 = 255;
 
 /// A key that was read from an RDB file.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,6 +85,10 @@ pub struct Reader<R> {
     pub verified: bool,
     /// Whether the file declares itself the base of a multi-part AOF, whose later writes are in other files.
     pub is_aof_base: bool,
+    /// The database that the replication stream has selected where it continues after this snapshot.
+    pub stream_db: u64,
+    /// Whether other bytes follow the file, which must be left unread.
+    is_transfer: bool,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -108,6 +109,8 @@ impl<R: BufRead> Reader<R> {
             libraries_too_large: 0,
             verified: false,
             is_aof_base: false,
+            stream_db: 0,
+            is_transfer: false,
         })
     }
 
@@ -139,6 +142,9 @@ impl<R: BufRead> Reader<R> {
                     input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
                     input.string(PROPERTY_SIZE_MAX, &mut value)?;
                     self.is_aof_base |= self.name == b"aof-base" && value != b"0";
+                    if self.name == b"repl-stream-db" {
+                        self.stream_db = integer(&value).map_or(0, |db| db.max(0) as u64);
+                    }
                 }
                 FREQUENCY => input.skip(1)?,
                 IDLE_TIME => skip(input, &[SkippedPart::Numbers(1)])?,
@@ -188,11 +194,37 @@ impl<R: BufRead> Reader<R> {
                 return Err(self.input.invalid("damaged: the checksum does not match"));
             }
         }
+        if self.is_transfer {
+            return Ok(());
+        }
         let mut rest = Vec::new();
         self.input.bytes.by_ref().take(END_MARK_SIZE as u64 + 1).read_to_end(&mut rest)?;
         if [0, END_MARK_SIZE].contains(&rest.len()) && rest.iter().all(u8::is_ascii_hexdigit) {
             return Ok(());
         }
         Err(self.input.invalid("more follows the end: it is damaged, or an append-only file"))
+    }
+}
+
+/// Reads the snapshot that a primary sends to a replica, and nothing after its checksum. This type is not generic, so
+/// that the decoder is compiled with the optimisations of this crate and not those of the command line.
+pub struct Transfer<'a>(Reader<&'a mut dyn BufRead>);
+
+impl<'a> Transfer<'a> {
+    #[inline(never)]
+    pub fn new(bytes: &'a mut dyn BufRead) -> io::Result<Self> {
+        Ok(Self(Reader { is_transfer: true, ..Reader::new(bytes)? }))
+    }
+
+    /// See [`Reader::next_key`].
+    #[inline(never)]
+    pub fn next_key(&mut self) -> io::Result<Option<Key<'_>>> {
+        self.0.next_key()
+    }
+
+    /// Returns the reader, which knows what the snapshot contains besides keys.
+    #[must_use]
+    pub fn into_reader(self) -> Reader<&'a mut dyn BufRead> {
+        self.0
     }
 }

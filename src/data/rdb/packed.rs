@@ -9,6 +9,8 @@
 //! Integers are little-endian, except for the sizes in tags. Items are borrowed, and nothing is allocated. A result of
 //! `None` means that the bytes are malformed.
 
+use super::output::{Output, Size, number};
+
 use base::record::fields::Fields;
 
 const END: u8 = 255;
@@ -184,14 +186,26 @@ impl<'a> Items<'a> {
     }
 }
 
-/// Builds a listpack.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Listpack {
-    items: Vec<u8>,
+/// Writes the items of a listpack.
+pub(super) struct Listpack<'o, O> {
+    out: &'o mut O,
     count: usize,
 }
 
-impl Listpack {
+impl<'o, O: Output> Listpack<'o, O> {
+    pub(super) const fn new(out: &'o mut O) -> Self {
+        Self { out, count: 0 }
+    }
+
+    /// Begins a listpack as an RDB string. `measured` has been given the items that are going to follow.
+    pub(super) fn begin(measured: &Listpack<'_, Size>, out: &'o mut O) -> Self {
+        let size = measured.out.0 + 7;
+        number(size as u64, out);
+        out.put(&(size as u32).to_le_bytes());
+        out.put(&u16::try_from(measured.count).unwrap_or(u16::MAX).to_le_bytes());
+        Self::new(out)
+    }
+
     pub(super) fn integer(&mut self, number: i64) {
         match (u8::try_from(number), i16::try_from(number)) {
             (Ok(small @ 0..0x80), _) => self.item(&[small], &[]),
@@ -200,7 +214,6 @@ impl Listpack {
         }
     }
 
-    /// Appends a string, which must be shorter than 256 MiB.
     pub(super) fn string(&mut self, string: &[u8]) {
         let [a, b, c, d] = (string.len() as u32).to_le_bytes();
         match string.len() {
@@ -210,20 +223,18 @@ impl Listpack {
         }
     }
 
-    pub(super) fn finish(self) -> Vec<u8> {
-        let (size, count) =
-            (self.items.len() as u32 + 7, u16::try_from(self.count).unwrap_or(u16::MAX));
-        [&size.to_le_bytes()[..], &count.to_le_bytes(), &self.items, &[END]].concat()
+    pub(super) fn finish(self) {
+        self.out.put(&[END]);
     }
 
     fn item(&mut self, tag: &[u8], content: &[u8]) {
-        self.items.extend_from_slice(tag);
-        self.items.extend_from_slice(content);
+        self.out.put(tag);
+        self.out.put(content);
         let size = tag.len() + content.len();
         // Older servers use one more byte for the sizes 16,383 and 2,097,151, and no server accepts both forms.
-        let more = [1 << 7, 1 << 14, 1 << 21].iter().filter(|least| size >= **least).count();
-        self.items.push((size >> (7 * more)) as u8);
-        self.items.extend((0..more).rev().map(|at| (size >> (7 * at)) as u8 | 0x80));
+        let more = (size | 1).ilog2() / 7;
+        self.out.put(&[(size >> (7 * more)) as u8]);
+        (0..more).rev().for_each(|at| self.out.put(&[(size >> (7 * at)) as u8 | 0x80]));
         self.count += 1;
     }
 }

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The first RDB version number that is specific to Valkey.
-const VALKEY_SINCE: u16 = 80;
+pub(super) const VALKEY_SINCE: u16 = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadPayload {

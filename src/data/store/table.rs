@@ -4,9 +4,11 @@
 //! reads one cache line here, whose address is known in advance, and nearly always one record. A
 //! table grows without reading any record.
 //!
-//! A record stays in its bucket until the table is rebuilt, which changes its [`Table::layout`].
+//! A record stays in its bucket until the table is rebuilt, which changes its [`Table::layout`]. The fingerprints
+//! of the keys give an order that no rebuild changes.
 
 use prefetch_index::prefetch_index;
+use smallvec::SmallVec;
 
 use super::arena::Handle;
 
@@ -15,8 +17,13 @@ const EMPTY: u64 = 0;
 const REMOVED: u64 = 1;
 const HANDLE_MASK: u64 = (1 << Handle::BITS) - 1;
 const BUCKETS_MIN: usize = 4;
+/// Every [`fingerprint`] is below this number.
+const FINGERPRINTS: u64 = 1 << (u64::BITS - Handle::BITS);
 /// See [`Table::group`].
 pub(super) const GROUP: usize = u64::BITS as usize;
+
+/// Some records with their fingerprints. See [`Table::ordered`].
+pub(super) type Ordered<T> = SmallVec<[(u64, T); GROUP]>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Table {
@@ -31,7 +38,7 @@ pub(super) struct Table {
 
 /// Returns the bits of a hash that a bucket stores. Never zero, which is what buckets without a record have there.
 #[inline]
-fn fingerprint(hash: u64) -> u64 {
+pub(super) fn fingerprint(hash: u64) -> u64 {
     (hash >> Handle::BITS).max(1)
 }
 
@@ -73,6 +80,28 @@ impl Table {
             full &= full - 1;
             Some((first + at, Handle(words[at] & HANDLE_MASK)))
         })
+    }
+
+    /// Returns the records with the fingerprints from `from` on that belong into about [`GROUP`] buckets, each with
+    /// its bucket, in the order of their fingerprints. Also returns the fingerprint to continue at, unless the table
+    /// ends.
+    pub(super) fn ordered(&self, from: u64) -> (Ordered<(usize, Handle)>, Option<u64>) {
+        let (mut records, buckets) = (Ordered::new(), self.buckets());
+        let span = (GROUP as u64 * FINGERPRINTS).div_ceil(buckets.max(1) as u64);
+        let wanted = from.max(1)..FINGERPRINTS.min(from + span);
+        let [first, last] = [from, wanted.end - 1].map(|one| self.home(one << Handle::BITS));
+        // A record lies between its home and the next empty bucket, which may be past the end of the table.
+        for at in first..first + buckets {
+            let bucket = at & (buckets - 1);
+            let word = self.buckets[bucket];
+            if wanted.contains(&(word >> Handle::BITS)) {
+                records.push((word >> Handle::BITS, (bucket, Handle(word & HANDLE_MASK))));
+            } else if at >= last && word == EMPTY {
+                break;
+            }
+        }
+        records.sort_unstable_by_key(|(fingerprint, _)| *fingerprint);
+        (records, Some(wanted.end).filter(|end| *end < FINGERPRINTS))
     }
 
     /// Prefetches the bucket at which a search for `hash` starts.

@@ -1,9 +1,6 @@
 //! KEYS outside a script or transaction. It reads a snapshot, so it shows the keys at one moment and can take as many
 //! turns as it needs.
 
-use hashbrown::HashTable;
-use xxhash_rust::xxh3::xxh3_128;
-
 use super::{replies::Replies, requests::Requests};
 use crate::{
     command::{
@@ -21,8 +18,8 @@ const SLICE_SIZE: usize = 256 * 1024;
 pub struct Listing {
     pub snapshot: SnapshotId,
     wall_ms: u64,
-    /// Hashes of the keys listed so far, because a snapshot may emit a key twice.
-    seen: HashTable<u128>,
+    /// Number of keys in `found`.
+    len: usize,
     found: OutBuf,
 }
 
@@ -36,7 +33,7 @@ impl Listing {
     /// The caller is responsible for ending the snapshot `snapshot`.
     #[must_use]
     pub const fn new(snapshot: SnapshotId, wall_ms: u64) -> Self {
-        Self { snapshot, wall_ms, seen: HashTable::new(), found: OutBuf::new() }
+        Self { snapshot, wall_ms, len: 0, found: OutBuf::new() }
     }
 
     /// Does one slice of the work for the first of `requests`. Returns whether its reply was added. The request fails
@@ -55,9 +52,8 @@ impl Listing {
                 && record.visible(self.wall_ms).is_some()
                 && limit.matches(pattern, record.key)
                 && context.user.as_ref().is_none_or(|user| user.sees(db.number(), record.key));
-            let Some(hash) = is_shown.then(|| xxh3_128(record.key)) else { return };
-            if self.seen.find(hash as u64, |seen| *seen == hash).is_none() {
-                self.seen.insert_unique(hash as u64, hash, |seen| *seen as u64);
+            if is_shown {
+                self.len += 1;
                 ReplyWriter::new(&mut self.found, context.style).key(record.key);
             }
         });
@@ -67,7 +63,7 @@ impl Listing {
         } else if self.found.len() > reply_size_max {
             CommandError::ReplySize { limit: reply_size_max }.write(reply);
         } else if is_done {
-            reply.array_of(self.seen.len(), self.found.pending());
+            reply.array_of(self.len, self.found.pending());
         } else {
             return false;
         }

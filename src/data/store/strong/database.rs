@@ -4,7 +4,10 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
-    collection::{Collection, CollectionHeader, Storage, deadline_of, has_deadline, set_tree_size, stored_size, tree_of},
+    collection::{
+        Collection, CollectionHeader, Storage, deadline_of, has_deadline, is_stream, set_tree_size,
+        stored_size, tree_of,
+    },
     expiry::ExpiryBounds,
     patch::Patch,
 };
@@ -15,7 +18,7 @@ use crate::store::{
     key::Key,
     large::Large,
     sequence::{Pack, Sequence, Tree},
-    table::Table,
+    table::{Ordered, Table},
 };
 use base::{
     probe::{Mutant, planted},
@@ -61,6 +64,7 @@ pub struct Counts {
     pub ends: u128,
     /// Number of hashes with expiring fields.
     pub with_deadline: u64,
+    pub streams: u64,
 }
 
 /// The location of a key's record. Valid only until the next change.
@@ -85,6 +89,8 @@ impl Counts {
         }
         if has_deadline(record) {
             self.with_deadline = self.with_deadline.wrapping_add_signed(by);
+        } else if is_stream(record) {
+            self.streams = self.streams.wrapping_add_signed(by);
         }
     }
 }
@@ -362,6 +368,16 @@ impl Database {
         visit: impl FnMut(Encoded<'_>) -> bool,
     ) -> Option<PageCursor> {
         cursor.visit(self.table(slot)?, &self.arena, visit)
+    }
+
+    /// Returns the next records of a slot in the order of [`Table::ordered`], and where to continue.
+    pub(super) fn ordered(&self, slot: u32, from: u64) -> (Ordered<Found>, Option<u64>) {
+        let (records, next) = self.table(slot).map(|table| table.ordered(from)).unwrap_or_default();
+        let found = |(fingerprint, (bucket, handle))| {
+            self.arena.prefetch(handle);
+            (fingerprint, Found { bucket, handle })
+        };
+        (records.into_iter().map(found).collect(), next)
     }
 
     /// Continues the search for keys that are due at `wall_ms`, looking at about `budget` records. The caller must

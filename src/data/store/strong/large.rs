@@ -4,15 +4,9 @@
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
-use super::{
-    change::{Change, StrongDb},
-    database::Database,
-};
-use crate::store::{key::Key, large::Large, sequence::write_push_head};
-use base::{
-    buffer::Shared,
-    record::{Encoded, Record},
-};
+use super::change::{Change, StrongDb};
+use crate::store::{large::Large, sequence::write_push_head};
+use base::{buffer::Shared, record::Record};
 
 /// An encoded change.
 #[derive(Clone, Debug, Hash)]
@@ -106,15 +100,13 @@ const fn steps_size_max(value_size_max: usize) -> usize {
 #[derive(Clone, Debug)]
 pub(super) struct PendingLargeChanges {
     pub(super) value_size_max: usize,
-    /// The number of slots and the seed of the tables.
-    pub(super) hashing: (u32, u64),
     pub(super) changes: VecDeque<LargeChange>,
 }
 
 impl PendingLargeChanges {
     /// Returns an instance that sets no change aside.
     pub(super) const fn nothing() -> Self {
-        Self { value_size_max: usize::MAX, hashing: (1, 0), changes: VecDeque::new() }
+        Self { value_size_max: usize::MAX, changes: VecDeque::new() }
     }
 
     pub(super) const fn element_size_max(&self) -> usize {
@@ -126,13 +118,12 @@ impl PendingLargeChanges {
         has_large_value(record, self.value_size_max)
     }
 
-    /// Adds the `Put` of a record that `database` holds.
+    /// Adds the `Put` of a record. `large` is the record's own allocation, if it has one.
     #[cold]
-    pub(super) fn add_record(&mut self, db: StrongDb, database: &Database, current: Encoded<'_>) {
-        let found = database.find(Key::new(current.key(), self.hashing.0, self.hashing.1));
-        self.changes.push_back(match found.and_then(|found| database.large(found)) {
-            Some(record) => LargeChange::putting(db, record),
-            None => LargeChange::copy_of(&Change::Put { db, record: current.record() }),
+    pub(super) fn add_record(&mut self, db: StrongDb, record: Record<'_>, large: Option<&Large>) {
+        self.changes.push_back(match large {
+            Some(large) => LargeChange::putting(db, large),
+            None => LargeChange::copy_of(&Change::Put { db, record }),
         });
     }
 }

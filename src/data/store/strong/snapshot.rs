@@ -195,22 +195,30 @@ impl Snapshot {
         true
     }
 
-    /// Emits about `budget` bytes of the small records that writers have replaced. Returns their size.
-    fn read_handed(&mut self, budget: usize, mut show: impl FnMut(StrongDb, Record<'_>)) -> usize {
-        let mut taken = 0;
+    /// Passes the small records that writers have replaced to `show`, which returns the cost of each, until `budget` is
+    /// used up. Returns their cost.
+    fn read_handed(
+        &mut self,
+        budget: usize,
+        mut show: impl FnMut(StrongDb, Record<'_>) -> usize,
+    ) -> usize {
+        let (mut taken, mut size) = (0, 0);
         for change in Change::all(self.handed.pending()) {
             let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
-            taken += 2 + record.encoded_size();
-            show(db, record);
+            size += 2 + record.encoded_size();
+            taken += show(db, record);
         }
-        self.handed.consume(taken);
+        self.handed.consume(size);
         taken
     }
 
     /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
     /// size.
     fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
-        let mut taken = self.read_handed(budget, |db, record| show(Change::Put { db, record }));
+        let mut taken = self.read_handed(budget, |db, record| {
+            show(Change::Put { db, record });
+            2 + record.encoded_size()
+        });
         while taken < budget
             && let Some((db, large)) = self.kept.pop_front()
         {
@@ -261,27 +269,24 @@ impl Snapshot {
             } else {
                 show(Change::Put { db, record });
             }
-            true
+            Some(record.encoded_size())
         });
         self.is_read()
     }
 
-    /// Passes about `budget` bytes of small keys to `show`, and returns how much of the budget that took. Stops at a
-    /// large key, which [`Snapshot::take_shared`] then returns.
+    /// Passes small keys to `show`, which returns the cost of each, until `budget` is used up. Returns how much of it
+    /// was used. Stops at a large key, which [`Snapshot::take_shared`] then returns.
     pub(super) fn read_keys(
         &mut self,
         databases: &Slab<Database>,
         budget: usize,
-        mut show: impl FnMut(WholeKey<'_>),
+        mut show: impl FnMut(WholeKey<'_>) -> usize,
     ) -> usize {
         let taken = self.read_handed(budget, |db, record| show(WholeKey::inline(db, record)));
         let left = budget.saturating_sub(taken);
         let scanned = self.scan(databases, left, |snapshot, db, database, found| {
             let is_small = !snapshot.share(db, database, found);
-            if is_small {
-                show(WholeKey::inline(db, database.encoded(found).record()));
-            }
-            is_small
+            is_small.then(|| show(WholeKey::inline(db, database.encoded(found).record())))
         });
         taken + scanned
     }
@@ -303,13 +308,13 @@ impl Snapshot {
             && self.trees.is_empty()
     }
 
-    /// Advances the reader, and passes the records of the snapshot to `visit`, until `budget` is used up or `visit`
-    /// returns false. Returns the cost of the records that were passed over, or for which `visit` returned true.
+    /// Advances the reader, and passes the records of the snapshot to `visit`, until `budget` is used up. `visit`
+    /// returns the cost of a record, or `None` to stop. Returns how much of the budget was used.
     fn scan(
         &mut self,
         databases: &Slab<Database>,
         budget: usize,
-        mut visit: impl FnMut(&mut Self, StrongDb, &Database, Found) -> bool,
+        mut visit: impl FnMut(&mut Self, StrongDb, &Database, Found) -> Option<usize>,
     ) -> usize {
         let (mut taken, mut is_stopped) = (0, false);
         while taken < budget
@@ -329,11 +334,13 @@ impl Snapshot {
                 let current = database.encoded(found);
                 let is_wanted = self.is_original(db, &current.record())
                     || (planted(Mutant::SnapshotSeesEdits) && tree_of(&current.record()).is_some());
-                if !is_wanted || visit(self, db, database, found) {
-                    taken += current.bytes().len();
+                let cost = if is_wanted {
+                    visit(self, db, database, found)
                 } else {
-                    is_stopped = true;
-                }
+                    Some(current.bytes().len())
+                };
+                taken += cost.unwrap_or(0);
+                is_stopped |= cost.is_none();
                 last = Some(fingerprint);
             }
             self.at = match next {

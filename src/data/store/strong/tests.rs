@@ -132,17 +132,16 @@ fn changes_do_what_the_model_does_and_undo_takes_them_back() {
     }
 }
 
-/// Whether each of several snapshots equals the tables at its start, although changes were applied and rolled back
-/// while it was read.
+/// Whether each of several snapshots has each key of the tables at its start once, although changes were applied and
+/// rolled back while it was read.
 fn snapshots_are_exact() -> bool {
     (0..60).all(|seed| {
         let (rng, mut tables, mut model) =
             (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
         change_some(rng, 200, &mut tables, &mut model);
         tables.keep_undo(true);
-        let (snapshot, expected, mut shown) =
-            (tables.begin_snapshot(), model.clone(), Model::new());
-        while !tables.list_snapshot(snapshot, 200, |db, record| shown.extend([entry(db, record)])) {
+        let (snapshot, expected, mut shown) = (tables.begin_snapshot(), model.clone(), Vec::new());
+        while !tables.list_snapshot(snapshot, 200, |db, record| shown.push(entry(db, record))) {
             let before = (tables.savepoint(), model.clone());
             change_some(rng, 6, &mut tables, &mut model);
             if rng.below(3) == 0 {
@@ -153,7 +152,8 @@ fn snapshots_are_exact() -> bool {
         }
         tables.end_snapshot(snapshot);
         assert_eq!(contents(&tables), model);
-        shown == expected
+        shown.sort();
+        shown.into_iter().eq(expected)
     })
 }
 
@@ -218,6 +218,37 @@ fn put_expiring(tables: &mut Tables, key: &[u8], expires_at_ms: Option<u64>) {
 fn delete(tables: &mut Tables, key: &[u8]) {
     let version = Version::from_bits(tables.version().to_bits() + 1);
     tables.apply_at(Change::Delete { db: StrongDb::FIRST, version, key }, None);
+}
+
+#[test]
+fn a_snapshot_has_each_key_once_while_its_table_is_rebuilt() {
+    let (mut tables, mut shown, mut added) = (Tables::new(1, 1), Vec::new(), 20_000_u32);
+    (0..added).for_each(|n| put_expiring(&mut tables, &n.to_be_bytes(), None));
+    let (snapshot, layout) = (tables.begin_snapshot(), tables.slot(StrongDb::FIRST, 0).1);
+    while !tables.list_snapshot(snapshot, 1000, |_, record| shown.push(record.key.to_vec())) {
+        for _ in 0..20 {
+            put_expiring(&mut tables, &added.to_be_bytes(), None);
+            added += 1;
+        }
+        delete(&mut tables, &(added * 7 % 20_000).to_be_bytes());
+    }
+    assert_ne!(tables.slot(StrongDb::FIRST, 0).1, layout);
+    shown.sort();
+    assert!(shown.into_iter().eq((0..20_000_u32).map(u32::to_be_bytes)));
+}
+
+#[test]
+fn a_snapshot_lacks_a_key_that_arrives_later_with_an_old_version() {
+    let (mut tables, db, mut shown) = (Tables::new(1, 1), StrongDb::FIRST, Vec::new());
+    put_expiring(&mut tables, b"returns", None);
+    let (before, snapshot) = (tables.clone(), tables.begin_snapshot());
+    let record = before.get(db, b"returns").expect("a record");
+    delete(&mut tables, b"returns");
+    for key in [&b"returns"[..], b"arrives", b"arrives"] {
+        tables.apply_at(Change::Put { db, record: Record { key, ..record } }, None);
+    }
+    while !tables.list_snapshot(snapshot, 1000, |_, record| shown.push(record.key.to_vec())) {}
+    assert_eq!(shown, [b"returns"]);
 }
 
 #[test]

@@ -35,6 +35,11 @@ impl Unfolding {
         Self { db, empty, tree, next: None }
     }
 
+    /// Returns the database of the collection, and its record without elements.
+    pub(super) fn record(&self) -> (StrongDb, Record<'_>) {
+        (self.db, Encoded::at_start_of(&self.empty).record())
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.next == Some(self.tree.len())
     }

@@ -119,6 +119,14 @@ pub(crate) fn fields(hash: Collection<'_>) -> impl Iterator<Item = Field<'_>> + 
     Members::from(hash).fields()
 }
 
+/// Like [`fields`], for the elements with these ranks. It also yields the members of a set, as the names of fields.
+pub(crate) fn fields_in(
+    hash: Collection<'_>,
+    ranks: std::ops::Range<usize>,
+) -> impl Iterator<Item = Field<'_>> {
+    Members::from(hash).fields_in(ranks)
+}
+
 /// Whether all fields of a hash have expired.
 pub(crate) fn is_empty(hash: Collection<'_>) -> bool {
     Members::from(hash).len() == 0

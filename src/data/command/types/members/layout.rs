@@ -1,6 +1,6 @@
 //! Counts, lists and finds the members of a set or hash.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, ops::Range};
 
 use super::element::{
     Field, INDEX, Pair, has_expired, hash_in, index_entry, is_index, is_live, order, split,
@@ -152,8 +152,15 @@ impl<'a> Members<'a> {
 
     /// Iterates over the fields that have not expired.
     pub(in crate::command::types) fn fields(self) -> impl Iterator<Item = Field<'a>> + Clone {
-        let stored = self.elements.range(0..self.stored());
-        let live = stored.filter(move |element| is_live(self.head, element));
+        self.fields_in(0..self.stored())
+    }
+
+    /// Like [`Members::fields`], for the elements with these ranks.
+    pub(in crate::command::types) fn fields_in(
+        self,
+        ranks: Range<usize>,
+    ) -> impl Iterator<Item = Field<'a>> + Clone {
+        let live = self.elements.range(ranks).filter(move |element| is_live(self.head, element));
         live.map(move |element| Field::of(self.head, element))
     }
 

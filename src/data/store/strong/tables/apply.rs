@@ -566,13 +566,14 @@ impl Tables {
         self.snapshots[snapshot.0].libraries.drain(..).collect()
     }
 
-    /// Passes about `size` more bytes of a snapshot's small keys to `show`, and returns how much of `size` that took,
-    /// or `None` if no key is left. The large keys must be taken from [`Tables::take_shared_key`] after each call.
+    /// Passes small keys of a snapshot to `show`, which returns the cost of each, until they have cost about `size`.
+    /// Returns their cost, or `None` if no key is left. The large keys must be taken from [`Tables::take_shared_key`]
+    /// after each call.
     pub(crate) fn read_small_keys(
         &mut self,
         snapshot: SnapshotId,
         size: usize,
-        show: impl FnMut(WholeKey<'_>),
+        show: impl FnMut(WholeKey<'_>) -> usize,
     ) -> Option<usize> {
         let snapshot = &mut self.snapshots[snapshot.0];
         (!snapshot.is_read()).then(|| snapshot.read_keys(&self.databases, size, show))

@@ -1,0 +1,213 @@
+//! Tests that a snapshot, written as an RDB file while the tables change, reads back as the tables were at its start.
+
+use std::collections::BTreeMap;
+
+use base::rng::Rng;
+use quorate_data::{
+    command::value_of,
+    export::{Dialect, FileOptions, RdbWriter},
+    rdb::{self, Reader, Unfit, Value},
+};
+
+use super::of;
+use crate::{
+    host::{Ask, Host},
+    store::strong::Tables,
+    words,
+};
+
+/// The expiry time and the value, by database and name.
+type Keys = BTreeMap<(u64, Vec<u8>), (Option<u64>, Value)>;
+
+/// The most that a slice may have beyond its size: the header of the file, and the small key at which it ends.
+const EXCESS_MAX: usize = 12_000;
+const LIBRARY: &str = "#!lua name=shop\nredis.register_function('one', function() return 1 end)";
+
+/// Large and small values of all types. The stream has nodes that end by their size and by their count, and lists of
+/// pending entries of one step and of several.
+const FILL: &str = "
+    redis.call('XGROUP', 'CREATE', 'stream', 'group', '0', 'MKSTREAM')
+    redis.call('XGROUP', 'CREATE', 'empty', 'group', '0', 'MKSTREAM')
+    for n = 1, 600 do
+        redis.call('SET', 'key' .. n, ('x'):rep(n % 50 == 0 and 30 * n or n % 50))
+        redis.call('RPUSH', 'list', ('y'):rep(n == 300 and 50000 or n % 20))
+        redis.call('SADD', 'set', n)
+        redis.call('SADD', 'set' .. n % 40, n)
+        redis.call('ZADD', 'zset', n / 7, n)
+        redis.call('HSET', 'hash', n, ('z'):rep(n % 100 == 0 and 20000 or 1))
+        redis.call('HSET', 'expiring', n, n)
+        redis.call('HPEXPIRE', 'expiring', 100 * n, 'FIELDS', 1, n)
+        redis.call('XADD', 'stream', n .. '-1', 'f' .. n % 20, ('w'):rep(n > 400 and 10 * n % 900 or 1))
+    end
+    redis.call('XADD', 'stream', '700-1', 'f', ('w'):rep(50000))
+    redis.call('XREADGROUP', 'GROUP', 'group', 'one', 'COUNT', 128, 'STREAMS', 'stream', '>')
+    redis.call('XREADGROUP', 'GROUP', 'group', 'other', 'COUNT', 300, 'STREAMS', 'stream', '>')
+    redis.call('PEXPIRE', 'zset', 100000)
+    redis.call('PEXPIRE', 'key1', 1)
+    redis.call('COPY', 'list', 'list', 'DB', 5)
+    redis.call('COPY', 'key2', 'key2', 'DB', 15)";
+
+/// `#` stands for a random number.
+const CHANGES: &str = "SET key# new|SET key# new|DEL key#|APPEND key# x|MSET a# 1 b# 2 c# 3 d# 4 e# 5|\
+    RENAME key# a#|RPUSH list #|LSET list 299 #|SREM set #|ZADD zset 1 #|HDEL hash # 100 1 200 2 300 3|\
+    HSET expiring # x|XADD stream * f #|XACK stream group #-1|MOVE key# 5";
+
+/// A file that is being written, and what it must have.
+pub(super) struct Export {
+    writer: RdbWriter,
+    file: Vec<u8>,
+    /// `None` if the tables have a value that no payload can hold, such as a stream with 2^63 added entries.
+    expected: Option<Keys>,
+}
+
+impl Export {
+    pub(super) fn begin(tables: &mut Tables, dialect: Dialect) -> Self {
+        let options = FileOptions { dialect, ..FileOptions::default() };
+        let writer = RdbWriter::new(tables.begin_snapshot(), options, tables);
+        Self { writer, file: Vec::new(), expected: keys_of(tables) }
+    }
+
+    /// Writes a slice. Returns whether the file is complete.
+    pub(super) fn advance(&mut self, tables: &mut Tables, size: usize) -> bool {
+        let before = self.file.len();
+        self.writer.write(tables, size, &mut self.file);
+        assert!(self.file.len() - before <= size + EXCESS_MAX);
+        self.writer.is_done()
+    }
+
+    /// Writes the rest of the file, and checks its keys.
+    pub(super) fn finish(&mut self, tables: &mut Tables) {
+        while !self.advance(tables, 3000) {}
+        let Some(expected) = &self.expected else { return };
+        let found = read(&self.file).0;
+        assert_eq!(Vec::from_iter(found.keys()), Vec::from_iter(expected.keys()));
+        assert_eq!(found.keys().find(|key| found[*key] != expected[*key]), None, "the RDB file");
+    }
+}
+
+/// Returns what DUMP says of each key.
+fn keys_of(tables: &Tables) -> Option<Keys> {
+    let mut keys = Keys::new();
+    for (db, record) in tables.records() {
+        let string = || Value::String(record.value.expect("a value").to_vec());
+        let value = tables.whole(db, record).collection.map_or_else(string, value_of);
+        let value = match rdb::load(&rdb::dump(&value), u64::MAX).ok()? {
+            Err(Unfit::Empty) => continue,
+            loaded => loaded.ok()?,
+        };
+        keys.insert((db.number().into(), record.key.to_vec()), (record.expires_at_ms, value));
+    }
+    Some(keys)
+}
+
+/// Returns the keys of a file, and the code of its libraries.
+fn read(file: &[u8]) -> (Keys, Vec<Vec<u8>>) {
+    let (mut reader, mut keys) = (Reader::new(file).expect("a header"), Keys::new());
+    while let Some(key) = reader.next_key().expect("a sound file") {
+        let held = (key.expires_at_ms, key.content.expect("a value"));
+        assert!(keys.insert((key.db, key.name.to_vec()), held).is_none(), "a key is there twice");
+    }
+    assert!(reader.verified);
+    (keys, reader.libraries.iter().map(Vec::from).collect())
+}
+
+fn run(host: &mut Host, command: &[&str]) {
+    let reply = host.lead(&Ask::One(command.iter().map(|word| Vec::from(*word)).collect())).reply;
+    assert!(!reply.starts_with(b"-"), "{}", reply.escape_ascii());
+}
+
+fn filled(slots: u32, seed: u64) -> Host {
+    let mut host = Host::new(slots, seed);
+    run(&mut host, &["EVAL", FILL, "0"]);
+    host.tables.forget_undo(host.tables.savepoint());
+    host
+}
+
+fn whole_file(host: &mut Host, options: FileOptions) -> Vec<u8> {
+    let (tables, mut file) = (&mut host.tables, Vec::new());
+    let mut writer = RdbWriter::new(tables.begin_snapshot(), options, tables);
+    writer.write(tables, usize::MAX, &mut file);
+    assert!(writer.is_done());
+    writer.abandon(tables);
+    file
+}
+
+#[test]
+fn a_file_has_the_keys_of_one_moment_whatever_is_written_and_undone_meanwhile() {
+    for seed in 0..12 {
+        let (mut host, rng) = (filled([1, 4, 64][seed as usize % 3], seed), &mut Rng::new(seed));
+        // Some fields expire for good. `key1` is due, and stays in the tables.
+        host.wall_ms += 2000 * seed;
+        run(&mut host, &["HLEN", "expiring"]);
+        let dialect = [Dialect::Redis, Dialect::Valkey][seed as usize % 2];
+        let mut export = Export::begin(&mut host.tables, dialect);
+        assert!(
+            export.expected.as_ref().is_some_and(|keys| keys.contains_key(&(0, "key1".into())))
+        );
+        while !export.advance(&mut host.tables, 1 + rng.below(2000) as usize) {
+            let before = host.tables.savepoint();
+            for _ in 0..rng.below(6) {
+                let rare = rng.below(1500) == 0;
+                let line = of(if rare { "FLUSHDB|SWAPDB 0 5|DEL list hash" } else { CHANGES }, rng);
+                host.lead(&Ask::One(words(&line.replace('#', &rng.below(600).to_string()))));
+            }
+            if rng.below(3) == 0 {
+                host.tables.undo_to(before);
+            }
+            host.tables.forget_undo(host.tables.savepoint());
+        }
+        export.finish(&mut host.tables);
+        host.tables.check();
+    }
+}
+
+/// Undo first restores the tree as it was in the middle of the edit, under the version from before it.
+#[test]
+fn an_edit_that_is_undone_in_two_steps_leaves_no_trace() {
+    let mut host = filled(1, 1);
+    let (mut export, before) =
+        (Export::begin(&mut host.tables, Dialect::Redis), host.tables.savepoint());
+    run(&mut host, &Vec::from_iter("HDEL hash 1 2 3 4 5 6 7 8 9 10 11 12 100".split(' ')));
+    host.tables.undo_to(before);
+    export.finish(&mut host.tables);
+}
+
+#[test]
+fn a_file_has_the_oldest_version_that_holds_its_contents() {
+    let mut host = Host::new(4, 1);
+    for (command, of_redis, of_valkey) in [
+        (&["HSET", "hash", "f", "v"][..], "REDIS0009", "REDIS0009"),
+        (&["FUNCTION", "LOAD", LIBRARY], "REDIS0010", "REDIS0010"),
+        (&["XADD", "stream", "*", "f", "v"], "REDIS0011", "REDIS0011"),
+        (&["HEXPIRE", "hash", "9", "FIELDS", "1", "f"], "REDIS0012", "VALKEY080"),
+        (&["DEL", "hash", "stream"], "REDIS0010", "REDIS0010"),
+    ] {
+        run(&mut host, command);
+        for (dialect, header) in [(Dialect::Redis, of_redis), (Dialect::Valkey, of_valkey)] {
+            let file = whole_file(&mut host, FileOptions { dialect, ..FileOptions::default() });
+            assert!(file.starts_with(header.as_bytes()), "{command:?}");
+        }
+    }
+}
+
+#[test]
+fn a_file_has_the_libraries_with_or_without_the_keys() {
+    let mut host = filled(4, 1);
+    run(&mut host, &["FUNCTION", "LOAD", LIBRARY]);
+    for only_libraries in [false, true] {
+        let options = FileOptions { only_libraries, ..FileOptions::default() };
+        let (keys, libraries) = read(&whole_file(&mut host, options));
+        assert_eq!((keys.is_empty(), libraries), (only_libraries, vec![Vec::from(LIBRARY)]));
+    }
+}
+
+#[test]
+fn an_abandoned_file_holds_nothing() {
+    let mut host = filled(4, 1);
+    let mut export = Export::begin(&mut host.tables, Dialect::Redis);
+    run(&mut host, &["DEL", "list", "key600"]);
+    assert!(!export.advance(&mut host.tables, 100));
+    export.writer.abandon(&mut host.tables);
+    host.tables.forget_undo(host.tables.savepoint());
+    assert!(export.writer.is_done() && host.tables.overhead() == 0);
+}
