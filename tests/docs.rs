@@ -248,8 +248,8 @@ const MISSING_FEATURES: [(&str, &str, &str); 7] = [
     ("arrays", "@array", "Use a list or a hash."),
     ("newer stream commands", "@stream", "Use XCLAIM or XAUTOCLAIM to pass on pending entries."),
     (
-        "Redis replication",
-        "psync replconf replicaof slaveof sync",
+        "being a replica",
+        "replicaof slaveof",
         "[Add members](../operate/members.md#add-a-node), or [import data](../move/from-redis.md#move-the-data).",
     ),
     (

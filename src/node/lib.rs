@@ -16,6 +16,7 @@
 //! | `client` | the requests of clients that wait outside the databases, such as WAIT |
 //! | `accounts` | users and stored scripts, and whether this node knows them well enough to admit clients |
 //! | `pubsub`, `tracking` | subscribers, and the clients that cache keys |
+//! | `replicas` | the Redis replicas that follow this node, and their stream of commands |
 //! | the crate [`net`], `peers` | the links between members, and what each member has reported on them |
 //! | the crate [`strong`] | the strong databases, on Raft |
 //! | the crate [`leaderless`] | databases 1 and 2, the tables of all databases, and the batches of the log |
@@ -77,6 +78,7 @@ mod numbering;
 mod peers;
 mod ports;
 mod pubsub;
+mod replicas;
 mod tracking;
 
 mod refusal;

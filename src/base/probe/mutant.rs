@@ -179,6 +179,8 @@ named! {
         ForgetsTheSpared => "forgets_the_spared",
         /// A leader delivers Pub/Sub messages that are not committed.
         DeliversUncommitted => "delivers_uncommitted",
+        /// A leader sends its Redis replicas the commands of entries that are not committed.
+        StreamsUncommitted => "streams_uncommitted",
         /// Pub/Sub messages that were delivered before a subscription's confirmation are delivered again after it.
         DeliversTwice => "delivers_twice",
         /// The Pub/Sub messages of a turn are delivered channel by channel instead of in order.

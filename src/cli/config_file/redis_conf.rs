@@ -20,7 +20,7 @@ const OTHERS: [(&str, &str); 5] = [
          cluster-config-file cluster-migration-barrier cluster-replica-no-failover \
          cluster-replica-validity-factor cluster-require-full-coverage masteruser primaryuser \
          min-replicas-max-lag min-replicas-to-write min-slaves-max-lag min-slaves-to-write \
-         repl-backlog-size repl-backlog-ttl repl-disable-tcp-nodelay repl-diskless-load \
+         repl-disable-tcp-nodelay repl-diskless-load \
          repl-diskless-sync repl-diskless-sync-delay repl-diskless-sync-max-replicas \
          repl-ping-replica-period repl-timeout replica-ignore-maxmemory replica-lazy-flush \
          replica-priority replica-read-only replica-serve-stale-data slave-lazy-flush \

@@ -63,7 +63,9 @@ impl Commands {
                     return Err(RuleError::UnknownCommand);
                 }
                 let of = Spec::all().filter(|spec| spec.is_of(category.as_bytes()));
-                of.for_each(|spec| self.set(spec, allows));
+                // A category does not grant replication: users from releases without it would get all data.
+                of.filter(|spec| !(allows && spec.replicates()))
+                    .for_each(|spec| self.set(spec, allows));
             }
             None if missing::is_command(rule.as_bytes()) => {}
             None if FOREIGN.split(' ').any(|name| name == rule) => {}

@@ -199,10 +199,13 @@ impl Selector {
         if !allowed || !self.may_use_named(called, request) {
             return Err(Denied::Database);
         }
-        let has_all_keys =
-            || self.may_access_all() || (called.is("readonly") && self.may_read_all());
+        let only_reads = || called.is("readonly") || called.replicates();
+        let has_all_keys = || self.may_access_all() || (only_reads() && self.may_read_all());
         if matches!(scope, Scope::Database | Scope::Everything) && !has_all_keys() {
             return Err(Denied::Key(0, b"*"));
+        }
+        if scope == Scope::Everything && called.replicates() && self.channels.is_some() {
+            return Err(Denied::Channel(0, b"*"));
         }
         let denied = keys.iter().position(|(key, access)| !self.may_access(key, *access));
         let denied = denied.and_then(|at| Some(Denied::Key(at, keys.get(at)?.0)));

@@ -59,9 +59,8 @@ impl fmt::Display for ClientMemory {
 pub struct OutputLimits {
     pub(super) normal: OutputLimit,
     pub(super) pubsub: OutputLimit,
-    /// The limit of the `replica` class. It is stored and reported but has no effect, because cluster members are not
-    /// clients.
-    replica: OutputLimit,
+    /// The limit for the Redis replicas that follow a node. Cluster members are not clients.
+    pub replica: OutputLimit,
 }
 
 impl OutputLimits {

@@ -443,10 +443,16 @@ impl Spec {
             "dbsize" | "keys" | "randomkey" | "scan" => Scope::Visible,
             "cluster|countkeysinslot" | "cluster|getkeysinslot" => Scope::Visible,
             "flushdb" | "records" | "swapdb" => Scope::Database,
-            "flushall" | "monitor" | "snapshot" => Scope::Everything,
+            "flushall" | "monitor" | "psync" | "snapshot" | "sync" => Scope::Everything,
             "follow|apply" | "follow|start" | "follow|stop" => Scope::Everything,
             _ => Scope::Named,
         }
+    }
+
+    /// Whether the command is PSYNC or SYNC, whose client gets all keys and all published messages.
+    #[must_use]
+    pub fn replicates(&self) -> bool {
+        matches!(self.name, "psync" | "sync")
     }
 
     /// Whether the command runs a script or a function, and so executes other commands.

@@ -303,6 +303,12 @@ const ROWS: &[Spec] = &specs! {
         => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
         "ROLE" "Return master if this node is serving requests, since every node accepts writes";
+    "psync" -3 Server [] "admin noscript no_async_loading no_multi" ""
+        "PSYNC replicationid offset" "For a Redis replica: send the strong databases, and then their committed writes";
+    "sync" 1 Server [] "admin noscript no_async_loading no_multi" ""
+        "SYNC" "Like PSYNC, but always starts with a snapshot";
+    "replconf" -1 Server [] "admin noscript loading stale allow_busy" ""
+        "REPLCONF [option value ...]" "For a Redis replica: describe itself before PSYNC, or acknowledge an offset";
     "slowlog" -2 Server [] "" ""
         "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply";
     "latency" -2 Server [] "" ""

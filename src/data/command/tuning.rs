@@ -46,7 +46,7 @@ macro_rules! ignored_parameters {
     };
 }
 
-static IGNORED: [IgnoredParameter; 54] = ignored_parameters! {
+static IGNORED: [IgnoredParameter; 52] = ignored_parameters! {
     "active-defrag-cycle-max" Format::Number(1, 99), "25"
     "active-defrag-cycle-min" Format::Number(1, 99), "1"
     "active-defrag-ignore-bytes" Format::Bytes(1), "104857600"
@@ -80,8 +80,6 @@ static IGNORED: [IgnoredParameter; 54] = ignored_parameters! {
     "no-appendfsync-on-rewrite" Format::YesNo, "no"
     "rdb-save-incremental-fsync" Format::YesNo, "yes"
     "rdbcompression" Format::YesNo, "yes"
-    "repl-backlog-size" Format::Bytes(1), "1048576"
-    "repl-backlog-ttl" SIZE, "3600"
     "repl-disable-tcp-nodelay" Format::YesNo, "no"
     "repl-diskless-sync" Format::YesNo, "yes"
     "repl-diskless-sync-delay" ANY, "5"
@@ -167,8 +165,8 @@ mod tests {
             ("hz", "0", "1"),
             ("hz", "501", "500"),
             ("list-max-ziplist-size", "-5", "-5"),
-            ("repl-backlog-size", "2MB", "2097152"),
-            ("repl-backlog-size", "2m", "2000000"),
+            ("active-defrag-ignore-bytes", "2MB", "2097152"),
+            ("active-defrag-ignore-bytes", "2m", "2000000"),
             ("activerehashing", "NO", "no"),
             ("save", "3600 1  60 0", "3600 1 60 0"),
             ("save", "", ""),
@@ -180,9 +178,9 @@ mod tests {
             ("hz", "x", NOT_AN_INTEGER),
             ("hz", "-1", "argument must be between 0 and 2147483647 inclusive"),
             ("maxmemory-samples", "65", "argument must be between 1 and 64 inclusive"),
-            ("repl-backlog-size", "2x", "argument must be a memory value"),
+            ("active-defrag-ignore-bytes", "2x", "argument must be a memory value"),
             (
-                "repl-backlog-size",
+                "active-defrag-ignore-bytes",
                 "0",
                 "argument must be between 1 and 9223372036854775807 inclusive",
             ),

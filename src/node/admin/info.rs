@@ -278,6 +278,7 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
         replicas(node, asker, text);
     }
     replication_ids(&node.cluster, text);
+    redis_replicas(node, asker, text);
     if let Some(source) = node.store().strong.following().source() {
         line(text, format_args!("following_source:{source}"));
     }
@@ -335,6 +336,27 @@ fn replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
         );
     }
     line(text, format_args!("master_repl_offset:{offset}"));
+}
+
+/// Writes the stream that this node serves by PSYNC, if it has one. The fields have names of their own, because clients
+/// take Redis' fields to describe the members.
+fn redis_replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
+    let Some(backlog) = node.clients.replicas.backlog() else { return };
+    let listed = node.clients.replicas.listed(&node.clients.table);
+    line(text, format_args!("psync_replid:{}", backlog.id));
+    line(text, format_args!("psync_offset:{}", backlog.end()));
+    line(text, format_args!("psync_backlog_bytes:{}", backlog.end() - backlog.start()));
+    line(text, format_args!("psync_replicas:{}", listed.clone().count()));
+    for (index, (replica, client)) in listed.enumerate() {
+        let ((host, port), state) = (replica.address(client), replica.state_name());
+        let (has, lag) = (replica.acknowledged, now.mono.since(client.client_info.heard).0 / 1000);
+        line(
+            text,
+            format_args!(
+                "psync_replica{index}:ip={host},port={port},state={state},offset={has},lag={lag}"
+            ),
+        );
+    }
 }
 
 /// Writes the fields that show whether tombstones of databases 1 and 2 can be removed. The GC watermark does not rise

@@ -23,8 +23,8 @@ impl IdleCheck {
         (timeout > 0).then_some(self.due_at)
     }
 
-    /// Closes the idle clients, if a check is due. A client is not idle while it is subscribed, while it waits for a
-    /// reply, or if `is_exempt` says so.
+    /// Closes the idle clients, if a check is due. A client is not idle while it is subscribed or a replica, while it
+    /// waits for a reply, or if `is_exempt` says so.
     pub(crate) fn run(
         &mut self,
         now: Instant,
@@ -40,7 +40,8 @@ impl IdleCheck {
         table.change_all(|link, Client { connection, client_info, .. }| {
             let written = connection.written();
             let has_read = std::mem::replace(&mut client_info.written, written) != written;
-            if has_read || connection.is_held() || connection.is_subscribed() || is_exempt(link) {
+            let listens = connection.is_subscribed() || connection.is_replica();
+            if has_read || connection.is_held() || listens || is_exempt(link) {
                 client_info.active = now;
             } else if client_info.active.max(client_info.heard) + timeout < now {
                 idle.push(link);

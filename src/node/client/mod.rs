@@ -16,6 +16,7 @@ use crate::{
     monitoring::{Monitoring, load::Asked, monitor::Monitors, stats::Stats},
     numbering,
     pubsub::Listeners,
+    replicas::Replicas,
     reply_to::ReplyTo,
 };
 use base::{
@@ -81,6 +82,7 @@ pub(crate) struct Clients {
     pub(crate) locates: locate::Locates,
     pub(crate) named: client_lists::ClientLists,
     pub(crate) listeners: Listeners,
+    pub(crate) replicas: Replicas,
     pub(crate) background: background::Background,
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
@@ -113,6 +115,7 @@ impl Clients {
             locates: Default::default(),
             named: Default::default(),
             listeners: Default::default(),
+            replicas: Default::default(),
             background: Default::default(),
             sleeps: Default::default(),
             unblocks: Default::default(),
@@ -315,6 +318,7 @@ impl Clients {
         due.maybe(self.locates.next_timer());
         due.maybe(self.named.next_timer());
         self.listeners.note_timers(due);
+        self.replicas.note_timers(&self.table, due);
         due.maybe(self.sleeps.next_timer());
         self.client_pause.note_timers(due);
         due.maybe(self.accounts.unauthenticated.next_timer());

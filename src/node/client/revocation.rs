@@ -14,13 +14,18 @@ use base::{
 use strong::Engine;
 
 impl Clients {
-    /// Applies changed ACL rules to what clients started earlier: requests, subscriptions and MONITOR.
+    /// Applies changed ACL rules to what clients started earlier: requests, subscriptions, MONITOR and PSYNC.
     pub(crate) fn enforce_rules(&mut self, now: Now, strong: &mut Engine, monitors: &Monitors) {
         self.listeners.close_forbidden(now, strong, &mut self.table);
         for link in std::mem::take(&mut self.accounts.changed_logins) {
             let Some(client) = self.table.get(link) else { continue };
             let waits_as_deleted = client.connection.is_logged_out() && self.waits.has(link);
-            if waits_as_deleted || (monitors.is_monitor(link) && !client.connection.may_monitor()) {
+            let lasting = if monitors.is_monitor(link) {
+                Some("monitor")
+            } else {
+                self.replicas.command_of(link)
+            };
+            if waits_as_deleted || lasting.is_some_and(|name| !client.connection.may_run(name)) {
                 close(link, &mut self.table);
             } else {
                 check_open_requests(link, strong, &mut self.table);

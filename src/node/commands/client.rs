@@ -251,16 +251,18 @@ pub(super) fn checked_name(name: &[u8]) -> Result<&[u8], CommandError<'_>> {
 /// The argument of the TYPE option in CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientType {
+    /// No client here is of this type.
+    Master,
     Normal,
     PubSub,
-    /// A master or a replica. No client here is of these types.
-    Replication,
+    Replica,
 }
 
 impl ClientType {
     fn parse(name: &[u8]) -> Result<Self, CommandError<'_>> {
         match &name.to_ascii_lowercase()[..] {
-            b"master" | b"replica" | b"slave" => Ok(Self::Replication),
+            b"master" => Ok(Self::Master),
+            b"replica" | b"slave" => Ok(Self::Replica),
             b"normal" => Ok(Self::Normal),
             b"pubsub" => Ok(Self::PubSub),
             _ => Err(CommandError::Word("ERR Unknown client type '", name, "'")),
@@ -268,7 +270,11 @@ impl ClientType {
     }
 
     fn of(connection: &Connection) -> Self {
-        if connection.is_subscribed() { Self::PubSub } else { Self::Normal }
+        match connection {
+            _ if connection.is_replica() => Self::Replica,
+            _ if connection.is_subscribed() => Self::PubSub,
+            _ => Self::Normal,
+        }
     }
 }
 

@@ -89,9 +89,14 @@ fn route(call: &mut Call<'_>, request: Request<'_>) -> bool {
     }
 }
 
-/// Like `route`, for a connection that has subscriptions or tracks keys.
+/// Like `route`, for a connection that has subscriptions, tracks keys or is a replica.
 #[cold]
 fn route_with_pushes(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    if call.connection().is_replica() && !matches!(request.called.name, "ping" | "replconf") {
+        let warning = "replica closed: it has sent a command other than REPLCONF and PING";
+        call.node.clients.table.close_with_warning(call.link, warning);
+        return true;
+    }
     if call.connection().must_await_subscriptions(request.called) {
         call.connection().pause_until_answered();
         return false;

@@ -84,7 +84,7 @@ fn applies_to(call: &Call<'_>, Request { called, args, .. }: Request<'_>) -> boo
     };
     let queued_writes = |args| Spec::of(args).is_ok_and(|called| writes(node, called, args));
     match mode {
-        _ if is_refused => false,
+        _ if is_refused || connection.is_replica() => false,
         PauseMode::All => !NEVER_HELD.contains(&called.name),
         PauseMode::Write if called.name == "exec" => {
             connection.multi.requests().is_some_and(|queued| queued.iter().any(queued_writes))

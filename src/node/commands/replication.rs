@@ -1,4 +1,5 @@
-//! The commands about copies of the data: WAIT, WAITAOF, REPLICAS and ROLE.
+//! The commands about copies of the data: WAIT, WAITAOF, REPLICAS and ROLE, and PSYNC, SYNC and REPLCONF for
+//! [Redis replicas](crate::replicas).
 //!
 //! The role that ROLE, HELLO and INFO report depends on the port:
 //!
@@ -16,17 +17,24 @@ use super::{
     leaderless,
 };
 use crate::{
-    Node, client::Holding, client::wait::Wanted, conn::Role, connections::state::Caller,
+    Node,
+    client::{Holding, wait::Wanted},
+    conn::Role,
+    connections::state::Caller,
     ports::directory::Mode,
+    replicas::{HAS_SHARDS, NO_LEADER, Request},
 };
 use base::{
     proto::{Args, integer},
     record::NodeId,
     time::{Instant, Millis},
 };
-use data::command::{
-    CommandError::{self, Fixed},
-    args::{checked_key, number, word},
+use data::{
+    command::{
+        CommandError::{self, Fixed},
+        args::{checked_key, number, word},
+    },
+    tx::NEEDS_UPGRADE,
 };
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
@@ -82,12 +90,20 @@ pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
 
 pub(super) fn role<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     match own_role(call) {
-        // A master lists no replicas, because every node accepts writes.
+        // A master lists only Redis replicas, and no members, because every node accepts writes.
         Role::Master => {
+            let (replicas, table) = (&call.node.clients.replicas, &call.node.clients.table);
             reply.array(3);
             reply.bulk(b"master");
-            reply.integer(0);
-            reply.array(0);
+            reply.integer(replicas.backlog().map_or(0, |backlog| backlog.end() as i64));
+            reply.array(replicas.listed(table).count());
+            for (replica, client) in replicas.listed(table) {
+                let (host, port) = replica.address(client);
+                reply.array(3);
+                for field in [host, port.to_string(), replica.acknowledged.to_string()] {
+                    reply.bulk(field.as_bytes());
+                }
+            }
         }
         Role::Replica { host, port, is_linked } => {
             reply.array(5);
@@ -98,6 +114,57 @@ pub(super) fn role<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -
             reply.integer(0);
         }
     }
+    Ok(())
+}
+
+pub(super) fn replconf<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let (is_replica, replicas) = (call.connection().is_replica(), &mut call.node.clients.replicas);
+    if !is_replica {
+        return replicas.handshake(call.link).configure(args.from(1), reply);
+    }
+    if word(args, 1).eq_ignore_ascii_case(b"ack") {
+        replicas.on_acknowledged(call.link, u64::try_from(number(args, 2)?).unwrap_or(0));
+    }
+    Ok(())
+}
+
+pub(super) fn psync<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    if word(args, 3).eq_ignore_ascii_case(b"failover") {
+        return Err(Fixed("ERR PSYNC FAILOVER can't be sent to a master."));
+    }
+    // The replica names the first byte that it lacks, counting from 1.
+    let offset = u64::try_from(number(args, 2)?).ok().and_then(|next| next.checked_sub(1));
+    attach(call, Request::Psync(offset.map(|offset| (word(args, 1).into(), offset))))
+}
+
+pub(super) fn sync<'a>(call: &mut Call<'_>, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    attach(call, Request::Sync)
+}
+
+/// Makes the client a replica. It is answered once the leader knows of it.
+fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
+    let is_monitor = call.node.monitoring.observer.monitors.is_monitor(call.link);
+    let (speaks_cluster, has_pushes) =
+        (call.connection().speaks_cluster(), call.connection().has_pushes());
+    let (is_mixed, Node { clients, strong, .. }) = (call.node.is_mixed(), &mut *call.node);
+    let handshake = clients.replicas.handshake(call.link);
+    if is_monitor || has_pushes {
+        return Err(Fixed("ERR SYNC and PSYNC are invalid with pending output"));
+    } else if handshake.is_filtered && !handshake.takes_mark {
+        return Err(Fixed("ERR Filtered replica requires EOF capability"));
+    } else if strong.is_sharded() && !speaks_cluster {
+        return Err(Fixed(HAS_SHARDS));
+    } else if is_mixed {
+        return Err(Fixed(NEEDS_UPGRADE));
+    } else if !strong.is_whole() {
+        return Err(Fixed(NO_LEADER));
+    }
+    clients.replicas.attach(call.now.mono, call.link, request, strong);
+    call.connection().become_replica();
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The Pub/Sub and CLIENT TRACKING state of a connection.
+//! The state of a connection that gets unrequested output: by Pub/Sub, CLIENT TRACKING or PSYNC.
 
 pub(crate) const NO_TRACKING_HERE: &str = "ERR CLIENT TRACKING needs a strong database: no node sees all changes of \
     databases 1 and 2 in time; use 0 or 3 to 15, or run quorate strong-databases all";
@@ -25,6 +25,7 @@ pub(crate) struct Pushes {
     pub(crate) tracking: Option<Tracking>,
     /// Whether all unanswered requests are about subscriptions. No other request starts before they are answered.
     pub(crate) is_subscribing: bool,
+    pub(crate) is_replica: bool,
 }
 
 /// The options of CLIENT TRACKING.
@@ -45,9 +46,9 @@ impl Pushes {
         self.subscriptions != [0; 3]
     }
 
-    /// Whether each request needs extra handling for subscriptions or tracking.
+    /// Whether each request needs extra handling for subscriptions, tracking or replication.
     pub(super) fn is_on(&self) -> bool {
-        self.is_subscribed() || self.is_subscribing || self.tracking.is_some()
+        self.is_subscribed() || self.is_subscribing || self.tracking.is_some() || self.is_replica
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
 };
 use base::{
     probe::{Mutant, planted},
-    proto::{Args, Dialect, Stored, Style, resp},
+    proto::{Args, Dialect, Style, resp},
     record::Db,
 };
 use data::{
@@ -239,14 +239,11 @@ impl Connection {
         matches!(self.login, Login::Nobody)
     }
 
-    /// Whether the current user may run MONITOR.
-    pub(crate) fn may_monitor(&self) -> bool {
-        let mut request = Stored::default();
-        request.push_word(b"monitor");
-        request.end_request();
-        let args = request.get(0);
+    /// Whether the current user may run a command that names no keys, such as MONITOR.
+    pub(crate) fn may_run(&self, name: &str) -> bool {
         let allows = |user: &Arc<User>| {
-            Spec::of(args).is_ok_and(|called| user.check(called, args, self.db_number()).is_ok())
+            Spec::named(name.as_bytes())
+                .is_some_and(|called| user.check(called, Args::NONE, self.db_number()).is_ok())
         };
         !self.is_logged_out() && self.login.limited().is_none_or(allows)
     }
@@ -347,6 +344,19 @@ impl Connection {
 
     pub(crate) fn tracking(&self) -> Option<&Tracking> {
         self.pushes()?.tracking.as_ref()
+    }
+
+    /// Whether the connection has sent PSYNC or SYNC.
+    pub(crate) fn is_replica(&self) -> bool {
+        self.pushes().is_some_and(|pushes| pushes.is_replica)
+    }
+
+    /// Reserves the output for the replication stream. No reply and no invalidation is sent from now on.
+    pub(crate) fn become_replica(&mut self) {
+        self.on_pause();
+        self.set_reply_mode(ReplyMode::Off);
+        self.resp3 = false;
+        self.change_pushes(|pushes| pushes.is_replica = true);
     }
 
     pub(crate) fn is_subscribed(&self) -> bool {

@@ -85,6 +85,7 @@ fn flags(state: State, connection: &Connection, client_info: &ClientInfo) -> Str
     let tracking = connection.tracking();
     let all = [
         ('O', matches!(state, State::Monitor)),
+        ('S', connection.is_replica()),
         ('P', connection.is_subscribed()),
         ('x', connection.queued().0.is_some()),
         ('b', matches!(state, State::Blocked)),

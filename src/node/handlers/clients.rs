@@ -11,8 +11,9 @@ use crate::{
     commands::Call,
     conn::{Ticket, Wait},
     connections::state::Caller,
-    peers::{hangup::Hangup, users::Trust},
+    peers::{Service, hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
+    replicas::Source,
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -301,6 +302,7 @@ impl Node {
     pub(crate) fn forget_client(&mut self, link: LinkId) {
         self.clients.forget(link);
         self.clients.listeners.forget(link, &mut self.strong);
+        self.clients.replicas.forget(link, &mut self.replica.store.strong);
         self.strong.forget(link, &mut self.replica.store.strong);
         self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
         self.levels.iter_mut().for_each(|levels| levels.forget(link));
@@ -322,6 +324,20 @@ impl Node {
         let (Clients { listeners, table, .. }, shards) =
             (&mut self.clients, self.shards.as_mut().map(|shards| shards.for_listeners()));
         listeners.run(now, timing, &mut self.strong, table, tracked_max, shards);
+    }
+
+    /// Passes what was committed in this turn to the Redis replicas.
+    pub(crate) fn run_replicas(&mut self, now: Now) {
+        let mut source = Source {
+            may_serve: self.peers.service == Service::Full && !self.is_mixed(),
+            strong: &mut self.strong,
+            tables: &mut self.replica.store.strong,
+            table: &mut self.clients.table,
+            rng: &mut self.rng,
+            settings: &self.monitoring.observer.settings,
+            stats: &mut self.monitoring.stats,
+        };
+        self.clients.replicas.run(now, &mut source);
     }
 
     pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {

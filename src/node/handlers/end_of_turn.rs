@@ -343,6 +343,9 @@ impl Node {
         }
         self.capacity.usage.take_unsent(|keys| self.strong.send_used_keys(keys));
         self.run_strong(now);
+        if self.clients.replicas.is_on() {
+            self.run_replicas(now);
+        }
         if planted(Mutant::InvalidatesEarly) {
             self.run_listeners(now);
         }
@@ -436,8 +439,7 @@ impl Node {
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
-        let is_mixed = !self.peers.all_have_keepalive
-            || self.shards.as_ref().is_some_and(|shards| shards.has_old_origins());
+        let is_mixed = self.is_mixed();
         let limits = self.monitoring.observer.settings.requests;
         let Self { setup, members, cluster, monitoring, peers, .. } = self;
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
@@ -457,6 +459,13 @@ impl Node {
             info: Some(&info),
         };
         work(&mut self.strong, turn)
+    }
+
+    /// Whether a member, or a node of another shard, runs protocol 18.
+    #[inline]
+    pub(crate) fn is_mixed(&self) -> bool {
+        !self.peers.all_have_keepalive
+            || self.shards.as_ref().is_some_and(|shards| shards.has_old_origins())
     }
 
     /// Whether this node and the members that have dialed it form a quorum. Followers send their requests on links that

@@ -81,7 +81,7 @@ impl Engine {
     pub fn handle_inbound_closed(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
         self.subscriptions.on_silenced(member);
-        self.log.subscribed = self.subscriptions.subscribed_members();
+        self.on_subscriptions_changed();
         if let Some(leader) = self.leader.as_mut().filter(|_| !planted(Mutant::ServesTheSilent)) {
             leader.suspend(member);
         }
@@ -260,7 +260,7 @@ impl Engine {
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
                 let is_read =
                     self.subscriptions.on_counts(from, incarnation, number, is_whole, counts);
-                self.log.subscribed = self.subscriptions.subscribed_members();
+                self.on_subscriptions_changed();
                 check(is_read)?;
             }
             Message::Snapshot { term, number, part } => {

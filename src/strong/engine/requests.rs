@@ -188,7 +188,8 @@ impl Engine {
         else {
             return false;
         };
-        let options = Options { waiters: Some(&mut leader.blocked.queues), ..turn.options(mode) };
+        let (waiters, propagates) = (Some(&mut leader.blocked.queues), self.log.propagates(turn));
+        let options = Options { waiters, propagates, ..turn.options(mode) };
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
         tx.select(db);
         let existed = tx.delete(key);
@@ -384,6 +385,7 @@ impl Engine {
                 block_state: job.block.as_ref().and_then(|block| block.saved.as_deref()),
                 shortage: self.shard.shortage_for(is_relayed),
                 is_relayed,
+                propagates: self.log.propagates(turn),
                 shares_values: matches!(path, ReplyPath::Client(_)),
                 whole_size_max: path.whole_size_max(&self.log.limits),
                 ..turn.options(mode)

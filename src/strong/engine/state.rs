@@ -22,7 +22,7 @@ use crate::{
 use base::{
     limits::{Limits, Timing},
     members::{Configuration, Members, Quorums, Votes},
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{NodeId, Version},
     rng::Rng,
     time::{Earliest, Instant, Millis},
@@ -30,7 +30,10 @@ use base::{
 use data::tx::Expired;
 use data::{
     lua,
-    store::{Store, strong::Tables},
+    store::{
+        Store,
+        strong::{SnapshotId, Tables},
+    },
 };
 use raft::{Body, Campaign, DataLoss, Index, Position, Question, Raft, Round, Term, Vote};
 
@@ -52,6 +55,8 @@ pub struct Engine {
     pub(super) lua: lua::Engine,
     pub(super) subscriptions: Subscriptions,
     pub(super) events: CommittedEvents,
+    /// The committed entries for the Redis replicas of this node, while it has any.
+    for_replicas: Option<Box<CommittedEvents>>,
     pub(super) hooks: Hooks,
 
     /// Whether databases 1 and 2 are strong databases too.
@@ -100,6 +105,7 @@ impl Engine {
             lua: lua::Engine::new(&limits),
             subscriptions: Subscriptions::default(),
             events: CommittedEvents::default(),
+            for_replicas: None,
             hooks: Hooks::default(),
             all_are_strong: false,
             is_new: false,
@@ -196,7 +202,7 @@ impl Engine {
         self.log.raft.advance();
         self.follow_log(turn);
         self.sessions.follow_leader(&self.log, &mut self.post);
-        self.share_subscriptions();
+        self.share_subscriptions(turn.is_mixed);
         self.serve(turn);
 
         let was_serving = self.log.is_serving();
@@ -218,6 +224,11 @@ impl Engine {
             leader.moves.departures.scan_entries(&self.log, turn.tables);
         }
         self.events.follow(&self.log.raft, committed);
+        if let Some(events) = &mut self.for_replicas {
+            let is_hasty = planted(Mutant::StreamsUncommitted) && self.leader.is_some();
+            let last = if is_hasty { self.log.raft.last().index } else { committed };
+            events.follow(&self.log.raft, last);
+        }
         self.log.raft.compact(committed);
         self.log_reader.plan(&self.log.raft, self.log.limits.log_read_size);
     }
@@ -273,16 +284,22 @@ impl Engine {
     }
 
     /// Sends this node's subscription changes and, on a leader, logs those received.
-    fn share_subscriptions(&mut self) {
+    fn share_subscriptions(&mut self, is_mixed: bool) {
         if self.subscriptions.has_unsent() && self.log.is_started() {
             let members =
                 self.log.raft.configuration().those(|member| self.connected.contains(member.id));
-            self.subscriptions.send(members, &mut self.post);
+            self.subscriptions.send(members, is_mixed, &mut self.post);
         }
         if self.subscriptions.has_unlogged() && self.log.writing_mode().is_some() {
             let waiting = self.subscriptions.log(self.log.me, &mut self.log.entry);
             self.log.awaiting = self.log.awaiting.with(waiting);
         }
+    }
+
+    /// Tells the log which members wait for commits on behalf of their subscribers and replicas.
+    pub(super) fn on_subscriptions_changed(&mut self) {
+        self.log.subscribed = self.subscriptions.subscribed_members();
+        self.log.set_followed(self.subscriptions.followed_members(self.log.me));
     }
 
     /// Tells the deadlines whether there is a majority, and whether it makes progress.
@@ -640,6 +657,41 @@ impl Engine {
 
     pub const fn digests(&self) -> &Digests {
         &self.log.digests
+    }
+}
+
+/// The Redis replicas that follow this node.
+impl Engine {
+    /// Sets whether this node collects the entries that are committed from now on, and whether it translates them into
+    /// commands. Every entry after the next [number](Subscriptions::number) in the log is then made for that.
+    pub fn set_replicas(&mut self, collects: bool, translates: bool) {
+        if collects != self.for_replicas.is_some() {
+            self.for_replicas = collects.then(|| {
+                let mut events = Box::<CommittedEvents>::default();
+                events.skip_to(self.log.committed().index);
+                events.want(true, false);
+                events
+            });
+        }
+        if self.subscriptions.set_replicas(translates) {
+            self.on_subscriptions_changed();
+            self.wants_turn = true;
+        }
+    }
+
+    /// Like [`Engine::poll_events`], for replicas. Returns `None` if entries were skipped, or a snapshot replaces the
+    /// tables. Must be called right after [`Engine::end_turn`].
+    pub fn poll_for_replicas(&mut self) -> Option<(CommittedEvents, (NodeId, u64))> {
+        let events = self.for_replicas.as_mut()?;
+        let is_complete = !events.poll_gap() && self.log.is_whole();
+        let taken = events.take(self.log.committed_version());
+        is_complete.then_some((taken, (self.log.me, self.log.incarnation)))
+    }
+
+    /// Starts a snapshot of the keys as the entries from [`Engine::poll_for_replicas`] have left them.
+    pub fn begin_committed_snapshot(&mut self, tables: &mut Tables) -> SnapshotId {
+        debug_assert!(self.log.entry.is_empty(), "changes outside an entry can't be redone");
+        self.log.with_committed(tables, Tables::begin_snapshot)
     }
 }
 

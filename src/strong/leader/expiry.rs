@@ -35,7 +35,11 @@ impl Expiry {
         if is_due && log.takes_writes() && !turn.is_paused && !turn.tables.following().is_on() {
             let mut found = Vec::new();
             let is_done = turn.tables.find_expired(turn.now.wall_ms, RECORDS_PER_TURN, &mut found);
-            let options = Options { waiters: Some(waiters), ..turn.options(mode) };
+            let options = Options {
+                waiters: Some(waiters),
+                propagates: log.propagates(turn),
+                ..turn.options(mode)
+            };
             let mut tx = Tx::new(turn.tables, &mut log.entry, turn.rng, options);
             for (db, key) in &found {
                 reached(Hook::ExpiredByLeader);

@@ -146,6 +146,11 @@ impl CommittedEvents {
         Self { origin: self.origin, entries, authors, ..Self::default() }
     }
 
+    /// Returns the encoded changes of each entry.
+    pub fn entries(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.iter().map(|entry| &entry[..])
+    }
+
     /// Returns the events in the entries, in order, as seen by the node with this id and incarnation.
     pub fn items(&self, own: (NodeId, u64)) -> impl Iterator<Item = CommittedEvent<'_>> {
         let changes = self.entries.iter().flat_map(|entry| Change::all(entry).flatten());

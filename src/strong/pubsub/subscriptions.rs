@@ -7,7 +7,11 @@
 //!
 //! A leader also counts the subscribers at origin nodes, which send it their counts.
 //!
+//! In the same way the members know which of them Redis replicas follow, so that the leader logs what their commands
+//! need (`docs/internals/replication-to-redis.md`).
+//!
 //! ```text
+//!   message  the byte 255 if the member has replicas, and then counts
 //!   counts   for each: topic u8, the name after its size u32, the number of subscribers u64
 //! ```
 
@@ -24,6 +28,8 @@ use base::{
 };
 use data::messages::{Audience, Topic};
 
+/// The first byte of a message from a member that has replicas. No topic has this number.
+const HAS_REPLICAS: u8 = u8::MAX;
 /// Bytes of overhead per name in a member's tables.
 const NAME_COST: usize = 64;
 /// Maximum bytes of the distinct names that the clients of one node can subscribe to: a million short ones.
@@ -60,6 +66,7 @@ struct Member {
     number: u64,
     logged: u64,
     counts: Audience,
+    has_replicas: bool,
 }
 
 /// For this node's clients.
@@ -100,6 +107,14 @@ impl Subscriptions {
         self.has_unsent = true;
     }
 
+    /// Sets whether replicas follow this node. Returns whether that is a change.
+    pub(crate) const fn set_replicas(&mut self, has_replicas: bool) -> bool {
+        let has_changed = self.own.has_replicas != has_replicas;
+        self.own.has_replicas = has_replicas;
+        self.has_unsent |= has_changed;
+        has_changed
+    }
+
     /// Assigns a number to the changes so far, and returns it. They take effect where the log records that number.
     pub const fn number(&mut self) -> u64 {
         (self.has_unsent, self.has_unlogged) = (true, true);
@@ -121,6 +136,12 @@ impl Subscriptions {
     /// Returns the other members that have subscribers.
     pub(crate) fn subscribed_members(&self) -> Votes {
         self.others.iter().filter(|(_, of)| !of.counts.is_empty()).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the members that replicas follow. `me` is this node.
+    pub(crate) fn followed_members(&self, me: NodeId) -> Votes {
+        let all = self.others.iter().chain([(&me, &self.own)]);
+        all.filter(|(_, of)| of.has_replicas).map(|(id, _)| *id).collect()
     }
 
     /// Schedules all counts to be sent to a member, because this node's link to it is new.
@@ -152,14 +173,21 @@ impl Subscriptions {
         self.has_unlogged = true;
     }
 
-    /// Sends the changed counts to these members, or all counts to those that need them.
-    pub(crate) fn send(&mut self, members: impl Iterator<Item = NodeId>, post: &mut Post) {
-        let Member { incarnation, number, counts: all, .. } = &self.own;
+    /// Sends the changed counts to these members, or all counts to those that need them. `is_mixed` is whether a member
+    /// runs protocol 18, which knows no replicas.
+    pub(crate) fn send(
+        &mut self,
+        members: impl Iterator<Item = NodeId>,
+        is_mixed: bool,
+        post: &mut Post,
+    ) {
+        let Member { incarnation, number, counts: all, has_replicas, .. } = &self.own;
+        let counts: &[u8] = if *has_replicas && !is_mixed { &[HAS_REPLICAS] } else { &[] };
         let (unsent, lacking) =
             (std::mem::take(&mut self.unsent), std::mem::take(&mut self.lacking));
         for member in members {
             let is_whole = lacking.contains(member);
-            let (incarnation, number, counts) = (*incarnation, *number, &[]);
+            let (incarnation, number) = (*incarnation, *number);
             let message = Message::Subscriptions { incarnation, number, is_whole, counts };
             post.send_with(member, &message, |out| match is_whole {
                 true => all.iter().for_each(|count| encode(count, out)),
@@ -182,7 +210,9 @@ impl Subscriptions {
             self.on_silenced(from);
         }
         let member = self.others.entry(from).or_default();
-        if member.take(&mut self.audience, counts, |_, _| {}).is_none() {
+        let rest = counts.strip_prefix(&[HAS_REPLICAS]);
+        member.has_replicas = rest.is_some();
+        if member.take(&mut self.audience, rest.unwrap_or(counts), |_, _| {}).is_none() {
             return false;
         }
         member.incarnation = incarnation;

@@ -41,6 +41,9 @@ const TERMS_KEPT: usize = 1024;
 /// A member whose disk has stored no entry for this long should not lead: its entries pile up in memory, and then
 /// writes have to wait although a majority could accept them.
 const SLOW_DISK: Millis = Millis(2000);
+/// How long a leader goes on logging for replicas after it last knew of one. A member whose link to the leader breaks
+/// has reported its replicas again by then.
+const PROPAGATION_GRACE: Millis = Millis(10_000);
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct RaftLog {
@@ -62,6 +65,10 @@ pub(crate) struct RaftLog {
     pub(crate) awaiting: Votes,
     /// The followers that have Pub/Sub subscribers, and so wait for the commit of each entry with a message.
     pub(crate) subscribed: Votes,
+    /// The members that Redis replicas follow, and so wait for the commit of each entry.
+    followed: Votes,
+    /// When [`RaftLog::propagates`] ends, if no member is followed any more.
+    propagates_until: Option<Instant>,
     /// Expected size of the next entry in bytes, based on the last one.
     size_hint: usize,
     /// Whether large entries are split into pieces, which protocol 18 can't read.
@@ -98,6 +105,8 @@ impl RaftLog {
             entry: Vec::new(),
             awaiting: Votes::default(),
             subscribed: Votes::default(),
+            followed: Votes::default(),
+            propagates_until: None,
             size_hint: 0,
             splits_entries: true,
             is_unreadable: false,
@@ -175,6 +184,7 @@ impl RaftLog {
     pub(crate) fn on_turn(&mut self, turn: &Turn<'_>) {
         self.now = turn.now.mono;
         self.splits_entries = !turn.is_mixed;
+        self.propagates_until.take_if(|until| *until <= self.now);
         let durable = self.raft.durable();
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
         let waits = durable < self.raft.last().index || self.raft.holds_messages();
@@ -309,6 +319,22 @@ impl RaftLog {
         self.leader_mode().filter(|_| self.takes_writes())
     }
 
+    /// Sets the members that Redis replicas follow.
+    pub(crate) fn set_followed(&mut self, followed: Votes) {
+        if followed.count() > 0 {
+            self.propagates_until = Some(Instant::FAR);
+        } else if self.followed.count() > 0 {
+            self.propagates_until = Some(self.now + PROPAGATION_GRACE);
+        }
+        self.followed = followed;
+    }
+
+    /// Returns the value for [`Options::propagates`].
+    #[inline]
+    pub(crate) const fn propagates(&self, turn: &Turn<'_>) -> bool {
+        self.propagates_until.is_some() && !turn.is_mixed
+    }
+
     /// Returns the position that the entry which is being built will have.
     pub(crate) fn next_position(&self) -> Position {
         Position { term: self.raft.term(), index: self.raft.last().index.next() }
@@ -332,7 +358,8 @@ impl RaftLog {
         work: impl FnOnce(&mut Tx<'_>) -> T,
     ) -> T {
         let mode = self.leader_mode().expect("only a leader makes changes");
-        let options = Options::new(mode, turn.now.wall_ms);
+        let options =
+            Options { propagates: self.propagates(turn), ..Options::new(mode, turn.now.wall_ms) };
         work(&mut Tx::new(turn.tables, &mut self.entry, turn.rng, options))
     }
 
@@ -354,7 +381,7 @@ impl RaftLog {
             // The entry may stay in memory for a while, and is accounted by its length, not its capacity.
             entry.shrink_to(entry.len() + entry.len() / 4);
         }
-        let mut awaiting = std::mem::take(&mut self.awaiting);
+        let mut awaiting = std::mem::take(&mut self.awaiting).with(self.followed);
         if self.subscribed.count() > 0 && has_message(&entry) {
             awaiting = awaiting.with(self.subscribed);
         }

@@ -164,6 +164,19 @@ settings! {
         from_flag output_limits_in_seconds,
         parse current.output_limits.changed_by(text);
 
+    backlog_size: usize = 16 * 1024 * 1024,
+        config "repl-backlog-size", flag "repl-backlog-size" "SIZE",
+        help "Keep this much for Redis replicas",
+        details "A replica that has missed at most this many bytes of commands reconnects without a new snapshot.",
+        parse values::size(text, 1..=i64::MAX);
+
+    backlog_seconds: u32 = 600,
+        config "repl-backlog-ttl", flag "repl-backlog-ttl" "SECONDS",
+        help "Wait this long for a Redis replica",
+        details "The backlog is freed this long after the last replica has left. 0 keeps it.",
+        from_flag |text| without_unit(text, Unit::SECOND),
+        parse integer(text, 0..=i64::from(i32::MAX));
+
     idle_seconds: u32 = 0,
         config "timeout", flag "timeout" "SECONDS",
         help "Close clients that are idle this long",

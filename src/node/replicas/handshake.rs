@@ -1,0 +1,83 @@
+//! What a replica says about itself with REPLCONF, before it asks for the stream.
+
+use base::proto::{Args, integer, reply::ReplyWriter};
+use data::{
+    command::{
+        CommandError::{self, Fixed, Word},
+        args::NOT_AN_INTEGER,
+    },
+    export::Dialect,
+};
+
+/// An announced address must be shorter than this many bytes, as in Redis.
+const HOST_SIZE_MAX: usize = 256;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Handshake {
+    /// The address at which the replica serves its own clients.
+    pub(super) host: Option<String>,
+    pub(super) port: i64,
+    /// `capa eof`: the replica reads a snapshot that ends with a mark, instead of starting with its size.
+    pub(crate) takes_mark: bool,
+    /// `capa psync2`: the replica expects the replication ID after `+CONTINUE`.
+    pub(super) takes_id: bool,
+    /// `rdb-only`: the client wants a snapshot, and no stream.
+    pub(super) is_snapshot_only: bool,
+    /// `rdb-filter-only functions`: the snapshot has no keys.
+    pub(crate) is_filtered: bool,
+    pub(super) dialect: Dialect,
+}
+
+impl Handshake {
+    /// Applies the options of a REPLCONF request, and replies. ACK and GETACK get no reply, as in Redis.
+    pub(crate) fn configure<'a>(
+        &mut self,
+        options: Args<'a>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), CommandError<'a>> {
+        if !options.len().is_multiple_of(2) {
+            return Err(CommandError::Syntax);
+        }
+        for (option, value) in options.pairs() {
+            match &option.to_ascii_lowercase()[..] {
+                b"ack" | b"getack" => return Ok(()),
+                // Any other capability, such as a second connection for the snapshot, is declined by not using it.
+                b"capa" => {
+                    self.takes_mark |= value.eq_ignore_ascii_case(b"eof");
+                    self.takes_id |= value.eq_ignore_ascii_case(b"psync2");
+                }
+                b"ip-address" if value.len() >= HOST_SIZE_MAX => {
+                    reply.error(format_args!(
+                        "ERR REPLCONF ip-address provided by replica instance is too long: {} bytes",
+                        value.len()
+                    ));
+                    return Ok(());
+                }
+                // The address is escaped, because it becomes a part of a line of INFO.
+                b"ip-address" => self.host = Some(value.escape_ascii().to_string()),
+                b"listening-port" => self.port = integer(value).ok_or(Fixed(NOT_AN_INTEGER))?,
+                b"rdb-filter-only" if value.eq_ignore_ascii_case(b"functions") => {
+                    self.is_filtered = true;
+                }
+                b"rdb-filter-only" => {
+                    return Err(Word("ERR Unsupported rdb-filter-only option: ", value, ""));
+                }
+                // These only permit the source to save work.
+                b"rdb-no-checksum" | b"rdb-no-compress" => _ = switch(value)?,
+                b"rdb-only" => self.is_snapshot_only = switch(value)?,
+                // Only Valkey sends its version.
+                b"version" => self.dialect = Dialect::Valkey,
+                _ => return Err(Word("ERR Unrecognized REPLCONF option: ", option, "")),
+            }
+        }
+        reply.ok();
+        Ok(())
+    }
+}
+
+fn switch(value: &[u8]) -> Result<bool, CommandError<'static>> {
+    match integer(value).ok_or(Fixed(NOT_AN_INTEGER))? {
+        number @ (0 | 1) => Ok(number == 1),
+        _ => Err(Fixed("ERR value is out of range, value must between 0 and 1")),
+    }
+}

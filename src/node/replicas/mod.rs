@@ -1,0 +1,311 @@
+//! The Redis replicas that follow this node with PSYNC or SYNC (`docs/internals/replication-to-redis.md`). They are
+//! clients, not members: nothing waits for them.
+//!
+//! A replica gets a snapshot of the committed keys, and then the commands of exactly the entries that are committed
+//! after it. A node that can't continue that stream drops it, and closes the replicas.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `backlog` | the stream that all replicas of this node share |
+//! | `handshake` | the options of REPLCONF |
+//! | `transfer` | the snapshot for one replica |
+//! | `replica` | the state of one replica |
+
+mod backlog;
+mod handshake;
+mod replica;
+mod transfer;
+
+use std::collections::BTreeMap;
+
+use crate::{
+    LinkId,
+    connections::{Connections, state::Client},
+    monitoring::stats::Stats,
+};
+use backlog::Backlog;
+use base::{
+    limits::OutputLimit,
+    rng::Rng,
+    time::{Earliest, Instant, Millis, Now},
+};
+use data::{command::parameters::Settings, store::strong::Tables};
+use handshake::Handshake;
+pub(crate) use replica::Request;
+use replica::{Replica, State};
+use strong::{CommittedEvent, Engine};
+
+pub(crate) const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
+pub(crate) const HAS_SHARDS: &str =
+    "ERR this cluster has several shards; follow each one on its cluster port";
+const TOO_LARGE: &str = "ERR the snapshot exceeds client-output-buffer-limit replica; raise that, or send \
+    REPLCONF capa eof";
+const TOO_SLOW: &str = "replica closed: it reads too slowly (client-output-buffer-limit replica)";
+
+/// Maximum number of snapshots in progress. Each can grow to hold as much memory as all keys. Further replicas wait.
+const SNAPSHOTS_MAX: usize = 4;
+/// Interval between the newlines for a waiting replica, and between the checks for silent ones.
+const TICK: Millis = Millis(1000);
+/// Interval between the PINGs in the stream: Redis' `repl-ping-replica-period`.
+const PING_INTERVAL: Millis = Millis(10_000);
+/// How long replicas wait for a node that has no leader, which is several times as long as a failover takes.
+const CUT_OFF_MAX: Millis = Millis(5000);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Replicas {
+    /// The connections that have sent REPLCONF, but no PSYNC or SYNC yet.
+    handshakes: BTreeMap<LinkId, Handshake>,
+    /// The replicas, in the order of their requests.
+    attached: Vec<Replica>,
+    backlog: Option<Backlog>,
+    /// Whether there are replicas or a backlog, or were any at the last [`Replicas::run`].
+    is_on: bool,
+    tick_at: Instant,
+    ping_at: Instant,
+    /// The last time at which a replica wanted the stream.
+    wanted_at: Instant,
+    /// The last time at which this node was receiving committed entries.
+    led_at: Instant,
+}
+
+/// The parts of a node that its replicas are served from.
+pub(crate) struct Source<'a> {
+    pub(crate) strong: &'a mut Engine,
+    pub(crate) tables: &'a mut Tables,
+    pub(crate) table: &'a mut Connections,
+    pub(crate) rng: &'a mut Rng,
+    pub(crate) settings: &'a Settings,
+    pub(crate) stats: &'a mut Stats,
+    /// False while the node is leaving or fenced, or a member runs protocol 18.
+    pub(crate) may_serve: bool,
+}
+
+/// Requests and connections.
+impl Replicas {
+    #[inline]
+    pub(crate) const fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    pub(crate) fn handshake(&mut self, link: LinkId) -> &mut Handshake {
+        self.handshakes.entry(link).or_default()
+    }
+
+    /// Makes a connection a replica, and announces it to the leader.
+    pub(crate) fn attach(
+        &mut self,
+        now: Instant,
+        link: LinkId,
+        request: Request,
+        strong: &mut Engine,
+    ) {
+        let handshake = self.handshakes.remove(&link).unwrap_or_default();
+        let number = strong.subscriptions_mut().number();
+        self.attached.push(Replica::new(now, link, (request, handshake), number));
+        if !self.is_on {
+            (self.tick_at, self.ping_at, self.led_at) = (now + TICK, now + PING_INTERVAL, now);
+        }
+        self.tell_engine(strong);
+    }
+
+    /// Handles REPLCONF ACK.
+    pub(crate) fn on_acknowledged(&mut self, link: LinkId, offset: u64) {
+        if let Some(replica) = self.attached.iter_mut().find(|replica| replica.link == link) {
+            replica.on_acknowledged(offset);
+        }
+    }
+
+    /// Returns the command with which a connection has become a replica, if it is one.
+    pub(crate) fn command_of(&self, link: LinkId) -> Option<&'static str> {
+        let replica = self.attached.iter().find(|replica| replica.link == link)?;
+        Some(if matches!(replica.request, Request::Sync) { "sync" } else { "psync" })
+    }
+
+    /// Drops the state of a closed connection.
+    pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
+        self.handshakes.remove(&link);
+        if let Some(at) = self.attached.iter().position(|replica| replica.link == link) {
+            self.attached.remove(at).stop(tables);
+        }
+    }
+
+    /// Restarts the timeouts, because this node or another member has been busy until now.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.led_at = now;
+        self.attached.iter_mut().for_each(|replica| replica.alive_at = now);
+    }
+
+    #[inline]
+    pub(crate) fn note_timers(&self, table: &Connections, due: &mut Earliest) {
+        if self.is_on {
+            let can_send = |replica: &Replica| replica.can_send(self.backlog.as_ref(), table);
+            due.now_if(self.attached.iter().any(can_send) || self.next_for_snapshot().is_some());
+            due.add(self.tick_at);
+        }
+    }
+
+    pub(crate) const fn backlog(&self) -> Option<&Backlog> {
+        self.backlog.as_ref()
+    }
+
+    /// Returns the replicas that want the stream, with their connections.
+    pub(crate) fn listed<'a>(
+        &'a self,
+        table: &'a Connections,
+    ) -> impl Iterator<Item = (&'a Replica, &'a Client)> + Clone {
+        let following = self.attached.iter().filter(|replica| replica.wants_stream());
+        following.filter_map(|replica| Some((replica, table.get(replica.link)?)))
+    }
+}
+
+/// The end of a turn.
+impl Replicas {
+    /// Extends the stream by what was committed in this turn, and gives each replica what it has room for.
+    pub(crate) fn run(&mut self, now: Now, source: &mut Source<'_>) {
+        self.follow_log(source);
+        self.close_unserved(now.mono, source);
+        // No entry may be committed between the end of the stream and the snapshot, so this follows at once.
+        self.begin_snapshot(now, source);
+        if self.tick_at <= now.mono {
+            self.tick(now.mono, source);
+        }
+        for replica in &mut self.attached {
+            if replica.can_send(self.backlog.as_ref(), source.table) {
+                replica.send(self.backlog.as_ref(), source.tables, source.table);
+            }
+        }
+        self.enforce_limits(now.mono, source);
+        source.table.free_buffers();
+        self.tell_engine(source.strong);
+    }
+
+    fn follow_log(&mut self, source: &mut Source<'_>) {
+        let Some((events, own)) = source.strong.poll_for_replicas().filter(|_| source.may_serve)
+        else {
+            self.backlog = None;
+            let warning = "replica closed: this node can't continue its stream";
+            return self.close_if(|_| true, warning, source);
+        };
+        if let Some(backlog) = &mut self.backlog
+            && events.entries().any(|entry| backlog.add_entry(entry).is_err())
+        {
+            self.backlog = None;
+            let warning = "replica closed: a leader has written without knowing of it";
+            self.close_if(|replica| replica.offset.is_some(), warning, source);
+        }
+        let mut logged = None;
+        for replica in &mut self.attached {
+            let State::Announced(number) = replica.state else { continue };
+            let last_logged = || {
+                let numbers = events.items(own).filter_map(|item| match item {
+                    CommittedEvent::Subscribed(number) => Some(number),
+                    _ => None,
+                });
+                numbers.max().unwrap_or(0)
+            };
+            if number <= *logged.get_or_insert_with(last_logged) {
+                replica.resume(self.backlog.as_ref(), source.table);
+            }
+        }
+    }
+
+    /// Ends the replicas that would wait for writes which this node does not get.
+    fn close_unserved(&mut self, now: Instant, source: &mut Source<'_>) {
+        if source.strong.follows_log() {
+            self.led_at = now;
+        }
+        for replica in &mut self.attached {
+            let Some(client) = source.table.get(replica.link) else { continue };
+            let is_announced = matches!(replica.state, State::Announced(_));
+            if source.strong.is_sharded() && !client.connection.speaks_cluster() {
+                let warning = "replica closed: the cluster has got several shards";
+                replica.close(warning, source.tables, source.table);
+            } else if is_announced && replica.alive_at + CUT_OFF_MAX < now {
+                replica.refuse(NO_LEADER, source.tables, source.table);
+            } else if !is_announced && replica.wants_stream() && self.led_at + CUT_OFF_MAX < now {
+                // The backlog stays valid, so the replica can continue if this node catches up from the log.
+                let warning = "replica closed: this node reaches no leader";
+                replica.close(warning, source.tables, source.table);
+            }
+        }
+    }
+
+    /// Returns the index of the replica whose snapshot can start now.
+    fn next_for_snapshot(&self) -> Option<usize> {
+        let states = || self.attached.iter().map(|replica| &replica.state);
+        let next = states().position(|state| matches!(state, State::Queued))?;
+        let running = states().filter(|state| matches!(state, State::Receiving(_))).count();
+        (running < SNAPSHOTS_MAX).then_some(next)
+    }
+
+    fn begin_snapshot(&mut self, now: Now, source: &mut Source<'_>) {
+        let Some(replica) = self.next_for_snapshot().and_then(|at| self.attached.get_mut(at))
+        else {
+            return;
+        };
+        let Source { strong, tables, table, rng, .. } = source;
+        let backlog =
+            replica.wants_stream().then(|| self.backlog.get_or_insert_with(|| Backlog::new(rng)));
+        let snapshot = strong.begin_committed_snapshot(tables);
+        replica.begin_snapshot((now, rng), (snapshot, tables), backlog, table);
+    }
+
+    fn tick(&mut self, now: Instant, source: &mut Source<'_>) {
+        self.tick_at = now + TICK;
+        if self.ping_at <= now && self.attached.iter().any(|replica| replica.offset.is_some()) {
+            self.ping_at = now + PING_INTERVAL;
+            self.backlog.iter_mut().for_each(Backlog::add_ping);
+        }
+        for replica in &mut self.attached {
+            if source.table.get(replica.link).is_some_and(|client| replica.is_silent(now, client)) {
+                let warning = "replica closed: it has been silent for a minute";
+                replica.close(warning, source.tables, source.table);
+            }
+            replica.keep_alive(source.table);
+        }
+    }
+
+    /// Closes the replicas that are too far behind, and drops what nobody needs of the backlog.
+    fn enforce_limits(&mut self, now: Instant, source: &mut Source<'_>) {
+        let Settings { backlog_size, backlog_seconds, output_limits, .. } = *source.settings;
+        let (limit, end) = (output_limits.replica, self.backlog.as_ref().map_or(0, Backlog::end));
+        // As in Redis, the hard limit is at least the size of the backlog, which is kept anyway.
+        let hard = if limit.hard == 0 { 0 } else { limit.hard.max(backlog_size) };
+        for replica in &mut self.attached {
+            if replica.exceeds(now, end, OutputLimit { hard, ..limit }) {
+                source.stats.over_output_limit += 1;
+                replica.close(TOO_SLOW, source.tables, source.table);
+            } else if replica.withheld().is_some_and(|size| hard > 0 && size > hard) {
+                replica.refuse(TOO_LARGE, source.tables, source.table);
+            }
+        }
+        if self.attached.iter().any(Replica::wants_stream) {
+            self.wanted_at = now;
+        } else if backlog_seconds > 0
+            && self.wanted_at + Millis(1000 * u64::from(backlog_seconds)) < now
+        {
+            self.backlog = None;
+        }
+        let offsets = self.attached.iter().filter_map(|replica| replica.offset);
+        let needed = offsets.fold(end.saturating_sub(backlog_size as u64), u64::min);
+        self.backlog.iter_mut().for_each(|backlog| backlog.drop_before(needed));
+    }
+
+    fn close_if(
+        &mut self,
+        is_closed: fn(&Replica) -> bool,
+        warning: &str,
+        source: &mut Source<'_>,
+    ) {
+        for replica in self.attached.iter_mut().filter(|replica| is_closed(replica)) {
+            replica.close(warning, source.tables, source.table);
+        }
+    }
+
+    /// Tells the engine whether this node needs committed entries, and whether they must be translatable.
+    fn tell_engine(&mut self, strong: &mut Engine) {
+        self.is_on = self.backlog.is_some() || !self.attached.is_empty();
+        let translates = self.backlog.is_some() || self.attached.iter().any(Replica::wants_stream);
+        strong.set_replicas(self.is_on, translates);
+    }
+}
