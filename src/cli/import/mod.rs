@@ -1,11 +1,16 @@
 //! `quorate import`: copies the keys of an RDB file, a running Redis or a Redis Cluster into a running cluster.
 
 mod append_only;
-mod cluster;
+pub(super) mod cluster;
+mod cut_over;
+mod follow;
 mod left_out;
 mod libraries;
-mod scan;
+mod remote;
+pub(super) mod scan;
 mod source_state;
+mod survey;
+mod users;
 
 use std::{
     collections::BTreeMap,
@@ -34,10 +39,17 @@ use super::{
     progress::Progress,
 };
 use cluster::Cluster;
+use cut_over::{CutOver, CutOverFlags};
+use follow::{
+    Follow, FollowFlags, Selection,
+    source::{Kind, Source, SourceFlags},
+};
 use left_out::LeftOut;
 use libraries::SourceLibraries;
+use remote::Remote;
 use scan::{ScanResult, Server};
 use source_state::SourceState;
+use survey::Survey;
 
 const DEFAULT_NODE: &str = "localhost:9000";
 
@@ -50,6 +62,8 @@ Examples:
   quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
   quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
   quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
+  quorate import redis://db1:6379 --follow          copy a server, and keep applying its writes
+  quorate import redis://db1:6379 --cut-over        then stop its writes, and open the cluster
   redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
 
 Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
@@ -63,6 +77,10 @@ Keys that the cluster already has and the source lacks stay, with a warning. --r
 deletes all keys of the databases that are imported into.
 
 Any node of a Redis Cluster stands for all its primaries.
+
+With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --to. The
+databases must be empty unless --replace-all is given. An unreachable source or cluster is tried
+again for as long as --timeout.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
@@ -100,9 +118,22 @@ pub(crate) struct Import {
 
     /// Only read the source and report; no cluster is needed
     ///
+    /// For a server, it also reports users, settings, functions, modules, and the commands in use that quorate lacks.
     /// With --to, it asks the cluster whether databases 1 and 2 are strong. Otherwise it assumes that they are not.
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
     dry_run: bool,
+
+    #[command(flatten)]
+    follow: FollowFlags,
+
+    #[command(flatten)]
+    cut_over: CutOverFlags,
+
+    /// First copy the ACL users and notify-keyspace-events
+    ///
+    /// The cluster's user default, and its other users who may run ACL SETUSER, stay as they are.
+    #[arg(long)]
+    copy_users: bool,
 
     /// Import a source that is known to lack writes, and only warn
     #[arg(long)]
@@ -129,6 +160,9 @@ pub(crate) struct Import {
     /// Log in to the source as this user [default: its default user]
     #[arg(long, value_name = "USER", requires = "source_password_file")]
     source_user: Option<String>,
+
+    #[command(flatten)]
+    sentinel: SourceFlags,
 
     #[command(flatten)]
     resume: ResumeFlags,
@@ -163,6 +197,9 @@ struct ImportState {
     /// Number of function libraries that were imported, or that would be in a dry run.
     libraries: usize,
     left_out: LeftOut,
+    /// What a dry run has found at a server besides keys.
+    survey: Option<Survey>,
+    copied_users: Option<users::Copied>,
 }
 
 impl Import {
@@ -191,6 +228,8 @@ impl Import {
             denied: 0,
             libraries: 0,
             left_out,
+            survey: None,
+            copied_users: None,
         };
         if self.dry_run && self.to.is_some() {
             if let Err(failure) = self.connect(&mut run) {
@@ -199,7 +238,10 @@ impl Import {
             run.loader = None;
         }
         match server {
-            Some(server) => self.import_server(&server, run),
+            _ if self.cut_over.cut_over => self.cut_over(server, run.to),
+            None if self.copy_users => Err(needs_url("--copy-users")),
+            _ if self.follow.follow && !self.dry_run => self.follow_server(server, run),
+            Some(server) => self.import_server(&self.behind_sentinel(server)?, run),
             None => self.import_file(&self.source, run),
         }
     }
@@ -236,13 +278,8 @@ impl Import {
 
     /// Connects to the destination cluster, and asks whether its databases 1 and 2 are strong.
     fn connect<'r>(&self, run: &'r mut ImportState) -> Result<&'r mut Loader, Failure> {
-        let mut loader = Loader::connect(&run.to, &self.login.options()?.for_targets(&run.to)?, 0)?;
-        let is_strong = loader.pipeline.all_databases_strong();
-        run.all_are_strong = is_strong.map_err(|error| loader.pipeline.node.unreachable(&error))?;
-        if run.has_default_databases && run.all_are_strong == Some(true) {
-            run.databases.extend(same_numbers());
-        }
-        Ok(run.loader.insert(loader))
+        let options = self.login.options()?.for_targets(&run.to)?;
+        run.connect(&options)
     }
 
     /// Refuses a source that lacks writes, for the reason `why`. With `--allow-stale` it only warns.
@@ -305,17 +342,99 @@ impl Import {
         run.finish(&input.name, read, self.json)
     }
 
+    fn source_options(&self, source: &Target) -> Result<ConnectOptions, Failure> {
+        let mut options = self.login.for_other_server(None);
+        if let Some(file) = &self.source_password_file {
+            options.set_credentials(self.source_user.clone(), login::read_password(file)?);
+        }
+        options.for_target(source)
+    }
+
+    fn follow_server(&self, address: Option<Target>, mut run: ImportState) -> Result<(), Failure> {
+        let address = address.ok_or_else(|| needs_url("--follow"))?;
+        let options = self.login.options()?.for_targets(&run.to)?;
+        run.connect(&options)?;
+        run.loader = None;
+        let mut databases = BTreeMap::new();
+        for (from, to) in &run.databases {
+            if to.is_strong().or(run.all_are_strong) == Some(false) {
+                return Err(Failure::Refused(format!(
+                    "--follow writes only to strong databases, and database {} of {} is not one",
+                    to.number(),
+                    run.to
+                )));
+            }
+            databases.insert(*from, to.usual_number());
+        }
+        let selection = Selection {
+            databases,
+            is_explicit: !run.has_default_databases,
+            skips_functions: self.skip_functions,
+            skips_unsupported: self.follow.skip_unsupported,
+        };
+        let source_options = self.source_options(&address)?.with_timeout(None);
+        let mut source = Source::open(&address, source_options, &self.sentinel, self.one_node)?;
+        if self.replace_all {
+            cut_over::refuse_if_done(&mut source, &mut Remote::open_any(&run.to, &options)?)?;
+        }
+        if self.copy_users {
+            let primaries = source.primaries()?.map_err(Failure::Remote)?;
+            let primaries = Vec::from_iter(primaries.into_iter().map(|primary| primary.address));
+            self.copy_users(&primaries, &source.options, &run.to, &options)?;
+        }
+        let (replaces_all, is_json) = (self.replace_all, self.json);
+        Follow { address, source, to: run.to, options, selection, replaces_all, is_json }.run()
+    }
+
+    fn cut_over(&self, address: Option<Target>, to: Targets) -> Result<(), Failure> {
+        let address = address.ok_or_else(|| needs_url("--cut-over"))?;
+        if self.one_node {
+            let text = "--cut-over stops a whole Redis Cluster; leave out --one-node";
+            return Err(Failure::refused(text));
+        }
+        let source = Source::open(&address, self.source_options(&address)?, &self.sentinel, false)?;
+        let options = self.login.options()?.for_targets(&to)?;
+        CutOver::new(source, to, options, &self.cut_over)?.run(self.json)
+    }
+
+    /// Copies the users of the `primaries` if `--copy-users` is given, and prints what became of each.
+    fn copy_users(
+        &self,
+        primaries: &[Target],
+        source_options: &ConnectOptions,
+        to: &Targets,
+        options: &ConnectOptions,
+    ) -> Result<Option<users::Copied>, Failure> {
+        if !self.copy_users {
+            return Ok(None);
+        }
+        let copied = users::copy(primaries, source_options, &mut Remote::open_any(to, options)?)?;
+        if !self.json {
+            copied.iter().for_each(|(what, outcome)| print(format_args!("{outcome:<12}{what}\n")));
+        }
+        Ok(Some(copied))
+    }
+
+    /// Returns the primary that a Sentinel names, or else the server itself.
+    fn behind_sentinel(&self, mut server: Target) -> Result<Target, Failure> {
+        let options = self.source_options(&server)?;
+        let mut source = Source::open(&server, options, &self.sentinel, true)?;
+        if source.kind == Kind::Sentinel
+            && let Some(primary) = source.primaries()?.map_err(Failure::Remote)?.pop()
+        {
+            // The login and the scheme of the URL apply to the primary too.
+            (server.host, server.port) = (primary.address.host, primary.address.port);
+        }
+        Ok(server)
+    }
+
     fn import_server(&self, source: &Target, mut run: ImportState) -> Result<(), Failure> {
         if self.resume.resume || self.resume.resume_file.is_some() {
             let text =
                 "only an import from a file can be resumed; an import from a server starts over";
             return Err(Failure::Refused(text.to_owned()));
         }
-        let mut options = self.login.for_other_server(None);
-        if let Some(file) = &self.source_password_file {
-            options.set_credentials(self.source_user.clone(), login::read_password(file)?);
-        }
-        let options = options.for_target(source)?;
+        let options = self.source_options(source)?;
         let mut first = Server::connect(source, &options)?;
         let state = first.state()?;
         let cluster =
@@ -336,8 +455,12 @@ impl Import {
             libraries.add(target, primary.as_mut().unwrap_or(&mut first), state)?;
         }
         run.left_out.libraries = libraries.denied;
-        if !self.dry_run {
-            self.connect(&mut run)?;
+        if self.dry_run {
+            run.survey = Some(Survey::of(targets, &options)?);
+        } else {
+            let to = self.login.options()?.for_targets(&run.to)?;
+            run.connect(&to)?;
+            run.copied_users = self.copy_users(targets, &options, &run.to, &to)?;
         }
         let total = run.plan(&mut first, &states)?;
         if self.replace_all && states.iter().any(SourceState::is_quorate) {
@@ -400,6 +523,17 @@ impl Import {
 }
 
 impl ImportState {
+    fn connect(&mut self, options: &ConnectOptions) -> Result<&mut Loader, Failure> {
+        let mut loader = Loader::connect(&self.to, options, 0)?;
+        let is_strong = loader.pipeline.all_databases_strong();
+        self.all_are_strong =
+            is_strong.map_err(|error| loader.pipeline.node.unreachable(&error))?;
+        if self.has_default_databases && self.all_are_strong == Some(true) {
+            self.databases.extend(same_numbers());
+        }
+        Ok(self.loader.insert(loader))
+    }
+
     /// Records the source databases that are not imported as left out. Returns the approximate number of keys in those
     /// that are imported.
     fn plan(&mut self, server: &mut Server, states: &[SourceState]) -> Result<u64, Failure> {
@@ -569,6 +703,8 @@ impl ImportState {
                 "written": written, "written_before": before, "refused": refused, "existing": self.kept,
                 "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
                 "libraries": self.libraries, "seconds": took.as_secs_f64(),
+                "check": self.survey.as_ref().map(Survey::json),
+                "copied_users": self.copied_users.map(BTreeMap::from_iter),
             });
             print(format_args!("{report}\n"));
             return outcome;
@@ -585,6 +721,9 @@ impl ImportState {
             print(format_args!("resumed     after {}\n", keys(before)));
         }
         print(format_args!("{}", self.left_out));
+        if let Some(survey) = &self.survey {
+            print(format_args!("{survey}"));
+        }
         outcome
     }
 }
@@ -612,11 +751,15 @@ fn same_numbers() -> impl Iterator<Item = (u64, Destination)> {
     StrongDb::all().map(|db| (db.number().into(), Destination::Numbered(db.number())))
 }
 
+fn needs_url(flag: &str) -> Failure {
+    Failure::Refused(format!("{flag} needs a redis:// URL, not a file"))
+}
+
 fn not_selected(db: u64) -> String {
     format!("database {db} not in --db")
 }
 
-fn mapping(text: &str) -> Result<(u64, Option<Destination>), &'static str> {
+pub(super) fn mapping(text: &str) -> Result<(u64, Option<Destination>), &'static str> {
     let pair = match text.split_once('=') {
         Some((from, to)) => from.parse().ok().zip(Destination::parse(to).map(Some)),
         None => text.parse().ok().map(|from| (from, None)),

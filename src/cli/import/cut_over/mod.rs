@@ -1,0 +1,297 @@
+//! `quorate import --cut-over`: makes the target of `--follow` take over from its source, without losing a write.
+//!
+//! The order of the steps is what makes it safe (`docs/internals/cut-over.md`). The target is opened only after every
+//! primary has a [fence](server), and the target has committed everything up to the offset that was read behind that
+//! fence. The pause only spares the clients errors if the attempt is given up; nothing depends on how long it lasts.
+//! The program keeps no state, so a second run sees from the servers how far the first one came.
+
+mod replicas;
+mod server;
+mod successor;
+
+use std::{
+    panic, thread,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use serde_json::json;
+
+use super::{
+    follow::{
+        source::{Primary, Source},
+        status,
+    },
+    remote::Remote,
+};
+use crate::cli::{
+    client::{ConnectOptions, Targets},
+    durations,
+    failure::Failure,
+    output::{print, size, warn},
+};
+use server::Server;
+use successor::{Goal, Successor};
+
+/// How long to wait for a small lag, and for the target to open, unless `--timeout` is given.
+const PATIENCE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+#[derive(Debug, Args)]
+pub(super) struct CutOverFlags {
+    /// Stop the source's writes, and open the cluster that follows it
+    ///
+    /// Run it while --follow is running. The source then refuses writes for good. If the command is interrupted, run it
+    /// again. To go back to Redis, give a quorate node as the source, and its Redis replica as --to.
+    #[arg(long, conflicts_with_all = [
+        "allow_stale", "copy_users", "db", "dry_run", "follow", "left_out", "replace_all", "resume", "resume_file",
+        "skip_functions",
+    ])]
+    pub(super) cut_over: bool,
+
+    /// Give up the cut-over if writers wait for this long [default: 900ms]
+    #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
+    max_pause: Option<Duration>,
+}
+
+impl CutOverFlags {
+    fn max_pause(&self) -> Duration {
+        self.max_pause.unwrap_or(Duration::from_millis(900))
+    }
+}
+
+pub(super) struct CutOver {
+    source: Source,
+    /// The primaries as the source first named them.
+    topology: Vec<Primary>,
+    /// A server for each element of `topology`.
+    primaries: Vec<Server>,
+    replicas: Vec<Server>,
+    target: Successor,
+    max_pause: Duration,
+    patience: Duration,
+    /// What could not be ensured.
+    warnings: Vec<String>,
+}
+
+impl CutOver {
+    /// Connects to the primaries and to the target, and changes nothing.
+    pub(super) fn new(
+        mut source: Source,
+        to: Targets,
+        options: ConnectOptions,
+        flags: &CutOverFlags,
+    ) -> Result<Self, Failure> {
+        let topology = source.primaries()?.map_err(Failure::Remote)?;
+        let open = |primary: &Primary| Server::open(&primary.address, &source.options);
+        let primaries = topology.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+        let (max_pause, patience) = (flags.max_pause(), options.timeout().unwrap_or(PATIENCE));
+        let target = Successor::connect(to, options)?;
+        if !target.is_quorate() && !primaries.iter().all(Server::is_quorate) {
+            return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
+        }
+        let (replicas, warnings) = (Vec::new(), Vec::new());
+        Ok(Self { source, topology, primaries, replicas, target, max_pause, patience, warnings })
+    }
+
+    pub(super) fn run(mut self, is_json: bool) -> Result<(), Failure> {
+        let outcome = self.hand_over().map_err(|failure| self.give_up(&failure));
+        // Clients that were held now get an answer. If this fails, the pause ends by itself.
+        let _ = in_parallel(&mut self.primaries, Server::unpause);
+        let paused = outcome?;
+        self.target.tidy_up(&mut self.warnings);
+        self.report(paused, is_json);
+        Ok(())
+    }
+
+    /// Returns how long neither side took writes. `None` if an earlier run had begun to open the target.
+    fn hand_over(&mut self) -> Result<Option<Duration>, Failure> {
+        let goals = self.goals()?;
+        let is_open = self.target.is_open(&goals)?;
+        if is_open && !self.primaries.iter().all(Server::was_fenced) {
+            return Err(Failure::Refused(format!(
+                "{} does not follow {}; start `quorate import --follow` first, or REPLICAOF in Redis",
+                self.target.nodes,
+                self.name()
+            )));
+        }
+        if !is_open {
+            self.await_small_lag()?;
+        }
+        self.fence_replicas(&goals)?;
+        if is_open {
+            in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
+            return self.target.open(&goals, self.patience).map(|()| None);
+        }
+        if self.source.primaries()?.as_ref() != Ok(&self.topology) {
+            return Err(Failure::Remote("the source has changed a primary or moved slots".into()));
+        }
+        self.target.set_timeout(self.max_pause)?;
+        let start = Instant::now();
+        in_parallel(&mut self.primaries, |primary| primary.pause(self.max_pause))?;
+        self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
+        self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        self.target.open(&goals, self.patience)?;
+        Ok(Some(start.elapsed()))
+    }
+
+    /// Returns where the stream of each primary ends now.
+    fn goals(&mut self) -> Result<Vec<Goal>, Failure> {
+        let ends = in_parallel(&mut self.primaries, Server::end_of_stream)?;
+        let goal = |(primary, end): (&Primary, _)| Goal { primary: primary.clone(), end };
+        Ok(self.topology.iter().zip(ends).map(goal).collect())
+    }
+
+    /// Waits until the target has what the primaries have now. The inner error is the number of bytes that it still
+    /// lacks at the deadline.
+    fn catch_up(&mut self, deadline: Instant) -> Result<Result<(), u64>, Failure> {
+        let goals = self.goals()?;
+        loop {
+            match self.target.lag(&goals)? {
+                0 => return Ok(Ok(())),
+                lag if Instant::now() >= deadline => return Ok(Err(lag)),
+                _ => thread::sleep(POLL_INTERVAL),
+            }
+        }
+    }
+
+    /// Waits until the target is behind by less than half of the pause, so that a pause is likely to be enough.
+    fn await_small_lag(&mut self) -> Result<(), Failure> {
+        let start = Instant::now();
+        while let Err(lag) = self.catch_up(Instant::now() + self.max_pause / 2)? {
+            if start.elapsed() >= self.patience {
+                return Err(self.too_slow(lag));
+            }
+        }
+        Ok(())
+    }
+
+    fn too_slow(&self, lag: u64) -> Failure {
+        Failure::Remote(format!(
+            "{} is {} behind, and does not catch up within the pause; check that it is still receiving the source's \
+             writes, or raise --max-pause",
+            self.target.nodes,
+            size(lag)
+        ))
+    }
+
+    /// Fences the replicas, so that none of them takes writes after a failover. They are not affected until then.
+    fn fence_replicas(&mut self, goals: &[Goal]) -> Result<(), Failure> {
+        if self.primaries.iter().all(Server::is_quorate) {
+            return Ok(());
+        }
+        let ids =
+            Vec::from_iter(goals.iter().filter_map(|goal| Some(goal.end.as_ref()?.id.as_str())));
+        let listed = replicas::listed(&self.source, &mut self.primaries[0])?;
+        let (found, missed) = replicas::find(&mut self.primaries, listed, &ids)?;
+        self.replicas = found;
+        let unfenced = |why| format!("a replica could take writes after a failover: {why}");
+        self.warnings.extend(missed.into_iter().map(unfenced));
+        for replica in &mut self.replicas {
+            match replica.fence(&self.target.nodes[0]) {
+                // A replica that was promoted before it had its fence may have taken writes.
+                Ok(()) => replica.check_is_replica()?,
+                Err(failure) => self.warnings.push(unfenced(failure.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Lifts the fences that this run has set, unless the target may be open. Returns `failure` with the outcome.
+    fn give_up(&mut self, failure: &Failure) -> Failure {
+        let mut lines = vec![failure.to_string()];
+        let may_lift = !self.target.may_be_open();
+        for server in self.primaries.iter_mut().chain(&mut self.replicas) {
+            if may_lift && let Err(failure) = server.take_back() {
+                lines.push(failure.to_string());
+            }
+        }
+        let fenced = Vec::from_iter(self.servers().filter(|server| server.may_be_fenced()));
+        if fenced.is_empty() {
+            lines.push(format!("nothing was cut over, and {} is as it was before", self.name()));
+        } else {
+            let state = if may_lift { "is not open" } else { "may be open" };
+            lines.push(format!(
+                "{} {state}, and the servers below refuse writes. Run the same command again to finish. Or, if the \
+                 target is still following, undo that",
+                self.target.nodes
+            ));
+            lines.extend(fenced.iter().map(|it| format!("  at {}: {}", it.address(), it.undo())));
+        }
+        match failure {
+            Failure::Refused(_) => Failure::Refused(lines.join("\n")),
+            _ => Failure::Remote(lines.join("\n")),
+        }
+    }
+
+    fn report(&self, paused: Option<Duration>, is_json: bool) {
+        let own = self.servers().flat_map(Server::warnings);
+        let warnings = Vec::from_iter(own.chain(self.warnings.iter().cloned()));
+        warnings.iter().for_each(|text| warn(format_args!("{text}")));
+        let fenced = self.servers().filter(|server| server.is_fenced());
+        let (source, to) = (self.name(), self.target.nodes.to_string());
+        let paused_ms = paused.map(|time| time.as_millis() as u64);
+        if is_json {
+            let fenced = Vec::from_iter(fenced.map(|server| {
+                json!({ "address": server.address().to_string(), "by": server.means(), "undo": server.undo() })
+            }));
+            let report = json!({
+                "source": source, "to": to, "paused_ms": paused_ms, "fenced": fenced, "warnings": warnings,
+            });
+            return print(format_args!("{report}\n"));
+        }
+        print(format_args!("source      {source}\n"));
+        for server in fenced {
+            let (address, means, undo) = (server.address(), server.means(), server.undo());
+            print(format_args!("fenced      {address} by {means}\n  to undo   {undo}\n"));
+        }
+        let how = paused_ms.map_or_else(
+            || "it had been opened before".to_owned(),
+            |ms| format!("writes paused for {ms} ms"),
+        );
+        print(format_args!("opened      {to} takes writes; {how}\n"));
+    }
+
+    fn servers(&self) -> impl Iterator<Item = &Server> {
+        self.primaries.iter().chain(&self.replicas)
+    }
+
+    fn name(&self) -> String {
+        Vec::from_iter(self.topology.iter().map(|primary| primary.address.to_string())).join(",")
+    }
+}
+
+/// Fails if the source has been cut over and the target is open. A `--follow --replace-all` that is started again, for
+/// example by a service manager, would then replace the live data with the old. A source that hides its fence passes.
+pub(super) fn refuse_if_done(source: &mut Source, target: &mut Remote) -> Result<(), Failure> {
+    let shards = status::parse(&target.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
+    if shards.iter().any(|shard| shard.source.is_none())
+        && let Ok(Ok(primaries)) = source.primaries()
+        && let Some(first) = primaries.first()
+        && let Ok(server) = Server::open(&first.address, &source.options)
+        && server.was_fenced()
+    {
+        return Err(Failure::Refused(format!(
+            "{} has been cut over, so --replace-all could delete newer writes. To follow it anyway, first send it {}",
+            first.address,
+            server.undo()
+        )));
+    }
+    Ok(())
+}
+
+/// Runs a step at all servers at once, so that the pause does not grow with their number.
+fn in_parallel<T: Send>(
+    servers: &mut [Server],
+    step: impl Fn(&mut Server) -> Result<T, Failure> + Sync,
+) -> Result<Vec<T>, Failure> {
+    thread::scope(|scope| {
+        let step = &step;
+        let threads = Vec::from_iter(servers.iter_mut().map(|it| scope.spawn(move || step(it))));
+        let join = |it: thread::ScopedJoinHandle<'_, _>| {
+            it.join().unwrap_or_else(|panic| panic::resume_unwind(panic))
+        };
+        threads.into_iter().map(join).collect()
+    })
+}
