@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`server`] | `quorate PORT` and `demo`: starting a node |
 //! | [`settings`] | a node's flags, variables and configuration file; `config` |
+//! | [`compare`] | the comparison of two running servers |
 //! | [`restore`], [`import`] | the subcommands that write a backup or Redis data to a cluster |
 //! | [`loader`] | their pipelined, resumable writing of keys |
 //! | [`backup`] | `backup`, `verify`, and reading backups and data directories |
@@ -24,6 +25,7 @@ mod backup;
 mod bench;
 mod check;
 mod client;
+mod compare;
 mod completions;
 mod config_file;
 mod durations;
@@ -95,6 +97,8 @@ enum Command {
     Check(check::Check),
     /// Sends commands to a node: interactively, as arguments, or from a file
     Cli(shell::Cli),
+    /// Compares the keys of two running servers, Redis or quorate
+    Compare(compare::Compare),
     /// Prints a shell completion script
     Completions(completions::Completions),
     /// Prints and checks the settings that a node would have, each with its origin
@@ -164,6 +168,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Certificate(certificate) => certificate.run(),
         Command::Check(check) => check.run(),
         Command::Cli(shell) => shell.run(),
+        Command::Compare(compare) => compare.run(),
         Command::Completions(completions) => {
             completions.run(command_line());
             Ok(())

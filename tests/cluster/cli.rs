@@ -39,6 +39,7 @@ fn each_command_has_help_with_examples() {
         ),
         ("check", &["HOST:PORT,...", "--history", "Exit code 0"]),
         ("cli", &["--level", "--json", "-h, --host", "quorate cli < commands.txt", "NO_COLOR"]),
+        ("compare", &["--db", "--wait", "--replicated-only", "exit code is 0"]),
         ("completions", &["bash", "zsh", "fish"]),
         ("demo", &["--port", "--data", "--shards"]),
         ("import", &["--dry-run", "--left-out", "dump.rdb", "redis://"]),

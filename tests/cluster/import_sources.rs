@@ -12,13 +12,13 @@ use super::{
     shard_backups::sharded,
 };
 
-struct Redis {
-    port: u16,
-    process: Process,
+pub(super) struct Redis {
+    pub(super) port: u16,
+    pub(super) process: Process,
 }
 
 impl Redis {
-    fn start(folder: &Path, flags: &str) -> Self {
+    pub(super) fn start(folder: &Path, flags: &str) -> Self {
         let port = free_ports(1)[0];
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
@@ -28,15 +28,15 @@ impl Redis {
         Self { port, process }
     }
 
-    fn ask(&self, lines: &str) -> String {
+    pub(super) fn ask(&self, lines: &str) -> String {
         run_with_input("redis-cli", &["-p", &self.port.to_string()], lines.as_bytes())
     }
 
-    fn wait_for(&self, field: &str) {
+    pub(super) fn wait_for(&self, field: &str) {
         wait_until(field, || self.ask("INFO").contains(field));
     }
 
-    fn url(&self, user: &str) -> String {
+    pub(super) fn url(&self, user: &str) -> String {
         let login = if user.is_empty() { String::new() } else { format!("{user}:sesame@") };
         format!("redis://{login}127.0.0.1:{}", self.port)
     }
@@ -159,7 +159,7 @@ fn a_user_imports_what_it_may_read() {
 }
 
 /// Starts a Redis Cluster of two primaries, with half of the slots each.
-fn redis_cluster(folder: &Path) -> [Redis; 2] {
+pub(super) fn redis_cluster(folder: &Path) -> [Redis; 2] {
     let buses = free_ports(2);
     let all = [0, 1].map(|at| {
         let flags = format!(

@@ -15,8 +15,8 @@ use crate::cli::{
 /// Number of fields before the slots in a line of CLUSTER NODES.
 const FIELDS_BEFORE_SLOTS: usize = 8;
 
-pub(super) struct Cluster {
-    pub(super) primaries: Vec<Target>,
+pub(crate) struct Cluster {
+    pub(crate) primaries: Vec<Target>,
     /// The slots that each primary reported before the import.
     owned: Vec<OwnedSlots>,
 }
@@ -32,7 +32,7 @@ struct OwnedSlots {
 impl Cluster {
     /// Finds the primaries of the cluster that `server` belongs to. Returns `None` if the user may not run CLUSTER
     /// SLOTS or CLUSTER NODES.
-    pub(super) fn find(
+    pub(crate) fn find(
         source: &Target,
         server: &mut Server,
         options: &ConnectOptions,
@@ -52,13 +52,23 @@ impl Cluster {
         Ok(Some(cluster))
     }
 
+    /// Returns the slots of the primary with this index.
+    pub(crate) fn slots_of(&self, primary: usize) -> impl Iterator<Item = u32> {
+        self.owned[primary].ranges.iter().flat_map(|(first, last)| *first..=*last)
+    }
+
+    /// Returns the first and the last slot of each range, for each of the primaries.
+    pub(super) fn slots(&self) -> impl Iterator<Item = &[(u32, u32)]> {
+        self.owned.iter().map(|own_slots| own_slots.ranges.as_slice())
+    }
+
     /// Returns why the import may miss keys, as far as that is known before it starts.
-    pub(super) fn why_unstable(&self) -> Option<String> {
+    pub(crate) fn why_unstable(&self) -> Option<String> {
         why_unstable(&self.owned)
     }
 
     /// Returns why the finished import may have missed keys, if the slots of a primary have changed since it started.
-    pub(super) fn why_incomplete(
+    pub(crate) fn why_incomplete(
         &self,
         options: &ConnectOptions,
     ) -> Result<Option<String>, Failure> {

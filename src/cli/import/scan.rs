@@ -51,7 +51,7 @@ pub(super) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 type Visit<'a> = dyn FnMut(ScanResult<'_>) -> Result<(), Failure> + 'a;
 
-pub(super) struct Server {
+pub(crate) struct Server {
     name: String,
     connection: Connection,
     /// Whether the server has PEXPIRETIME, which came with Redis 7.0.
@@ -64,7 +64,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
+    pub(crate) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
         let connection = Connection::open(target, options, false, BUSY_TIMEOUT);
         let connection = connection.map_err(|error| target.unreachable(&error))?;
         let name = target.to_string();

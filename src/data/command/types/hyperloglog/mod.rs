@@ -16,6 +16,15 @@ mod sketch;
 
 use crate::command::spec::{Spec, rows};
 
+/// Returns the registers of a HyperLogLog in either encoding, or `None` if the string is not one.
+#[must_use]
+pub fn hyperloglog_registers(string: &[u8]) -> Option<Vec<u8>> {
+    let sketch = sketch::Sketch::of(string).ok()?;
+    let mut registers = [0; estimate::REGISTERS];
+    sketch.merge_into(&mut registers).ok()?;
+    Some(registers.to_vec())
+}
+
 pub(in crate::command) const ROWS: &[Spec] = rows! { HyperLogLog
     "pfadd" -2 [1 0 1 Append] "write denyoom fast" "hyperloglog"
         "PFADD key [element ...]" "Add elements to a HyperLogLog and return 1 if it has changed"
