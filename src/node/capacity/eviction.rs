@@ -240,15 +240,19 @@ impl Eviction {
 
 /// Whether the policy allows any key to be evicted.
 pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
-    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
-    let is_kept = |db| db == Db::STRONG && store.strong.following().is_on();
-    policy.order.is_some() && caches.iter().any(|db| keys(db) > 0 && !is_kept(db))
+    policy.order.is_some() && caches.iter().any(|db| has_evictable(store, db, policy.volatile))
 }
 
 /// Whether the policy would evict keys of some database if that database were listed in `max-memory-databases`.
 pub(super) fn spares_a_database(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
-    let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
-    policy.order.is_some() && Db::ALL.into_iter().any(|db| !caches.has(db) && keys(db) > 0)
+    let is_spared = |db| !caches.has(db) && has_evictable(store, db, policy.volatile);
+    policy.order.is_some() && Db::ALL.into_iter().any(is_spared)
+}
+
+/// Whether a database has keys that a policy can evict. The keys of a source that the cluster follows are all kept.
+fn has_evictable(store: &Store, db: Db, is_volatile: bool) -> bool {
+    let keys = if is_volatile { store.expiring(db) } else { store.live(db) };
+    keys > 0 && !(db == Db::STRONG && store.strong.following().is_on())
 }
 
 /// Returns how valuable a record is: lower values are evicted first. Returns `None` if it must not be evicted.
