@@ -230,6 +230,11 @@ impl Connection {
         Value::read(&mut self.reader).map_err(|error| describe(error, self.timeout))
     }
 
+    /// Returns the server's bytes, for a connection that carries something other than replies.
+    pub(crate) fn input(&mut self) -> &mut impl io::BufRead {
+        &mut self.reader
+    }
+
     /// Waits until the server starts sending. After each timeout, `keep_waiting` decides whether to keep waiting.
     pub(crate) fn wait_while(&mut self, keep_waiting: impl Fn() -> bool) -> io::Result<()> {
         loop {

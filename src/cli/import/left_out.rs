@@ -22,6 +22,7 @@ const EXAMPLES_MAX: usize = 3;
 /// databases and types.
 const REASONS_MAX: usize = 64;
 
+#[derive(Default)]
 pub(super) struct LeftOut {
     reasons: BTreeMap<String, ReasonCount>,
     list: Option<(BufWriter<File>, OutputFile)>,

@@ -6,18 +6,18 @@
 use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
 
 /// Maximum bytes of elements in one request. A larger element is sent alone.
-pub(super) const SIZE: usize = 256 * 1024;
+pub(crate) const SIZE: usize = 256 * 1024;
 /// Maximum number of elements in one request.
 const ELEMENTS_MAX: usize = 4096;
 /// Maximum number of pending entries in the RESTORE of a stream (200 KiB), besides deleted ones. The rest are added
 /// with XCLAIM.
 const PENDING_MAX: usize = 5000;
 
-pub(super) type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
+pub(crate) type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
 
 /// Calls `send` with each request that is needed to build `value` in `key`. The key must not exist. The fields
 /// of a hash get their expiry times afterwards, from [`expire_fields`].
-pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
+pub(crate) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
     match value {
         Value::Hash(all, _) => {
             add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send)
@@ -43,7 +43,7 @@ pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Resu
 
 /// Calls `send` with the requests that give the fields of a hash their expiry times. Fields with the same time share a
 /// request.
-pub(super) fn expire_fields<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
+pub(crate) fn expire_fields<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
     let Value::Hash(all, expiries) = value else { return Ok(()) };
     let times = expiries.iter().zip(all.iter().step_by(2));
     let mut fields = Vec::from_iter(times.filter_map(|(at_ms, field)| Some((at_ms?, field))));

@@ -4,7 +4,7 @@
 //! The resume file holds the position up to which all keys are acknowledged. It may lag behind, so a key can be written
 //! twice.
 
-mod chunks;
+pub(super) mod chunks;
 mod destination;
 mod pipeline;
 

@@ -1,0 +1,110 @@
+//! `quorate import --follow`: acts as a replica of the source, and writes what it receives to a cluster.
+//!
+//! ```text
+//!   for each primary:   link -> spool -> snapshot, commands -> a writer for each shard -> FOLLOW APPLY
+//!                         ^                                                 |
+//!                         +--------- REPLCONF ACK, once committed ----------+
+//! ```
+//! The program keeps no state of its own: the target stores each stream's position together with the data.
+//! `docs/internals/following.md` has the rules.
+
+mod checks;
+mod commands;
+mod halt;
+mod link;
+mod plan;
+pub(super) mod position;
+mod report;
+mod selection;
+mod session;
+mod snapshot;
+pub(super) mod source;
+mod spool;
+pub(super) mod status;
+mod stream;
+mod target;
+mod writer;
+
+use std::{panic, thread, time::Duration};
+
+use clap::Args;
+use signal_hook::{
+    consts::{SIGINT, SIGTERM},
+    iterator::Signals,
+    low_level::emulate_default_handler,
+};
+
+use crate::cli::{
+    client::{BUSY_TIMEOUT, ConnectOptions, Target, Targets},
+    failure::Failure,
+};
+use report::Report;
+pub(super) use selection::Selection;
+use session::Session;
+use source::Source;
+use target::{Client, Nodes};
+
+const TICK: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+pub(super) struct FollowFlags {
+    /// Keep applying the source's writes, as a replica does
+    ///
+    /// The cluster serves reads, and refuses other writers until --cut-over or FOLLOW STOP. Run the same command again
+    /// to resume.
+    #[arg(long, conflicts_with_all = ["allow_stale", "left_out", "resume", "resume_file"])]
+    pub(super) follow: bool,
+
+    /// With --follow, leave out unsupported keys and commands
+    ///
+    /// Without this flag, the first of them stops the import.
+    #[arg(long, requires = "follow")]
+    pub(super) skip_unsupported: bool,
+}
+
+pub(super) struct Follow {
+    /// The address that the user gave for the source.
+    pub(super) address: Target,
+    pub(super) source: Source,
+    pub(super) to: Targets,
+    /// How to connect to `to`. Its timeout is how long an unreachable source or target is tried again.
+    pub(super) options: ConnectOptions,
+    pub(super) selection: Selection,
+    pub(super) replaces_all: bool,
+    pub(super) is_json: bool,
+}
+
+impl Follow {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let Self { address, source, to, options, selection, replaces_all, is_json } = self;
+        let scheme = if address.unix_socket.is_some() { "" } else { "redis://" };
+        let report = Report::new(format!("{scheme}{address}"), to.to_string(), is_json);
+        let patience = options.timeout().unwrap_or(BUSY_TIMEOUT);
+        let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
+        let mut signals = Signals::new([SIGINT, SIGTERM])?;
+        let mut session =
+            Session::new(source, Client::new(&nodes), &selection, &report, replaces_all);
+        report.say("source", format_args!("{}", report.source));
+        let outcome = thread::scope(|scope| {
+            let running = scope.spawn(|| session.run());
+            while !running.is_finished() {
+                signals.pending().for_each(|signal| interrupt(&report, signal));
+                report.tick();
+                thread::sleep(TICK);
+            }
+            running.join().unwrap_or_else(|panic| panic::resume_unwind(panic))
+        });
+        report.finish(outcome.is_ok());
+        outcome
+    }
+}
+
+/// Ends the process. That needs no care, because the target is consistent after every batch.
+fn interrupt(report: &Report, signal: i32) {
+    report.warn(format_args!(
+        "interrupted; {} keeps following, and refuses writes. Run the same command to resume, or send FOLLOW STOP",
+        report.to
+    ));
+    // This returns only for an unknown signal.
+    let _ = emulate_default_handler(signal);
+}

@@ -1,0 +1,74 @@
+//! What is copied, and where it goes: databases, libraries, and the shard of each key.
+
+use std::collections::BTreeMap;
+
+use base::slot::{SLOTS, Slot};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::status::ShardStatus;
+
+/// The flags that decide what is copied.
+pub(crate) struct Selection {
+    /// The target database of each source database that is copied.
+    pub(crate) databases: BTreeMap<u64, u8>,
+    /// Whether the user chose `databases`, and so has agreed to leave out the others.
+    pub(crate) is_explicit: bool,
+    pub(crate) skips_functions: bool,
+    pub(crate) skips_unsupported: bool,
+}
+
+impl Selection {
+    /// Returns the target database of a source database, or `None` if the user has left it out.
+    ///
+    /// # Errors
+    /// A message, if the database can't be copied and the user has not left it out.
+    pub(super) fn destination(&self, db: u64) -> Result<Option<u8>, String> {
+        match self.databases.get(&db) {
+            None if !self.is_explicit => Err(format!(
+                "the source uses database {db}, which is no strong database here; list the databases to follow, \
+                 as in --db 0 or --db 0,{db}=3, or for 1 and 2 run the nodes with --strong-databases all"
+            )),
+            found => Ok(found.copied()),
+        }
+    }
+
+    /// Returns a hash of the databases and of whether libraries are copied.
+    pub(super) fn fingerprint(&self) -> u32 {
+        let pairs = self.databases.iter().map(|(from, to)| format!("{from}={to},"));
+        xxh3_64(format!("{}{}", String::from_iter(pairs), self.skips_functions).as_bytes()) as u32
+    }
+}
+
+/// Finds the target's shard for the keys of one stream.
+pub(super) struct Routes {
+    /// For each slot, the index of its shard, or `None` if the slot belongs to another primary of the source. Empty if
+    /// there is one primary and one shard.
+    by_slot: Vec<Option<usize>>,
+    pub(super) shards: usize,
+    /// Whether this is the source's only stream.
+    pub(super) is_whole: bool,
+    /// Whether the libraries of functions come from this stream, which is the one with slot 0.
+    pub(super) has_libraries: bool,
+}
+
+impl Routes {
+    /// `own` are the slots of the stream's primary.
+    pub(super) fn new(own: &[(u32, u32)], shards: &[ShardStatus]) -> Self {
+        let slots = |(first, last): &(u32, u32)| *first as usize..=*last as usize;
+        let (mut owners, mut by_slot) = (vec![0; SLOTS as usize], vec![None; SLOTS as usize]);
+        for (index, shard) in shards.iter().enumerate() {
+            shard.slots.iter().flat_map(slots).for_each(|slot| owners[slot] = index);
+        }
+        own.iter().flat_map(slots).for_each(|slot| by_slot[slot] = Some(owners[slot]));
+        let (is_whole, has_libraries) = (by_slot.iter().all(Option::is_some), by_slot[0].is_some());
+        if is_whole && shards.len() == 1 {
+            by_slot.clear();
+        }
+        Self { by_slot, shards: shards.len(), is_whole, has_libraries }
+    }
+
+    /// Returns the index of a key's shard, or `None` if the key belongs to another primary of the source.
+    pub(super) fn shard_of(&self, key: &[u8]) -> Option<usize> {
+        if self.by_slot.is_empty() { Some(0) } else { self.by_slot[Slot::of(key, SLOTS).index()] }
+    }
+}

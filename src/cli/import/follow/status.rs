@@ -1,0 +1,47 @@
+//! The reply to FOLLOW STATUS.
+
+use std::collections::BTreeMap;
+
+use base::slot::SLOTS;
+
+use crate::cli::client::Value;
+
+pub(crate) struct ShardStatus {
+    pub(crate) id: u64,
+    /// What the shard follows, if anything.
+    pub(crate) source: Option<String>,
+    /// The first and the last slot of each of the shard's ranges. There is at least one.
+    pub(crate) slots: Vec<(u32, u32)>,
+    /// The position of each stream, by its name.
+    pub(crate) positions: BTreeMap<String, String>,
+}
+
+/// Returns the shards that have slots, sorted by id. There is at least one.
+pub(crate) fn parse(reply: &Value) -> Option<Vec<ShardStatus>> {
+    let Value::Array(shards) = reply else { return None };
+    let mut shards: Vec<ShardStatus> = shards.iter().map(shard).collect::<Option<_>>()?;
+    shards.retain(|shard| !shard.slots.is_empty());
+    (!shards.is_empty()).then_some(shards)
+}
+
+fn shard(reply: &Value) -> Option<ShardStatus> {
+    let Value::Array(fields) = reply else { return None };
+    let [Value::Integer(id), source, Value::Array(slots), Value::Array(positions), ..] =
+        fields.as_slice()
+    else {
+        return None;
+    };
+    let text = |value: &Value| String::from_utf8(value.text()?.to_vec()).ok();
+    let slot = |value: &Value| match value {
+        Value::Integer(slot) => u32::try_from(*slot).ok().filter(|slot| *slot < SLOTS),
+        _ => None,
+    };
+    let slots = slots.as_chunks().0.iter().map(|[first, last]| slot(first).zip(slot(last)));
+    let positions = positions.as_chunks().0.iter().map(|[name, at]| text(name).zip(text(at)));
+    Some(ShardStatus {
+        id: u64::try_from(*id).ok()?,
+        source: text(source),
+        slots: slots.collect::<Option<_>>()?,
+        positions: positions.collect::<Option<_>>()?,
+    })
+}

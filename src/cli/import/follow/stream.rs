@@ -1,0 +1,166 @@
+//! Applies what one primary sends: its snapshot, if there is one, and then its commands.
+//!
+//! Commands are gathered into a batch for as long as more have already arrived. So a quiet source has the lag of one
+//! commit, and a busy one gets large batches. Every shard gets every position, even with no command for it.
+
+use std::{io::BufRead as _, sync::atomic::Ordering::Relaxed};
+
+use base::{
+    limits::Limits,
+    proto::{Dialect, Progress, Step, Workspace, next_request},
+};
+
+use super::{
+    commands::Translator,
+    halt::Halt,
+    position::Position,
+    report::{Gauges, Report},
+    selection::{Routes, Selection},
+    snapshot::Snapshot,
+    spool::SpoolReader,
+    writer::{BATCH_SIZE, Writer},
+};
+
+pub(super) struct Stream<'a> {
+    pub(super) selection: &'a Selection,
+    pub(super) report: &'a Report,
+    pub(super) routes: &'a Routes,
+    pub(super) gauges: &'a Gauges,
+    /// One for each shard.
+    pub(super) writers: Vec<Writer<'a>>,
+    /// The position after the last complete unit.
+    pub(super) position: Position,
+}
+
+impl Stream<'_> {
+    /// Runs until something stops the stream. `copy` is the number of the copy, if a snapshot comes first.
+    pub(super) fn run(mut self, copy: Option<u64>) -> Halt {
+        let mut input = SpoolReader::new(&self.gauges.spool);
+        if let Some(copy) = copy
+            && let Err(halt) = self.copy(copy, &mut input)
+        {
+            return halt;
+        }
+        // After a crash, some shards may be ahead of the position from which the source continues.
+        let ahead = Vec::from_iter(self.writers.iter().map(committed_offset));
+        match self.apply(&mut input, &ahead) {
+            // What came before is valid, so the target gets it.
+            Ok(halt) => self.commit(&ahead).err().unwrap_or(halt),
+            Err(halt) => halt,
+        }
+    }
+
+    fn copy(&mut self, copy: u64, input: &mut SpoolReader<'_>) -> Result<(), Halt> {
+        let Self { selection, routes, report, .. } = *self;
+        let writers = &mut self.writers;
+        self.position.db =
+            Snapshot { selection, routes, report, writers, copy, batches: 0 }.load(input)?;
+        self.commit(&vec![0; routes.shards])?;
+        report.end_copy(self.gauges);
+        Ok(())
+    }
+
+    /// Applies commands, and returns why the source's stream can't go on. Fails if the target is the reason. `ahead`
+    /// has the offset up to which each shard already has the commands.
+    fn apply(&mut self, input: &mut SpoolReader<'_>, ahead: &[u64]) -> Result<Halt, Halt> {
+        let mut translator =
+            Translator::new(self.selection, self.routes, self.report, self.position.db);
+        let (mut workspace, mut progress) = (Workspace::new(), Progress::default());
+        let (mut buffer, mut start, mut offset) = (Vec::new(), 0, self.position.offset);
+        loop {
+            let rest = &buffer[start..];
+            if rest.first().is_some_and(|first| *first != b'*') {
+                return Ok(self.damaged(offset));
+            }
+            match next_request(
+                rest,
+                Dialect::Resp,
+                false,
+                &Limits::DEFAULT,
+                &mut workspace,
+                &mut progress,
+            ) {
+                Step::Complete { args, consumed, .. } => {
+                    (start, offset) = (start + consumed, offset + consumed as u64);
+                    match translator.add(args, &rest[..consumed]) {
+                        Ok(true) => self.end_unit(&mut translator, offset, ahead)?,
+                        Ok(false) => {}
+                        Err(halt) => return Ok(halt),
+                    }
+                }
+                Step::Incomplete { need } => {
+                    buffer.drain(..start);
+                    buffer.shrink_to(need.max(BATCH_SIZE) * 2);
+                    start = 0;
+                    if input.is_drained() {
+                        self.commit(ahead)?;
+                    }
+                    let bytes = input.fill_buf().map_err(|error| {
+                        Halt::failed(format!("can't read a temporary file: {error}"))
+                    })?;
+                    let size = bytes.len();
+                    buffer.extend_from_slice(bytes);
+                    input.consume(size);
+                    if size == 0 {
+                        return Ok(Halt::Lost(input.spool.why_ended().unwrap_or_default()));
+                    }
+                    self.gauges.read.store(offset + buffer.len() as u64, Relaxed);
+                }
+                _ => return Ok(self.damaged(offset)),
+            }
+        }
+    }
+
+    /// Adds a complete unit, which ends at `offset`, to the batches.
+    fn end_unit(
+        &mut self,
+        translator: &mut Translator<'_>,
+        offset: u64,
+        ahead: &[u64],
+    ) -> Result<(), Halt> {
+        let mut is_full = false;
+        translator.hand_over(|shard, db, command| {
+            if offset > ahead[shard] {
+                self.writers[shard].commands_in(db).extend_from_slice(command);
+                is_full |= self.writers[shard].is_full();
+            }
+        });
+        (self.position.offset, self.position.db) = (offset, translator.db);
+        if is_full { self.send(ahead) } else { Ok(()) }
+    }
+
+    fn send(&mut self, ahead: &[u64]) -> Result<(), Halt> {
+        let position = self.position.to_string();
+        for (writer, ahead) in self.writers.iter_mut().zip(ahead) {
+            if self.position.offset >= *ahead {
+                writer.send(&position)?;
+            }
+        }
+        self.publish_committed();
+        Ok(())
+    }
+
+    /// Sends the batches, and waits until the target has everything up to the position.
+    fn commit(&mut self, ahead: &[u64]) -> Result<(), Halt> {
+        self.send(ahead)?;
+        self.writers.iter_mut().try_for_each(Writer::finish)?;
+        self.publish_committed();
+        Ok(())
+    }
+
+    fn publish_committed(&self) {
+        let committed = self.writers.iter().map(committed_offset).min();
+        self.gauges.committed.store(committed.unwrap_or(0), Relaxed);
+    }
+
+    fn damaged(&self, offset: u64) -> Halt {
+        let source = &self.report.source;
+        Halt::failed(format!(
+            "the stream of {source} is damaged: no valid command follows offset {offset}"
+        ))
+    }
+}
+
+fn committed_offset(writer: &Writer<'_>) -> u64 {
+    Position::parse(&writer.confirmed).map_or(0, |position| position.offset)
+}
