@@ -3,6 +3,7 @@
 
 use super::{
     error::CommandError,
+    follow,
     lookup::Index,
     messages,
     op::Action,
@@ -21,9 +22,9 @@ use base::{proto::Args, record::STRONG_VALUE_SIZE_MAX};
 
 const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);
 static FIRST_ROWS: [Spec; ROWS.len() + count(MORE_ROWS)] = joined(ROWS, MORE_ROWS);
-const MORE_ROWS: &[&[Spec]] = &[messages::ROWS, shards::ROWS];
+const MORE_ROWS: &[&[Spec]] = &[messages::ROWS, shards::ROWS, follow::ROWS];
 const MORE_SUBCOMMANDS: &[&[Spec]] =
-    &[messages::SUBCOMMANDS, shards::SUBCOMMANDS, types::streams::SUBCOMMANDS];
+    &[messages::SUBCOMMANDS, shards::SUBCOMMANDS, follow::SUBCOMMANDS, types::streams::SUBCOMMANDS];
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] =
     with_subcommands(numbered(joined(&FIRST_ROWS, types::ROWS), 0));
@@ -303,6 +304,12 @@ const ROWS: &[Spec] = &specs! {
         => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
         "ROLE" "Return master if this node is serving requests, since every node accepts writes";
+    "psync" -3 Server [] "admin noscript no_async_loading no_multi" ""
+        "PSYNC replicationid offset" "For a Redis replica: send the strong databases, and then their committed writes";
+    "sync" 1 Server [] "admin noscript no_async_loading no_multi" ""
+        "SYNC" "Like PSYNC, but always starts with a snapshot";
+    "replconf" -1 Server [] "admin noscript loading stale allow_busy" ""
+        "REPLCONF [option value ...]" "For a Redis replica: describe itself before PSYNC, or acknowledge an offset";
     "slowlog" -2 Server [] "" ""
         "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply";
     "latency" -2 Server [] "" ""

@@ -244,13 +244,12 @@ impl Interpreter {
             self.xpcall.call::<(bool, Value)>((chunk, &self.note_line))
         });
         let unlimited = self.lua.set_memory_limit(0);
-        let raised =
-            let restored = globals.set_metatable(self.globals.1.metatable());
-        match unlimited.and(restored).and(returned) {
-                Ok((true, _)) => return budget::error().map_or(Ok(registered), Err),
-                Ok((false, raised)) => raised,
-                Err(error) => Value::Error(error.into()),
-            };
+        let restored = globals.set_metatable(self.globals.1.metatable());
+        let raised = match unlimited.and(restored).and(returned) {
+            Ok((true, _)) => return budget::error().map_or(Ok(registered), Err),
+            Ok((false, raised)) => raised,
+            Err(error) => Value::Error(error.into()),
+        };
         let message = self.message(raised);
         Err(format!("{NOT_REGISTERED} {}", budget::error().unwrap_or(message)))
     }
