@@ -70,7 +70,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
 ];
 
 fn connect(port: u16) -> redis::Connection {
-    redis::Client::open(format!("redis://127.0.0.1:{port}")).unwrap().get_connection().unwrap()
+    redis::Client::open(format!("redis://127.0.0.1:{port}")).expect("an address").get_connection().expect("a connection")
 }
 
 /// Sends requests that are separated by semicolons, and must succeed. The word `#` stands for the numbers below 3000.
@@ -91,14 +91,14 @@ fn load_library(connection: &mut redis::Connection, name: &str, result: u32) {
     let code = format!(
         "#!lua name={name}\nredis.register_function('{name}', function() return {result} end)"
     );
-    redis::cmd("FUNCTION").arg(&["LOAD", &code]).exec(connection).unwrap();
+    redis::cmd("FUNCTION").arg(&["LOAD", &code]).exec(connection).expect("a library");
 }
 
 /// Compares two servers that differ, and returns the report.
 fn differences(a: &str, b: &str, flags: &[&str]) -> Json {
     let outcome = quorate(&[&["compare", a, b, "--json", "--show", "100"], flags].concat());
     expect_refusal(&outcome, 1, &["the servers differ"]);
-    serde_json::from_str(&outcome.stdout).unwrap()
+    serde_json::from_str(&outcome.stdout).expect("JSON")
 }
 
 #[test]

@@ -35,9 +35,9 @@ impl Redis {
     }
 
     fn start_with(lines: &str, flags: &'static [&'static str]) -> Self {
-        let (port, folder) = (free_ports(1)[0], tempfile::tempdir().unwrap());
+        let (port, folder) = (free_ports(1)[0], tempfile::tempdir().expect("a folder"));
         let text = format!("port {port}\nbind 127.0.0.1\n{lines}\n");
-        fs::write(folder.path().join("redis.conf"), text).unwrap();
+        fs::write(folder.path().join("redis.conf"), text).expect("a written file");
         Self { process: Self::spawn(folder.path(), port, flags), port, folder, flags }
     }
 
@@ -87,7 +87,7 @@ pub(super) fn ask(port: u16, words: &str) -> RedisResult<Value> {
 }
 
 pub(super) fn text(port: u16, words: &str) -> String {
-    command(words).query(&mut connect(port).unwrap()).unwrap()
+    command(words).query(&mut connect(port).expect("a connection")).expect("a reply")
 }
 
 /// Returns the code of the error with which a server refuses a write.
@@ -101,7 +101,7 @@ pub(super) fn wait_for_copy(port: u16) {
         shard[3] != Value::Array(Vec::new()) && !format!("{:?}", shard[3]).contains("copy:")
     };
     wait_until("a complete copy", || {
-        let shards = command("FOLLOW STATUS").query::<Vec<Vec<Value>>>(&mut connect(port).unwrap());
+        let shards = command("FOLLOW STATUS").query::<Vec<Vec<Value>>>(&mut connect(port).expect("a connection"));
         shards.is_ok_and(|shards| shards.iter().all(is_complete))
     });
 }
@@ -137,7 +137,7 @@ impl Writer {
         let (counts, stops) = (Arc::<[AtomicUsize; 2]>::default(), Arc::<AtomicBool>::default());
         let (counted, is_over) = (Arc::clone(&counts), Arc::clone(&stops));
         let thread = thread::spawn(move || {
-            let (mut servers, mut at, mut next) = (ports.map(|it| connect(it).unwrap()), 0, 0);
+            let (mut servers, mut at, mut next) = (ports.map(|it| connect(it).expect("a connection")), 0, 0);
             while !is_over.load(Relaxed) {
                 match command(&format!("{how} {key} {next}")).query::<u64>(&mut servers[at]) {
                     Ok(_) => {
@@ -164,10 +164,10 @@ impl Writer {
     /// Checks that the list at `port` has every acknowledged write once, and no other.
     pub(super) fn finish(self, port: u16) {
         self.stops.store(true, Relaxed);
-        self.thread.join().unwrap();
+        self.thread.join().expect("a writer");
         let total = self.counts.iter().map(|count| count.load(Relaxed)).sum();
         let request = command(&format!("LRANGE {} 0 -1", self.key));
-        let list: Vec<usize> = request.query(&mut connect(port).unwrap()).unwrap();
+        let list: Vec<usize> = request.query(&mut connect(port).expect("a connection")).expect("a list");
         assert!(list.iter().copied().eq(0..total), "{} of {total} writes", list.len());
     }
 }

@@ -25,7 +25,7 @@ struct Page {
 impl Page {
     fn read(page: &str, hosts: &[(&str, u16)]) -> Self {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-        let mut text = fs::read_to_string(docs.join(page)).unwrap();
+        let mut text = fs::read_to_string(docs.join(page)).expect("a page");
         for (host, port) in hosts {
             let usual = if host.starts_with("redis") { 6379 } else { 9000 };
             text = text.replace(&format!("-h {host}"), &format!("-p {port}"));
@@ -39,24 +39,24 @@ impl Page {
         let blocks = text.split("```").skip(1).step_by(2);
         let lines = blocks.flat_map(|block| block.trim_end().lines().skip(1));
         let commands = Vec::from_iter(lines.map(|line| line.trim().to_owned()));
-        Self { commands: commands.into_iter(), folder: tempfile::tempdir().unwrap() }
+        Self { commands: commands.into_iter(), folder: tempfile::tempdir().expect("a folder") }
     }
 
     /// Returns the page's next command, which must contain `part`. `prefix` goes before it.
     fn next(&mut self, prefix: &str, part: &str) -> Command {
         let line = self.commands.next().expect("another command");
         assert!(line.contains(part), "{line}");
-        let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();
+        let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().expect("a folder");
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{prefix} {line}")]).current_dir(self.folder.path());
-        shell.env("PATH", format!("{}:{}", programs.display(), env::var("PATH").unwrap()));
+        shell.env("PATH", format!("{}:{}", programs.display(), env::var("PATH").expect("PATH")));
         shell
     }
 
     /// Runs the next command, which must succeed. Returns its output.
     fn run(&mut self, part: &str) -> String {
-        let output = self.next("timeout 60", part).output().unwrap();
-        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        let output = self.next("timeout 60", part).output().expect("a shell");
+        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
         assert!(output.status.success(), "{part}: {out}{err}");
         out
     }

@@ -168,7 +168,7 @@ fn parse_answer(text: &str, requested: &str) -> Option<Answer> {
     let id = |id: &str| position::is_id(id).then(|| id.to_owned());
     match Vec::from_iter(text.split(' ')).as_slice() {
         ["CONTINUE"] => id(requested).map(Answer::Continue),
-        ["CONTINUE", new] => id(requested).and(id(new)).map(Answer::Continue),
+        ["CONTINUE", new] => id(requested).and_then(|_| id(new)).map(Answer::Continue),
         ["FULLRESYNC", new, offset] => {
             Some(Answer::Snapshot(id(new)?, position::parse_offset(offset)?))
         }
