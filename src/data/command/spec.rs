@@ -307,9 +307,9 @@ impl Spec {
     /// Whether the command can be part of a transaction in the strong databases.
     #[must_use]
     pub fn is_nestable(&self) -> bool {
-        !matches!(self.run, Run::Never)
-            && !matches!(self.name, "flushall" | "follow|status" | "watch")
-            && !(self.may_write && self.group == Group::Server)
+        let is_excluded = matches!(self.name, "flushall" | "follow|status" | "watch");
+        let changes_server = self.may_write && self.group == Group::Server;
+        !(matches!(self.run, Run::Never) || is_excluded || changes_server)
     }
 
     /// Whether the command changes the assignment: the list of shards and the slots of each.
