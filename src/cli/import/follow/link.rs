@@ -181,6 +181,11 @@ fn refusal(address: &Target, error: &str) -> Halt {
     if TEMPORARY.contains(&code) {
         return Halt::Lost(format!("{address} can't be followed now: {error}"));
     }
+    if error.contains("has several shards") {
+        return Halt::refused(format!(
+            "{address} has several shards; give the address of a node's --cluster-port, which stands for all of them"
+        ));
+    }
     Halt::failed(format!(
         "{address} does not let this tool replicate it: {error}\n\
          The user needs +psync and +replconf. If the server forbids them, as managed services do, stop the \
