@@ -70,7 +70,10 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
 ];
 
 fn connect(port: u16) -> redis::Connection {
-    redis::Client::open(format!("redis://127.0.0.1:{port}")).expect("an address").get_connection().expect("a connection")
+    redis::Client::open(format!("redis://127.0.0.1:{port}"))
+        .expect("an address")
+        .get_connection()
+        .expect("a connection")
 }
 
 /// Sends requests that are separated by semicolons, and must succeed. The word `#` stands for the numbers below 3000.

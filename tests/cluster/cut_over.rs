@@ -101,7 +101,8 @@ pub(super) fn wait_for_copy(port: u16) {
         shard[3] != Value::Array(Vec::new()) && !format!("{:?}", shard[3]).contains("copy:")
     };
     wait_until("a complete copy", || {
-        let shards = command("FOLLOW STATUS").query::<Vec<Vec<Value>>>(&mut connect(port).expect("a connection"));
+        let shards = command("FOLLOW STATUS")
+            .query::<Vec<Vec<Value>>>(&mut connect(port).expect("a connection"));
         shards.is_ok_and(|shards| shards.iter().all(is_complete))
     });
 }
@@ -137,7 +138,8 @@ impl Writer {
         let (counts, stops) = (Arc::<[AtomicUsize; 2]>::default(), Arc::<AtomicBool>::default());
         let (counted, is_over) = (Arc::clone(&counts), Arc::clone(&stops));
         let thread = thread::spawn(move || {
-            let (mut servers, mut at, mut next) = (ports.map(|it| connect(it).expect("a connection")), 0, 0);
+            let (mut servers, mut at, mut next) =
+                (ports.map(|it| connect(it).expect("a connection")), 0, 0);
             while !is_over.load(Relaxed) {
                 match command(&format!("{how} {key} {next}")).query::<u64>(&mut servers[at]) {
                     Ok(_) => {
@@ -167,7 +169,8 @@ impl Writer {
         self.thread.join().expect("a writer");
         let total = self.counts.iter().map(|count| count.load(Relaxed)).sum();
         let request = command(&format!("LRANGE {} 0 -1", self.key));
-        let list: Vec<usize> = request.query(&mut connect(port).expect("a connection")).expect("a list");
+        let list: Vec<usize> =
+            request.query(&mut connect(port).expect("a connection")).expect("a list");
         assert!(list.iter().copied().eq(0..total), "{} of {total} writes", list.len());
     }
 }

@@ -56,7 +56,8 @@ impl Page {
     /// Runs the next command, which must succeed. Returns its output.
     fn run(&mut self, part: &str) -> String {
         let output = self.next("timeout 60", part).output().expect("a shell");
-        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
         assert!(output.status.success(), "{part}: {out}{err}");
         out
     }

@@ -138,7 +138,8 @@ impl Compare {
             databases.extend(all.iter().map(|db| [db.to_string(), db.to_string()]));
         }
         let is_relative = sides[0].features.is_before_7;
-        let expiry = self.expiry_tolerance.or_else(|| is_relative.then_some(RELATIVE_EXPIRY_TOLERANCE));
+        let expiry =
+            self.expiry_tolerance.or_else(|| is_relative.then_some(RELATIVE_EXPIRY_TOLERANCE));
         let tolerance = Tolerance {
             pause: self.wait / mismatch::ROUNDS,
             expiry_ms: expiry.map_or(0, |time| time.as_millis() as u64),
