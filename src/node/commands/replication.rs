@@ -22,7 +22,7 @@ use crate::{
     conn::Role,
     connections::state::Caller,
     ports::directory::Mode,
-    replicas::{HAS_SHARDS, NO_LEADER, Request},
+    replicas::Request,
 };
 use base::{
     proto::{Args, integer},
@@ -39,6 +39,8 @@ use data::{
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";
+const HAS_SHARDS: &str = "ERR this cluster has several shards; follow each one on its cluster port";
+const INCOMPLETE: &str = "LOADING this node needs a snapshot from the leader; try again later";
 
 pub(super) fn wait<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     // As in Redis, a negative number of replicas is satisfied at once.
@@ -161,7 +163,7 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
     } else if is_mixed {
         return Err(Fixed(NEEDS_UPGRADE));
     } else if !strong.is_whole() {
-        return Err(Fixed(NO_LEADER));
+        return Err(Fixed(INCOMPLETE));
     }
     clients.replicas.attach(call.now.mono, call.link, request, strong);
     call.connection().become_replica();

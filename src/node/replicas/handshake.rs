@@ -23,8 +23,9 @@ pub(crate) struct Handshake {
     pub(super) takes_id: bool,
     /// `rdb-only`: the client wants a snapshot, and no stream.
     pub(super) is_snapshot_only: bool,
-    /// `rdb-filter-only functions`: the snapshot has no keys.
+    /// `rdb-filter-only`: the snapshot has no keys. Unless the filter is `functions`, it has no libraries either.
     pub(crate) is_filtered: bool,
+    pub(super) omits_libraries: bool,
     pub(super) dialect: Dialect,
 }
 
@@ -56,8 +57,10 @@ impl Handshake {
                 // The address is escaped, because it becomes a part of a line of INFO.
                 b"ip-address" => self.host = Some(value.escape_ascii().to_string()),
                 b"listening-port" => self.port = integer(value).ok_or(Fixed(NOT_AN_INTEGER))?,
-                b"rdb-filter-only" if value.eq_ignore_ascii_case(b"functions") => {
-                    self.is_filtered = true;
+                b"rdb-filter-only"
+                    if value.is_empty() || value.eq_ignore_ascii_case(b"functions") =>
+                {
+                    (self.is_filtered, self.omits_libraries) = (true, value.is_empty());
                 }
                 b"rdb-filter-only" => {
                     return Err(Word("ERR Unsupported rdb-filter-only option: ", value, ""));

@@ -35,9 +35,7 @@ pub(crate) use replica::Request;
 use replica::{Replica, State};
 use strong::{CommittedEvent, Engine};
 
-pub(crate) const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
-pub(crate) const HAS_SHARDS: &str =
-    "ERR this cluster has several shards; follow each one on its cluster port";
+const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
 const TOO_LARGE: &str = "ERR the snapshot exceeds client-output-buffer-limit replica; raise that, or send \
     REPLCONF capa eof";
 const TOO_SLOW: &str = "replica closed: it reads too slowly (client-output-buffer-limit replica)";

@@ -122,6 +122,9 @@ impl Replica {
         let Handshake { dialect, is_filtered, takes_mark, .. } = self.handshake;
         let options =
             FileOptions { dialect, only_libraries: is_filtered, created_ms: now.wall_ms, position };
+        if self.handshake.omits_libraries {
+            tables.omit_libraries(snapshot);
+        }
         let writer = RdbWriter::new(snapshot, options, tables);
         let transfer = Transfer::new(writer, takes_mark.then(|| random_id(rng)));
         self.state = State::Receiving(Box::new(transfer));
