@@ -32,6 +32,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         let before = shrinker.best.clone();
         shrinker.drop_queue_clients();
         shrinker.drop_pubsub_clients();
+        shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.reduce_shards();

@@ -9,8 +9,18 @@ use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 9] =
-    ["version", "why", "seed", "config", "workload", "queues", "parties", "shards", "faults"];
+const ORDER: [&str; 10] = [
+    "version",
+    "why",
+    "seed",
+    "config",
+    "workload",
+    "queues",
+    "parties",
+    "redis_replicas",
+    "shards",
+    "faults",
+];
 /// Maximum line width. A longer JSON value is written with one element per line.
 const WIDTH: usize = 110;
 /// Upper bound on the number of nodes or clients, above what any case has.

@@ -52,6 +52,9 @@ pub struct Case {
     /// Subscribers, publishers and clients that cache keys, in order of time. Event simulator only.
     #[serde(rename = "parties", default, skip_serializing_if = "Vec::is_empty")]
     pub pubsub: Vec<PubSubConnection>,
+    /// For each Redis replica, the millisecond at which it begins to follow the cluster. Event simulator only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub redis_replicas: Vec<u64>,
     /// The clusters and the clients of a case with shards, which has no other workload. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<Shards>,
@@ -129,6 +132,7 @@ impl Case {
         self.config.restored.clear();
         self.queues.clear();
         self.pubsub.clear();
+        self.redis_replicas.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
         for step in &mut self.workload.steps {
@@ -229,6 +233,9 @@ impl fmt::Display for Case {
                 f,
                 "  pubsub    {all} requests on {pubsub} connections, of which {sent} publish"
             )?;
+        }
+        if !self.redis_replicas.is_empty() {
+            writeln!(f, "  replicas  {} follow by PSYNC", self.redis_replicas.len())?;
         }
         if faults.is_empty() {
             return write!(f, "  faults    none");

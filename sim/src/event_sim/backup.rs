@@ -1,5 +1,7 @@
-//! Clients that run `quorate backup --from`. They fetch the snapshot of database 0 from one node. For the other
-//! databases [`ClusterCopy`] decides what they request, as in the real command; only the connections are simulated.
+//! Clients that copy the cluster: Redis replicas, and those that run `quorate backup --from`.
+//!
+//! A backup fetches the snapshot of database 0 from one node. For the other databases [`ClusterCopy`] decides what it
+//! requests, as in the real command; only the connections are simulated.
 
 use base::record::Db;
 use data::store::Store;
@@ -7,16 +9,25 @@ use node::backup::{BackupReader, ClusterCopy, Next, Piece};
 
 use super::{
     World,
+    ending::COMPARE_MS,
     net::{Call, Caller, EndId, Event, Owner},
+    redis_replica::{Ending, RedisReplica},
 };
 use crate::{
     case::Op,
     chance::Chance,
     dialect::records,
     history::{Entry, Outcome},
-    oracle::{Replica, Taken},
+    oracle::{Failure, Replica, Taken, redis_replica},
     trace::EventKind,
 };
+
+/// Interval at which a Redis replica acknowledges, or connects if it has no connection.
+const REPLICA_TICK_MS: u64 = 300;
+/// How long a Redis replica waits for a silent node, which is longer than the interval of its PINGs.
+const REPLICA_TIMEOUT_MS: u64 = 12_000;
+/// Percentage of ticks at which a Redis replica drops its connection, before the final phase.
+const REPLICA_LEAVES_PERCENT: u64 = 4;
 
 /// A backup in progress.
 #[derive(Debug)]
@@ -278,5 +289,99 @@ impl World<'_> {
             copy.lose(node);
         }
         self.continue_backup(client, session);
+    }
+}
+
+/// Redis replicas.
+impl World<'_> {
+    pub(super) fn plan_redis_replica(&mut self, at_ms: u64) {
+        let id = self.redis_replicas.len();
+        let mut chance = Chance::new(self.case.seed, "followed node", id as u64);
+        let node = chance.below(self.case.config.nodes as u64) as usize;
+        self.redis_replicas.push(RedisReplica::new(node));
+        self.net.schedule(at_ms * 1000, Event::RedisReplica(id));
+    }
+
+    pub(super) fn wake_redis_replica(&mut self, id: usize) {
+        let (now_us, replica) = (self.net.now_us, &mut self.redis_replicas[id]);
+        self.net.schedule(now_us + REPLICA_TICK_MS * 1000, Event::RedisReplica(id));
+        let mut chance = Chance::new(self.case.seed, "redis replica", now_us + id as u64);
+        if replica.end.is_none() {
+            let first = replica.node;
+            let called = self.call_any(first, Owner::RedisReplica { replica: id });
+            let (Some((node, end, _)), replica) = (called, &mut self.redis_replicas[id]) else {
+                return;
+            };
+            (replica.node, replica.end, replica.heard_us) = (node, Some(end), now_us);
+            replica.greet(chance.percent(70));
+        } else if replica.heard_us + REPLICA_TIMEOUT_MS * 1000 < now_us {
+            self.close_redis_replica(id, true);
+        } else if !self.quiet && chance.percent(REPLICA_LEAVES_PERCENT) {
+            self.close_redis_replica(id, false);
+        } else {
+            replica.acknowledge();
+        }
+        self.write_redis_replica(id);
+    }
+
+    pub(super) fn write_redis_replica(&mut self, id: usize) {
+        let replica = &mut self.redis_replicas[id];
+        let Some(end) = replica.end.filter(|_| !replica.unsent.is_empty()) else { return };
+        self.net.ends[end].short = false;
+        let taken = self.net.send(end, &replica.unsent);
+        let sent: Vec<u8> = replica.unsent.drain(..taken).collect();
+        self.record(self.client_host(), EventKind::Request, end as u32, &sent);
+    }
+
+    pub(super) fn read_redis_replica(&mut self, id: usize) {
+        let Some(end) = self.redis_replicas[id].end else { return };
+        let bytes = self.net.read(end, usize::MAX);
+        self.record(self.client_host(), EventKind::Reply, end as u32, &bytes);
+        self.redis_replicas[id].heard_us = self.net.now_us;
+        match self.redis_replicas[id].receive(&bytes) {
+            Ok(writes) => {
+                let judged = writes.iter().try_for_each(|write| self.logged_writes.check(write));
+                self.note_claim(judged);
+            }
+            Err(Ending::Refused) => self.close_redis_replica(id, true),
+            Err(Ending::Wrong(what)) => {
+                self.note_claim(Err(redis_replica::malformed(&what)));
+                self.close_redis_replica(id, true);
+            }
+        }
+        if self.net.ends[end].closed || self.net.ends[end].fin {
+            self.close_redis_replica(id, false);
+        }
+        self.write_redis_replica(id);
+    }
+
+    /// Closes a replica's connection. If `moves_on` is set, it tries another node next.
+    fn close_redis_replica(&mut self, id: usize, moves_on: bool) {
+        let replica = &mut self.redis_replicas[id];
+        replica.node += usize::from(moves_on);
+        replica.end.take().into_iter().for_each(|end| self.net.close(end));
+    }
+
+    /// Waits until all replicas have the strings of the leader. The cluster must have settled.
+    pub(super) fn end_redis_replicas(&mut self) -> Result<(), Failure> {
+        // A replica may first wait in vain at each node that is gone or no member.
+        let patience_ms =
+            self.case.config.nodes as u64 * REPLICA_TIMEOUT_MS + self.case.settle_ms();
+        let until_us = self.net.now_us + patience_ms * 1000;
+        while !self.redis_replicas.is_empty() && self.is_led() {
+            self.false_claim.take().map_or(Ok(()), Err)?;
+            let leader = self.members().find(|(_, node)| node.raft().leads().is_some());
+            let outcome = self.redis_replicas.iter().try_for_each(|replica| match leader {
+                Some((_, node)) if replica.is_online() => {
+                    redis_replica::compare(&replica.keys, node)
+                }
+                _ => Err(redis_replica::unserved()),
+            });
+            if outcome.is_ok() || self.net.now_us > until_us {
+                return outcome;
+            }
+            self.advance(COMPARE_MS)?;
+        }
+        Ok(())
     }
 }

@@ -118,6 +118,7 @@ impl World<'_> {
                     | Owner::Impostor { .. }
                     | Owner::PubSubClient { .. }
                     | Owner::QueueClient { .. }
+                    | Owner::RedisReplica { .. }
                     | Owner::Nobody => None,
                 }
             }
@@ -132,6 +133,7 @@ impl World<'_> {
             | Event::Impostor(..)
             | Event::Keepalive(..)
             | Event::PubSub(_)
+            | Event::RedisReplica(_)
             | Event::Respawn(..)
             | Event::Rest(..)
             | Event::Silence(..)

@@ -21,6 +21,7 @@ use crate::{
         audit::{DirectoryIds, RepairPasses},
         majority_evidence::MajorityEvidence,
         raft_log::RaftLog,
+        redis_replica::Writes,
         scan::Watches,
         version_monotonicity::VersionMonotonicity,
     },
@@ -62,6 +63,7 @@ mod pubsub;
 mod pubsub_state;
 mod queue_state;
 mod queues;
+mod redis_replica;
 mod restored;
 
 pub mod shards;
@@ -91,6 +93,9 @@ struct World<'c> {
     queues: queue_state::Queues,
     pubsub: pubsub_state::PubSubState,
     backups: Vec<Taken>,
+    redis_replicas: Vec<redis_replica::RedisReplica>,
+    /// The evidence for checking the Redis replicas, if the case has any.
+    logged_writes: Writes,
     histories: Histories,
     trace: Trace,
     version_monotonicity: VersionMonotonicity,
@@ -167,7 +172,6 @@ impl<'c> World<'c> {
         // Discard hooks and claims that an earlier run on this thread may have left.
         let _ = (take_reached(), take_heard());
         let config = &case.config;
-
         let sim_client = |id: usize| {
             let steps = case.workload.steps.iter().filter(|step| step.client == id).cloned();
             SimClient::new(steps.collect())
@@ -185,6 +189,8 @@ impl<'c> World<'c> {
             queues: queue_state::Queues::default(),
             pubsub: pubsub_state::PubSubState::default(),
             backups: Vec::new(),
+            redis_replicas: Vec::new(),
+            logged_writes: Writes::default(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
             raft_logs: (0..config.nodes / case.cluster_size())
@@ -196,7 +202,6 @@ impl<'c> World<'c> {
             slowed_by_ms: case.slowed_by_ms(),
             majority_evidence: MajorityEvidence::default(),
             directory_ids: DirectoryIds::default(),
-
             repair_passes: RepairPasses::default(),
             false_claim: None,
             users_at_start: None,
@@ -230,6 +235,7 @@ impl<'c> World<'c> {
         (0..config.clients).for_each(|client| world.net.schedule(0, Event::Wake(client)));
         case.queues.iter().for_each(|connection| _ = world.plan_queue_client(connection));
         case.pubsub.iter().for_each(|connection| _ = world.plan_pubsub_client(connection));
+        case.redis_replicas.iter().for_each(|at_ms| world.plan_redis_replica(*at_ms));
         world
     }
 
@@ -250,6 +256,7 @@ impl<'c> World<'c> {
                 .check(true)
                 .and_then(|()| self.end_queues())
                 .and_then(|()| self.end_pubsub())
+                .and_then(|()| self.end_redis_replicas())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(
@@ -363,6 +370,7 @@ impl<'c> World<'c> {
             Event::Keepalive(node, fault) => self.send_busy_frames(node, fault),
             Event::PubSub(connection) => self.wake_pubsub_client(connection),
             Event::Pump(end) => self.pump(end),
+            Event::RedisReplica(replica) => self.wake_redis_replica(replica),
             Event::Refused(call) => match call.from {
                 Caller::Client { client, session } => self.refused(client, session),
                 Caller::BackupClient { client, session } => {
@@ -383,6 +391,7 @@ impl<'c> World<'c> {
                 Owner::Impostor { link } => self.pump_impostor(link, end),
                 Owner::PubSubClient { connection } => self.write_pubsub_client(connection),
                 Owner::QueueClient { connection } => self.write_queue_client(connection),
+                Owner::RedisReplica { replica } => self.write_redis_replica(replica),
                 Owner::Nobody => {}
             },
             Event::Silence(client, session, wait) => self.backup_timed_out(client, session, wait),
@@ -405,6 +414,7 @@ impl<'c> World<'c> {
             Owner::Impostor { link } => self.pump_impostor(link, end),
             Owner::PubSubClient { connection } => self.read_pubsub_client(connection),
             Owner::QueueClient { connection } => self.read_queue_client(connection),
+            Owner::RedisReplica { replica } => self.read_redis_replica(replica),
             Owner::Nobody => {}
         }
     }

@@ -57,6 +57,8 @@ pub(super) enum Event {
     /// Something is due for the subscriber, publisher or caching client with this index.
     PubSub(usize),
     Pump(EndId),
+    /// The periodic work of the Redis replica with this index is due.
+    RedisReplica(usize),
     Refused(Call),
     /// A process that has exited by itself is restarted: node, and the incarnation that ended.
     Respawn(usize, u64),
@@ -159,6 +161,9 @@ pub(super) enum Owner {
     /// A producer or a consumer.
     QueueClient {
         connection: usize,
+    },
+    RedisReplica {
+        replica: usize,
     },
     /// Not assigned yet.
     #[default]

@@ -156,6 +156,7 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::TakesCloneForMove, "convergence"),
         (Mutant::ServesRevokedUser, "access"),
         (Mutant::StallUnnoticed, "health"),
+        (Mutant::StreamsUncommitted, "replica"),
     ] {
         let path = regressions::folder().join(format!("{}.json", mutant.name()));
         let case = regressions::read(&path).expect("a case");

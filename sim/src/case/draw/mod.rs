@@ -15,6 +15,7 @@ mod near;
 mod outages;
 mod plan;
 mod queues;
+mod redis_replicas;
 mod rolling;
 mod scans;
 mod scenario;
@@ -113,6 +114,9 @@ impl Case {
         if suits_any_case && !is_slowed {
             case.add_slowness();
         }
+        if size.operations.is_none() && !sound {
+            case.redis_replicas = redis_replicas::draw(seed, &case.config, &case.faults);
+        }
         case.shrink_pieces();
         case
     }
@@ -127,6 +131,7 @@ impl Case {
             workload: Workload { steps: Vec::new(), dialects: Vec::new(), databases: Vec::new() },
             queues: Vec::new(),
             pubsub: Vec::new(),
+            redis_replicas: Vec::new(),
             shards: None,
             faults,
         }
