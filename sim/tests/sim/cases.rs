@@ -159,6 +159,7 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::HidesFieldAlone, "linear"),
         (Mutant::OverlooksDeadlines, "expired fields"),
         (Mutant::SnapshotOmitsLibraries, "log"),
+        (Mutant::StreamsUncommitted, "replica"),
     ] {
         let path = regressions::folder().join(format!("{}.json", mutant.name()));
         let case = regressions::read(&path).expect("a case");

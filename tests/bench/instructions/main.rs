@@ -16,7 +16,7 @@ use base::{
 };
 use data::command::Spec;
 use quorate_harness::cluster::{Cluster, Setup};
-use types::{HSET, HSETEX, LPUSH, SADD, XADD, ZADD};
+use types::{HSET, HSETEX, LPUSH, SADD, SET, XADD, ZADD};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -28,7 +28,7 @@ const CHOSEN: &str = "QUORATE_BENCHMARK";
 const NO_REP: &str =
     "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
 
-const BENCHMARKS: [(&str, fn()); 28] = [
+const BENCHMARKS: [(&str, fn()); 32] = [
     ("parse-set", parse),
     ("reply-value", reply),
     ("execute-get-p1", || serve(1, 0, "GET", 1)),
@@ -54,6 +54,10 @@ const BENCHMARKS: [(&str, fn()); 28] = [
     ("replicate-strong-set-p128", || serve(3, 0, "SET", 128)),
     ("replicate-strong-hset-p128", || types::serve(3, HSET, HSET)),
     ("replicate-strong-zadd-p128", || types::serve(3, ZADD, ZADD)),
+    ("replicate-strong-random-set-p128", || types::serve(3, SET, SET)),
+    ("with-replica-random-set-p128", || types::serve_with_replica(SET)),
+    ("with-replica-hset-p128", || types::serve_with_replica(HSET)),
+    ("with-replica-zadd-p128", || types::serve_with_replica(ZADD)),
     ("replicate-quorum-get-p128", || serve(3, 1, "GET", 128)),
     ("replicate-quorum-set-p128", || serve(3, 1, "SET", 128)),
     ("replicate-eventual-set-p128", || serve(3, 2, "SET", 128)),
