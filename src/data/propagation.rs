@@ -23,12 +23,15 @@ use base::record::Record;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+/// A single command of more bytes stays in its transaction, because removing the MULTI would move all of them.
+const UNWRAPPED_SIZE_MAX: usize = 64 * 1024;
 
 /// Translates the entries of one stream of commands, in their order.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Translator {
     /// The database that the replica has selected, if that is known.
     selected: Option<StrongDb>,
+    expires_fields: bool,
 }
 
 /// An entry has an edit that was logged without its commands.
@@ -42,25 +45,33 @@ impl fmt::Display for Untranslatable {
 }
 
 impl Translator {
-    /// Appends the commands for a whole entry to `out`. Several commands are wrapped in MULTI and EXEC.
+    /// Appends the commands for a whole entry to `out`. Several commands, or a large one, get MULTI and EXEC.
     ///
     /// # Errors
     /// If the entry can't be translated. Nothing is appended then, and the replica must copy all keys again.
     pub fn translate(&mut self, entry: &[u8], out: &mut Vec<u8>) -> Result<(), Untranslatable> {
         let start = out.len();
         out.extend_from_slice(MULTI);
-        let mut writer = Writer { commands: Commands::new(out), selected: self.selected };
+        let mut writer =
+            Writer { commands: Commands::new(out), selected: self.selected, expires_fields: false };
         if writer.write_all(entry).is_none() {
             out.truncate(start);
             return Err(Untranslatable);
         }
-        self.selected = writer.selected;
-        if writer.commands.count > 1 {
+        (self.selected, self.expires_fields) = (writer.selected, writer.expires_fields);
+        if writer.commands.count > 1 || out.len() - start > UNWRAPPED_SIZE_MAX {
             out.extend_from_slice(EXEC);
         } else {
             out.drain(start..start + MULTI.len());
         }
         Ok(())
+    }
+
+    /// Whether the last translated entry has set the deadline of a hash. The first HPEXPIREAT for a hash is always in
+    /// such an entry.
+    #[must_use]
+    pub const fn expires_fields(&self) -> bool {
+        self.expires_fields
     }
 
     /// Has SELECT sent before the next command on a key, as a replica that joins the stream here needs it.
@@ -73,6 +84,7 @@ struct Writer<'a> {
     /// Its count leaves out SELECT, which needs no transaction.
     commands: Commands<'a>,
     selected: Option<StrongDb>,
+    expires_fields: bool,
 }
 
 impl<'a> Writer<'a> {
@@ -127,7 +139,11 @@ impl<'a> Writer<'a> {
                 }
                 None => Message::decode(note).into_iter().for_each(|it| self.publish(it)),
             },
-            Change::Put { db, record } => put(&record, self.in_db(db))?,
+            Change::Put { db, record } => {
+                self.expires_fields |= record.is_collection
+                    && Collection::packed(record).is_some_and(|it| it.head.deadline.is_some());
+                put(&record, self.in_db(db))?;
+            }
             Change::Splice { db, key, offset, bytes, .. } => {
                 splice(key, (offset, bytes), self.in_db(db));
             }
@@ -135,7 +151,8 @@ impl<'a> Writer<'a> {
                 self.commands.begin(&[b"SWAPDB"], 2).number(db.number()).number(other.number());
             }
             // The deadline of a hash only schedules the edits that remove its expired fields.
-            Change::Deadline { .. } | Change::Following { .. } | Change::ShardState { .. } => {}
+            Change::Deadline { .. } => self.expires_fields = true,
+            Change::Following { .. } | Change::ShardState { .. } => {}
         }
         Some(())
     }

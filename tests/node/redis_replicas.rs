@@ -196,3 +196,37 @@ fn a_replica_that_sends_another_command_is_closed() {
     assert!(three.cluster.is_closed(replica.client));
     assert_eq!(three.ask(0, "EXISTS a"), ":0");
 }
+
+#[test]
+fn valkey_8_is_closed_before_the_first_field_that_expires() {
+    for fields in [1, 2000] {
+        let mut three = Three::new();
+        let pairs = Vec::from_iter((0..fields).map(|n| format!("f{n} v"))).join(" ");
+        assert_eq!(three.ask(0, &format!("HSET h {pairs}")), format!(":{fields}"));
+        let [old, new] = ["8.1.4", "9.0.0"].map(|version| {
+            let client = three.client(0, &format!("REPLCONF version {version}"), "+OK");
+            let replica = load(&mut three, client);
+            assert_eq!(three.say(client, "REPLCONF ACK 0"), "");
+            replica
+        });
+        assert_eq!(three.ask(0, "HEXPIRE h 1000 FIELDS 1 f0"), ":1");
+        assert!(three.heard(new.client, 200).contains("HPEXPIREAT"));
+        assert_eq!(three.heard(old.client, 200), "");
+        assert!(three.cluster.is_closed(old.client) && !three.cluster.is_closed(new.client));
+
+        let again = three.client(0, "REPLCONF version 8.1.4", "+OK");
+        let received = send(&mut three, again, &format!("PSYNC {} {}", old.id, old.offset + 1));
+        assert!(line(&received).0.starts_with("+FULLRESYNC"));
+    }
+}
+
+#[test]
+fn a_replica_is_given_as_much_as_one_turn_commits() {
+    let mut three = Three::new();
+    let replica = follow(&mut three, 0);
+    three.cluster.set_room(replica.client, 0);
+    assert_eq!(three.ask(0, "EVAL \"redis.call('SET','a',('v'):rep(3000000))\" 1 a"), "$-1");
+    let list = three.ask(0, "CLIENT LIST TYPE replica");
+    let size = list.split(' ').find_map(|field| field.strip_prefix("obl="));
+    assert!(size.and_then(|size| size.parse().ok()) > Some(3_000_000_u64), "{list}");
+}

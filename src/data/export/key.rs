@@ -79,7 +79,7 @@ impl KeyCursor {
         self.step.is_none()
     }
 
-    /// Whether any byte of the key has been written. None ever is of a collection without elements.
+    /// Whether any byte of the key has been written. None ever is of a collection that is left out of the file.
     #[must_use]
     pub const fn has_begun(&self) -> bool {
         self.has_begun
@@ -134,8 +134,9 @@ impl Step {
                 Kind::List => begin(key, Encoding::List, elements.len(), out),
                 Kind::Set => begin(key, Encoding::Set, elements.len(), out),
                 Kind::SortedSet => {
-                    begin(key, Encoding::SortedSet, sorted_sets::members(collection).len(), out)
+                    begin(key, Encoding::SortedSet, sorted_sets::stored_members(collection), out)
                 }
+                Kind::Stream if streams::has_partial_group(elements) => None,
                 Kind::Stream => Some(Self::CountNodes { done: 0, count: 0 }),
             },
             Self::CountFields { rank, count, earliest_ms } if rank >= elements.len() => {
@@ -191,7 +192,7 @@ fn write_run(
         Encoding::SortedSet => {
             let members = sorted_sets::members_in(collection, ranks);
             members.for_each(|(member, score)| encode::scored(member, score, out));
-            return sorted_sets::members(collection).len();
+            return sorted_sets::stored_members(collection);
         }
         Encoding::List => collection.elements.range(ranks).for_each(|one| string(one, out)),
         Encoding::Set => hashes::fields_in(collection, ranks).for_each(|one| string(one.name, out)),

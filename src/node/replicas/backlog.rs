@@ -18,6 +18,8 @@ pub(crate) struct Backlog {
     /// The bytes that are kept, each block with the offset of its first byte.
     blocks: VecDeque<(u64, Vec<u8>)>,
     end: u64,
+    /// The end of the last entry that has made fields of a hash expire, or 0.
+    pub(super) field_expiry_end: u64,
 }
 
 /// Returns 40 random hex digits, the form of a replication ID and of the mark that ends a snapshot.
@@ -28,7 +30,7 @@ pub(super) fn random_id(rng: &mut Rng) -> String {
 impl Backlog {
     pub(super) fn new(rng: &mut Rng) -> Self {
         let (translator, blocks) = Default::default();
-        Self { id: random_id(rng), translator, blocks, end: 0 }
+        Self { id: random_id(rng), translator, blocks, end: 0, field_expiry_end: 0 }
     }
 
     /// Returns the offset of the oldest byte that is kept.
@@ -53,7 +55,11 @@ impl Backlog {
 
     /// Appends the commands of a committed entry.
     pub(super) fn add_entry(&mut self, entry: &[u8]) -> Result<(), Untranslatable> {
-        self.append(|translator, out| translator.translate(entry, out))
+        self.append(|translator, out| translator.translate(entry, out))?;
+        if self.translator.expires_fields() {
+            self.field_expiry_end = self.end;
+        }
+        Ok(())
     }
 
     pub(super) fn add_ping(&mut self) {

@@ -11,6 +11,8 @@ use data::{
 
 /// An announced address must be shorter than this many bytes, as in Redis.
 const HOST_SIZE_MAX: usize = 256;
+/// The first major version of Valkey in which the fields of a hash can expire.
+const VALKEY_FIELD_EXPIRY_SINCE: i64 = 9;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Handshake {
@@ -27,6 +29,8 @@ pub(crate) struct Handshake {
     pub(crate) is_filtered: bool,
     pub(super) omits_libraries: bool,
     pub(super) dialect: Dialect,
+    /// Whether the replica is known not to have HPEXPIREAT.
+    pub(super) lacks_field_expiry: bool,
 }
 
 impl Handshake {
@@ -69,7 +73,12 @@ impl Handshake {
                 b"rdb-no-checksum" | b"rdb-no-compress" => _ = switch(value)?,
                 b"rdb-only" => self.is_snapshot_only = switch(value)?,
                 // Only Valkey sends its version.
-                b"version" => self.dialect = Dialect::Valkey,
+                b"version" => {
+                    let major = value.split(|byte| *byte == b'.').next().and_then(integer);
+                    self.lacks_field_expiry =
+                        major.is_some_and(|major| major < VALKEY_FIELD_EXPIRY_SINCE);
+                    self.dialect = Dialect::Valkey;
+                }
                 _ => return Err(Word("ERR Unrecognized REPLCONF option: ", option, "")),
             }
         }

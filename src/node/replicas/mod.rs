@@ -160,7 +160,9 @@ impl Replicas {
 impl Replicas {
     /// Extends the stream by what was committed in this turn, and gives each replica what it has room for.
     pub(crate) fn run(&mut self, now: Now, source: &mut Source<'_>) {
+        let end_before = self.backlog.as_ref().map_or(0, Backlog::end);
         self.follow_log(source);
+        let appended = self.backlog.as_ref().map_or(0, |backlog| backlog.end() - end_before);
         self.close_unserved(now.mono, source);
         // No entry may be committed between the end of the stream and the snapshot, so this follows at once.
         self.begin_snapshot(now, source);
@@ -169,7 +171,7 @@ impl Replicas {
         }
         for replica in &mut self.attached {
             if replica.can_send(self.backlog.as_ref(), source.table) {
-                replica.send(self.backlog.as_ref(), source.tables, source.table);
+                replica.send(self.backlog.as_ref(), appended as usize, source.tables, source.table);
             }
         }
         self.enforce_limits(now.mono, source);
@@ -207,7 +209,7 @@ impl Replicas {
         }
     }
 
-    /// Ends the replicas that would wait for writes which this node does not get.
+    /// Ends the replicas that would wait for writes which this node does not get, or can't apply those that it has.
     fn close_unserved(&mut self, now: Instant, source: &mut Source<'_>) {
         if source.strong.follows_log() {
             self.led_at = now;
@@ -217,6 +219,11 @@ impl Replicas {
             let is_announced = matches!(replica.state, State::Announced(_));
             if source.strong.is_sharded() && !client.connection.speaks_cluster() {
                 let warning = "replica closed: the cluster has got several shards";
+                replica.close(warning, source.tables, source.table);
+            } else if let (Some(backlog), Some(offset)) = (&self.backlog, replica.offset)
+                && !replica.can_apply(backlog, offset)
+            {
+                let warning = "replica closed: fields of a hash expire, which needs Valkey 9";
                 replica.close(warning, source.tables, source.table);
             } else if is_announced && replica.alive_at + CUT_OFF_MAX < now {
                 replica.refuse(NO_LEADER, source.tables, source.table);

@@ -89,12 +89,19 @@ impl Replica {
         !self.handshake.is_snapshot_only && !matches!(self.state, State::Finished)
     }
 
+    /// Whether the replica knows all commands of the stream from `offset` on. If it did not, it would discard whole
+    /// transactions and stay connected.
+    pub(super) const fn can_apply(&self, backlog: &Backlog, offset: u64) -> bool {
+        !self.handshake.lacks_field_expiry || backlog.field_expiry_end <= offset
+    }
+
     /// Lets the replica continue where it has stopped, or else queues it for a snapshot.
     pub(super) fn resume(&mut self, backlog: Option<&Backlog>, table: &mut Connections) {
         self.state = State::Queued;
         if let (Request::Psync(Some((id, offset))), Some(backlog)) = (&self.request, backlog)
             && self.wants_stream()
             && backlog.continues(id, *offset)
+            && self.can_apply(backlog, *offset)
         {
             tracing::info!(link = self.link.0, offset, "a replica continues from the backlog");
             (self.state, self.offset, self.acknowledged) = (State::Online, Some(*offset), *offset);
@@ -143,14 +150,16 @@ impl Replica {
         has_more && self.room(table) >= slice_size(table.limits())
     }
 
-    /// Passes the next slice of the snapshot or of the stream to the connection.
+    /// Passes the next slice of the snapshot or of the stream to the connection. `appended` is the number of bytes
+    /// that this turn has added to the stream. They enlarge the slice, so that a replica keeps up with large values.
     pub(super) fn send(
         &mut self,
         backlog: Option<&Backlog>,
+        appended: usize,
         tables: &mut Tables,
         table: &mut Connections,
     ) {
-        let mut room = self.room(table);
+        let (mut room, extra) = (self.room(table), appended.min(extra_size_max(table.limits())));
         match (&mut self.state, &mut self.offset, backlog) {
             (State::Receiving(transfer), offset, _) => {
                 transfer.write(tables, slice_size(table.limits()));
@@ -163,6 +172,7 @@ impl Replica {
                 }
             }
             (State::Online, Some(offset), Some(backlog)) => table.write(self.link, |client| {
+                room += extra;
                 while let more @ [_, ..] = backlog.read(*offset, room) {
                     client.connection.push_message(more);
                     *offset += more.len() as u64;
@@ -194,8 +204,8 @@ impl Replica {
         if let State::Receiving(transfer) = &self.state { transfer.withheld() } else { None }
     }
 
-    /// Returns how many more bytes the connection takes. Its output stays below the size at which it would stop reading
-    /// acknowledgements.
+    /// Returns how many more bytes the connection takes. It takes none until its output is below the size at which it
+    /// reads acknowledgements again.
     fn room(&self, table: &Connections) -> usize {
         let open = table.get(self.link).filter(|client| !client.connection.is_closing());
         let window = 2 * slice_size(table.limits());
@@ -284,4 +294,10 @@ impl Replica {
 /// Returns how many bytes of a snapshot one turn writes for a replica.
 const fn slice_size(limits: &Limits) -> usize {
     limits.output_pause.div_ceil(4)
+}
+
+/// Returns by how many bytes a turn may enlarge a slice of the stream. That is more than a socket takes at once, and
+/// only a small part of the memory for all clients.
+fn extra_size_max(limits: &Limits) -> usize {
+    limits.output_pause.saturating_mul(16).min(limits.buffers_total / 16)
 }

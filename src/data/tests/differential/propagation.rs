@@ -79,6 +79,13 @@ fn a_small_edit_of_a_large_collection_is_a_small_command() {
 }
 
 #[test]
+fn a_large_command_stays_in_its_transaction() {
+    let (host, translator) = (&mut host(1000), &mut Translator::default());
+    let line = format!("SET k {}", "v".repeat(100_000));
+    assert!(commands(host, translator, &line) == format!("MULTI; SELECT 0; {line}; EXEC"));
+}
+
+#[test]
 fn an_edit_without_its_note_is_an_error() {
     let (host, mut out) = (&mut Host::new(4, 1), b"earlier".to_vec());
     let entry = [run(host, "RPUSH l 1"), run(host, "RPUSH l 2")].concat();

@@ -161,12 +161,19 @@ pub(crate) fn members(
     SortedSet::of(Some(set)).range(0..usize::MAX)
 }
 
-/// Like [`members`], for those with these ranks.
+/// Returns the number of members. It is also right for a set that a slot move has partly delivered, whose index is
+/// incomplete.
+pub(crate) fn stored_members(set: Collection<'_>) -> usize {
+    if set.head.seed.is_some() { set.elements.rank_of(&[view::INDEX]) } else { set.elements.len() }
+}
+
+/// Like [`members`], for those of the [`stored_members`] that have these ranks.
 pub(crate) fn members_in(
     set: Collection<'_>,
     ranks: std::ops::Range<usize>,
 ) -> impl Iterator<Item = (&[u8], f64)> {
-    SortedSet::of(Some(set)).range(ranks)
+    let elements = set.elements.range(ranks.start..ranks.end.min(stored_members(set)));
+    elements.map(move |element| SortedSet::of(Some(set)).scored(element))
 }
 
 pub(super) const fn encoding(set: Collection<'_>) -> &'static str {

@@ -4,6 +4,7 @@ use super::{
     fields::Reader,
     id::Id,
     layout::{Consumer, GROUP, Group, GroupPart, Pending},
+    propagation::has_whole_groups,
     stream::Stream,
 };
 use crate::{
@@ -34,6 +35,12 @@ pub(crate) fn node_len(all: Sequence<'_>, done: usize) -> usize {
     let (shapes, entries) = (stream.shapes(), stream.entries());
     let rest = all.range(entries.start + done..entries.end);
     encode::node_len(rest.map(|element| shapes.entry(element).size()))
+}
+
+/// Whether a slot move has delivered only a part of a group. The format can't hold such a stream, and a replica gets it
+/// with RESTORE once the group is whole. Entries arrive last, so a stream that has any is not searched.
+pub(crate) fn has_partial_group(all: Sequence<'_>) -> bool {
+    Stream { all }.entries().is_empty() && !has_whole_groups(all)
 }
 
 impl Step {

@@ -6,13 +6,16 @@ use base::rng::Rng;
 use quorate_data::{
     command::value_of,
     export::{Dialect, FileOptions, RdbWriter},
+    propagation::Translator,
     rdb::{self, Reader, Unfit, Value},
 };
 
 use super::of;
 use crate::{
-    host::{Ask, Host},
-    store::strong::Tables,
+    host::{Ask, Host, LEADER},
+    server::Reply,
+    store::strong::{Change, Tables},
+    tx::{Options, Tx},
     words,
 };
 
@@ -159,6 +162,47 @@ fn a_file_has_the_keys_of_one_moment_whatever_is_written_and_undone_meanwhile() 
         export.finish(&mut host.tables);
         host.tables.check();
     }
+}
+
+/// The commands for the later parts send no element again, so a file must have all that the earlier ones have sent.
+#[test]
+fn a_file_has_what_a_replica_has_got_of_the_keys_that_are_arriving() {
+    let (mut from, mut to) = (filled(1, 1), Host::new(1, 2));
+    let (snapshot, mut is_done) = (from.tables.begin_snapshot(), false);
+    let (mut sent, mut is_restored) = (BTreeMap::<Vec<u8>, usize>::new(), false);
+    while !is_done {
+        let (mut entry, mut commands) = (Vec::new(), Vec::new());
+        let options = Options { propagates: true, ..Options::new(LEADER, from.wall_ms) };
+        let mut tx = Tx::new(&mut to.tables, &mut entry, &mut to.rng, options);
+        let import = |change: Change<'_>| assert!(change.key().is_none() || tx.import(change));
+        is_done = from.tables.read_snapshot(snapshot, 2000, import);
+        Translator::default().translate(&entry, &mut commands).expect("an entry with its notes");
+        let mut rest = &commands[..];
+        while !rest.is_empty() {
+            let command = Reply::read(&mut rest);
+            let count = match Vec::from_iter(command.items.iter().map(Reply::body))[..] {
+                [b"RESTORE", b"stream", ..] => {
+                    is_restored = true;
+                    continue;
+                }
+                [b"HSET" | b"ZADD", _, ref pairs @ ..] => pairs.len() / 2,
+                _ => continue,
+            };
+            *sent.entry(command.items[1].body().into()).or_default() += count;
+        }
+        let keys = read(&whole_file(&mut to, FileOptions::default())).0;
+        for (key, count) in &sent {
+            let found = match &keys[&(0, key.clone())].1 {
+                Value::Hash(_, expiries) => expiries.iter().flatten().count(),
+                Value::SortedSet(members, _) => members.len(),
+                _ => 0,
+            };
+            assert_eq!(found, if key == b"hash" { 0 } else { *count }, "{}", key.escape_ascii());
+        }
+        assert!(is_restored || !keys.contains_key(&(0, "stream".into())));
+    }
+    assert!(sent[&b"zset"[..]] == 600 && is_restored);
+    assert!(Some(read(&whole_file(&mut to, FileOptions::default())).0) == keys_of(&to.tables));
 }
 
 /// Undo first restores the tree as it was in the middle of the edit, under the version from before it.
