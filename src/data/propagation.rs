@@ -141,7 +141,7 @@ impl<'a> Writer<'a> {
             },
             Change::Put { db, record } => {
                 self.expires_fields |= record.is_collection
-                    && Collection::packed(record).is_some_and(|it| it.head.deadline.is_some());
+                    && Collection::packed(&record).is_some_and(|it| it.head.deadline.is_some());
                 put(&record, self.in_db(db))?;
             }
             Change::Splice { db, key, offset, bytes, .. } => {
