@@ -216,8 +216,8 @@ fn no_write_is_lost_and_redis_stays_closed_after_a_restart_or_failover() {
         assert_eq!(refusal(server.port).as_deref(), Some("NOREPLICAS"));
     }
     assert!(cut_over(redis.port, nodes.ports[0]).stdout.contains("had been opened before"));
-    let again = ["import", &url(redis.port), "--follow", "--replace-all", "--to", &address(&nodes)];
-    expect_refusal(&quorate(&again), 2, &["has been cut over"]);
+    let again = ["import", &url(redis.port), "--follow", "--to", &address(&nodes)];
+    expect_refusal(&quorate(&again), 2, &["is not empty"]);
 }
 
 #[test]
@@ -237,6 +237,8 @@ fn a_sentinel_names_the_primary_and_the_replicas_that_are_down() {
     let done = cut_over(sentinel.port, nodes.ports[0]);
     expect_success(&done);
     assert!(done.stderr.contains(&format!("failover: can't talk to 127.0.0.1:{}", down.port)));
+    let compared = json_of(&["compare", &url(sentinel.port), &url(redis.port)]);
+    assert_eq!(compared["keys"], 2);
     finish(writers, nodes.ports[0]);
     wait_until("a failover", || ask(sentinel.port, "SENTINEL FAILOVER main").is_ok());
     wait_until("a new primary", || text(up.port, "INFO").contains("role:master"));
@@ -277,11 +279,29 @@ fn a_standby_takes_over_from_a_follower_of_another_cluster() {
     let writers = writers([old.ports[leader], new.ports[0]]);
     let _follower = follow(source, &new);
     expect_refusal(&cut_over(new.ports[0], source), 2, &["follows another server itself"]);
+    let circle = ["import", &url(new.ports[0]), "--follow", "--replace-all", "--to", &url(source)];
+    expect_refusal(&quorate(&circle), 2, &["can't follow itself"]);
     let done = cut_over(source, new.ports[0]);
     expect_success(&done);
     assert!(done.stderr.contains("databases 1 and 2"), "{}", done.stderr);
     finish(writers, new.ports[0]);
     assert_eq!(refusal(old.ports[leader]).as_deref(), Some("READONLY"));
+}
+
+#[test]
+fn a_fenced_cluster_becomes_a_standby_under_another_name_of_its_successor() {
+    let (old, new) = (Nodes::start(1), Nodes::start(1));
+    for words in ["SET stale 1", "FOLLOW START redis://127.0.0.1:1"] {
+        ask(old.ports[0], words).unwrap();
+    }
+    ask(new.ports[0], "SET fresh 1").unwrap();
+    let back = ["import", &url(new.ports[0]), "--follow", "--to", &address(&old), "--replace-all"];
+    expect_refusal(&quorate(&back[..5]), 2, &["is not empty"]);
+    expect_success(&quorate(&back));
+    assert_eq!(refusal(old.ports[0]).as_deref(), Some("READONLY"));
+    let _follower = follow(new.ports[0], &old);
+    assert_eq!(ask(old.ports[0], "EXISTS stale").unwrap(), Value::Int(0));
+    assert_eq!(text(old.ports[0], "GET fresh"), "1");
 }
 
 #[test]

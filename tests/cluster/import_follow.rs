@@ -265,8 +265,52 @@ fn what_would_lose_data_is_refused_before_the_target_changes() {
         expect_refusal(&quorate(&Vec::from_iter(args)), code, &[why]);
         assert_eq!(client.ask("APPEND own \"\""), "1", "{flags}");
     }
-    wait_for_output(&follow(&source, &nodes, &["--replace-all", "--db", "0"]), "following");
+    assert!(follow(&source, &nodes, &["--replace-all", "--db", "0"]).wait().success());
+    assert_eq!(client.ask("DBSIZE"), "0");
+    assert!(client.ask("SET own 1").contains("READONLY"));
+    wait_for_output(&follow(&source, &nodes, &["--db", "0"]), "following");
     assert_eq!([client.ask("EXISTS own"), client.ask("GET a")], ["0", "1"]);
+}
+
+#[test]
+fn a_restart_after_the_target_was_opened_changes_neither_keys_nor_users() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let (redis, mut client) = (Redis::start(nodes.data.path(), FLAGS), nodes.client(0));
+    redis.ask("SET a old\nACL SETUSER app on >old ~* +@read");
+    let mut tool = follow(&redis.url(""), &nodes, &["--copy-users"]);
+    wait_for_output(&tool, "following");
+    assert_eq!(nodes.client(0).ask("AUTH app old"), "OK");
+    for request in ["FOLLOW STOP", "SET a new", "ACL SETUSER app resetpass >new"] {
+        assert_eq!(client.ask(request), "OK");
+    }
+    assert!(tool.wait().success());
+    let again = ["import", &redis.url(""), "--follow", "--copy-users", "--to", &address(&nodes)];
+    expect_refusal(&quorate(&again), 2, &["is not empty"]);
+    assert_eq!([client.ask("AUTH app new"), client.ask("GET a")], ["OK", "new"]);
+}
+
+#[test]
+fn a_source_that_comes_back_empty_does_not_empty_the_target() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let (redis, mut client) = (Redis::start(nodes.data.path(), FLAGS), nodes.client(0));
+    redis.ask("SET a 1");
+    let mut tool = follow(&redis.url(""), &nodes, &[]);
+    wait_for_output(&tool, "following");
+    tool.kill();
+    // A new backlog has a new replication id, as after a restart.
+    redis.ask("FLUSHALL\nCONFIG SET repl-backlog-ttl 1");
+    redis.wait_for("repl_backlog_active:0");
+    let again = ["import", &redis.url(""), "--follow", "--to", &address(&nodes), "--replace-all"];
+    expect_refusal(&quorate(&again[..5]), 2, &["source shows no keys"]);
+    assert_eq!(client.ask("GET a"), "1");
+    assert_eq!(quorate(&again).code, Some(0));
+    assert_eq!(client.ask("DBSIZE"), "0");
 }
 
 /// Starts a server that answers the first PSYNC with `bytes` and then closes. It serves nobody after that.
@@ -330,19 +374,10 @@ fn a_damaged_stream_stops_the_tool_and_leaves_the_target_consistent() {
     ] {
         let answer = format!("\n+FULLRESYNC {} 100\r\n\n", "a".repeat(40));
         let (source, to) = (mock([answer.as_bytes(), &sent].concat()), address(&nodes));
-        let outcome = quorate(&[
-            "import",
-            &source,
-            "--follow",
-            "--to",
-            &to,
-            "--replace-all",
-            "--timeout",
-            "2",
-        ]);
+        let outcome = quorate(&["import", &source, "--follow", "--to", &to, "--timeout", "2"]);
         expect_refusal(&outcome, 1, &[why, "still follows"]);
         assert_eq!(status(&nodes).contains("copy:"), value.is_none(), "{why}");
         assert_eq!(nodes.client(0).ask("GET a"), value.unwrap_or("Not Found"), "{why}");
-        assert_eq!(nodes.client(0).ask("FOLLOW STOP"), "OK");
+        assert_eq!(["FOLLOW STOP", "FLUSHALL"].map(|it| nodes.client(0).ask(it)), ["OK"; 2]);
     }
 }

@@ -128,6 +128,7 @@ fn the_standby_page_switches_regions_and_survives_the_loss_of_one() {
     writer.finish(ports[1]);
     assert!(follower.wait().success());
 
+    assert!(page.run("--replace-all").contains("emptied"));
     let _follower = page.follow(ports[0]);
     ask(ports[1], "SET region far").unwrap();
     near.wait_for_value("region", "far");

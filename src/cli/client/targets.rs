@@ -14,6 +14,12 @@ use crate::cli::{failure::Failure, output::warn};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Targets(Vec<Target>);
 
+impl From<Target> for Targets {
+    fn from(only: Target) -> Self {
+        Self(vec![only])
+    }
+}
+
 impl Targets {
     /// Parses a comma-separated list of addresses.
     pub(crate) fn parse(list: &str) -> Result<Self, Failure> {

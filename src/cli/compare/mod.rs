@@ -21,7 +21,10 @@ use super::{
     client::{Login, Targets, login},
     durations,
     failure::Failure,
-    import::mapping,
+    import::{
+        follow::source::{SourceFlags, behind_sentinel},
+        mapping,
+    },
     loader::Destination,
     output::print,
 };
@@ -38,10 +41,10 @@ Examples:
   quorate compare redis://db1:6379 localhost:9000 --db 0,1=3    database 0, and 1 of A with 3 of B
   quorate compare redis://db1:6379 localhost:9000 --wait 30s    while one lags far behind the other
 
-Each side is a Redis, a Valkey, any node of a Redis Cluster, or nodes of a quorate cluster. Both are
-only read, and may take writes meanwhile. Whatever does not match is read again, and is a difference
-if it still does not match after one side has kept it unchanged for the time of --wait. Keys that
-keep changing on both sides are listed, but are not differences.
+Each side is a Redis, a Valkey, any node of a Redis Cluster, or nodes of a quorate cluster. A may
+also be a Sentinel. Both are only read, and may take writes meanwhile. Whatever does not match is
+read again, and is a difference if it still does not match after one side has kept it unchanged for
+the time of --wait. Keys that keep changing on both sides are listed, but are not differences.
 
 The exit code is 0 if the sides are equal, 1 if they differ, and 2 if they could not be compared.
 
@@ -99,6 +102,9 @@ pub(crate) struct Compare {
     /// Log in to A as this user [default: its default user]
     #[arg(long, value_name = "USER", requires = "source_password_file")]
     source_user: Option<String>,
+
+    #[command(flatten)]
+    sentinel: SourceFlags,
 
     /// Print the result as JSON
     #[arg(long)]
@@ -164,8 +170,13 @@ impl Compare {
         if let Some(file) = &self.source_password_file {
             options.set_credentials(self.source_user.clone(), login::read_password(file)?);
         }
+        let mut a = a.clone();
+        if a.len() == 1 {
+            let options = options.for_target(&a[0])?;
+            a = behind_sentinel(a[0].clone(), options, &self.sentinel)?.into();
+        }
         let mut sides = [
-            Side::connect(a, &options, "give it in the URL or with --source-password-file")?,
+            Side::connect(&a, &options, "give it in the URL or with --source-password-file")?,
             Side::connect(b, &self.login.options()?, "give it in the URL or with --password-file")?,
         ];
         let is_before_7 = sides.iter().any(|side| side.features.is_before_7);

@@ -3,7 +3,7 @@
 mod append_only;
 pub(super) mod cluster;
 mod cut_over;
-mod follow;
+pub(super) mod follow;
 mod left_out;
 mod libraries;
 mod remote;
@@ -42,7 +42,7 @@ use cluster::Cluster;
 use cut_over::{CutOver, CutOverFlags};
 use follow::{
     Follow, FollowFlags, Selection,
-    source::{Kind, Source, SourceFlags},
+    source::{Source, SourceFlags, behind_sentinel},
 };
 use left_out::LeftOut;
 use libraries::SourceLibraries;
@@ -79,8 +79,8 @@ deletes all keys of the databases that are imported into.
 Any node of a Redis Cluster stands for all its primaries.
 
 With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --to. The
-databases must be empty unless --replace-all is given. An unreachable source or cluster is tried
-again for as long as --timeout.
+databases must be empty: --follow --replace-all empties them and exits, so run that once by hand
+first. An unreachable source or cluster is tried again for as long as --timeout.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
@@ -112,7 +112,8 @@ pub(crate) struct Import {
 
     /// First delete all keys of the databases that are imported into
     ///
-    /// They then have only the keys of the source.
+    /// They then have only the keys of the source. With --follow, the command exits once they are empty and closed to
+    /// writers; then run it without this flag.
     #[arg(long)]
     replace_all: bool,
 
@@ -241,7 +242,10 @@ impl Import {
             _ if self.cut_over.cut_over => self.cut_over(server, run.to),
             None if self.copy_users => Err(needs_url("--copy-users")),
             _ if self.follow.follow && !self.dry_run => self.follow_server(server, run),
-            Some(server) => self.import_server(&self.behind_sentinel(server)?, run),
+            Some(server) => {
+                let options = self.source_options(&server)?;
+                self.import_server(&behind_sentinel(server, options, &self.sentinel)?, run)
+            }
             None => self.import_file(&self.source, run),
         }
     }
@@ -373,17 +377,11 @@ impl Import {
             skips_unsupported: self.follow.skip_unsupported,
         };
         let source_options = self.source_options(&address)?.with_timeout(None);
-        let mut source = Source::open(&address, source_options, &self.sentinel, self.one_node)?;
-        if self.replace_all {
-            cut_over::refuse_if_done(&mut source, &mut Remote::open_any(&run.to, &options)?)?;
-        }
-        if self.copy_users {
-            let primaries = source.primaries()?.map_err(Failure::Remote)?;
-            let primaries = Vec::from_iter(primaries.into_iter().map(|primary| primary.address));
-            self.copy_users(&primaries, &source.options, &run.to, &options)?;
-        }
-        let (replaces_all, is_json) = (self.replace_all, self.json);
-        Follow { address, source, to: run.to, options, selection, replaces_all, is_json }.run()
+        let source = Source::open(&address, source_options, &self.sentinel, self.one_node)?;
+        let (replaces_all, copies_users, is_json) = (self.replace_all, self.copy_users, self.json);
+        let to = run.to;
+        Follow { address, source, to, options, selection, replaces_all, copies_users, is_json }
+            .run()
     }
 
     fn cut_over(&self, address: Option<Target>, to: Targets) -> Result<(), Failure> {
@@ -413,19 +411,6 @@ impl Import {
             copied.iter().for_each(|(what, outcome)| print(format_args!("{outcome:<12}{what}\n")));
         }
         Ok(Some(copied))
-    }
-
-    /// Returns the primary that a Sentinel names, or else the server itself.
-    fn behind_sentinel(&self, mut server: Target) -> Result<Target, Failure> {
-        let options = self.source_options(&server)?;
-        let mut source = Source::open(&server, options, &self.sentinel, true)?;
-        if source.kind == Kind::Sentinel
-            && let Some(primary) = source.primaries()?.map_err(Failure::Remote)?.pop()
-        {
-            // The login and the scheme of the URL apply to the primary too.
-            (server.host, server.port) = (primary.address.host, primary.address.port);
-        }
-        Ok(server)
     }
 
     fn import_server(&self, source: &Target, mut run: ImportState) -> Result<(), Failure> {

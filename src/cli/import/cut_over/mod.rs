@@ -17,13 +17,7 @@ use std::{
 use clap::Args;
 use serde_json::json;
 
-use super::{
-    follow::{
-        source::{Primary, Source},
-        status,
-    },
-    remote::Remote,
-};
+use super::follow::source::{Primary, Source};
 use crate::cli::{
     client::{ConnectOptions, Targets},
     durations,
@@ -260,25 +254,6 @@ impl CutOver {
     fn name(&self) -> String {
         Vec::from_iter(self.topology.iter().map(|primary| primary.address.to_string())).join(",")
     }
-}
-
-/// Fails if the source has been cut over and the target is open. A `--follow --replace-all` that is started again, for
-/// example by a service manager, would then replace the live data with the old. A source that hides its fence passes.
-pub(super) fn refuse_if_done(source: &mut Source, target: &mut Remote) -> Result<(), Failure> {
-    let shards = status::parse(&target.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
-    if shards.iter().any(|shard| shard.source.is_none())
-        && let Ok(Ok(primaries)) = source.primaries()
-        && let Some(first) = primaries.first()
-        && let Ok(server) = Server::open(&first.address, &source.options)
-        && server.was_fenced()
-    {
-        return Err(Failure::Refused(format!(
-            "{} has been cut over, so --replace-all could delete newer writes. To follow it anyway, first send it {}",
-            first.address,
-            server.undo()
-        )));
-    }
-    Ok(())
 }
 
 /// Runs a step at all servers at once, so that the pause does not grow with their number.

@@ -107,13 +107,7 @@ impl Successor {
     fn shards(&mut self) -> Result<Vec<Option<Streams>>, Failure> {
         match &mut self.kind {
             Kind::Quorate(remote) => {
-                let shards =
-                    status::parse(&remote.call(&["FOLLOW", "STATUS"])?).ok_or_else(|| {
-                        Failure::Remote(format!(
-                            "{} does not answer as quorate does",
-                            remote.address
-                        ))
-                    })?;
+                let shards = status::of_target(&remote.call(&["FOLLOW", "STATUS"])?, &self.nodes)?;
                 let stream = |(name, text): (String, String)| {
                     (name, Position::parse(&text).map(|it| Point { id: it.id, offset: it.offset }))
                 };

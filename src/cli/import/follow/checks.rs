@@ -32,13 +32,10 @@ pub(super) fn check_source(
         let mut source = Connection::open(address, options, false, TIMEOUT).map_err(lost)?;
         let info = source.call(&["INFO"]).map_err(lost)?;
         let identity = info.info_field("cluster_identity");
-        let is_own = match identity {
-            Some(_) => identity == own.info_field("cluster_identity"),
-            None => {
-                info.info_field("role") != Some("master")
-                    && echoes(&mut source, target).map_err(lost)?
-            }
-        };
+        // A quorate node may call itself a primary while its cluster follows the target.
+        let may_replicate = identity.is_some() || info.info_field("role") != Some("master");
+        let is_own = identity.is_some() && identity == own.info_field("cluster_identity")
+            || may_replicate && echoes(&mut source, target).map_err(lost)?;
         if is_own {
             return Err(Halt::refused(format!(
                 "{address} is the cluster of --to, or a replica of it; a cluster can't follow itself"
@@ -71,17 +68,18 @@ fn echoes(source: &mut Connection, target: &mut Client<'_>) -> io::Result<bool> 
     Ok(target.call(&["PUBLISH", &channel, ""]).is_ok() && source.next().is_ok())
 }
 
-/// Fails if a database that the copy goes into has keys.
-pub(super) fn check_empty(selection: &Selection, target: &mut Client<'_>) -> Result<(), Failure> {
+/// Fails if a database that the copy goes into has keys. `advice` ends the message.
+pub(super) fn check_empty(
+    selection: &Selection,
+    target: &mut Client<'_>,
+    advice: &str,
+) -> Result<(), Failure> {
     for db in selection.databases.values() {
         let count = target.count_keys(*db)?;
         if count > 0 {
-            return Err(Failure::Refused(format!(
-                "{} is not empty: it has {} in database {db}. To delete them and follow the source, add \
-                 --replace-all",
-                target.nodes.addresses,
-                keys(count)
-            )));
+            let (to, count) = (&target.nodes.addresses, keys(count));
+            let text = format!("{to} is not empty: it has {count} in database {db}. {advice}");
+            return Err(Failure::Refused(text));
         }
     }
     Ok(())

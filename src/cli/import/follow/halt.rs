@@ -6,7 +6,7 @@ use crate::cli::failure::Failure;
 pub(super) enum Halt {
     /// The source did something that can't be applied exactly, but a new snapshot will contain its effect.
     CopyAnew(String),
-    /// The target no longer follows: somebody has cut over.
+    /// The run is done: somebody has cut over, or `--replace-all` has emptied the target.
     Ended,
     /// Trying again would not help.
     Failed(Failure),

@@ -175,14 +175,14 @@ impl Report {
             .show(copied, total, detail);
     }
 
-    /// Prints the last line. The caller ends the process.
-    pub(super) fn finish(&self, has_ended: bool) {
+    /// Prints the last line, which has `text` unless it is JSON. The caller ends the process.
+    pub(super) fn finish(&self, phase: &str, text: Option<&str>) {
         let mut state = self.lock();
         state.progress = None;
         if self.is_json {
-            self.print_json(&mut state, if has_ended { "ended" } else { "failed" });
-        } else if has_ended {
-            print(format_args!("ended       {} no longer follows {}\n", self.to, self.source));
+            self.print_json(&mut state, phase);
+        } else if let Some(text) = text {
+            print(format_args!("{phase:12}{text}\n"));
         }
     }
 

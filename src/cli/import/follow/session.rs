@@ -6,6 +6,7 @@
 
 use std::{
     hash::{BuildHasher as _, RandomState},
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
@@ -34,6 +35,7 @@ use super::{
 use crate::cli::{
     client::append_request,
     failure::Failure,
+    import::{remote::Remote, users},
     output::{duration, escape_controls},
 };
 
@@ -44,6 +46,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 /// How often a run may find positions that it did not write. The last batches of a killed run can cause that once.
 const OVERTAKEN_MAX: u32 = 2;
+const NOT_EMPTY: &str = "To delete them, run this command once with --replace-all";
+const EMPTY_SOURCE: &str = "The source shows no keys, so it may have lost them, and a new copy would delete these too. \
+                            To keep them and take writes, send FOLLOW STOP";
 
 pub(super) struct Session<'a> {
     source: Source,
@@ -51,6 +56,8 @@ pub(super) struct Session<'a> {
     selection: &'a Selection,
     report: &'a Report,
     replaces_all: bool,
+    /// Whether the source's users are still to be copied.
+    copies_users: bool,
     /// The source's name in the target's status, once this run has begun to write. From then on the run never makes
     /// the target follow again, because that would undo a cut-over.
     following: Option<String>,
@@ -67,6 +74,7 @@ impl<'a> Session<'a> {
         selection: &'a Selection,
         report: &'a Report,
         replaces_all: bool,
+        copies_users: bool,
     ) -> Self {
         Self {
             source,
@@ -74,6 +82,7 @@ impl<'a> Session<'a> {
             selection,
             report,
             replaces_all,
+            copies_users,
             following: None,
             must_copy: None,
             failing_since: None,
@@ -140,12 +149,14 @@ impl<'a> Session<'a> {
             Err(Failure::Remote(why)) => return Err(Halt::Lost(why)),
             Err(failure) => return Err(failure.into()),
         };
-        let refusal = if shards.iter().all(|shard| shard.positions.is_empty()) {
+        let refusal = if self.replaces_all || shards.iter().all(|shard| shard.positions.is_empty())
+        {
             None
         } else {
             match self.resume(&primaries, &shards)? {
                 Ok(links) => {
                     self.following.clone_from(&shards[0].source);
+                    self.copy_users(&primaries)?;
                     for (primary, (_, at)) in primaries.iter().zip(&links) {
                         self.report.say(
                             "resumed",
@@ -185,7 +196,8 @@ impl<'a> Session<'a> {
     }
 
     /// Copies everything, and then follows. `refusal` says why the target's positions are of no use, if it has any. The
-    /// target is changed only after every primary has agreed to send a snapshot.
+    /// target is changed only after every primary has agreed to send a snapshot. With `--replace-all`, the run ends
+    /// once the target is empty.
     fn copy(
         &mut self,
         primaries: &[Primary],
@@ -194,10 +206,12 @@ impl<'a> Session<'a> {
     ) -> Result<Halt, Halt> {
         let (name, to) = (&self.report.source, &self.report.to);
         let mut followed = shards.iter().filter_map(|shard| shard.source.as_ref());
-        if let Some(other) = followed.find(|other| self.following.is_none() && *other != name) {
+        // A target without positions has no copy of another source. It may be fenced under another name of this one.
+        let could_lose_copy = self.following.is_none() && refusal.is_some();
+        if let Some(other) = followed.clone().find(|other| could_lose_copy && *other != name) {
+            let other = escape_controls(other);
             return Err(Halt::refused(format!(
-                "{to} follows {}, and {name} does not continue that; to replace it, send FOLLOW STOP first",
-                escape_controls(other)
+                "{to} follows {other}, and {name} does not continue that"
             )));
         }
         let total = checks::check_source(
@@ -208,19 +222,23 @@ impl<'a> Session<'a> {
         )?;
         let must_be_empty = refusal.is_none() && !self.replaces_all;
         if must_be_empty {
-            checks::check_empty(self.selection, &mut self.target)?;
+            checks::check_empty(self.selection, &mut self.target, NOT_EMPTY)?;
         }
         if let Some(Refusal { why, .. }) = &refusal {
+            if total == 0 {
+                checks::check_empty(self.selection, &mut self.target, EMPTY_SOURCE)?;
+            }
             self.report.warn(format_args!("copying everything anew, because {why}"));
         }
         self.report.begin_copy(total);
         let (options, settings) = (&self.source.options, self.selection.fingerprint());
         let links = refusal.unwrap_or_default().request_snapshots(primaries, options, settings)?;
         if self.following.is_none() && shards.iter().any(|shard| shard.source.is_none()) {
-            self.target.call(&["FOLLOW", "START", name])?;
+            self.target.call(&["FOLLOW", "START", followed.next().unwrap_or(name)])?;
             // A client may have written since the first check.
             if must_be_empty
-                && let Err(failure) = checks::check_empty(self.selection, &mut self.target)
+                && let Err(failure) =
+                    checks::check_empty(self.selection, &mut self.target, NOT_EMPTY)
             {
                 self.target.call(&["FOLLOW", "STOP"])?;
                 return Err(failure.into());
@@ -228,9 +246,29 @@ impl<'a> Session<'a> {
         }
         let (mut shards, copy) = (self.target.status()?, RandomState::new().hash_one(0));
         self.clear(primaries, &mut shards, copy, !must_be_empty)?;
+        self.copy_users(primaries)?;
+        if self.replaces_all {
+            // Without positions, the next run is a first copy.
+            self.clear(&[], &mut shards, copy, false)?;
+            return Err(Halt::Ended);
+        }
         self.following.clone_from(&shards[0].source);
         self.must_copy = None;
         Ok(self.run_streams(primaries, links, &shards, Some(copy)))
+    }
+
+    /// Carries out `--copy-users`, once. Call it only while the target follows, or it could replace users in use.
+    fn copy_users(&mut self, primaries: &[Primary]) -> Result<(), Failure> {
+        if !mem::take(&mut self.copies_users) {
+            return Ok(());
+        }
+        let addresses = Vec::from_iter(primaries.iter().map(|primary| primary.address.clone()));
+        let mut target =
+            Remote::open_any(&self.target.nodes.addresses, &self.target.nodes.options)?;
+        for (what, outcome) in users::copy(&addresses, &self.source.options, &mut target)? {
+            self.report.say(outcome, format_args!("{what}"));
+        }
+        Ok(())
     }
 
     /// Empties the target, and marks all streams as incomplete. A shard's keys go together with its first mark, and old
@@ -367,8 +405,8 @@ impl<'a> Session<'a> {
             "Its copy is incomplete, and another run copies anew"
         };
         let text = format!(
-            "{failure}\n{} still follows, and refuses writes. {state}. To start over, send FOLLOW STOP and add \
-             --replace-all",
+            "{failure}\n{} still follows, and refuses writes. {state}. To delete its keys and start over, run \
+             this command once with --replace-all",
             self.report.to
         );
         if matches!(failure, Failure::Refused(_)) {

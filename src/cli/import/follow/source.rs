@@ -24,7 +24,7 @@ const KNOWN_MAX: usize = 16;
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceFlags {
-    /// Follow this primary, if the source is a Sentinel with several
+    /// Use this primary, if the source is a Sentinel with several
     #[arg(long, value_name = "NAME")]
     sentinel_primary: Option<String>,
 
@@ -33,6 +33,16 @@ pub(crate) struct SourceFlags {
     /// By default, it gets the source's password.
     #[arg(long, value_name = "FILE")]
     sentinel_password_file: Option<PathBuf>,
+}
+
+impl SourceFlags {
+    fn sentinel_options(&self, of_source: &ConnectOptions) -> Result<ConnectOptions, Failure> {
+        let mut options = of_source.clone();
+        if let Some(file) = &self.sentinel_password_file {
+            options.set_credentials(None, login::read_password(file)?);
+        }
+        Ok(options)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,15 +95,8 @@ impl Source {
         flags: &SourceFlags,
         one_node: bool,
     ) -> Result<Self, Failure> {
-        let mut sentinel_options = options.clone();
-        if let Some(file) = &flags.sentinel_password_file {
-            sentinel_options.set_credentials(None, login::read_password(file)?);
-        }
-        // A refused password is no failure yet: a Sentinel often has none, while its primary does.
-        let hello = Connection::open(address, &sentinel_options, false, TIMEOUT)
-            .and_then(|mut connection| connection.hello(false))
-            .map_err(|error| address.unreachable(&error))?;
-        let kind = if hello.field("mode").and_then(Value::text) == Some(b"sentinel") {
+        let sentinel_options = flags.sentinel_options(&options)?;
+        let kind = if is_sentinel(address, &sentinel_options)? {
             Kind::Sentinel
         } else if Server::connect(address, &options)?.state()?.is_in_cluster() && !one_node {
             Kind::Cluster
@@ -209,4 +212,31 @@ impl Source {
             self.known.push(server.clone());
         }
     }
+}
+
+/// Returns the primary that a Sentinel names, or else the server itself.
+pub(crate) fn behind_sentinel(
+    mut server: Target,
+    options: ConnectOptions,
+    flags: &SourceFlags,
+) -> Result<Target, Failure> {
+    if flags.sentinel_primary.is_none()
+        && !is_sentinel(&server, &flags.sentinel_options(&options)?)?
+    {
+        return Ok(server);
+    }
+    let mut source = Source::open(&server, options, flags, true)?;
+    if let Some(primary) = source.primaries()?.map_err(Failure::Remote)?.pop() {
+        // The login and the scheme of the URL apply to the primary too.
+        (server.host, server.port) = (primary.address.host, primary.address.port);
+    }
+    Ok(server)
+}
+
+fn is_sentinel(address: &Target, options: &ConnectOptions) -> Result<bool, Failure> {
+    // A refused password is no failure yet: a Sentinel often has none, while its primary does.
+    let hello = Connection::open(address, options, false, TIMEOUT)
+        .and_then(|mut connection| connection.hello(false))
+        .map_err(|error| address.unreachable(&error))?;
+    Ok(hello.field("mode").and_then(Value::text) == Some(b"sentinel"))
 }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
 
-use crate::cli::client::Value;
+use crate::cli::{
+    client::{Targets, Value},
+    failure::Failure,
+};
 
 pub(crate) struct ShardStatus {
     pub(crate) id: u64,
@@ -22,6 +25,24 @@ pub(crate) fn parse(reply: &Value) -> Option<Vec<ShardStatus>> {
     let mut shards: Vec<ShardStatus> = shards.iter().map(shard).collect::<Option<_>>()?;
     shards.retain(|shard| !shard.slots.is_empty());
     (!shards.is_empty()).then_some(shards)
+}
+
+/// Like `parse`, for the reply of the target `nodes`. Fails unless the shards have all slots: a cluster port answers
+/// for its own shard only, and FOLLOW START and FOLLOW STOP would miss the others too.
+pub(crate) fn of_target(reply: &Value, nodes: &Targets) -> Result<Vec<ShardStatus>, Failure> {
+    let shards = parse(reply).ok_or_else(|| {
+        Failure::Remote(format!("{nodes} gave an unexpected answer to FOLLOW STATUS"))
+    })?;
+    let mut ranges = Vec::from_iter(shards.iter().flat_map(|shard| &shard.slots));
+    ranges.sort_unstable();
+    let end = ranges.iter().try_fold(0, |next, (first, last)| (*first == next).then_some(last + 1));
+    if end != Some(SLOTS) {
+        return Err(Failure::Refused(format!(
+            "{nodes} answers for only some slots; name main ports in --to, not cluster ports, and wait until no \
+             slots are moving"
+        )));
+    }
+    Ok(shards)
 }
 
 fn shard(reply: &Value) -> Option<ShardStatus> {

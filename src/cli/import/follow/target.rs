@@ -109,10 +109,7 @@ impl<'a> Client<'a> {
     }
 
     pub(super) fn status(&mut self) -> Result<Vec<ShardStatus>, Failure> {
-        status::parse(&self.call(&["FOLLOW", "STATUS"])?).ok_or_else(|| {
-            let nodes = &self.nodes.addresses;
-            Failure::Remote(format!("{nodes} gave an unexpected answer to FOLLOW STATUS"))
-        })
+        status::of_target(&self.call(&["FOLLOW", "STATUS"])?, &self.nodes.addresses)
     }
 
     /// Like `status`, but with only one attempt.
