@@ -621,21 +621,20 @@ impl<'a> Tx<'a> {
 
     #[inline(always)]
     fn place(&mut self, key: Key<'_>) -> Place {
-        let found = self.tables.find(self.db, key);
-        let record = found.map(|found| self.tables.record(self.db, found));
-        let version = record.map(|record| record.version);
-        self.saw = self.saw.max(self.tables.last_change(self.db, key, version));
         self.work.0 += 1;
         self.needs_leader |= self.mode == Mode::Keyless;
-        if record.and_then(|record| record.expires_at_ms).is_some_and(|end| end <= self.due_ms) {
+        let Some((found, record)) = self.tables.find_record(self.db, key) else {
+            self.saw = self.saw.max(self.tables.last_change(self.db, key, None));
+            return Place { found: None, is_over: false };
+        };
+        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(record.version)));
+        if record.expires_at_ms.is_some_and(|end| end <= self.due_ms) {
             return self.expire(key);
         }
-        if let Some((found, deadline)) = found.zip(record.as_ref().and_then(deadline_of))
-            && deadline <= self.due_ms
-        {
+        if deadline_of(&record).is_some_and(|deadline| deadline <= self.due_ms) {
             return self.expire_fields(key, found);
         }
-        Place { found, is_over: false }
+        Place { found: Some(found), is_over: false }
     }
 
     /// Handles a key that has expired. The leader logs a deletion, so that no member shows the key afterwards (L9).

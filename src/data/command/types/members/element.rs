@@ -43,7 +43,8 @@ impl<'a> Field<'a> {
 /// The hash of a member, or 0 in the small layout.
 #[inline(always)]
 pub(super) fn hash_in(head: CollectionHeader, member: &[u8]) -> u32 {
-    head.seed.map_or(0, |seed| u32::from_be_bytes(hash(seed, member)))
+    let Some(seed) = head.seed else { return 0 };
+    u32::from_be_bytes(hash(seed, member))
 }
 
 /// The bytes of an element before its member.

@@ -200,21 +200,20 @@ impl Tables {
     #[inline(always)]
     fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {
         let database = &self.databases[self.bindings[db.index()].slab_key];
-        if let Some(found) =
-            found.filter(|found| tree_of(&database.encoded(*found).record()).is_some())
+        if let Some(found) = found
+            && tree_of(&database.encoded(found).record()).is_some()
         {
             self.count_out(db, key, found);
             return self.retire_tree(db, found);
         }
         if self.keeps_undo {
-            let is_kept = |current: &&Large| current.bytes().len() != size || size >= KEPT_SIZE_MIN;
-            match found.and_then(|found| database.large(found)).filter(is_kept) {
-                Some(current) => self.undo.keep(db, current),
-                None => self.undo.note(
-                    db,
-                    key.bytes,
-                    found.map(|found| database.encoded(found).bytes()),
-                ),
+            let is_kept = |current: &Large| current.bytes().len() != size || size >= KEPT_SIZE_MIN;
+            match found {
+                None => self.undo.note(db, key.bytes, None),
+                Some(found) => match database.large(found) {
+                    Some(current) if is_kept(current) => self.undo.keep(db, current),
+                    _ => self.undo.note(db, key.bytes, Some(database.encoded(found).bytes())),
+                },
             }
         }
         if let Some(found) = found {

@@ -158,6 +158,13 @@ impl Tables {
         self.database(db).encoded(found).record()
     }
 
+    /// Like [`Tables::find`], but also returns the record.
+    #[inline(always)]
+    pub(crate) fn find_record(&self, db: StrongDb, key: Key<'_>) -> Option<(Found, Record<'_>)> {
+        let (found, current) = self.database(db).find_encoded(key)?;
+        Some((found, current.record()))
+    }
+
     /// Returns the collection at `found`, or `None` for a string.
     #[inline(always)]
     #[must_use]
