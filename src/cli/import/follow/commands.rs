@@ -124,6 +124,7 @@ impl<'a> Translator<'a> {
                 }
             }
             "copy" | "move" => return self.translate_transfer(spec, args, raw),
+            "lset" => return self.translate_lset(args),
             _ => {
                 if let Some(db) = self.destination(self.db)? {
                     return self.route(spec, db, args, raw);
@@ -154,6 +155,18 @@ impl<'a> Translator<'a> {
                 return Err(self.cannot(args, "it reads a database that is not in --db"));
             }
         }
+        Ok(())
+    }
+
+    /// Redis uses only the low 32 bits of the index of LSET, but sends its replicas all of them.
+    fn translate_lset(&mut self, args: Args<'_>) -> Result<(), Halt> {
+        let Some(db) = self.destination(self.db)? else { return Ok(()) };
+        let Some(index) = args.get(2).and_then(integer) else {
+            return Err(self.cannot(args, "the stream is damaged: it names no index"));
+        };
+        let (index, mut words) = (((index << 32) >> 32).to_string(), Vec::from_iter(args.iter()));
+        words[2] = index.as_bytes();
+        self.push(self.only_shard(args)?, db, &words);
         Ok(())
     }
 
@@ -343,6 +356,9 @@ mod tests {
             ("MSET a 1 b 2", "0/0 MSET b 2; 1/0 MSET a 1"),
             ("MSETEX 3 a 1 b 2 c 3 PXAT 9", "0/0 MSETEX 2 b 2 c 3 PXAT 9; 1/0 MSETEX 1 a 1 PXAT 9"),
             ("XGROUP CREATE a g 0", "1/0 XGROUP CREATE a g 0"),
+            ("LSET a -2 x; SELECT 6; LSET a 0 x", "1/0 LSET a -2 x"),
+            ("LSET a 4294967296 x", "1/0 LSET a 0 x"),
+            ("LSET a 9223372036854775807 x", "1/0 LSET a -1 x"),
             ("MOVE a 5; MOVE b 6", "1/0 MOVE a 3; 0/0 DEL b"),
             ("COPY b c DB 5 REPLACE; COPY b c DB 6", "0/0 COPY b c DB 3 REPLACE"),
             ("SWAPDB 5 0", "0/0 SWAPDB 3 0; 1/0 SWAPDB 3 0"),
