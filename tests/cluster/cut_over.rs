@@ -241,7 +241,9 @@ fn a_sentinel_names_the_primary_and_the_replicas_that_are_down() {
     assert_eq!(compared["keys"], 2);
     finish(writers, nodes.ports[0]);
     wait_until("a failover", || ask(sentinel.port, "SENTINEL FAILOVER main").is_ok());
-    wait_until("a new primary", || text(up.port, "INFO").contains("role:master"));
+    // The Sentinel closes the connections of the replica that it promotes.
+    let info = || connect(up.port).and_then(|mut it| command("INFO").query::<String>(&mut it));
+    wait_until("a new primary", || info().is_ok_and(|info| info.contains("role:master")));
     assert_eq!(refusal(up.port).as_deref(), Some("NOREPLICAS"));
 }
 

@@ -52,7 +52,7 @@ impl RedisReplica {
     pub(super) fn greet(&mut self, takes_mark: bool) {
         (self.received, self.unsent, self.phase) = Default::default();
         let (id, next) =
-            self.position.clone().map_or(("?".into(), -1), |(id, at)| (id, at as i64 + 1));
+            self.position.clone().map_or_else(|| ("?".into(), -1), |(id, at)| (id, at as i64 + 1));
         self.send(&["REPLCONF", "capa", if takes_mark { "eof" } else { "psync2" }]);
         self.send(&["PSYNC", &id, &next.to_string()]);
     }

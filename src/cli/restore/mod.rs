@@ -69,9 +69,9 @@ go there; a backup with keys in several databases then needs --only-db. Function
 replace those of the same name.
 The default --timeout is 60 seconds, and 5 to connect.
 
-With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load it,
-unless a hash has expiring fields: that needs Redis 7.4, or --valkey and Valkey 9. Temporary files of
-about the size of the backup are kept beside it, or in TMPDIR if it goes to standard output.";
+With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load
+it, unless a hash has expiring fields: that needs Redis 7.4, or --valkey and Valkey 9. Temporary
+files of about the size of the backup are kept beside it, or in TMPDIR for standard output.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -92,7 +92,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "to", "resume", "resume_file"])]
     rdb: Option<PathBuf>,
 
-    /// Write the expiry times of hash fields as Valkey does, not as Redis does
+    /// Write expiring hash fields in Valkey's format
     ///
     /// It needs --rdb.
     #[arg(long, requires = "rdb", conflicts_with_all = ["data", "to"])]

@@ -1,9 +1,16 @@
-//! FOLLOW APPLY, which runs a batch of the source's commands together with the change of a position, and the refusal
-//! of all other writes while the shard follows (`docs/internals/following.md`).
+//! FOLLOW APPLY, which runs a batch of the source's commands together with the change of a position
+//! (`docs/internals/following.md`).
 
 use std::borrow::Cow;
 
-use super::{access::Tx, functions, judge::Judge, requests::Requests, script};
+use super::{
+    access::Tx,
+    follow_checks::{check_shard, slot_of},
+    functions,
+    judge::Judge,
+    requests::Requests,
+    script,
+};
 use crate::{
     command::{Spec, args::word, spec::Run},
     lua::Engine,
@@ -16,32 +23,13 @@ use base::{
     buffer::OutBuf,
     limits::Limits,
     proto::{
-        Args, Dialect, Progress, Step, Style, Workspace, integer, next_request, reply::ReplyWriter,
-        resp,
+        Args, Dialect, Progress, Step, Style, Workspace, next_request, reply::ReplyWriter, resp,
     },
-    shards::ShardId,
-    slot::Slot,
 };
 
 const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
 /// Number of bytes of a command's name that an error repeats.
 const NAME_SIZE_MAX: usize = 64;
-
-/// Returns the error for a write of a client, if the shard follows a source.
-#[cold]
-pub(super) fn refusal(tx: &mut Tx<'_>) -> Option<String> {
-    let source = tx.following().source()?;
-    Some(format!(
-        "READONLY this cluster follows {source} and takes no other writes; quorate import --cut-over or FOLLOW STOP \
-         ends that"
-    ))
-}
-
-/// Returns the slot by which FOLLOW APPLY is routed, if it is valid.
-pub(super) fn slot_of(args: Args<'_>, slots: u32) -> Option<Slot> {
-    let slot = u32::try_from(integer(word(args, 2))?).ok()?;
-    (slot < slots).then_some(Slot(slot))
-}
 
 /// Runs FOLLOW APPLY. If the request exceeds one of its limits, this stops early, and the caller must undo it.
 pub(super) fn apply(
@@ -257,22 +245,5 @@ impl Batch<'_, '_> {
         let (number, name) = (self.count + 1, &name[..name.len().min(NAME_SIZE_MAX)]);
         let name = name.escape_ascii().to_string().to_ascii_uppercase();
         Halt::Error(format!("ERR command {number} of the batch ({name}) failed: {error}"))
-    }
-}
-
-/// Checks that a command of a batch is for this shard. Unlike in other requests its keys may be in several slots,
-/// because no slot moves while the shard follows.
-pub(super) fn check_shard(tx: &Tx<'_>, called: &Spec, args: Args<'_>) -> Result<(), String> {
-    let Some(shard_state) = tx.shard_state() else { return Ok(()) };
-    if called.changes_libraries() && shard_state.me != ShardId::FIRST {
-        return Err("ERR only shard 0 changes the libraries of functions".to_owned());
-    }
-    let check = |key: &[u8]| match Slot::of(key, tx.slots()).0 {
-        slot if shard_state.serves(slot) => Ok(()),
-        slot => Err(format!("ERR shard {} does not own slot {slot}", shard_state.me)),
-    };
-    match called.only_key(args) {
-        Some(key) => check(key),
-        None => called.keys_of(args).into_iter().try_for_each(|(key, _)| check(key)),
     }
 }

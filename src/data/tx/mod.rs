@@ -16,7 +16,8 @@
 //! | `run` | executing requests, each atomically |
 //! | `script` | the commands of a script |
 //! | `functions` | the subcommands of FUNCTION |
-//! | `follow` | FOLLOW APPLY, and the refusal of other writes while a shard follows |
+//! | `follow` | FOLLOW APPLY |
+//! | `follow_checks` | the refusal of other writes while a shard follows |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
@@ -26,6 +27,7 @@ mod due;
 mod excerpt;
 mod executor;
 mod follow;
+mod follow_checks;
 mod functions;
 mod judge;
 mod listing;

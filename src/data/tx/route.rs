@@ -4,7 +4,7 @@
 //! Otherwise it would work only until one of them moves.
 
 use super::{
-    follow,
+    follow_checks,
     requests::{Extent, Requests},
 };
 use crate::{
@@ -94,7 +94,9 @@ impl Requests {
         match called.name {
             "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" => Route::Every,
             "exec" => self.route_of_transaction(at, slots),
-            "follow|apply" => follow::slot_of(args, slots).map_or(Route::Anywhere, Route::Slot),
+            "follow|apply" => {
+                follow_checks::slot_of(args, slots).map_or(Route::Anywhere, Route::Slot)
+            }
             "follow|start" | "follow|status" | "follow|stop" => Route::Every,
             "publish" | "spublish" => Route::Slot(Slot::of(args.get(1).unwrap_or_default(), slots)),
             "scan" => match scan_options(args) {

@@ -2,7 +2,7 @@
 
 use super::{
     access::{Rights, TURN_KEYS, Tx},
-    follow, functions,
+    follow, follow_checks, functions,
     judge::Judge,
     replies::Replies,
     requests::{Extent, Requests},
@@ -192,7 +192,7 @@ impl Requests {
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
                 let is_refused = tx.refuses_writes() && self.has_flag(at, "write");
-                let refusal = is_refused.then(|| follow::refusal(tx)).flatten();
+                let refusal = is_refused.then(|| follow_checks::refusal(tx)).flatten();
                 let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
                 let Some(error) = refusal.as_deref().or(shortage) else { return Ok(true) };
                 let is_transaction = self.called(at).name == "exec";

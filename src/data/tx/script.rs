@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{access::Tx, follow, judge::Judge, requests::Requests, route::Route};
+use super::{access::Tx, follow_checks, judge::Judge, requests::Requests, route::Route};
 use crate::{
     command::{
         CommandError, Eval, Script, Spec,
@@ -104,9 +104,9 @@ impl Caller<'_, '_> {
     #[inline(never)]
     fn admit(&mut self, called: &'static Spec, request: Args<'_>) -> Result<(), String> {
         if self.tx.scope.is_in_batch {
-            return follow::check_shard(self.tx, called, request);
+            return follow_checks::check_shard(self.tx, called, request);
         } else if self.tx.refuses_writes() && called.is("write") {
-            return follow::refusal(self.tx).map_or(Ok(()), Err);
+            return follow_checks::refusal(self.tx).map_or(Ok(()), Err);
         }
         let scope = &self.tx.scope;
         // As in Redis Cluster, KEYS and its relatives cover the slots that this shard serves.

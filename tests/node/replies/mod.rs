@@ -47,7 +47,11 @@ const SWEEPS: &[Sweep] = &[
     },
     Sweep {
         name: "the fewest arguments, all x",
-        request: |row| row.with_length(row.arity.unsigned_abs()).filter(|it| it.ends_with(" x")),
+        request: |row| {
+            // `FOLLOW START x` is valid, and would make the cluster refuse all later writes.
+            let is_wanted = |it: &String| it.ends_with(" x") && it != "FOLLOW START x";
+            row.with_length(row.arity.unsigned_abs()).filter(is_wanted)
+        },
         ..SWEEP
     },
     Sweep {

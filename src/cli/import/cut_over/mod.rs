@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Args)]
 pub(super) struct CutOverFlags {
-    /// Stop the source's writes, and open the cluster that follows it
+    /// Stop the source's writes, and open its follower
     ///
     /// Run it while --follow is running. The source then refuses writes for good. If the command is interrupted, run it
     /// again. To go back to Redis, give a quorate node as the source, and its Redis replica as --to.
@@ -43,7 +43,7 @@ pub(super) struct CutOverFlags {
     ])]
     pub(super) cut_over: bool,
 
-    /// Give up the cut-over if writers wait for this long [default: 900ms]
+    /// Give up if writers wait this long [default: 900ms]
     #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
     max_pause: Option<Duration>,
 }

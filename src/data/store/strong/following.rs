@@ -3,9 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use super::change::Change;
-use base::record::Version;
-
 /// Maximum size of the text that describes the source.
 pub const SOURCE_SIZE_MAX: usize = 512;
 pub const STREAM_NAME_SIZE_MAX: usize = 128;
@@ -43,7 +40,7 @@ impl Following {
         self.positions.iter().map(|(stream, position)| (&**stream, &**position))
     }
 
-    /// Whether a [`Change::Following`] may have these fields.
+    /// Whether a `Change::Following` may have these fields.
     pub(super) fn is_fit(stream: &[u8], value: &[u8]) -> bool {
         if stream.is_empty() {
             value.len() <= SOURCE_SIZE_MAX && str::from_utf8(value).is_ok()
@@ -52,7 +49,7 @@ impl Following {
         }
     }
 
-    /// Applies the fields of a [`Change::Following`], and returns the value that they replace.
+    /// Applies the fields of a `Change::Following`, and returns the value that they replace.
     pub(super) fn replace(&mut self, stream: &[u8], value: &[u8]) -> Box<[u8]> {
         let old = if stream.is_empty() {
             let source = (!value.is_empty()).then(|| String::from_utf8_lossy(value).into());
@@ -65,10 +62,9 @@ impl Following {
         old.unwrap_or_default()
     }
 
-    /// Returns the changes that rebuild this state.
-    pub(super) fn changes(&self, version: Version) -> impl Iterator<Item = Change<'_>> {
+    /// Returns the fields of the `Change::Following`s that rebuild this state: a stream and a value for each.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let source = self.source().map(|source| (&[][..], source.as_bytes()));
-        let all = source.into_iter().chain(self.positions());
-        all.map(move |(stream, value)| Change::Following { version, stream, value })
+        source.into_iter().chain(self.positions())
     }
 }

@@ -245,7 +245,9 @@ impl Snapshot {
         if let Some((version, shard_state)) = self.shard_state.take() {
             show(Change::ShardState { version, bytes: &shard_state.encode() });
         }
-        std::mem::take(&mut self.following).changes(self.version).for_each(&mut show);
+        for (stream, value) in std::mem::take(&mut self.following).entries() {
+            show(Change::Following { version: self.version, stream, value });
+        }
         if !self.read_libraries(budget, &mut show) {
             return false;
         }

@@ -427,7 +427,9 @@ impl Tables {
         };
         let shard_state = self.shard_state().map(|shard_state| xxh3_128(&shard_state.encode()));
         let mut following = Vec::new();
-        self.following.changes(Version::NONE).for_each(|change| change.encode(&mut following));
+        for (stream, value) in self.following.entries() {
+            Change::Following { version: Version::NONE, stream, value }.encode(&mut following);
+        }
         StrongDb::all()
             .flat_map(of)
             .chain(shard_state)

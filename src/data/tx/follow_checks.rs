@@ -1,0 +1,42 @@
+//! What requests may do while a shard follows a source, and where FOLLOW APPLY runs.
+
+use super::access::Tx;
+use crate::command::{Spec, args::word};
+use base::{
+    proto::{Args, integer},
+    shards::ShardId,
+    slot::Slot,
+};
+
+/// Returns the error for a write of a client, if the shard follows a source.
+#[cold]
+pub(super) fn refusal(tx: &mut Tx<'_>) -> Option<String> {
+    let source = tx.following().source()?;
+    Some(format!(
+        "READONLY this cluster follows {source} and takes no other writes; quorate import --cut-over or FOLLOW STOP \
+         ends that"
+    ))
+}
+
+/// Returns the slot by which FOLLOW APPLY is routed, if it is valid.
+pub(super) fn slot_of(args: Args<'_>, slots: u32) -> Option<Slot> {
+    let slot = u32::try_from(integer(word(args, 2))?).ok()?;
+    (slot < slots).then_some(Slot(slot))
+}
+
+/// Checks that a command of a batch is for this shard. Unlike in other requests its keys may be in several slots,
+/// because no slot moves while the shard follows.
+pub(super) fn check_shard(tx: &Tx<'_>, called: &Spec, args: Args<'_>) -> Result<(), String> {
+    let Some(shard_state) = tx.shard_state() else { return Ok(()) };
+    if called.changes_libraries() && shard_state.me != ShardId::FIRST {
+        return Err("ERR only shard 0 changes the libraries of functions".to_owned());
+    }
+    let check = |key: &[u8]| match Slot::of(key, tx.slots()).0 {
+        slot if shard_state.serves(slot) => Ok(()),
+        slot => Err(format!("ERR shard {} does not own slot {slot}", shard_state.me)),
+    };
+    match called.only_key(args) {
+        Some(key) => check(key),
+        None => called.keys_of(args).into_iter().try_for_each(|(key, _)| check(key)),
+    }
+}
