@@ -119,7 +119,7 @@ pub(crate) fn fields(hash: Collection<'_>) -> impl Iterator<Item = Field<'_>> + 
     Members::from(hash).fields()
 }
 
-/// Like [`fields`], for the elements with these ranks. It also yields the members of a set, as the names of fields.
+/// Like [`fields()`], for the elements with these ranks. It also yields the members of a set, as the names of fields.
 pub(crate) fn fields_in(
     hash: Collection<'_>,
     ranks: std::ops::Range<usize>,
