@@ -115,7 +115,8 @@ fn stacks_do_not_overflow() {
         struct.unpack(('b'):rep(1e4), ('b'):rep(1e4))",
     );
     all_fail_with("too complex", "('a'):rep(1e5):find(('a?'):rep(1e5))");
-    all_fail_with("128 levels", "local t = {} t[1] = t return t");
+    let endless = run("local t = {} t[1] = t return t");
+    assert_eq!(endless, "*1\r\n".repeat(128) + "-ERR reached lua stack limit\r\n");
 }
 
 #[test]

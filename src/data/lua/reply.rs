@@ -1,8 +1,6 @@
 //! Converts the return value of a script to a reply, by the rules of Redis. Anything but a simple value is serialized
 //! here, in the client's reply style, so that no other node has to parse deeply nested data.
 
-use std::fmt::Display;
-
 use mlua::{Lua, Result, Table, Value};
 
 use super::{
@@ -18,7 +16,8 @@ use base::{
     },
 };
 
-/// Maximum nesting depth of tables in a reply. This also stops a table that contains itself.
+/// Maximum nesting depth of tables in a reply. As in Redis, a deeper table becomes an error element, which also
+/// stops a table that contains itself.
 const DEPTH_MAX: usize = 128;
 /// Up to this magnitude Redis writes a whole number with all its digits.
 pub(super) const WHOLE_MAX: u64 = 1 << 62;
@@ -123,7 +122,7 @@ impl Writer<'_> {
                 self.reply().bulk(&text.as_bytes());
             }
             Value::Table(_) if depth == DEPTH_MAX => {
-                return Err(too_large(format_args!("{DEPTH_MAX} levels of tables")));
+                write_error(&mut self.out, self.style, b"ERR reached lua stack limit");
             }
             Value::Table(table) => self.table(table, depth + 1)?,
             _ => self.reply().null(),
@@ -240,11 +239,9 @@ impl Writer<'_> {
 fn check_size(size: usize) -> Result<()> {
     let most = budget::reply_size_max();
     if size > most {
-        return Err(too_large(format_args!("{most} bytes (max-reply-size)")));
+        return Err(error_reply(format!(
+            "ERR the reply of a script can have at most {most} bytes (max-reply-size)."
+        )));
     }
     Ok(())
-}
-
-fn too_large(most: impl Display) -> mlua::Error {
-    error_reply(format!("ERR the reply of a script can have at most {most}."))
 }
