@@ -75,7 +75,7 @@ pub(crate) struct Compare {
     #[arg(long, value_name = "SECONDS", default_value = "3s", value_parser = durations::seconds)]
     wait: Duration,
 
-    /// Accept expiry times this far apart [default: 0; Redis 6.2: 1s]
+    /// Accept expiries this far apart [default: 0; Redis 6.2: 1s]
     #[arg(long, value_name = "SECONDS", value_parser = durations::seconds)]
     expiry_tolerance: Option<Duration>,
 
