@@ -193,7 +193,7 @@ fn a_file_has_what_a_replica_has_got_of_the_keys_that_are_arriving() {
         let keys = read(&whole_file(&mut to, FileOptions::default())).0;
         for (key, count) in &sent {
             let found = match &keys[&(0, key.clone())].1 {
-                Value::Hash(_, expiries) => expiries.iter().flatten().count(),
+                Value::Hash(all, times) => times.iter().take(all.len() / 2).flatten().count(),
                 Value::SortedSet(members, _) => members.len(),
                 _ => 0,
             };
