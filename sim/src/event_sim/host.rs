@@ -523,6 +523,9 @@ impl World<'_> {
         self.version_monotonicity.note_flushes(id, node.store(), node.is_durable());
 
         self.watches.sample(id, node.store());
+        if node.raft().leads().is_some() {
+            self.watches.sample_leader(node.store());
+        }
         let incarnation = self.hosts[id].incarnation;
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
         self.hosts[id].node = Some(node);

@@ -89,6 +89,15 @@ impl Watches {
         }
     }
 
+    /// Called after each turn of a leader. A follower that is behind lets the leader run its reads of database 0, so a
+    /// key that the leader lacks counts as written: it may be missing, but only if a client has asked to delete it.
+    pub fn sample_leader(&mut self, store: &Store) {
+        let strong = self.open.iter_mut().filter(|watch| watch.db == Db::STRONG);
+        for (key, (_, written)) in strong.flat_map(|watch| &mut watch.held) {
+            *written |= store.strong.get(StrongDb::FIRST, key).is_none();
+        }
+    }
+
     /// Called when the reply to entry `index` arrives. Finishes the iteration if this was its last reply.
     pub fn on_answered(&mut self, index: usize, entry: &Entry) {
         let ends = match (&entry.op, &entry.outcome) {
