@@ -71,7 +71,7 @@ pub(crate) struct Compare {
 
     /// Give a write this long to reach the other side
     ///
-    /// It must exceed the lag between the sides. 0 suits servers that take no writes.
+    /// The time must exceed the lag between the sides. 0 suits servers that take no writes.
     #[arg(long, value_name = "SECONDS", default_value = "3s", value_parser = durations::seconds)]
     wait: Duration,
 

@@ -112,8 +112,8 @@ pub(crate) struct Import {
 
     /// First delete all keys of the databases that are imported into
     ///
-    /// They then have only the keys of the source. With --follow, the command exits once they are empty and closed to
-    /// writers; then run it without this flag.
+    /// The databases then have only the keys of the source. With --follow, the command exits once they are empty and
+    /// closed to writers; then run it without this flag.
     #[arg(long)]
     replace_all: bool,
 

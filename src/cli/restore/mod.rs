@@ -94,7 +94,7 @@ pub(crate) struct Restore {
 
     /// Write expiring hash fields in Valkey's format
     ///
-    /// It needs --rdb.
+    /// This flag needs --rdb.
     #[arg(long, requires = "rdb", conflicts_with_all = ["data", "to"])]
     valkey: bool,
 
@@ -114,7 +114,7 @@ pub(crate) struct Restore {
 
     /// Leave out the function libraries
     ///
-    /// It needs --to or --rdb. They are also left out with --only-db, and with a --db that lacks 0.
+    /// This flag needs --to or --rdb. Libraries are also left out with --only-db, and with a --db that lacks 0.
     #[arg(long, conflicts_with = "data")]
     skip_functions: bool,
 

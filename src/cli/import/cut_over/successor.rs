@@ -35,7 +35,7 @@ type Streams = BTreeMap<String, Option<Point>>;
 
 enum Kind {
     Quorate(Remote),
-    /// It may still have its fence from the move to quorate.
+    /// A Redis server, which may still refuse writes because of the earlier cut-over to quorate.
     Redis(Server),
 }
 

@@ -100,8 +100,8 @@ impl Link {
 
     /// Moves the source's bytes into `spool` until either has ended, and acknowledges the offset in `committed`.
     ///
-    /// That offset is 0 during a copy. It is sent all the same, because a source that has sent a snapshot without a
-    /// size starts its stream only after an acknowledgement.
+    /// During a copy the committed offset is 0. The tool acknowledges that too, because a source that has sent a
+    /// snapshot without a size starts its stream only after an acknowledgement.
     pub(super) fn receive(mut self, spool: &Spool, committed: &AtomicU64) {
         if let Err(error) = self.pump(spool, committed) {
             spool.end(&format!("lost the connection to {}: {error}", self.address));
