@@ -147,6 +147,7 @@ impl Call<'_> {
         function: impl FnOnce(&mut Self, Reply<'_, '_>) -> Outcome<'a>,
     ) {
         self.run(request.style, Some(request.called), function);
+        self.client().client_info.commands += 1;
         if self.running.is_deferred {
             return;
         }

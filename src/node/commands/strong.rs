@@ -120,6 +120,7 @@ pub(super) fn submit_run<'a>(
     }
     call.node.strong.submit(call.now.mono, call.link, &submission);
     connection.replies.add_to_run((ticket, style), taken + run.len() * REQUEST_COST, false);
+    client.client_info.commands += run.len() as u64;
     if may_write {
         client.wrote.note(Db::STRONG);
     }
@@ -190,6 +191,8 @@ pub(super) fn submit_admitted(
     if let Err(error) = enqueue(call, submission) {
         return call.fail(request, error);
     }
+    let commands = 1 + transaction.map_or(0, |(queued, _)| queued.len());
+    call.client().client_info.commands += commands as u64;
     let size = transaction.map_or(0, |(queued, _)| queued.size()) + args.size() + REQUEST_COST;
     let connection = call.connection();
     connection.replies.add_to_run((ticket, style), size, is_alone);

@@ -185,6 +185,7 @@ fn exec_in_level(call: &mut Call<'_>, request: Request<'_>) {
         }
         match take_checked(call) {
             Ok(transaction) => {
+                call.client().client_info.commands += transaction.requests.len() as u64;
                 let done = leaderless::exec(call, &transaction.requests, reply);
                 call.settle(request.args, done);
                 Ok(())

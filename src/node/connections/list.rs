@@ -38,7 +38,7 @@ pub(crate) fn lines(
     text
 }
 
-/// Appends a line with the fields in the order of Redis 7.2, which some clients rely on. `asks` is true for the
+/// Appends a line with the fields in the order of Redis, which some clients rely on. `asks` is true for the
 /// requesting connection.
 pub(crate) fn line(
     text: &mut String,
@@ -47,7 +47,7 @@ pub(crate) fn line(
     connection: &Connection,
     client_info: &ClientInfo,
 ) {
-    let ClientInfo { since, heard, .. } = client_info;
+    let ClientInfo { since, heard, received, commands, .. } = client_info;
     let (from, to) = (client_info.addr(), client_info.laddr());
     let seconds = |since: Instant| now.mono.since(since).0 / 1000;
     let (age, idle) = (seconds(*since), seconds(*heard));
@@ -66,7 +66,7 @@ pub(crate) fn line(
     // As in Redis, the request in progress counts as unread.
     let asked = if asks { connection.last_size() } else { 0 };
     let (unparsed, spare) = (connection.unparsed() + asked, connection.unparsed_room());
-    let unwritten = connection.unwritten();
+    let (sent, unwritten) = (connection.written(), connection.unwritten());
     let (replies, memory) = (connection.reply_memory(), connection.buffered());
     let last = connection.last().map_or("NULL", |called| called.name);
     let (id, socket) = (connection.id(), link.0);
@@ -77,7 +77,7 @@ pub(crate) fn line(
          db={db} sub={channels} psub={patterns} ssub={shards} multi={queued} qbuf={unparsed} \
          qbuf-free={spare} argv-mem={asked} multi-mem={queue} rbs={replies} rbp={unwritten} obl={unwritten} \
          oll=0 omem=0 tot-mem={memory} events=r cmd={last} user={user} redir={redirect} resp={resp} \
-         lib-name={library} lib-ver={version}",
+         lib-name={library} lib-ver={version} tot-net-in={received} tot-net-out={sent} tot-cmds={commands}",
     );
 }
 

@@ -77,6 +77,10 @@ pub(crate) struct ClientInfo {
     pub(crate) active: Instant,
     /// The number of reply bytes that had been sent at the last check for idle clients.
     pub(crate) written: u64,
+    /// The number of bytes that the client has sent.
+    pub(crate) received: u64,
+    /// The number of the client's commands that have started, including those in transactions.
+    pub(crate) commands: u64,
     pub(crate) login: LoginFacts,
     /// Whether the node has checked that it accepts clients from this address.
     pub(crate) is_let_in: bool,
@@ -106,7 +110,18 @@ impl ClientInfo {
     ) -> Self {
         let unix_socket = unix_socket.filter(|_| addresses.is_unix).cloned();
         let (since, heard, active) = (now.mono, now.mono, now.mono);
-        Self { addresses, unix_socket, since, heard, active, written: 0, login, is_let_in: false }
+        Self {
+            addresses,
+            unix_socket,
+            since,
+            heard,
+            active,
+            written: 0,
+            received: 0,
+            commands: 0,
+            login,
+            is_let_in: false,
+        }
     }
 
     /// The client's end of the connection: `addr` in CLIENT LIST.

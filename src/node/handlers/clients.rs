@@ -234,6 +234,7 @@ impl Node {
         let (limits, client) = (*table.limits(), table.current());
         if let Input::Bytes(bytes) = input {
             client.client_info.heard = now.mono;
+            client.client_info.received += bytes.len() as u64;
             self.monitoring.stats.traffic.on_received(bytes.len());
         }
         let was_undecided = client.connection.is_undecided();
