@@ -11,7 +11,7 @@ use base::{
     probe::{Hook, Mutant, planted, reached},
     record::NodeId,
 };
-use log::{Batch, History, Loss, Seq, Shortfall};
+use log::{Batch, Incarnations, Loss, Seq, Shortfall};
 
 /// Why this node's directory is older than a peer remembers.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Rollback {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct RollbackCheck {
-    history: History,
+    history: Incarnations,
     /// Whether the node already knows that it has lost data, so that it need not ask its peers.
     has_lost: bool,
     /// Whether an operator has vouched for this directory by requesting a disaster recovery start.

@@ -1,13 +1,13 @@
 //! What a node found in its data directory, as far as that decides whether it may vote.
 
-use log::{History, Loss};
+use log::{Incarnations, Loss};
 
 #[derive(Clone, Debug, Default)]
 pub struct Startup {
     /// The number of the first incarnation of the directory.
     pub directory_id: u64,
     /// The recent incarnations of the directory, each with its last log frame.
-    pub history: History,
+    pub history: Incarnations,
     /// How much previously durable data may have been lost.
     pub loss: Loss,
     /// Whether the directory was created from a backup.

@@ -12,7 +12,7 @@
 //! next startup removes.
 
 use super::{
-    archive::Extension,
+    backup::Extension,
     disk::{Disk, DiskError},
     entry::{Entry, EntryError},
     frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_head},

@@ -30,7 +30,7 @@ pub const HEADER_SIZE: usize = 40;
 /// 1. Records, flushes and bounds.
 /// 2. All other entries, and a directory id in the identity.
 pub const FORMAT: u16 = 2;
-/// The format of a checkpoint that is restored from a backup with an [extension](crate::archive::Extension). It differs
+/// The format of a checkpoint that is restored from a backup with an [extension](crate::backup::Extension). It differs
 /// from format 2 only in its number. A restored directory has no identity yet whose format would stop an earlier
 /// release, which would start without the keys that it can't read.
 pub(super) const FORMAT_RESTORED: u16 = 3;

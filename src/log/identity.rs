@@ -43,7 +43,7 @@ use super::{
     disk::{Disk, DiskError},
     frame::Seq,
     header::{FORMAT, FORMAT_OLDEST, Owner},
-    history::History,
+    incarnations::Incarnations,
     scan::Fault,
 };
 use base::{
@@ -259,7 +259,7 @@ pub fn upgraded<D: Disk>(disk: &mut D, format: Format) -> Result<(), DiskError> 
     Identity::change(disk, |identity| Identity { format: raised(&identity), ..identity })
 }
 
-/// Records that the node continues under a higher incarnation number: see [`History::renumber`].
+/// Records that the node continues under a higher incarnation number: see [`Incarnations::renumber`].
 pub fn renumbered<D: Disk>(disk: &mut D, incarnation: u64) -> Result<(), DiskError> {
     Identity::change(disk, |mut identity| {
         identity.history.renumber(incarnation);
@@ -277,7 +277,7 @@ pub(super) struct Identity {
     pub(super) run_info: RunInfo,
     /// After a clean shutdown: the last frame before the clean-shutdown frame.
     pub(super) ended: Option<Seq>,
-    pub(super) history: History,
+    pub(super) history: Incarnations,
     pub(super) format: Option<Format>,
 }
 
@@ -412,8 +412,8 @@ impl Identity {
             let unheard = unheard
                 .and_then(|(earlier, last)| Some((earlier.parse().ok()?, Seq(last.parse().ok()?))));
             let history = match value("history") {
-                Some(history) => History::parse(history)?,
-                None => History::of_earlier_release(unheard, incarnation),
+                Some(history) => Incarnations::parse(history)?,
+                None => Incarnations::of_earlier_release(unheard, incarnation),
             };
             let has_shards = value("shards").is_some();
             let later =

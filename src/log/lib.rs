@@ -1,6 +1,6 @@
 //! The log and its checkpoints: the durable state of a replica, in files.
 //!
-//! This crate owns frames, segments, checkpoints, the identity of a directory, and the format of backups ([`archive`]).
+//! This crate owns frames, segments, checkpoints, the identity of a directory, and the format of backups ([`backup`]).
 //! It knows nothing of commands or peers. It works on a [`Disk`] that is passed in, so the same code runs on a real
 //! directory and on a simulated one.
 //!
@@ -28,7 +28,7 @@
 #![deny(clippy::indexing_slicing)]
 
 mod append;
-pub mod archive;
+pub mod backup;
 mod checkpoint;
 mod chunk;
 mod disk;
@@ -36,8 +36,8 @@ mod entry;
 pub mod frame;
 mod frame_reader;
 pub mod header;
-mod history;
 mod identity;
+mod incarnations;
 mod loss;
 mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.
@@ -56,10 +56,10 @@ pub use disk::{Disk, DiskError};
 pub use entry::{ENTRY_HEAD_SIZE, Entry, EntryError};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use header::Owner;
-pub use history::{History, Shortfall};
 pub use identity::{
     Format, Home, Loss, RunInfo, recovered, renumbered, save_configuration, upgraded,
 };
+pub use incarnations::{Incarnations, Shortfall};
 pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};

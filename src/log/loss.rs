@@ -4,7 +4,7 @@
 //! synced can be lost without a power failure, because the system drops pages that it fails to write. So the length of
 //! the log is kept in three other places: in the file `identity`, after a clean shutdown; in memory that outlives the
 //! process while the machine runs; and at the peers, whose reports the node compares with its
-//! [`History`](super::History).
+//! [`Incarnations`](super::Incarnations).
 
 use super::{
     append::{Appender, Extent},

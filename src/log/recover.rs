@@ -18,8 +18,8 @@ use super::{
     frame::Seq,
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
-    history::History,
     identity::{Format, Home, IDENTITY, Identity, Loss, RunInfo, UNFINISHED_IDENTITY},
+    incarnations::Incarnations,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 
@@ -61,7 +61,7 @@ pub struct Report {
     /// the files, so it can't find that data.
     pub lacks: Loss,
     /// The directory's incarnations, including the new one.
-    pub history: History,
+    pub history: Incarnations,
     /// Whether the last incarnation ended with a clean shutdown.
     pub clean: bool,
     /// Where the checkpoint starts, if there is one.
@@ -266,7 +266,8 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
             (incarnation, incarnation, loss, Seq(u64::MAX))
         }
     };
-    let (mut home, run_info, mut history) = (home.clone(), run_info.clone(), History::default());
+    let (mut home, run_info, mut history) =
+        (home.clone(), run_info.clone(), Incarnations::default());
     if let Found::Mine(last) = found {
         home.configuration = home.configuration.or_else(|| last.home.configuration.clone());
         history.clone_from(&last.history);

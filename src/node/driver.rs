@@ -13,7 +13,7 @@ use base::{
     record::NodeId,
     shards::{self, ShardId},
 };
-use log::{Batch, Disk, History, Loss, Opened, Seq};
+use log::{Batch, Disk, Incarnations, Loss, Opened, Seq};
 pub use net::LinkId;
 use net::Target;
 
@@ -240,7 +240,7 @@ pub struct Found {
     /// The number of the first log frame of this incarnation; 0 if the driver keeps no log.
     pub next: Seq,
     /// The recent incarnations of the directory, each with its last log frame. Empty if the driver keeps no log.
-    pub history: History,
+    pub history: Incarnations,
 }
 
 impl Found {

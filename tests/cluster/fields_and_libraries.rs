@@ -136,7 +136,7 @@ fn a_format_that_the_content_does_not_need_is_damage() {
     let folder = tempfile::tempdir().unwrap();
     let (file, mut bytes) =
         (folder.path().join("backup"), fs::read(fixture("backup/format-4")).unwrap());
-    bytes[log::archive::FORMAT_OFFSET as usize] = 8;
+    bytes[log::backup::FORMAT_OFFSET as usize] = 8;
     fs::write(&file, bytes).unwrap();
     expect_refusal(
         &quorate(&["verify", file.to_str().unwrap()]),

@@ -26,7 +26,7 @@ use data::{
 use harness::fuzzing;
 use log::{
     Entry,
-    archive::{Reader, Writer},
+    backup::{Reader, Writer},
 };
 use node::backup::{BackupReader, BackupWriter, Piece};
 use serde_json::json;

@@ -8,7 +8,7 @@ use data::{
     rdb,
     store::strong::{Change, StrongDb},
 };
-use log::{Entry, archive::Writer};
+use log::{Entry, backup::Writer};
 use node::backup::BackupWriter;
 use redis::cmd;
 use serde_json::json;

@@ -21,7 +21,7 @@ const PLANTED_MAX: usize = 45;
 const BINARY: [&str; 3] = ["cli", "main.rs", "os"];
 
 /// The modules that work on a `Read` or `Write` that is handed in.
-const STREAMS: [&str; 2] = ["archive.rs", "rdb"];
+const STREAMS: [&str; 2] = ["log/backup.rs", "/rdb"];
 
 /// What the other folders may not use, and what to use instead.
 const AMBIENT: &[(&str, &str)] = &[
@@ -183,7 +183,7 @@ fn only_the_binary_uses_the_operating_system() {
             for (word, instead) in AMBIENT {
                 // The codecs of file formats take a reader or writer.
                 let is_handed_in = *word == "std::io"
-                    && path.iter().any(|part| STREAMS.iter().any(|name| part == *name));
+                    && STREAMS.iter().any(|name| path.to_string_lossy().contains(name));
                 if line.contains(word) && !is_handed_in && !line.trim_start().starts_with("//") {
                     let at = format!("{}:{}", path.display(), number + 1);
                     complaints.push(format!("{at}: {word}; use {instead}"));

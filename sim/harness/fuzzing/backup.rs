@@ -2,7 +2,7 @@
 
 use std::io;
 
-use log::{Entry, archive};
+use log::{Entry, backup};
 use node::backup::{BackupReader, Keys, Piece, Replay};
 
 /// Checks that any input that parses as a backup is unchanged by writing it and reading it again.
@@ -16,7 +16,7 @@ pub fn backup(data: &[u8]) {
     for file in [data, &sealed] {
         let Ok(entries) = entries_of(file) else { continue };
         let again = written(|writer| {
-            let mut reader = archive::Reader::new(file)?;
+            let mut reader = backup::Reader::new(file)?;
             while let Some(block) = reader.next_block()? {
                 block.into_iter().try_for_each(|entry| writer.push(entry))?;
             }
@@ -42,13 +42,13 @@ fn strong_parts(mut entries: &[u8]) {
     }
 }
 
-fn written(fill: impl FnOnce(&mut archive::Writer<Vec<u8>>) -> io::Result<()>) -> Vec<u8> {
-    let mut writer = archive::Writer::new(Vec::new(), 0).expect("memory takes it");
+fn written(fill: impl FnOnce(&mut backup::Writer<Vec<u8>>) -> io::Result<()>) -> Vec<u8> {
+    let mut writer = backup::Writer::new(Vec::new(), 0).expect("memory takes it");
     fill(&mut writer).and_then(|()| writer.finish()).expect("memory takes it").0
 }
 
 fn entries_of(file: &[u8]) -> io::Result<Vec<u8>> {
-    let (mut reader, mut entries) = (archive::Reader::new(file)?, Vec::new());
+    let (mut reader, mut entries) = (backup::Reader::new(file)?, Vec::new());
     while let Some(block) = reader.next_block()? {
         block.iter().for_each(|entry| entry.encode(&mut entries));
     }

@@ -15,7 +15,7 @@ use base::{
 use data::store::strong::{Change, LIBRARIES_SIZE_MAX, Libraries, Library, StrongDb, has_deadline};
 use log::{
     Disk, DiskError, Entry, Owner,
-    archive::{self, Extension, Reader},
+    backup::{self, Extension, Reader},
 };
 use node::backup::{BackupReader, Piece};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -180,7 +180,7 @@ pub(crate) struct Header {
 impl BackupFile {
     /// Opens a backup and checks it by reading it to the end.
     pub(crate) fn check(path: &Path) -> Result<Self, Failure> {
-        let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "a backup", ADVICE)?;
+        let input = InputFile::open(path, &[backup::MAGIC, CHECKPOINT_MAGIC], "a backup", ADVICE)?;
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
         let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
         let mut record_entry = |entry: Entry<'_>| contents.record_entry(entry).map_err(malformed);

@@ -31,7 +31,7 @@ use file::Visit;
 pub(crate) use file::{BackupFile, Contents};
 use log::{
     Entry,
-    archive::{self, Sizes, Writer},
+    backup::{self, Sizes, Writer},
 };
 use node::{
     backup::{BackupWriter, Keys, MalformedPart},
@@ -140,7 +140,7 @@ impl Backup {
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
         if let Some(extension) = contents.extension().filter(|_| output.path.is_some()) {
             let format = extension.format(part.is_some()).to_le_bytes();
-            output.file.write_all_at(&format, archive::FORMAT_OFFSET).map_err(failed)?;
+            output.file.write_all_at(&format, backup::FORMAT_OFFSET).map_err(failed)?;
         }
         output.publish()?;
         let (records, tombstones, took) =

@@ -29,7 +29,7 @@ use data::store::{
 };
 use log::{
     Entry,
-    archive::{Reader, Writer},
+    backup::{Reader, Writer},
 };
 use node::backup::{BackupWriter, CHANGE_SIZE_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -4,7 +4,7 @@
 //! A log that was truncated between two frames looks complete, and so does a snapshot of the disk. So before a node
 //! acknowledges or answers anything to a peer, it sends the number of the last durable frame of its log. The peer
 //! repeats that in its welcome, and after each start the node hears from all other members before it votes. If its
-//! [`log::History`] falls short of what one of them remembers, it has lost data and recovers.
+//! [`log::Incarnations`] falls short of what one of them remembers, it has lost data and recovers.
 //!
 //! Peers log these positions within a second, and when they stop. A leader may have answered a client just before it
 //! failed, without having reported the last frames to any peer.

@@ -2,8 +2,8 @@
 
 use super::{entry, home};
 use log::{
-    Disk as _, Extent, History, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended, recovered,
-    renumbered,
+    Disk as _, Extent, Incarnations, Loss, Mode, OpenError, RunInfo, Seq, Shortfall, ended,
+    recovered, renumbered,
 };
 use quorate_disk::MemoryDisk;
 use xxhash_rust::xxh3::xxh3_64;
@@ -170,7 +170,7 @@ fn an_incarnation_that_nobody_remembers_may_have_lost_what_it_had_not_synced() {
 }
 
 /// Opens the directory, writes a frame and crashes. Returns the incarnation number and the history found at startup.
-fn open_and_crash(disk: &mut MemoryDisk) -> (u64, History) {
+fn open_and_crash(disk: &mut MemoryDisk) -> (u64, Incarnations) {
     let who = (&home(), &RunInfo::default());
     let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
     let mut opened = opened.expect("a healthy disk");

@@ -16,7 +16,7 @@ const OPEN: Seq = Seq(u64::MAX);
 
 /// Each incarnation with its last frame, the oldest first. Incarnations before the first one are not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct History(Vec<(u64, Seq)>);
+pub struct Incarnations(Vec<(u64, Seq)>);
 
 /// How a directory falls short of what a peer remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum Shortfall {
     Incarnation,
 }
 
-impl History {
+impl Incarnations {
     /// Whether there was an incarnation before the running one.
     pub fn has_past(&self) -> bool {
         self.0.iter().any(|(_, last)| *last != OPEN)
@@ -87,7 +87,7 @@ impl History {
     }
 }
 
-impl fmt::Display for History {
+impl fmt::Display for Incarnations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let one = |(incarnation, last): &(u64, Seq)| match *last {
             OPEN => incarnation.to_string(),
@@ -101,8 +101,8 @@ impl fmt::Display for History {
 mod tests {
     use super::*;
 
-    fn history(text: &str) -> History {
-        let history = History::parse(text).expect("valid");
+    fn history(text: &str) -> Incarnations {
+        let history = Incarnations::parse(text).expect("valid");
         assert_eq!(history.to_string(), text);
         history
     }
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn only_the_last_incarnations_are_kept() {
-        let mut history = History::default();
+        let mut history = Incarnations::default();
         (1..=100).for_each(|incarnation| history.begin(incarnation, Seq(incarnation)));
         assert_eq!((history.0.len(), history.newest()), (INCARNATIONS_MAX, 100));
     }
