@@ -21,6 +21,8 @@ use super::failure::Failure;
 
 /// Maximum number of lines that are queued for a slow file. Further lines are dropped.
 const LINES_MAX: usize = 16 * 1024;
+/// The same limit for the audit trail, which has a queue of its own. When that is full, the node waits.
+const AUDIT_LINES_MAX: usize = 16 * 1024;
 /// The mode of a new log file. Logs name users and clients, so others may not read it. Its group may, because log
 /// collectors need that.
 const FILE_MODE: u32 = 0o640;
@@ -138,7 +140,8 @@ impl Sink {
 
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.lock().write(bytes)
+        // The line is written whole, because the two queues share the sink.
+        self.lock().write_all(bytes).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -147,14 +150,18 @@ impl Write for Sink {
 }
 
 impl Logs {
-    /// Starts logging, which continues until the returned guard is dropped.
-    pub(super) fn start(flags: &LogFlags) -> Result<(Self, WorkerGuard), Failure> {
+    /// Starts logging, which continues until the returned guards are dropped.
+    pub(super) fn start(flags: &LogFlags) -> Result<(Self, [WorkerGuard; 2]), Failure> {
         let file = flags.log_file.as_deref().map(open).transpose().map_err(Failure::Refused)?;
         let is_coloured = file.is_none() && io::stderr().is_terminal();
         let sink = Sink(Arc::new(Mutex::new(file.unwrap_or_else(|| Box::new(io::stderr())))));
         let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
         let (writer, guard) = queue.finish(sink.clone());
-        let lines = fmt::layer().with_writer(writer);
+        let queue =
+            NonBlockingBuilder::default().lossy(false).buffered_lines_limit(AUDIT_LINES_MAX);
+        let (audit_writer, audit_guard) = queue.finish(sink.clone());
+        let audit_writer = audit_writer.with_filter(|event| event.target() == data::audit::TARGET);
+        let lines = fmt::layer().with_writer(audit_writer.or_else(writer));
         let lines = match flags.log_format {
             Format::Text => lines.with_ansi(is_coloured).boxed(),
             Format::Json => lines.json().flatten_event(true).boxed(),
@@ -164,7 +171,7 @@ impl Logs {
         let mut logs =
             Self { filter, level: "", file: flags.log_file.clone().map(|path| (path, sink)) };
         logs.set_filter(&flags.log);
-        Ok((logs, guard))
+        Ok((logs, [audit_guard, guard]))
     }
 
     /// Returns the log level, under the name that CONFIG GET shows.

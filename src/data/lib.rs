@@ -7,6 +7,7 @@
 //! | [`tx`] | requests in the strong databases: their changes, and their undo |
 //! | [`messages`] | Pub/Sub and keyspace notifications |
 //! | [`acl`] | users and their permissions |
+//! | [`audit`] | the note on who has flushed a database |
 //! | [`lua`] | scripts |
 //! | [`crossings`] | the count of cross-slot requests, which a second shard would refuse |
 //! | [`rdb`] | Redis' RDB files, and the payloads of DUMP |
@@ -18,6 +19,7 @@
 //! readers.
 
 pub mod acl;
+pub mod audit;
 pub mod check;
 pub mod command;
 pub mod crossings;

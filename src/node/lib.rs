@@ -28,6 +28,7 @@
 //! | `numbering` | whether databases 1 and 2 are strong |
 //! | `capacity` | memory and disk limits |
 //! | `ports` | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
+//! | `audit` | the flushes and administrative commands that wait for their line in the audit trail |
 //! | `monitoring` | counters, latencies, the slow log and MONITOR |
 //!
 //! [`backup`] merges the data of a cluster's nodes into a backup.
@@ -61,6 +62,7 @@ pub mod wire;
 
 mod accounts;
 mod admin;
+mod audit;
 mod busy;
 mod capacity;
 mod checkpoint;

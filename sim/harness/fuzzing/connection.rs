@@ -111,6 +111,7 @@ impl Store {
                 user: None,
                 shortage: None,
                 reader: None,
+                author: None,
                 extent: Default::default(),
             });
             requests.push_run((called, args), &[]);

@@ -116,6 +116,7 @@ fn requests_of(request: &[&[u8]]) -> Requests {
         user: None,
         shortage: None,
         reader: None,
+        author: None,
         extent: Default::default(),
     });
     requests.push(Spec::of(words.pushed()).expect("a command"), words.pushed());

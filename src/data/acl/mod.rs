@@ -14,7 +14,7 @@ mod users;
 
 pub use log::{AclLog, Context, Denial};
 pub use password::{PasswordHash, Passwords};
-pub use rules::{InvalidRules, RuleError};
+pub use rules::{InvalidRules, REDACTED, RuleError, rule_for_log};
 pub use selector::Denied;
 pub use user::User;
 pub use users::{DEFAULT_USER, Login, LoginError, Users, WRONG_PASSWORD};

@@ -62,11 +62,28 @@ impl InvalidRules {
     }
 }
 
+/// What is shown in place of a secret.
+pub const REDACTED: &str = "(redacted)";
+/// The rules that are a word of their own.
+const KEYWORDS: &str = "allchannels allcommands alldbs allkeys clearselectors nocommands nopass off on reset \
+    resetchannels resetdbs resetkeys resetpass sanitize-payload skip-sanitize-payload";
+
+/// Returns a word of ACL SETUSER without passwords and hashes. Returns `None` if the word does not look like a rule,
+/// because it may be a password that lacks its `>`.
+#[must_use]
+pub fn rule_for_log(word: &[u8]) -> Option<String> {
+    let bare = word.strip_suffix(b")").unwrap_or(word).to_ascii_lowercase();
+    let is_rule = word.first().is_some_and(|first| b"+-~%&(<>#!".contains(first))
+        || bare.starts_with(b"db=")
+        || KEYWORDS.split(' ').any(|keyword| keyword.as_bytes() == bare);
+    is_rule.then(|| redacted(word))
+}
+
 /// Returns `rule` cut off where a password or a password hash may start, even inside a selector.
 fn redacted(rule: &[u8]) -> String {
     let begins_word = |at: usize| at == 0 || matches!(rule[at - 1], b'(' | b' ');
     match (0..rule.len()).find(|at| b"<>#!".contains(&rule[*at]) && begins_word(*at)) {
-        Some(at) => format!("{}(redacted)", String::from_utf8_lossy(&rule[..=at])),
+        Some(at) => format!("{}{REDACTED}", String::from_utf8_lossy(&rule[..=at])),
         None => String::from_utf8_lossy(rule).into_owned(),
     }
 }

@@ -64,6 +64,10 @@ pub struct Spec {
     pub is_plain: bool,
     /// Whether the command is EXEC, or a function that may have to be atomic over keys in several slots.
     pub is_compound: bool,
+    /// Whether the audit trail records the command.
+    pub is_audited: bool,
+    /// Whether the command can flush or swap a strong database, by itself or through the commands that it runs.
+    pub may_flush: bool,
     /// The first word of the usage.
     title: &'static str,
     /// The index among all commands and subcommands, from 0.
@@ -209,6 +213,21 @@ const fn contains(text: &str, word: &str) -> bool {
     same == word.len()
 }
 
+/// Whether a command flushes data, or changes users, settings, members, shards or the leader.
+#[rustfmt::skip]
+const fn is_audited(name: &str) -> bool {
+    matches!(
+        name.as_bytes(),
+        b"flushall" | b"flushdb" | b"swapdb"
+            | b"function|delete" | b"function|flush" | b"function|restore" | b"script|flush"
+            | b"acl|deluser" | b"acl|setuser"
+            | b"config|rewrite" | b"config|set" | b"strongdatabases"
+            | b"members|add" | b"members|remove" | b"members|replace" | b"members|rescue" | b"members|stop"
+            | b"shards|add" | b"shards|balance" | b"shards|recover" | b"shards|remove" | b"shards|stop"
+            | b"cluster|failover" | b"failover" | b"follow|start" | b"follow|stop" | b"shutdown"
+    )
+}
+
 /// Concatenates the rows of several tables.
 pub(super) const fn joined<const N: usize>(first: &[Spec], more: &[&[Spec]]) -> [Spec; N] {
     let (mut all, mut at, mut table) = ([first[0]; N], 0, 0);
@@ -259,6 +278,8 @@ impl Spec {
             is_about_messages: contains(flags, "pubsub"),
             is_plain: false,
             is_compound: matches!(name.as_bytes(), b"exec"),
+            is_audited: is_audited(name),
+            may_flush: false,
             title,
             number,
             subcommands,
@@ -279,7 +300,10 @@ impl Spec {
         let is_compound = matches!(run, Run::Function(_))
             && ((names_several && !self.is_split())
                 || matches!(self.name.as_bytes(), b"sort_ro" | b"swapdb"));
-        Self { run, may_write, is_plain: is_plain || publishes, is_compound, ..self }
+        let may_flush = is_script
+            || matches!(run, Run::Batch)
+            || matches!(self.name.as_bytes(), b"flushall" | b"flushdb" | b"swapdb");
+        Self { run, may_write, is_plain: is_plain || publishes, is_compound, may_flush, ..self }
     }
 
     /// Whether the command treats each of its keys independently, so that it can be split among shards.

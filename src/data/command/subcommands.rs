@@ -51,8 +51,8 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "client|info" 2 Connection [] "noscript loading stale" "connection"
         "CLIENT INFO" "Describe this connection";
     "client|kill" -3 Connection [] "admin noscript loading stale" "connection"
-        "CLIENT KILL addr | [ID n] [ADDR a] [LADDR a] [TYPE t] [USER u] [SKIPME yes|no] [MAXAGE s]"
-        "Close the connections that match and return how many";
+        "CLIENT KILL addr | [ID n] [ADDR a] [LADDR a] [TYPE t] [USER u] [SKIPME yes|no] [MAXAGE s] [SCOPE NODE|CLUSTER]"
+        "Close the connections that match and return how many; with SCOPE, ADDR needs no port";
     "client|list" -2 Connection [] "admin noscript loading stale" "connection"
         "CLIENT LIST [TYPE t] [ID n ...]" "List this node's connections, and those of other nodes that have a name";
     "client|no-evict" 3 Connection [] "admin noscript loading stale" "connection"

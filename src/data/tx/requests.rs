@@ -4,6 +4,7 @@
 //!   database u8, style u8, flags u8, user, shortage      the last two each after their size u32
 //!   the reader u64, if flag 2 is set; flag 1 says that all databases are strong
 //!   a set of slots, if flag 8 is set; flag 4 says that the extent is one shard
+//!   the author after its size u16, if flag 16 is set (protocol 19)
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
@@ -19,6 +20,7 @@ use std::{
 
 use crate::{
     acl::User,
+    audit::Signature,
     command::{
         Spec, Subscribe,
         script::{self, HASH_SIZE},
@@ -36,6 +38,8 @@ use base::{
 };
 
 const STYLES: [Style; 3] = [Style::Plain, Style::Resp, Style::Resp3];
+/// The flag that says that the requests have an author.
+const HAS_AUTHOR: u8 = 16;
 
 /// The state of a connection that its requests need.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -52,6 +56,9 @@ pub struct Context {
     /// The id by which the client's node knows the client, if that caches what its scripts read (CLIENT TRACKING).
     pub reader: Option<u64>,
     pub extent: Extent,
+    /// The client, for the audit trail. Set only for requests that may flush a database, and never for a leader of
+    /// protocol 18.
+    pub author: Option<Signature>,
 }
 
 /// Which keys a command on all keys, such as KEYS or FLUSHDB, applies to.
@@ -99,7 +106,8 @@ impl Hash for Request {
 }
 
 impl Context {
-    /// Like `==`, but compares the user by pointer instead of by its rules, and ignores `extent`.
+    /// Like `==`, but compares the user by pointer instead of by its rules, and ignores `extent` and a missing
+    /// `author`.
     #[inline]
     #[must_use]
     pub fn is(&self, other: &Self) -> bool {
@@ -107,6 +115,7 @@ impl Context {
             && self.user.as_ref().map(Arc::as_ptr) == other.user.as_ref().map(Arc::as_ptr)
             && self.shortage == other.shortage
             && self.all_are_strong == other.all_are_strong
+            && (other.author.is_none() || self.author.is_none() || self.author == other.author)
     }
 }
 
@@ -343,19 +352,20 @@ impl Requests {
 
     /// Encodes the requests from `first` on.
     pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
-        let Context { db, style, all_are_strong, user, shortage, reader, extent } = &self.context;
+        let Context { db, style, all_are_strong, user, shortage, reader, extent, author } =
+            &self.context;
         let style = STYLES.iter().position(|known| known == style).unwrap_or_default();
         let asked = extent.asked();
         let flags = [*all_are_strong, reader.is_some(), *extent == Extent::Shard, asked.is_some()];
         let flags = flags.iter().rfold(0, |flags, flag| flags << 1 | u8::from(*flag));
+        let flags = if author.is_some() { flags | HAS_AUTHOR } else { flags };
         let body = Body::of(out).u8(db.number()).u8(style as u8).u8(flags);
         let body = body.long(&user.as_deref().map(User::permissions).unwrap_or_default());
         let body = body.long(shortage.as_deref().unwrap_or_default().as_bytes());
         let body = reader.iter().copied().fold(body, Body::u64);
-        let body = asked
-            .iter()
-            .fold(body, |body, slots| slots.encode(body))
-            .u32(self.scripts.len() as u32);
+        let body = asked.iter().fold(body, |body, slots| slots.encode(body));
+        let body = author.iter().fold(body, |body, author| body.sized(author.as_bytes()));
+        let body = body.u32(self.scripts.len() as u32);
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
         self.words.encode(self.list[first].first as usize, out);
         self.last_commands.iter().for_each(|commands| commands.encode(0, out));
@@ -366,21 +376,26 @@ impl Requests {
         let mut fields = Fields::of(bytes);
         let (db, style) = (StrongDb::new(fields.u8()?)?, *STYLES.get(usize::from(fields.u8()?))?);
         let (flags, user, shortage) = (
-            fields.u8().filter(|flags| *flags < 12)?,
+            fields.u8().filter(|flags| flags & !HAS_AUTHOR < 12)?,
             fields.long()?,
             str::from_utf8(fields.long()?).ok()?,
         );
         let (all_are_strong, reader) =
             (flags & 1 > 0, if flags & 2 > 0 { Some(fields.u64()?) } else { None });
-        let extent = match flags >> 2 {
+        let extent = match (flags >> 2) & 3 {
             0 => Extent::Cluster,
             1 => Extent::Shard,
             _ => Extent::Slots(SlotSet::decode(&mut fields)?),
         };
+        let author = if flags & HAS_AUTHOR > 0 {
+            Some(Signature::from_bytes(fields.sized()?)?)
+        } else {
+            None
+        };
         let user = if user.is_empty() { None } else { Some(user_of(user)?) };
         let shortage = (!shortage.is_empty()).then(|| shortage.to_owned().into());
-        let mut requests =
-            Self::new(Context { db, style, all_are_strong, user, shortage, reader, extent });
+        let context = Context { db, style, all_are_strong, user, shortage, reader, extent, author };
+        let mut requests = Self::new(context);
         for _ in 0..fields.u32()? {
             let hash = fields.bytes(HASH_SIZE)?.try_into().ok()?;
             requests.scripts.insert(hash, fields.long()?.into());

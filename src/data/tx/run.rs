@@ -63,6 +63,7 @@ impl Requests {
     ) -> Stop {
         let context = &self.context;
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
+        tx.author = context.author.as_ref();
         tx.db = context.db;
         tx.all_are_strong = context.all_are_strong;
         tx.scope.asked = context.extent.asked();

@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::revocation;
 use crate::{
     LinkId,
+    audit::Trail,
     conn::{After, Connection, Note, Ticket},
     connections::{
         Connections,
@@ -63,6 +64,9 @@ pub(crate) fn deliver(
             batch,
             replies,
         );
+        if !connection.replies.trail.is_empty() {
+            audit(&mut connection.replies.trail, batch, replies, *flush);
+        }
         if flush.is_none() {
             give(connection, limits, batch, replies);
             is_backed_up = connection.is_backed_up(limits);
@@ -74,6 +78,26 @@ pub(crate) fn deliver(
         revocation::check_open_requests(link, strong, table);
     }
     true
+}
+
+/// Passes the replies to the audited requests of a batch to the audit trail. `flush` is set if the batch is a FLUSHALL
+/// that goes on with databases 1 and 2.
+#[cold]
+fn audit(trail: &mut Trail, batch: &Batch, replies: &Replies, flush: Option<(LinkId, Ticket)>) {
+    if let Some((_, ticket)) = flush {
+        return trail.on_continued(ticket);
+    }
+    let (requests, style) = (&batch.requests, batch.requests.context.style);
+    let is_audited = |args| Spec::of(args).is_ok_and(|called| called.is_audited);
+    for (index, at) in (batch.first..batch.first + replies.len()).enumerate() {
+        let reply = replies.bytes(index, index + 1);
+        let is_transaction = requests.commands(at).any(is_audited);
+        if is_transaction && is_carried_out(reply, batch) {
+            trail.on_executed(reply, style, requests.commands(at).len());
+        } else if is_transaction || requests.called(at).is_audited {
+            trail.on_answered(reply, style, is_transaction);
+        }
+    }
 }
 
 /// Returns the error replies for the requests of a batch up to `end`.

@@ -1,7 +1,10 @@
 //! The only place that decides whether a request may start: by its user's ACL rules, and by the room that the node has
 //! for writes.
 
-use super::call::{Call, Request};
+use super::{
+    audit,
+    call::{Call, Request},
+};
 use crate::{
     Node, Proof,
     accounts::{GUESS_PAUSE, entrance::NO_USERS},
@@ -40,6 +43,7 @@ pub(super) fn admit(call: &mut Call<'_>, request: Request<'_>) -> bool {
 /// Returns whether a request may be executed or queued. If not, answers it with the reason.
 #[inline]
 pub(super) fn check(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    audit::begin(call, request.called, request.args);
     let connection = call.connection();
     connection.begin_reply();
     if matches!(connection.login(), Login::Default) || check_rules(call, request) {

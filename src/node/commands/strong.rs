@@ -5,7 +5,7 @@ use std::{borrow::Cow, iter::Peekable, sync::Arc};
 use smallvec::SmallVec;
 
 use super::{
-    access,
+    access, audit,
     call::{Call, Request},
     scripting,
 };
@@ -145,7 +145,7 @@ pub(super) fn submit(call: &mut Call<'_>, request: Request<'_>, after: After) ->
             Ok(())
         });
     } else {
-        submit_admitted(call, request, None, after);
+        submit_admitted(call, request, None, request.called.may_flush, after);
     }
     true
 }
@@ -158,19 +158,23 @@ fn lacks_libraries(node: &Node, called: &Spec) -> bool {
     !node.peers.all_have_keepalive && !tables.has_had_libraries() && !may_be_elsewhere
 }
 
-/// Submits a request or a transaction that has passed [`access::admit`].
+/// Submits a request or a transaction that has passed [`access::admit`]. If it `may_flush`, the leader is told its
+/// author.
 pub(super) fn submit_admitted(
     call: &mut Call<'_>,
     request: Request<'_>,
     transaction: Option<Transaction<'_>>,
+    may_flush: bool,
     after: After,
 ) {
     let Request { called, args, style } = request;
+    let author = (may_flush && !call.node.is_mixed()).then(|| audit::signature(call.client()));
     let (connection, is_alone) = (call.connection(), after != After::Nothing);
     let context = Context {
         // The node itself parses the reply to WATCH, so that is always in RESP.
         style: if after == After::Watch { Style::Resp } else { style },
         user: connection.limited_user(),
+        author,
         ..connection.strong.context.clone()
     };
     let ticket = connection.replies.run_for(style, is_alone);
@@ -195,6 +199,7 @@ pub(super) fn submit_admitted(
     call.client().client_info.commands += commands as u64;
     let size = transaction.map_or(0, |(queued, _)| queued.size()) + args.size() + REQUEST_COST;
     let connection = call.connection();
+    connection.replies.trail.on_submitted();
     connection.replies.add_to_run((ticket, style), size, is_alone);
     if is_alone {
         connection.pause_until_answered();

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::{
-    access,
+    access, audit,
     call::{Call, Request, fail},
     leaderless, strong, table,
 };
@@ -55,6 +55,10 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
     let queued = may_queue(call, request).and_then(|()| {
         call.connection().queue(request.args, size_max).then_some(()).ok_or(NotQueued::Full)
     });
+    if queued.is_ok() {
+        call.connection().multi.on_queued(request.called);
+        call.connection().replies.trail.on_queued();
+    }
     call.connection().say(request.style, |reply| match queued {
         Ok(()) => reply.simple("QUEUED"),
         Err(NotQueued::Forbidden) => reply.error("ERR Command not allowed inside a transaction"),
@@ -97,6 +101,7 @@ pub(super) fn exec(call: &mut Call<'_>, request: Request<'_>) -> bool {
         return false;
     }
     show_queued(call);
+    audit::begin_transaction(call);
     let (watched, selects) = call.connection().strong.take();
     let transaction = match call.connection().db() {
         Db::STRONG => take_checked(call),
@@ -225,6 +230,7 @@ fn submit(
             call,
             exec,
             Some((&Arc::new(transaction.requests), watched)),
+            transaction.may_flush,
             after,
         );
     }
@@ -268,6 +274,7 @@ fn run_queued(call: &mut Call<'_>, request: &Stored, style: Style) {
     if called.changes_subscriptions() {
         call.connection().write_confirmation(style);
     } else if let Some(row) = table::row(called) {
+        audit::begin(call, called, args);
         call.answer_uncounted(style, |call, reply| row.run(call, args, reply));
     }
 }

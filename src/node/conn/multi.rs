@@ -5,6 +5,7 @@
 //! unwatched.
 
 use base::proto::{Args, Stored};
+use data::command::Spec;
 
 /// Bytes that each argument adds to the size of a transaction besides its own length: its minimum framing in RESP.
 const ARGUMENT_COST: usize = 6;
@@ -16,6 +17,9 @@ pub(crate) struct Transaction {
     pub(crate) requests: Stored,
     /// Whether some requests are server commands, which the leader leaves to the client's node.
     pub(crate) has_server_commands: bool,
+    /// Whether some request may flush a database, and whether some is for the audit trail.
+    pub(crate) may_flush: bool,
+    is_audited: bool,
 }
 
 /// The transaction of a connection.
@@ -62,6 +66,16 @@ impl Multi {
         fits
     }
 
+    /// Records the command of the request that has just been queued.
+    pub(crate) const fn on_queued(&mut self, called: &Spec) {
+        self.transaction.may_flush |= called.may_flush;
+        self.transaction.is_audited |= called.is_audited;
+    }
+
+    pub(crate) const fn is_audited(&self) -> bool {
+        self.transaction.is_audited
+    }
+
     /// Records that the next request is a server command, which the leader leaves to the client's node.
     pub(crate) const fn on_server_command(&mut self) {
         self.transaction.has_server_commands = true;
@@ -85,6 +99,11 @@ impl Multi {
     /// Returns the requests that EXEC will execute, or `None` if it will be refused.
     pub(crate) fn requests(&self) -> Option<&Stored> {
         self.is_queuing().then_some(&self.transaction.requests)
+    }
+
+    /// Returns the queued requests, even if EXEC will be refused.
+    pub(crate) const fn all_requests(&self) -> &Stored {
+        &self.transaction.requests
     }
 
     /// Returns the number of queued requests, or `None` outside a transaction.

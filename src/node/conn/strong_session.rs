@@ -25,6 +25,7 @@ impl Default for StrongSession {
             user: None,
             shortage: None,
             reader: None,
+            author: None,
             extent: Default::default(),
         };
         Self { context, watched: Vec::new(), watched_size: 0, selects: None }

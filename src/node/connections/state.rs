@@ -17,6 +17,7 @@ use base::{
 };
 use data::{
     acl::PasswordHash,
+    audit::Signature,
     command::{Spec, spec::Group},
 };
 
@@ -81,6 +82,8 @@ pub(crate) struct ClientInfo {
     pub(crate) received: u64,
     /// The number of the client's commands that have started, including those in transactions.
     pub(crate) commands: u64,
+    /// The last signature that the audit trail has made for the client.
+    pub(crate) signature: Option<Signature>,
     pub(crate) login: LoginFacts,
     /// Whether the node has checked that it accepts clients from this address.
     pub(crate) is_let_in: bool,
@@ -119,6 +122,7 @@ impl ClientInfo {
             written: 0,
             received: 0,
             commands: 0,
+            signature: None,
             login,
             is_let_in: false,
         }

@@ -172,7 +172,7 @@ impl Scatter {
             let new = || {
                 (
                     Part { shard, ..Part::default() },
-                    Requests::new(context(requests, share.as_ref(), shard == routing.me)),
+                    Requests::new(context(requests, share.as_ref(), shard, routing)),
                 )
             };
             let (part, sent) = parts.entry(shard).or_insert_with(new);
@@ -386,10 +386,16 @@ fn is_alone(route: Route, context: &Context) -> bool {
 }
 
 /// Returns the context for a part that starts with this share. Replies that are to be merged must be in RESP.
-fn context(requests: &Requests, share: Option<&Share>, is_own_shard: bool) -> Context {
+fn context(
+    requests: &Requests,
+    share: Option<&Share>,
+    shard: ShardId,
+    routing: &RoutingTable<'_>,
+) -> Context {
     // Clear `reader`, or another shard would mistake the client for one of its own.
     let mut context = Context { reader: None, ..requests.context.clone() };
-    context.shortage.take_if(|_| !is_own_shard);
+    context.shortage.take_if(|_| shard != routing.me);
+    context.author.take_if(|_| routing.may_be_old(shard));
     if share.is_some() && context.style == Style::Plain {
         context.style = Style::Resp;
     }

@@ -306,6 +306,9 @@ impl Session {
             self.begin_batch(request);
         }
         let batch = self.batches.back_mut().expect("just begun");
+        if request.context.author.is_some() && batch.requests.context.author.is_none() {
+            batch.requests.context.author.clone_from(&request.context.author);
+        }
         let before = batch.requests.size();
         match request.transaction {
             None => batch.requests.push_run((request.called, request.args), request.more),

@@ -404,6 +404,7 @@ impl Engine {
             end_attribution(attribution, &mut self.log.entry);
             saw = saw.max(outcome.saw);
             self.expired += outcome.expired;
+            self.log.has_flush |= outcome.has_signed;
             budget.add_outcome(&outcome);
             if let ReplyPath::Client(client) = path {
                 self.events.on_changed(client, version, outcome.saw);

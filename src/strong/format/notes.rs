@@ -10,6 +10,7 @@
 //!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
 //!   message, listening  see [`data::messages`]
+//!   flush   who has sent it: see [`data::audit`]
 //!   subscriptions  member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
 //! ```
 //! Each note starts with its kind (u8). The leader may run only a prefix of the requests. If a request unblocks a

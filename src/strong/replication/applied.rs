@@ -11,7 +11,10 @@ use base::{
     probe::{Mutant, planted},
     record::Version,
 };
-use data::store::strong::{Savepoint, Tables};
+use data::{
+    audit::Flush,
+    store::strong::{Savepoint, Tables},
+};
 use raft::{Index, Payload, Position, Raft, Term};
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -21,6 +24,8 @@ pub(super) struct Applied {
     savepoint: Savepoint,
     /// The position and savepoint of each later entry that has been applied but is not committed yet.
     open: VecDeque<(Position, Savepoint)>,
+    /// The notes on flushes in applied entries, each with its entry, until the audit trail has them.
+    flushes: VecDeque<(Index, Box<[u8]>)>,
     /// The term in which this node applies entries as a leader, without waiting for their commit.
     leads: Option<Term>,
     pub(super) import: Import,
@@ -71,6 +76,9 @@ impl Applied {
             let on_note = |tables: &mut Tables, note: &[u8]| match Note::decode(note) {
                 Some(Note::Import(import)) => self.import = import,
                 Some(note) => on_note(tables, at, note),
+                None if Flush::decode(note).is_some() => {
+                    self.flushes.push_back((index, note.into()))
+                }
                 None => {}
             };
             // A large request takes effect with its last entry, which has the changes of all its pieces (L13).
@@ -99,10 +107,18 @@ impl Applied {
         Ok(())
     }
 
-    /// Records that the leader has proposed the changes since its last entry as a new entry at `at`.
-    pub(super) fn on_proposed(&mut self, at: Position, tables: &Tables) {
+    /// Records that the leader has proposed the changes since its last entry as a new entry at `at`, which has
+    /// these notes on flushes.
+    pub(super) fn on_proposed(&mut self, at: Position, tables: &Tables, flushes: Vec<Box<[u8]>>) {
         debug_assert!(at.index > self.last());
         self.open.push_back((at, tables.savepoint()));
+        self.flushes.extend(flushes.into_iter().map(|note| (at.index, note)));
+    }
+
+    /// Removes and returns the note on the next committed flush, with the index of its entry.
+    #[inline]
+    pub(super) fn poll_flush(&mut self) -> Option<(Index, Box<[u8]>)> {
+        self.flushes.pop_front_if(|(index, _)| *index <= self.committed.index)
     }
 
     /// Runs `work` on the tables as they are after the last committed entry. A snapshot that is started in this way
@@ -124,6 +140,7 @@ impl Applied {
     }
 
     fn undo(&mut self, tables: &mut Tables) {
+        self.flushes.retain(|(index, _)| *index <= self.committed.index);
         if !std::mem::take(&mut self.open).is_empty() && !planted(Mutant::NoUndo) {
             tables.undo_to(self.savepoint);
         }

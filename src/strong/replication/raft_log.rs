@@ -23,6 +23,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
+    audit::Flush,
     messages::Message,
     store::strong::{Change, SnapshotId, Tables},
     tx::{Mode, Options, Tx},
@@ -61,6 +62,8 @@ pub(crate) struct RaftLog {
 
     /// On a leader, the changes and notes of the next entry. Empty between turns.
     pub(crate) entry: Vec<u8>,
+    /// Whether `entry` may contain the note on a flush, so that other entries need not be searched for one.
+    pub(crate) has_flush: bool,
     /// The followers that are waiting for the commit of the next entry, such as those whose requests are in it.
     pub(crate) awaiting: Votes,
     /// The followers that have Pub/Sub subscribers, and so wait for the commit of each entry with a message.
@@ -103,6 +106,7 @@ impl RaftLog {
             content: Content::Whole,
             digests: Digests::default(),
             entry: Vec::new(),
+            has_flush: false,
             awaiting: Votes::default(),
             subscribed: Votes::default(),
             followed: Votes::default(),
@@ -221,6 +225,9 @@ impl RaftLog {
             Note::Digest(digest) => self.digests.check(at, digest, tables),
             note => on_note(tables, at, note),
         });
+        while let Some((index, note)) = self.applied.poll_flush() {
+            Flush::decode(&note).into_iter().for_each(|flush| flush.log(index.0));
+        }
         self.check_applied(outcome);
     }
 
@@ -228,6 +235,7 @@ impl RaftLog {
     pub(super) fn replay(&mut self, tables: &mut Tables) {
         if self.is_whole() {
             let outcome = self.applied.follow(&self.raft, tables, |_, _, _| {});
+            while self.applied.poll_flush().is_some() {}
             self.check_applied(outcome);
         }
     }
@@ -385,8 +393,10 @@ impl RaftLog {
         if self.subscribed.count() > 0 && has_message(&entry) {
             awaiting = awaiting.with(self.subscribed);
         }
+        let flushes =
+            if std::mem::take(&mut self.has_flush) { flushes_in(&entry) } else { Vec::new() };
         let at = self.raft.propose(entry, piece_size).expect("only a leader makes changes");
-        self.applied.on_proposed(at, tables);
+        self.applied.on_proposed(at, tables, flushes);
         if awaiting.count() > 0 {
             let followers = self.raft.followers().map(|(member, ..)| member);
             for member in Vec::from_iter(followers.filter(|member| awaiting.contains(*member))) {
@@ -411,6 +421,16 @@ impl RaftLog {
             self.raft.transfer(now, to);
         }
     }
+}
+
+/// Returns the notes on flushes in an entry.
+#[cold]
+fn flushes_in(entry: &[u8]) -> Vec<Box<[u8]>> {
+    let notes = Change::all(entry).filter_map(|change| match change {
+        Some(Change::Note(note)) if Flush::decode(note).is_some() => Some(note.into()),
+        _ => None,
+    });
+    notes.collect()
 }
 
 /// Whether an entry contains a Pub/Sub message.

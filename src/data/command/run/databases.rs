@@ -2,6 +2,7 @@
 
 use super::words::{Done, count};
 use crate::{
+    audit::FlushKind,
     command::{
         error::CommandError::{self, Fixed},
         op::errors::NOT_AN_INTEGER,
@@ -89,6 +90,7 @@ pub(crate) fn flushdb<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     server::check_flush(args)?;
+    tx.sign(FlushKind::Db(tx.db));
     tx.flush_all([tx.db]);
     reply.ok();
     Ok(())
@@ -101,6 +103,7 @@ pub(crate) fn flushall<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     server::check_flush(args)?;
+    tx.sign(FlushKind::All);
     tx.flush_all(StrongDb::all());
     reply.ok();
     Ok(())
@@ -112,6 +115,7 @@ pub(crate) fn swapdb<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWrite
     let second = index(2).ok_or(Fixed("ERR invalid second DB index"))?;
     let (first, second) = (numbered(tx, first)?, numbered(tx, second)?);
     if first != second {
+        tx.sign(FlushKind::Swap(first, second));
         tx.swap(first, second);
     }
     reply.ok();

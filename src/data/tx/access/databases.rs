@@ -2,6 +2,7 @@
 //! following state.
 
 use super::{Mode, SLOTS_PER_KEY, Tx};
+use crate::audit::{Flush, FlushKind};
 use crate::store::{
     PageCursor,
     strong::{Change, Following, Libraries, Library, StrongDb},
@@ -65,6 +66,14 @@ impl Tx<'_> {
         let own = std::mem::replace(&mut self.db, db);
         keys.iter().for_each(|key| self.remove(self.key(key)));
         self.db = own;
+    }
+
+    /// Logs who has sent the flush or swap whose changes follow. Protocol 18 does not have this note.
+    pub(crate) fn sign(&mut self, kind: FlushKind) {
+        if let Some(signature) = self.author.filter(|_| self.leads() && !self.limits.is_mixed) {
+            Flush { kind, wall_ms: self.wall_ms, author: signature.author() }.encode(self.changes);
+            self.has_signed = true;
+        }
     }
 
     pub(crate) fn swap(&mut self, db: StrongDb, other: StrongDb) {

@@ -8,6 +8,7 @@ use super::{
     waiters::{Wait, Waiters},
 };
 use crate::{
+    audit::Signature,
     command::{
         CommandError,
         op::{Action, Answer, Expiry, Held, Op},
@@ -104,6 +105,10 @@ pub struct Tx<'a> {
     pub(crate) all_are_strong: bool,
     /// The permissions of the user, unless it is unrestricted.
     pub(crate) rights: Option<&'a dyn Rights>,
+    /// The client, if its requests may flush a database.
+    pub(super) author: Option<&'a Signature>,
+    /// See [`Outcome::has_signed`].
+    has_signed: bool,
 
     /// The likely key of the running request, already hashed.
     pub(super) hint: Option<Key<'a>>,
@@ -168,6 +173,8 @@ impl<'a> Tx<'a> {
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
+            author: None,
+            has_signed: false,
             hint: None,
             deadline: None,
             is_overdue: false,
@@ -198,6 +205,7 @@ impl<'a> Tx<'a> {
             saw: self.saw.min(self.tables.version()),
             expired: self.expired,
             has_done_enough: self.has_done_enough(),
+            has_signed: self.has_signed,
             wait: self.wait,
         }
     }

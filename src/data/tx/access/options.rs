@@ -84,6 +84,8 @@ pub struct Outcome {
     pub expired: Expired,
     /// Whether the requests have done enough work for one turn.
     pub has_done_enough: bool,
+    /// Whether the changes may contain a [`Flush`](crate::audit::Flush) note.
+    pub has_signed: bool,
     /// What the last request waits for, if it has blocked.
     pub wait: Option<Wait>,
 }

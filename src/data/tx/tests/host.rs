@@ -59,6 +59,7 @@ impl Host {
             user: None,
             shortage: None,
             reader: None,
+            author: None,
             extent: Default::default(),
         };
         let lua = Engine::new(&Limits::DEFAULT);

@@ -17,6 +17,7 @@ use super::{
     notes::Notes,
     spliced::Spliced,
 };
+use crate::audit::Trail;
 use base::{
     buffer::{OutBuf, Shared, move_bytes},
     limits::Limits,
@@ -70,6 +71,7 @@ pub(crate) struct Replies {
     /// The outcome of the last reply.
     last: Answered,
     notes: Notes,
+    pub(crate) trail: Trail,
     /// [`Limits::reply_size_max`], as it was when the last request started.
     pub(super) size_max: usize,
     /// Whether this is a connection to the cluster port.
@@ -148,6 +150,14 @@ impl Replies {
         }
         let reply = out.pending().get(before..).unwrap_or_default();
         let failed = error_code(reply, style);
+        if !self.trail.is_empty() {
+            match done {
+                Done::Now(_) => self.trail.on_written(reply, style),
+                Done::Alone(_) | Done::Later(_) => {
+                    self.trail.on_deferred(Ticket(self.first + self.places.len() as u64));
+                }
+            }
+        }
         debug_assert!(
             reply.is_empty() || matches!(done, Done::Now(_)),
             "a deferred reply is written later"
@@ -276,6 +286,9 @@ impl Replies {
         if let Some(note) = &place.note {
             self.notes
                 .on_given(note, error_code(out.pending().get(before..).unwrap_or_default(), style));
+        }
+        if !self.trail.is_empty() {
+            self.trail.on_supplied(ticket, out.pending().get(before..).unwrap_or_default(), style);
         }
         if self.speaks_cluster {
             rename_refusal(out, before, style);

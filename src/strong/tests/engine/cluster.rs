@@ -35,6 +35,7 @@ const CONTEXT: Context = Context {
     user: None,
     shortage: None,
     reader: None,
+    author: None,
     extent: Extent::Cluster,
 };
 

@@ -1,0 +1,66 @@
+//! Enters requests into the [audit trail](crate::audit), and names their author.
+
+use super::call::Call;
+use crate::{audit::Audited, connections::state::Client};
+use base::proto::Args;
+use data::{
+    audit::{Author, Signature},
+    command::Spec,
+};
+
+/// Enters a command that is about to be checked or run, if it is audited.
+#[inline(always)]
+pub(super) fn begin(call: &mut Call<'_>, called: &'static Spec, args: Args<'_>) {
+    if called.is_audited {
+        begin_audited(call, called, args);
+    }
+}
+
+/// Enters the audited commands of the transaction that EXEC is about to submit.
+pub(super) fn begin_transaction(call: &mut Call<'_>) {
+    let (wall_ms, client) = (call.now.wall_ms, call.client());
+    if !client.connection.multi.is_audited() {
+        return;
+    }
+    let mut request = Audited::new(signature(client), wall_ms);
+    let connection = &mut client.connection;
+    let mut db = connection.db_number();
+    let queued = connection.multi.all_requests().iter();
+    for (position, args) in queued.enumerate() {
+        let Ok(called) = Spec::of(args) else { continue };
+        if called.is_audited {
+            request.add((called, args), db, position);
+        }
+        db = connection.selected_by(called, args).unwrap_or(db);
+    }
+    connection.replies.trail.begin(request);
+}
+
+/// Returns the signature of a client. It is kept, because each script needs it.
+pub(super) fn signature(Client { connection, client_info, .. }: &mut Client) -> Signature {
+    let (user, name) = (connection.login().name(), connection.name());
+    let is_current = |kept: &&Signature| {
+        let author = kept.author();
+        (author.user, author.name) == (user, name)
+    };
+    if let Some(kept) = client_info.signature.as_ref().filter(is_current) {
+        return kept.clone();
+    }
+    let address = client_info.addr().to_string();
+    let signature = Signature::new(Author { user, address: address.as_bytes(), name });
+    client_info.signature.insert(signature).clone()
+}
+
+/// A client that has not logged in is left out, because anybody could otherwise fill the log.
+#[cold]
+fn begin_audited(call: &mut Call<'_>, called: &'static Spec, args: Args<'_>) {
+    let (wall_ms, client) = (call.now.wall_ms, call.client());
+    if client.connection.is_logged_out() {
+        return;
+    }
+    let mut request = Audited::new(signature(client), wall_ms);
+    let connection = &mut client.connection;
+    let db = connection.strong.selects.map_or_else(|| connection.db_number(), |db| db.number());
+    request.add((called, args), db, 0);
+    connection.replies.trail.begin(request);
+}
