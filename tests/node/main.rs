@@ -1,8 +1,10 @@
 //! Real nodes on a network and on logs in memory. `tests/cluster` has the tests with processes.
 
 mod access;
+mod audit;
 mod bounded;
 mod busy_deadlines;
+mod client_kill;
 mod client_pause;
 mod cluster_port;
 mod dialogues;

@@ -106,6 +106,10 @@ frames! {
         93 Pause { id: u64, ms: u64, all: bool },
         /// CLIENT UNPAUSE, in protocol 19.
         94 Unpause { id: u64 },
+        /// CLIENT KILL with SCOPE CLUSTER, in protocol 19. `options` are encoded as a [`Stored`](base::proto::Stored).
+        96 Kill { id: u64, options: &'a [u8] as Rest },
+        /// The sender's load and problems for the status page, in protocol 19. It gets no answer.
+        120 Bulletin { bulletin: &'a [u8] as Rest },
     }
 
     /// The answers of the side that accepted the link.
@@ -143,6 +147,8 @@ frames! {
         81 Clients { id: u64, lines: &'a [u8] as Rest },
         /// Answers an `Unpause`, or a `Pause` once the sender's earlier writes are answered.
         95 PauseConfirmed { id: u64 },
+        /// Answers a `Kill` with the number of connections that the sender has closed.
+        97 Killed { id: u64, closed: u64 },
         /// Before a `Pong`, after a change: whether the sender can store writes, and a bitmap of the members to which
         /// it has no link.
         84 Health { condition: u8, unreached: u64 },

@@ -38,6 +38,8 @@ pub(crate) mod background;
 
 pub(crate) mod client_lists;
 pub(crate) mod client_pause;
+pub(crate) mod cluster_kill;
+pub(crate) mod kill_filter;
 
 pub(crate) mod fan_out;
 
@@ -81,6 +83,7 @@ pub(crate) struct Clients {
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
     pub(crate) named: client_lists::ClientLists,
+    pub(crate) kills: cluster_kill::ClusterKills,
     pub(crate) listeners: Listeners,
     pub(crate) replicas: Replicas,
     pub(crate) background: background::Background,
@@ -114,6 +117,7 @@ impl Clients {
             waits: Default::default(),
             locates: Default::default(),
             named: Default::default(),
+            kills: Default::default(),
             listeners: Default::default(),
             replicas: Default::default(),
             background: Default::default(),
@@ -230,6 +234,7 @@ impl Clients {
         self.accounts.scripts.forget(link);
         self.locates.forget(link);
         self.named.forget(link);
+        self.kills.forget(link);
         self.background.forget(link, &mut self.fan_outs);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
@@ -317,6 +322,7 @@ impl Clients {
         due.maybe(self.waits.next_timer());
         due.maybe(self.locates.next_timer());
         due.maybe(self.named.next_timer());
+        due.maybe(self.kills.next_timer());
         self.listeners.note_timers(due);
         self.replicas.note_timers(&self.table, due);
         due.maybe(self.sleeps.next_timer());

@@ -3,14 +3,15 @@
 use super::call::{Call, Outcome, Reply, ok};
 use crate::{
     LinkId,
+    client::{
+        cluster_kill::{Asker, Parts},
+        kill_filter::{ClientType, KillFilter, KillScope},
+    },
     conn::{Connection, ReplyMode, Tracking, TrackingMode},
-    connections::state::Client,
-    driver::Endpoint,
 };
 use base::{
-    proto::{Args, integer},
+    proto::{Args, Stored, integer},
     record::Db,
-    time::{Instant, Millis},
 };
 use data::command::{
     CommandError::{self, Fixed, Syntax},
@@ -132,7 +133,7 @@ pub(super) fn kill<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
     // The old form of the command has only an address, and replies with OK or an error.
     let is_old_form = args.len() == 3;
     let filter = if is_old_form {
-        KillFilter { from: args.get(2), includes_self: true, ..KillFilter::default() }
+        KillFilter::of_address(word(args, 2))
     } else {
         KillFilter::parse(args.from(2))?
     };
@@ -140,11 +141,10 @@ pub(super) fn kill<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
     if let Some(user) = filter.user.filter(|user| clients.accounts.users.get(user).is_none()) {
         return Err(CommandError::Word("ERR No such user '", user, "'"));
     }
-    let others =
-        clients.table.iter().filter(|(link, _)| *link != call.link || filter.includes_self);
-    let found = others.filter(|(_, client)| filter.matches(client, call.now.mono));
-    let found: Vec<LinkId> = found.map(|(link, _)| link).collect();
+    let mut found = filter.find(call.now.mono, &clients.table);
+    found.retain(|link| *link != call.link || filter.includes_self);
     match found.len() {
+        count if filter.scope == Some(KillScope::Cluster) => kill_everywhere(call, args, count),
         0 if is_old_form => return Err(Fixed("ERR No such client")),
         _ if is_old_form => reply.ok(),
         count => reply.integer(count as i64),
@@ -157,6 +157,17 @@ pub(super) fn kill<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
         }
     }
     Ok(())
+}
+
+/// Passes a CLIENT KILL that closes `count` connections here on to all other nodes.
+fn kill_everywhere(call: &mut Call<'_>, args: Args<'_>, count: usize) {
+    let (mut options, mut encoded) = (Stored::default(), Vec::new());
+    options.push(args.from(2));
+    options.encode(0, &mut encoded);
+    let (asker, node) = (Asker::Client(call.defer_alone(args)), &mut *call.node);
+    let (members, peers, shards) = (&node.members, &mut node.peers, node.shards.as_deref_mut());
+    let parts = &mut Parts { members, peers, shards };
+    node.clients.kills.begin(call.now.mono, (asker, &encoded, count as u64), parts);
 }
 
 pub(super) fn unblock<'a>(
@@ -246,98 +257,6 @@ pub(super) fn checked_name(name: &[u8]) -> Result<&[u8], CommandError<'_>> {
         return Ok(name);
     }
     Err(Fixed("ERR Client names cannot contain spaces, newlines or special characters."))
-}
-
-/// The argument of the TYPE option in CLIENT LIST and CLIENT KILL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ClientType {
-    /// No client here is of this type.
-    Master,
-    Normal,
-    PubSub,
-    Replica,
-}
-
-impl ClientType {
-    fn parse(name: &[u8]) -> Result<Self, CommandError<'_>> {
-        match &name.to_ascii_lowercase()[..] {
-            b"master" => Ok(Self::Master),
-            b"replica" | b"slave" => Ok(Self::Replica),
-            b"normal" => Ok(Self::Normal),
-            b"pubsub" => Ok(Self::PubSub),
-            _ => Err(CommandError::Word("ERR Unknown client type '", name, "'")),
-        }
-    }
-
-    fn of(connection: &Connection) -> Self {
-        match connection {
-            _ if connection.is_replica() => Self::Replica,
-            _ if connection.is_subscribed() => Self::PubSub,
-            _ => Self::Normal,
-        }
-    }
-}
-
-/// Which connections CLIENT KILL closes: those that match all fields.
-#[derive(Clone, Copy, Debug, Default)]
-struct KillFilter<'a> {
-    id: Option<u64>,
-    /// The client's address.
-    from: Option<&'a [u8]>,
-    /// The node's address.
-    to: Option<&'a [u8]>,
-    user: Option<&'a [u8]>,
-    /// MAXAGE: the minimum age of a connection to close.
-    age: Option<Millis>,
-    client_type: Option<ClientType>,
-    /// SKIPME no: whether the connection that sends the command can be closed too.
-    includes_self: bool,
-}
-
-impl<'a> KillFilter<'a> {
-    fn parse(options: Args<'a>) -> Result<Self, CommandError<'a>> {
-        let (mut filter, mut options) = (Self::default(), options.iter());
-        while let Some(option) = options.next() {
-            let operand = options.next().ok_or(Syntax)?;
-            let positive = |error| match integer(operand) {
-                Some(number @ 1..) => Ok(number as u64),
-                Some(_) | None => Err(Fixed(error)),
-            };
-            match &option.to_ascii_lowercase()[..] {
-                b"addr" => filter.from = Some(operand),
-                b"id" => filter.id = Some(positive("ERR client-id should be greater than 0")?),
-                b"laddr" => filter.to = Some(operand),
-                b"maxage" => {
-                    let seconds = positive("ERR maxage is not an integer or out of range")?;
-                    filter.age = Some(Millis(seconds.saturating_mul(1000)));
-                }
-                b"skipme" if operand.eq_ignore_ascii_case(b"yes") => filter.includes_self = false,
-                b"skipme" if operand.eq_ignore_ascii_case(b"no") => filter.includes_self = true,
-                b"type" => filter.client_type = Some(ClientType::parse(operand)?),
-                b"user" => filter.user = Some(operand),
-                _ => return Err(Syntax),
-            }
-        }
-        Ok(filter)
-    }
-
-    fn matches(
-        &self,
-        Client { connection, client_info, fresh, .. }: &Client,
-        now: Instant,
-    ) -> bool {
-        let is_at = |address: Endpoint, wanted: Option<&[u8]>| {
-            wanted.is_none_or(|wanted| wanted == address.to_string().as_bytes())
-        };
-        // A connection that has sent nothing yet may be that of a member.
-        !fresh
-            && self.id.is_none_or(|id| id == connection.id())
-            && is_at(client_info.addr(), self.from)
-            && is_at(client_info.laddr(), self.to)
-            && self.user.is_none_or(|user| user == connection.login().name())
-            && self.age.is_none_or(|age| client_info.since + age <= now)
-            && self.client_type.is_none_or(|wanted| wanted == ClientType::of(connection))
-    }
 }
 
 /// Returns the CLIENT LIST lines of the wanted connections to this node.

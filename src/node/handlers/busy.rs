@@ -116,6 +116,7 @@ impl Node {
         self.clients.accounts.admission.postpone(now);
         self.clients.locates.postpone(now);
         self.clients.named.postpone(now);
+        self.clients.kills.postpone(now);
         self.clients.replicas.postpone(now);
         self.clients.client_pause.postpone(now);
         self.monitoring.postpone(now, timing);

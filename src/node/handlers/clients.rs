@@ -5,18 +5,20 @@
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, default_user, is_local},
-    admin::diagnosis,
+    admin::{diagnosis, overview::own_bulletin},
     capacity,
-    client::{self, Clients, Holding, Input, wait},
+    client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
     conn::{Ticket, Wait},
     connections::state::Caller,
+    monitoring::{bulletin::Bulletin, overview::Counters},
     peers::{Service, hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
     wire::{Frame, PEER_BYTE},
 };
 use base::{
+    members::Votes,
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
     record::{Db, NodeId, Version},
@@ -92,6 +94,47 @@ impl Node {
         self.watch_stalls(now);
         let found = diagnosis::problems_to_log(self, now);
         self.monitoring.stats.problem_log.note(now.mono, found);
+        self.exchange_bulletins(now);
+    }
+
+    /// Takes the bulletins of other shards. When a sample of the load is due, takes it and sends this node's bulletins.
+    fn exchange_bulletins(&mut self, now: Now) {
+        let (stats, at) = (&mut self.monitoring.stats, now.mono);
+        for bulletin in self.shards.iter_mut().flat_map(|shards| shards.take_bulletins()) {
+            stats.overview.on_shard(at, bulletin);
+        }
+        if !stats.overview.is_due(at) {
+            return;
+        }
+        let (requests, latencies) = (self.monitoring.observer.calls(), stats.load.total());
+        let load = stats.overview.count(Counters { at, requests, latencies });
+        let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
+        own.encode(&mut encoded);
+        let upgraded: Votes = self.members.ids().filter(|id| self.has_keepalive(*id)).collect();
+        for peer in self.peers.iter_mut().filter(|peer| upgraded.contains(peer.id)) {
+            peer.ask(&Frame::Bulletin { bulletin: &encoded });
+        }
+        self.monitoring.stats.overview.on_member(at, own);
+        let of_shard = self.monitoring.stats.overview.sample(at, self.members.addresses());
+        if let Some(shards) = &mut self.shards {
+            shards.send_bulletin(of_shard);
+        }
+    }
+
+    pub(crate) fn on_bulletin(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        bytes: &[u8],
+    ) -> Result<(), Hangup> {
+        let mut bulletin = Bulletin::decode(bytes).ok_or(Hangup::Unexpected)?;
+        let (Some(peer), [vitals]) = (self.peers.get(from), &mut bulletin.nodes[..]) else {
+            return Err(Hangup::Unexpected);
+        };
+        // The peer may know itself by another address while it moves.
+        vitals.address = self.members.address(peer.id).clone();
+        self.monitoring.stats.overview.on_member(now.mono, bulletin);
+        Ok(())
     }
 
     /// Reports that the disk had no room for a checkpoint, and has removed the partial one.
@@ -347,6 +390,28 @@ impl Node {
             .clients
             .lines(now, None, monitors, &self.strong, |_, client| !client.name().is_empty());
         client::client_lists::answer(from, id, &named, &self.members, &mut self.peers);
+    }
+
+    pub(crate) fn on_kill(
+        &mut self,
+        now: Now,
+        (from, id): (NodeId, u64),
+        options: &[u8],
+    ) -> Result<(), Hangup> {
+        let closed = cluster_kill::close_matching(now.mono, options, &mut self.clients.table);
+        let answer = Frame::Killed { id, closed: closed.ok_or(Hangup::Unexpected)? };
+        self.peers.get_mut(from).into_iter().for_each(|peer| peer.say(&answer));
+        self.forget_closed();
+        Ok(())
+    }
+
+    /// Advances the CLIENT KILL commands that act on the whole cluster.
+    #[inline]
+    pub(crate) fn run_kills(&mut self, now: Now) {
+        let Self { clients, members, peers, shards, stopping, .. } = self;
+        let parts = &mut cluster_kill::Parts { members, peers, shards: shards.as_deref_mut() };
+        clients.kills.run((now.mono, stopping.draining.is_some()), parts, &mut clients.table);
+        self.forget_closed();
     }
 
     pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {

@@ -43,6 +43,7 @@ impl Node {
         self.update_status(now);
         self.run_databases(now);
         self.run_waiting_requests(now);
+        self.run_kills(now);
         self.update_accounts(now);
         self.watch_state(now);
         self.deliver_answers(now);

@@ -326,7 +326,9 @@ impl Node {
                 let strong = StrongDb::new(number).ok_or(Hangup::Unexpected)?;
                 self.on_locate(from, id, (db, strong), key);
             }
+            Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
+            Frame::Kill { id, options } => self.on_kill(now, (from, id), options)?,
             Frame::Pause { id, ms, all } => {
                 let mode = if all { PauseMode::All } else { PauseMode::Write };
                 self.clients.client_pause.on_pause(now.mono, (from, id), (mode, Millis(ms)));
@@ -398,6 +400,7 @@ impl Node {
             Frame::Differ { .. } | Frame::Want { .. } => self.on_repair(now, link, from, frame)?,
             Frame::Health { condition, unreached } => self.on_health(from, condition, unreached)?,
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
+            Frame::Killed { id, closed } => self.clients.kills.on_answer(from, id, closed),
             Frame::PauseConfirmed { id } => self.clients.client_pause.on_confirmed(from, id),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {

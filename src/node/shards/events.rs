@@ -6,7 +6,7 @@ use super::{
     pubsub::message::{PubSubRequest, PubSubResponse},
     report::{Pace, slots_left},
     shard_link::ShardLink,
-    state::{End, Shards},
+    state::{End, KillMail, Shards},
 };
 use crate::{
     Action, Busy, LinkId,
@@ -249,6 +249,9 @@ impl Shards {
                 self.needs_update = true;
             }
             Question::EndWait { number } => strong.handle_relayed_unblock(origin, number, tables),
+            Question::Kill { id, options } => {
+                self.kill_mail.push(KillMail::Question { origin, id, options: options.into() });
+            }
             Question::Levels(question) => self.mail.push(Mail::Question(origin, question)),
             Question::Libraries => self.library_sync.on_question(origin),
             Question::Gone { number } => strong.handle_relayed_cancel(origin, number, tables),
@@ -311,6 +314,7 @@ impl Shards {
                 self.catalog_sync.client.replies.push(reply)
             }
             Answer::Catalog(_) => {}
+            Answer::Bulletin(bulletin) => _ = self.bulletins.insert(shard, bulletin),
             Answer::Busy(span) => shard_link.on_silence_announced(now, span),
             Answer::Keepalive => {
                 shard_link.is_upgraded = true;
@@ -332,6 +336,9 @@ impl Shards {
                     shard_link.on_part_answered(now);
                 }
                 self.mail.push(Mail::Answer(shard, answer));
+            }
+            Answer::Killed { id, closed, missed } => {
+                self.kill_mail.push(KillMail::Answer { shard, id, closed, missed });
             }
             Answer::Libraries(encoded) => self.library_sync.on_copy(encoded),
             Answer::Stamps(stamps) => {

@@ -8,7 +8,7 @@ use super::{
     pubsub::message::{PubSubRequest, PubSubResponse},
     survey::CrossSlotCount,
 };
-use crate::numbering::Proposal;
+use crate::{monitoring::bulletin::Bulletin, numbering::Proposal};
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
@@ -16,7 +16,7 @@ use base::{
     shards::{Holding, ShardId, TargetAssignment},
     time::Millis,
 };
-use net::encoding::{Omitted, Plain, Rest, Trailing};
+use net::encoding::{Omitted, Plain, Rest, Trailing, Utf8};
 use raft::{Index, Term};
 use strong::{BlockProgress, Obstacle, Replication, ReplyList, Response, Rollback, Transfer};
 
@@ -47,6 +47,8 @@ net::messages! {
         /// The first shard asks an empty cluster to become the shard with this ID. With the ID of the first shard, the
         /// message is a [reminder](super::rollback) of the assignment instead.
         7 Invite { id: ShardId, assignment: TargetAssignment },
+        /// CLIENT KILL for all members of the serving node's shard, in protocol 19. Any member accepts it.
+        61 Kill { id: u64, options: &'a [u8] as Rest },
         20..=29 PubSub(request: PubSubRequest<'a>),
         /// About databases 1 and 2. Any member accepts it.
         40 Levels(question: levels::Question),
@@ -68,9 +70,13 @@ net::messages! {
         4 Busy(span: Millis),
         /// To [`Question::Keepalive`]: the serving node speaks protocol 19 too.
         9 Keepalive,
+        /// The load and the problems of the shard's members, for the status page. Sent to origins of protocol 19.
+        19 Bulletin(bulletin: Bulletin),
         30..=39 Catalog(reply: Reply),
         /// The number of the assignment that the serving node's shard uses, and its committed slot ownership.
         2 Holding(assignment: u64, holding: Holding),
+        /// To [`Question::Kill`]: the number of closed connections, and the members that have not confirmed it, as text.
+        61 Killed { id: u64, closed: u64, missed: String as Utf8 },
         20..=29 PubSub(response: PubSubResponse),
         40 Levels(answer: levels::Answer),
         /// To [`Question::Libraries`]: all libraries with their stamp, encoded.
@@ -253,6 +259,7 @@ mod tests {
             Question::Levels(levels::Question::decode(&[2, 1, 0, 0, 0, 0, 0, 0, 0, 9]).unwrap()),
             Question::Crossings(CrossSlotCount::new(NodeId(1), ShardId(2), &Crossings::default())),
             Question::Libraries,
+            Question::Kill { id: 1, options: b"user" },
         ];
         net::assert_golden!("shard-question", Question, samples);
     }
@@ -287,6 +294,8 @@ mod tests {
             Answer::Levels(levels::Answer::decode(&[2, 1, 0, 0, 0, 0, 0, 0, 0]).unwrap()),
             Answer::Stamps(Stamps { logged, committed, assignment: 3 }),
             Answer::Libraries(b"one".to_vec()),
+            Answer::Killed { id: 1, closed: 2, missed: "db".into() },
+            Answer::Bulletin(Bulletin::sample(1, 2, 3)),
         ];
         net::assert_golden!(
             "shard-answer",

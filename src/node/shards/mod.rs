@@ -57,4 +57,4 @@ pub(crate) use pubsub::{
     tracking::{Caches, LostInvalidations},
 };
 pub(crate) use report::Report;
-pub(crate) use state::{LocalStatus, OtherShards, Shards};
+pub(crate) use state::{KillMail, LocalStatus, OtherShards, Shards};

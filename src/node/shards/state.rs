@@ -5,7 +5,7 @@ use super::{
     cluster_ports::ClusterPorts,
     levels::Mail,
     libraries::LibrarySync,
-    message::{Reach, Role, State},
+    message::{Answer, Question, Reach, Role, State},
     origins::Origins,
     pubsub::{incoming::IncomingStreams, outgoing::OutgoingStreams, tracking::Caches},
     report::{Pace, Report},
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     Action, LinkId,
+    monitoring::bulletin::Bulletin,
     numbering::Proposal,
     ports::{
         cluster::{self, Topology},
@@ -31,7 +32,10 @@ use base::{
     time::{Earliest, Instant},
 };
 use net::{Link, Table};
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 use strong::{Engine, Obstacle, OriginId, Replication};
 
 #[derive(Clone, Debug, Hash)]
@@ -58,11 +62,14 @@ pub(crate) struct Shards {
     /// turn.
     pub(super) level_owners: Owners,
     pub(super) mail: Vec<Mail>,
+    pub(crate) kill_mail: Vec<KillMail>,
     /// A pending invitation from the first shard for this node's cluster to become a shard: the new ID, and the
     /// assignment.
     pub(super) invited: Option<(ShardId, TargetAssignment)>,
     /// The `strong-databases` setting that the first shard of another cluster has proposed in this turn.
     pub(crate) proposed_numbering: Option<Proposal>,
+    /// The latest bulletin of each shard, until the node takes it.
+    pub(super) bulletins: BTreeMap<ShardId, Bulletin>,
     pub(super) survey: Survey,
     pub(super) review: Review,
     /// Progress of the slot moves. `None` while no slot is left to move.
@@ -87,6 +94,13 @@ pub(crate) struct Shards {
 pub(super) enum End {
     Accepted(OriginId),
     Dialed(ShardId),
+}
+
+/// A message about CLIENT KILL that was received in this turn.
+#[derive(Clone, Debug, Hash)]
+pub(crate) enum KillMail {
+    Question { origin: OriginId, id: u64, options: Box<[u8]> },
+    Answer { shard: ShardId, id: u64, closed: u64, missed: String },
 }
 
 /// The facts that the sharding code needs from the rest of the node.
@@ -213,11 +227,13 @@ impl Shards {
             owners: Owners::first(slots),
             level_owners: Owners::first(slots),
             mail: Vec::new(),
+            kill_mail: Vec::new(),
             invited: None,
             proposed_numbering: None,
             survey: Survey::default(),
             review: Review::default(),
             pace: None,
+            bulletins: BTreeMap::new(),
             is_dirty: false,
             needs_update: false,
             needs_list: false,
@@ -252,6 +268,19 @@ impl Shards {
             .as_ref()
             .filter(|_| is_sharded)
             .map(|assignment| self.report_on(now, assignment, None))
+    }
+
+    /// Returns the bulletins that other shards have sent since the last call.
+    pub(crate) fn take_bulletins(&mut self) -> impl Iterator<Item = Bulletin> + use<> {
+        if let Some(shard_state) = &self.shard_state {
+            self.bulletins.remove(&shard_state.me);
+        }
+        std::mem::take(&mut self.bulletins).into_values()
+    }
+
+    /// Sends the bulletin of this node's shard to the nodes that have a link to this one.
+    pub(crate) fn send_bulletin(&mut self, bulletin: Bulletin) {
+        self.origins.send_to_upgraded(&Answer::Bulletin(bulletin));
     }
 
     fn report_on<'a>(
@@ -324,6 +353,38 @@ impl Shards {
         self.caches.forget(client);
         let parts = self.router.forget(client);
         self.cancel(parts);
+    }
+}
+
+/// CLIENT KILL with SCOPE CLUSTER.
+impl Shards {
+    /// Sends the command to the other shards. Returns those that were asked, and adds the rest to `missed`.
+    pub(crate) fn ask_to_kill(
+        &mut self,
+        id: u64,
+        options: &[u8],
+        missed: &mut Vec<String>,
+    ) -> BTreeSet<ShardId> {
+        let (me, mut asked) = (self.me(), BTreeSet::new());
+        let listed = self.assignment.iter().flat_map(|assignment| &assignment.shards);
+        for shard in listed.map(|listed| listed.id).filter(|shard| *shard != me) {
+            let link = self.shard_links.get(&shard).filter(|shard_link| shard_link.is_known());
+            match link.map(|shard_link| shard_link.is_upgraded) {
+                None => missed.push(format!("shard {shard} (unreachable)")),
+                Some(false) => missed.push(format!("shard {shard} (not upgraded)")),
+                Some(true) => {
+                    self.shard_links.ask(shard, &Question::Kill { id, options });
+                    asked.insert(shard);
+                }
+            }
+        }
+        self.is_dirty = true;
+        asked
+    }
+
+    pub(crate) fn answer_kill(&mut self, origin: OriginId, id: u64, closed: u64, missed: String) {
+        self.origins.send(origin, &Answer::Killed { id, closed, missed });
+        self.is_dirty = true;
     }
 }
 
