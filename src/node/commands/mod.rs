@@ -9,7 +9,7 @@
 //! | about the connection, the node or the cluster | the function in its row of [`table`] |
 //!
 //! Between MULTI and EXEC, [`transaction`] queues the request instead. [`access`] checks every request against the
-//! user's ACL rules and the limits on memory and disk, and [`audit`] enters it into the audit trail if it belongs there.
+//! user's ACL rules and the limits on memory and disk, and [`audit`] enters some requests into the audit trail.
 //!
 //! To add a server command, describe it in the command table of the `data` crate, which gives it its arity, flags and
 //! help. Then write a function in the file of its family, and name the function in [`table`].

@@ -311,13 +311,8 @@ impl Node {
             Frame::Ping { asked_ms } => self.on_ping(now, link, from, asked_ms),
             Frame::Watermark(watermark) => {
                 let takes = self.peers.get(from).is_some_and(|peer| self.takes_old_table(peer));
-                self.gc.sweeper.handle_watermark(
-                    now,
-                    &mut self.replica,
-                    from,
-                    &watermark,
-                    takes,
-                )?;
+                let Self { gc, replica, .. } = self;
+                gc.sweeper.handle_watermark(now, replica, from, &watermark, takes)?;
             }
             Frame::Compare { .. } | Frame::Offer { .. } | Frame::Copy { .. } => {
                 self.on_repair(now, link, from, frame)?
@@ -327,6 +322,7 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
+            Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::Kill { id, options } => self.on_kill(now, (from, id), options)?,
             Frame::Pause { id, ms, all } => {

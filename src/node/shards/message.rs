@@ -75,7 +75,7 @@ net::messages! {
         30..=39 Catalog(reply: Reply),
         /// The number of the assignment that the serving node's shard uses, and its committed slot ownership.
         2 Holding(assignment: u64, holding: Holding),
-        /// To [`Question::Kill`]: the number of closed connections, and the members that have not confirmed it, as text.
+        /// To [`Question::Kill`]: the number of closed connections, and the members that have not confirmed, as text.
         61 Killed { id: u64, closed: u64, missed: String as Utf8 },
         20..=29 PubSub(response: PubSubResponse),
         40 Levels(answer: levels::Answer),
