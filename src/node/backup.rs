@@ -23,6 +23,10 @@ use std::{collections::VecDeque, fmt, ops::Range};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use crate::{
+    accounts::{events::KEY as EVENTS_KEY, is_user},
+    numbering::INITIAL_KEY as STRONG_DATABASES_KEY,
+};
 use base::{
     probe::{Mutant, planted},
     record::{Db, Version},
@@ -31,7 +35,9 @@ use base::{
 use data::store::{PageCursor, Store};
 use log::Entry;
 pub use strong::{
-    BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, Keys, MalformedPart, Piece, Replay,
+    BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, CommittedEntry, HistoryError, Keys,
+    MalformedPart, Piece, Point, Recovered, Replay, Span, Stamp, TIME_AHEAD_MAX_MS, Timeline,
+    Walked,
 };
 
 /// A range ends with the slot in which the first node has returned this many bytes. Each node may send up to one page

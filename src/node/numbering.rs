@@ -20,7 +20,7 @@ use data::store::Store;
 pub(crate) const SWITCHED_KEY: &[u8] = b"\0databases ";
 /// The record that nodes with `auto` write. It has its own key so that it can never overwrite a value set by
 /// STRONGDATABASES.
-pub(crate) const INITIAL_KEY: &[u8] = b"\0initial databases ";
+pub const INITIAL_KEY: &[u8] = b"\0initial databases ";
 /// Both records, the one that takes precedence first.
 pub(crate) const KEYS: [&[u8]; 2] = [SWITCHED_KEY, INITIAL_KEY];
 

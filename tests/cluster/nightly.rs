@@ -27,6 +27,9 @@ fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
     for db in ["0", "1", "2"] {
         assert_eq!(quorate(&["cli", &first, "-n", db, "SET", "k", db]).stdout, "OK\n");
     }
+    assert_eq!(nodes.client(0).ask("ACL SETUSER app on >word +get ~*"), "OK");
+    nodes.client(1).wait_for("AUTH app word", "OK");
+    nodes.client(2).wait_for("AUTH app word", "OK");
     let data = nodes.directory(0);
     let settings = format!(
         "port = {first}\ndata = {data:?}\npeers = ['localhost:{second}', 'localhost:{third}']"
@@ -42,7 +45,9 @@ fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
     let to = fresh.ports[0].to_string();
     for (link, databases) in [("latest", "0,1"), ("latest-node", "2")] {
         let file = root.join("var/backups/quorate").join(link).display().to_string();
-        assert_eq!(quorate(&["restore", &file, "--to", &to, "--db", databases]).code, Some(0));
+        let restored = quorate(&["restore", &file, "--to", &to, "--db", databases, "--with-users"]);
+        assert!(restored.code == Some(0) && restored.stdout.contains("user app: "), "{link}");
+        assert_eq!(fresh.client(0).ask("AUTH app word"), "OK");
     }
     for db in ["0", "1", "2"] {
         assert_eq!(quorate(&["cli", &to, "-n", db, "GET", "k"]).stdout.trim(), db);

@@ -29,13 +29,11 @@ const REPLACE_IN_SHARD: Section = (SHARDS, "Replace a machine of a shard");
 const SET_UP: [Section; 3] =
     [(CLUSTER, "Start the nodes"), CREATE_USER, (CLUSTER, "Check the cluster")];
 /// The sections for one shard in the order of their replay, each with the commands that cause its fault.
-const STEPS: [(Section, Option<&str>); 18] = [
+const STEPS: [(Section, Option<&str>); 17] = [
     ((RESTARTS, "Stop a node"), None),
     ((RESTARTS, "Move the leadership"), None),
     (BACK_UP, None),
     (RESTORE, Some("db1# quorate cli SET name wrong\nOK")),
-    // Backups have no users.
-    (CREATE_USER, None),
     ((FAILURES, "One node lost"), Some("db3# end KILL")),
     ((FAILURES, "Majority lost"), Some("db2,db3# end KILL; rm /var/lib/quorate/*")),
     ((FAILURES, "Disk full"), Some("db1# ! cat /dev/zero > /var/lib/quorate/log-1.damaged-1")),
@@ -84,6 +82,7 @@ fn each_section_fixes_its_fault() {
     replay(&mut network, "db1# quorate cli SET later 1\nOK");
     replay_section(&mut network, &restore);
     replay(&mut network, "db4# quorate cli EXISTS later name\n1");
+    check_as_application(&mut network, "db4");
 }
 
 #[test]
@@ -99,6 +98,7 @@ fn the_sections_about_shards_fix_their_faults() {
     replay(&mut network, "db1# quorate cli MSET a later b later\nOK");
     replay_section(&mut network, &on_six(&section(RESTORE_SHARDS.0, RESTORE_SHARDS.1)));
     replay(&mut network, &on_six("all# quorate cli EXISTS a b name\n1"));
+    check_as_application(&mut network, "db5");
     replay(&mut network, "db6# end KILL");
     replay_section(&mut network, &section(REPLACE_IN_SHARD.0, REPLACE_IN_SHARD.1));
     replay(&mut network, "db1# quorate members\nepoch …: 3 of 3 nodes vote, 2 needed");

@@ -21,6 +21,7 @@ use log::Entry;
 use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece};
 
 use super::{
+    accounts::Accounts,
     file::Visit,
     shards::{PAUSE, Shards, no_backup},
     sink::Sink,
@@ -119,6 +120,25 @@ pub(super) fn copy_cluster(
         }
     }
     Ok(count)
+}
+
+/// Returns the users and settings of the cluster at `from`, as a voting node has them. Any other may have been away
+/// when they changed.
+pub(super) fn fetch_accounts(
+    from: &Targets,
+    options: &ConnectOptions,
+) -> Result<Accounts, Failure> {
+    let options = options.for_targets(from)?.required(true);
+    let (target, _) = from.connect_any(&options, BUSY_TIMEOUT)?;
+    let Nodes { sources, mut missing, .. } =
+        Nodes::find(&target, &options.for_target(&target)?, false)?;
+    for Source { name, mut connection, .. } in sources {
+        match Accounts::fetch(&mut connection) {
+            Ok(accounts) => return Ok(accounts),
+            Err(error) => missing.push(format!("{name}: {error}")),
+        }
+    }
+    Err(no_backup(format!("no node provided the users ({})", missing.join("; "))))
 }
 
 /// Copies database 1 or 2 from all shards. A shard's records for a slot are used only if the shard owned the slot both

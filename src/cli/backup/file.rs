@@ -20,7 +20,7 @@ use log::{
 use node::backup::{BackupReader, Piece};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::shard_part::ShardPart;
+use super::{accounts::Accounts, shard_part::ShardPart};
 use crate::cli::{failure::Failure, files::InputFile, progress::Progress};
 
 /// A backup in format 1 is a checkpoint file. It is read under this name, and begins with `CHECKPOINT_MAGIC`.
@@ -28,6 +28,8 @@ const NAME: &str = "checkpoint-0000000000000001";
 const CHECKPOINT_MAGIC: &[u8] = b"quorachk";
 const ADVICE: &str =
     "restore takes a file that `quorate backup` wrote; for a Redis file, use import";
+/// Maximum bytes of users and settings, which are held in memory.
+const ACCOUNTS_SIZE_MAX: usize = 256 * 1024 * 1024;
 
 pub(super) type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
 
@@ -50,6 +52,9 @@ pub(crate) struct Contents {
     snapshot_keys: [u64; StrongDb::COUNT],
     /// The function libraries in the snapshot.
     pub(crate) libraries: Libraries,
+    /// The users and settings. They count neither as records nor as keys.
+    pub(crate) accounts: Accounts,
+    accounts_size: usize,
     /// Whether any snapshot in the file, even an aborted one, has a library or a hash with expiring fields.
     has_field_expiry_or_libraries: bool,
     /// Whether the cluster ran with `--strong-databases all`.
@@ -65,6 +70,14 @@ pub(crate) struct Contents {
 impl Contents {
     pub(crate) fn record_entry(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
+            Entry::Record(Record { db: Db::USERS, key, value, .. }) => {
+                self.accounts_size +=
+                    size_of::<Record<'_>>() + key.len() + value.map_or(0, <[u8]>::len);
+                if self.accounts_size > ACCOUNTS_SIZE_MAX {
+                    return Err(invalid("its users take more than 256 MiB"));
+                }
+                self.accounts.take(entry);
+            }
             Entry::Record(record) => {
                 self.records += 1;
                 self.tombstones += u64::from(record.value.is_none());

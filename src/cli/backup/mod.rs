@@ -5,6 +5,7 @@
 //! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of databases 1 and 2 are
 //! included as tombstones.
 
+mod accounts;
 mod cluster;
 mod databases;
 mod directory;
@@ -24,6 +25,9 @@ use super::{
     output::{count, duration, now_ms, print, size, warn},
     progress::Progress,
 };
+use accounts::Accounts;
+pub(crate) use accounts::{EVENTS, account_entry, listed_users};
+use base::shards::ShardId;
 use clap::Args;
 pub(crate) use databases::DbFlag;
 use directory::{DirectoryScan, Item, read_directory};
@@ -70,6 +74,10 @@ acknowledged. The strong databases include what its log knows to be committed. T
 much may be missing. If the cluster has several shards, the file has only the slots of this node's
 shard.
 
+With --with-users, the file also has the ACL users with the hashes of their passwords, and the
+settings that the cluster stores. Whoever can read it can try to guess those passwords. With --from,
+that flag also needs the rules +acl|list +config|get.
+
 The backup is compressed. The file appears only when it is complete.
 The default --timeout is 60 seconds, and 5 to connect.";
 
@@ -103,6 +111,10 @@ pub(crate) struct Backup {
     )]
     db: Vec<DbFlag>,
 
+    /// Also copy the ACL users, with password hashes, and the cluster-wide settings
+    #[arg(long)]
+    with_users: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -126,6 +138,11 @@ impl Backup {
             contents.record_entry(entry)?;
             writer.push(entry)
         };
+        self.accounts(copied.as_ref())?
+            .iter()
+            .flat_map(|all| all.entries(begun_ms))
+            .try_for_each(&mut push)
+            .map_err(failed)?;
         let (origin, complete, frame, part) =
             if let Some((dir, (replayer, read))) = self.dir.as_ref().zip(copied) {
                 write_replayed(dir, replayer, &read, &output, push)?;
@@ -168,6 +185,32 @@ impl Backup {
             None => drop(io::stderr().write_all(report.as_bytes())),
         }
         Ok(())
+    }
+
+    /// Returns the users and settings if `--with-users` asks for them, from the directory that was read or else from
+    /// the cluster.
+    fn accounts(
+        &self,
+        copied: Option<&(Replayer<'_>, DirectoryScan)>,
+    ) -> Result<Option<Accounts>, Failure> {
+        if !self.with_users {
+            return Ok(None);
+        }
+        let Some((replayer, read)) = copied else {
+            let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+            return match cluster::fetch_accounts(&from, &self.login.options()?) {
+                Err(Failure::Remote(why)) if why.contains("NOPERM") => {
+                    Err(Failure::Remote(format!(
+                        "{why}\nA backup with users needs these ACL rules: {USER_RULES} +acl|list +config|get"
+                    )))
+                }
+                fetched => fetched.map(Some),
+            };
+        };
+        Ok(Some(match read.strong.sharded().filter(|state| state.me != ShardId::FIRST) {
+            Some(state) => Accounts::of_catalog(&state.assignment.catalog),
+            None => replayer.accounts.clone(),
+        }))
     }
 
     /// Passes the entries of the `--from` cluster to `push`. Returns a text for the report that says how complete they

@@ -34,7 +34,7 @@ use log::{
 use node::backup::{BackupWriter, CHANGE_SIZE_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::key_groups::KeyGroups;
+use super::{accounts::Accounts, key_groups::KeyGroups};
 
 /// Maximum bytes of records in memory, unless they all belong to one key or group.
 pub(crate) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
@@ -85,6 +85,8 @@ pub(crate) struct Replayer<'a> {
     tables: Tables,
     /// The function libraries, which are never spilled.
     libraries: Libraries,
+    /// The users and settings, which are never spilled, and are not among the entries of `finish`.
+    pub(super) accounts: Accounts,
     parts: Vec<Writer<File>>,
     flushed: [Version; Db::STORED_COUNT],
     bound: u64,
@@ -110,6 +112,7 @@ impl<'a> Replayer<'a> {
             store,
             tables: Tables::new(1, seed),
             libraries: Libraries::default(),
+            accounts: Accounts::default(),
             parts: Vec::new(),
             flushed,
             bound: 0,
@@ -124,7 +127,9 @@ impl<'a> Replayer<'a> {
     /// Applies an entry from the directory's log or checkpoint. For the strong databases use [`Self::change`].
     pub(crate) fn take(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
-            Entry::Record(Record { db: Db::USERS, .. }) => {}
+            Entry::Record(Record { db: Db::USERS, .. }) | Entry::Drop { db: Db::USERS, .. } => {
+                self.accounts.take(entry);
+            }
             Entry::Record(Record { key, .. }) | Entry::Drop { key, .. }
                 if !self.parts.is_empty() =>
             {

@@ -29,7 +29,8 @@ impl ShardPart<'_> {
         }
     }
 
-    /// Encodes the shard state for the header of a backup. The users are left out, because a backup has none.
+    /// Encodes the shard state for the header of a backup. The users are left out: a backup has them only
+    /// if asked, and then as records.
     pub(crate) fn encode(self) -> Vec<u8> {
         let mut shard_state = self.0.clone();
         shard_state.assignment.catalog = Arc::default();

@@ -16,15 +16,16 @@ use node::backup::{ChangeCounts, MalformedPart, Replay};
 use serde_json::{Value as Json, json};
 
 use super::{
+    accounts::EVENTS,
     directory::{DirectoryScan, Item, read_directory},
-    file::{BackupFile, Header},
+    file::{BackupFile, Contents, Header},
     mismatches::MismatchCounter,
     shard_part::ShardPart,
 };
 use crate::cli::{
     failure::Failure,
     files::STDIO,
-    output::{count, duration, keys, now_ms, print, size},
+    output::{count, display_key, duration, keys, now_ms, print, size},
 };
 
 const EXAMPLES: &str = "\
@@ -213,16 +214,28 @@ fn to_json(directory: &str, read: &DirectoryScan, flushes: u64) -> Json {
     })
 }
 
+/// Returns the name and value of each cluster-wide setting in a backup.
+fn settings_of(contents: &Contents) -> [(&'static str, String); 2] {
+    let strong = if contents.are_all_strong() { "all" } else { "default" };
+    let events = display_key(contents.accounts.events().unwrap_or_default());
+    [(EVENTS, events), ("strong-databases", strong.to_owned())]
+}
+
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
     let BackupFile { input, contents, header: Header { format, begun_ms, .. } } = backup;
     let (strong, libraries) = (contents.strong_keys(), contents.libraries.iter().len());
+    let users = Vec::from_iter(contents.accounts.users().map(|(name, _)| display_key(name)));
+    let settings = settings_of(contents);
     if json {
+        let has_accounts = !contents.accounts.is_empty();
+        let settings = Json::from_iter(settings);
         let report = json!({
             "file": input.name, "intact": true, "format": format, "bytes": input.size,
             "begun_unix_ms": begun_ms, "keys": Db::ALL.map(|db| contents.keys(db)),
             "strong_keys": strong, "records": contents.records(), "tombstones": contents.tombstones,
             "version": contents.snapshot.map(|version| format!("{:032x}", version.to_bits())),
             "libraries": libraries, "shard": backup.part().map(ShardPart::json),
+            "users": has_accounts.then_some(users), "settings": has_accounts.then_some(settings),
         });
         return report.to_string();
     }
@@ -246,6 +259,11 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
         lines.extend(levels.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
     }
     lines.extend((libraries > 0).then(|| format!("libraries   {libraries}")));
+    if !contents.accounts.is_empty() {
+        let names = if users.is_empty() { "none".to_owned() } else { users.join(" ") };
+        let settings = settings.map(|(name, value)| format!("{name} \"{value}\""));
+        lines.push(format!("users       {names}\nsettings    {}", settings.join(", ")));
+    }
     lines.push(format!("tombstones  {}\nresult      intact", count(contents.tombstones)));
     lines.join("\n")
 }

@@ -25,12 +25,12 @@ use super::{
     client::{ConnectOptions, Targets, Value},
     failure::Failure,
     files::InputFile,
-    output::{count, escape_controls, keys, warn},
+    output::{count, display_key, escape_controls, keys, warn},
     progress::Progress,
 };
 pub(crate) use destination::Destination;
-pub(crate) use pipeline::Content;
 use pipeline::Pipeline;
+pub(crate) use pipeline::{CHECKED_KEYS_MAX, Content};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// What a resume file begins with.
@@ -41,7 +41,7 @@ const RESUME_FILE_SIZE_MAX: u64 = 128;
 pub(super) struct ResumeFlags {
     /// Continue where an interrupted run stopped
     ///
-    /// The file, --to and the databases must be the same.
+    /// The file, --to and the choice of keys must be the same.
     #[arg(long)]
     pub(super) resume: bool,
 
@@ -115,7 +115,7 @@ impl Loader {
         if flags.resume && !text.is_empty() {
             let position = text.strip_prefix(&head).and_then(|rest| rest.trim_end().parse().ok());
             self.resumed_at = position.ok_or_else(|| {
-                refuse("it belongs to a different file, --to or --db; to start over, leave out --resume")
+                refuse("it belongs to a different file, --to or choice of keys; to start over, leave out --resume")
             })?;
         }
         self.resume_file = Some((path, head));
@@ -166,21 +166,49 @@ impl Loader {
     /// Loads the function libraries with these texts, all or none. They replace libraries of the same name. Call it
     /// before the first key is written.
     pub(super) fn load_libraries(&mut self, codes: &[&[u8]]) -> Result<(), Failure> {
-        if codes.is_empty() {
-            return Ok(());
+        if !codes.is_empty() {
+            self.restore_libraries(codes, b"REPLACE")?;
         }
+        Ok(())
+    }
+
+    /// Loads each library unless its name or that of one of its functions is taken. Returns how many were loaded.
+    pub(super) fn load_missing_libraries(&mut self, codes: &[&[u8]]) -> Result<usize, Failure> {
+        codes.chunks(1).map(|code| self.restore_libraries(code, b"APPEND").map(usize::from)).sum()
+    }
+
+    /// Returns false if the policy APPEND has met a name that is taken.
+    fn restore_libraries(&mut self, codes: &[&[u8]], policy: &[u8]) -> Result<bool, Failure> {
         let payload = rdb::dump_libraries(codes.iter().copied());
-        let reply = self.pipeline.call(&[b"FUNCTION", b"RESTORE", &payload, b"REPLACE"]);
+        let reply = self.pipeline.call(&[b"FUNCTION", b"RESTORE", &payload, policy]);
         let node = &self.pipeline.node;
         let Value::Error(error) = reply.map_err(|error| node.unreachable(&error))? else {
-            return Ok(());
+            return Ok(true);
         };
+        if policy == b"APPEND" && error.ends_with("already exists") {
+            return Ok(false);
+        }
         Err(Failure::Remote(format!(
             "{node} refused the function libraries, so no key was written: {}\n\
              If the cluster runs an earlier release, upgrade all nodes. To do without the libraries, add \
              --skip-functions",
             escape_controls(error)
         )))
+    }
+
+    /// Returns for each of at most [`CHECKED_KEYS_MAX`] keys whether it exists.
+    pub(super) fn exist(
+        &mut self,
+        db: Destination,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<bool>, Failure> {
+        let (found, node) = (self.pipeline.exist(db, keys), &self.pipeline.node);
+        let refused = |key: &[u8], error| {
+            let (db, key) = (db.number(), display_key(key));
+            Failure::Remote(format!("{node} refused EXISTS in database {db}, key {key}: {error}"))
+        };
+        let found = found.map_err(|error| node.unreachable(&error))?.into_iter().zip(keys);
+        found.map(|(exists, key)| exists.map_err(|error| refused(key, error))).collect()
     }
 
     fn call_in(&mut self, db: Destination, request: &[&str]) -> Result<Value, Failure> {
@@ -259,8 +287,8 @@ impl Loader {
     /// was flushed or replaced between the two runs.
     fn check_sample(&mut self) -> Result<(), Failure> {
         let Some((db, key)) = self.sample.take() else { return Ok(()) };
-        let lacks = self.pipeline.lacks(db, &key);
-        if lacks.map_err(|error| self.pipeline.node.unreachable(&error))? {
+        let found = self.pipeline.exist(db, &[key]);
+        if found.map_err(|error| self.pipeline.node.unreachable(&error))? == [Ok(false)] {
             return Err(Failure::Refused(format!(
                 "{} lacks a key that the interrupted run wrote; to start over, leave out --resume",
                 self.to

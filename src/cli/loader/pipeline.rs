@@ -5,6 +5,9 @@
 //! under a temporary name, its length is checked, and then it is renamed. So no client sees it half written, and
 //! repeating a run duplicates no elements. Valkey can't restore Redis' payload of a hash with expiring fields, so it
 //! gets such a hash like a large one.
+//!
+//! If existing keys are to be kept, the node decides in the same step in which it writes: with SET NX, RESTORE without
+//! REPLACE, or RENAMENX. The levels `quorum` and `eventual` have no conditional write, so there EXISTS comes first.
 
 use std::{collections::VecDeque, io};
 
@@ -24,6 +27,8 @@ use crate::cli::{
 
 /// Maximum number of unanswered requests.
 const WINDOW: usize = 1024;
+/// Maximum number of keys whose existence is checked in one round trip.
+pub(crate) const CHECKED_KEYS_MAX: usize = 256;
 /// Buffered requests are sent once they reach this many bytes.
 const SEND_SIZE: usize = 64 * 1024;
 /// Maximum number of refusals that are kept for the report. Further ones are only counted.
@@ -56,6 +61,14 @@ impl Content<'_> {
     }
 }
 
+/// What became of a key.
+enum Outcome {
+    /// The key exists, and was left as it is.
+    Kept,
+    Refused(String),
+    Written,
+}
+
 /// Why a large collection was not written.
 enum WriteError {
     Connection(io::Error),
@@ -74,6 +87,12 @@ pub(crate) struct Pipeline {
     connection: Connection,
     out: Vec<u8>,
     waiting: VecDeque<PendingKey>,
+    /// The strings that are written once EXISTS has shown that they are missing. They come after all of `waiting`.
+    unchecked: Vec<UncheckedKey>,
+    /// Whether keys that exist are left as they are.
+    pub(crate) keeps_existing: bool,
+    /// Whether databases 1 and 2 are strong. `None` until the node has said so.
+    all_are_strong: Option<bool>,
     db: Destination,
     unavailable_in_a_row: usize,
     /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
@@ -84,6 +103,8 @@ pub(crate) struct Pipeline {
     pub(crate) acknowledged: u64,
     /// Number of keys that were acknowledged.
     pub(crate) written: u64,
+    /// Number of keys that were not written because they exist.
+    pub(crate) kept: u64,
     /// Number of keys that were answered with an error.
     pub(crate) refused: u64,
     /// Messages for the user about the first refused keys.
@@ -96,6 +117,13 @@ struct PendingKey {
     key: Vec<u8>,
 }
 
+struct UncheckedKey {
+    pending: PendingKey,
+    key: Vec<u8>,
+    /// The encoded SET.
+    request: Vec<u8>,
+}
+
 impl Pipeline {
     pub(crate) fn connect(targets: &Targets, options: &ConnectOptions) -> Result<Self, Failure> {
         let (node, connection) = targets.connect_any(&options.required(true), BUSY_TIMEOUT)?;
@@ -104,12 +132,16 @@ impl Pipeline {
             connection,
             out: Vec::new(),
             waiting: VecDeque::new(),
+            unchecked: Vec::new(),
+            keeps_existing: false,
+            all_are_strong: None,
             db: Destination::STRONG,
             unavailable_in_a_row: 0,
             has_shards: false,
             is_valkey: None,
             acknowledged: 0,
             written: 0,
+            kept: 0,
             refused: 0,
             refusals: Vec::new(),
         })
@@ -129,13 +161,20 @@ impl Pipeline {
             PendingKey { position, key: key.get(..=KEY_DISPLAY_MAX).unwrap_or(key).to_vec() };
         let expires_at = expires_at_ms.map(|expires_at| expires_at.to_string());
         match (content, expires_at.as_ref().map(String::as_bytes)) {
-            (Content::String(value), Some(expires_at)) => {
-                self.queue(&[b"SET", key, value, b"PXAT", expires_at], pending)
+            (Content::String(value), expires_at) => {
+                let mut args: Vec<&[u8]> = vec![b"SET", key, value];
+                args.extend(expires_at.into_iter().flat_map(|at| [b"PXAT", at]));
+                if self.keeps_existing && self.is_strong(db) != Some(true) {
+                    return self.queue_unchecked(key, &args, pending);
+                }
+                args.extend(self.keeps_existing.then_some(b"NX".as_slice()));
+                self.queue(&args, pending)
             }
-            (Content::String(value), None) => self.queue(&[b"SET", key, value], pending),
             (Content::Collection(value), expires_at) if self.can_restore(value)? => {
                 let (expires_at, payload) = (expires_at.unwrap_or(b"0"), rdb::dump(value));
-                self.queue(&[b"RESTORE", key, expires_at, &payload, b"REPLACE", b"ABSTTL"], pending)
+                let args: [&[u8]; 6] =
+                    [b"RESTORE", key, expires_at, &payload, b"ABSTTL", b"REPLACE"];
+                self.queue(&args[..args.len() - usize::from(self.keeps_existing)], pending)
             }
             (Content::Collection(value), expires_at) => {
                 self.set_large(key, expires_at, value, pending)
@@ -146,7 +185,13 @@ impl Pipeline {
     /// Asks the node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
     pub(crate) fn all_databases_strong(&mut self) -> io::Result<Option<bool>> {
         self.finish()?;
-        self.connection.all_databases_strong()
+        self.all_are_strong = self.connection.all_databases_strong()?;
+        Ok(self.all_are_strong)
+    }
+
+    /// Returns whether a database is strong. For 1 and 2 that is known only after [`Self::all_databases_strong`].
+    pub(crate) fn is_strong(&self, db: Destination) -> Option<bool> {
+        db.is_strong().or(self.all_are_strong)
     }
 
     /// Sends the buffered requests and waits for all replies.
@@ -155,7 +200,7 @@ impl Pipeline {
         while !self.waiting.is_empty() {
             self.receive_reply()?;
         }
-        Ok(())
+        self.write_missing()
     }
 
     /// The number of keys without a reply.
@@ -163,11 +208,15 @@ impl Pipeline {
         self.waiting.len()
     }
 
-    /// Returns whether the node confirms that a key does not exist.
-    pub(crate) fn lacks(&mut self, db: Destination, key: &[u8]) -> io::Result<bool> {
+    /// Returns for each of at most [`CHECKED_KEYS_MAX`] keys whether it exists, or the node's error.
+    pub(crate) fn exist(
+        &mut self,
+        db: Destination,
+        keys: &[Vec<u8>],
+    ) -> io::Result<Vec<Result<bool, String>>> {
         self.select(db)?;
         self.finish()?;
-        Ok(self.connection.call(&[b"EXISTS", key])? == Value::Integer(0))
+        self.ask_exists(keys.iter().map(Vec::as_slice))
     }
 
     /// Sends one request to a database, and waits for the reply. If SELECT is refused, that error is the reply.
@@ -224,8 +273,8 @@ impl Pipeline {
     ) -> io::Result<()> {
         self.finish()?;
         let name = if self.has_shards { name_in_slot_of(key) } else { incomplete_name(key) };
-        match self.fill(&name, value).and_then(|()| self.rename(&name, key, expires_at, value)) {
-            Ok(()) => self.on_reply(&pending, None),
+        match self.write_large(&name, key, expires_at, value) {
+            Ok(outcome) => self.on_reply(&pending, outcome),
             Err(WriteError::Connection(error)) => {
                 self.out.clear();
                 self.waiting.push_back(pending);
@@ -238,9 +287,29 @@ impl Pipeline {
                 {
                     return self.set_large(key, expires_at, value, pending);
                 }
-                self.on_reply(&pending, Some(error))
+                self.on_reply(&pending, Outcome::Refused(error))
             }
         }
+    }
+
+    /// Builds a collection under the temporary `name`, and moves it to `key`.
+    fn write_large(
+        &mut self,
+        name: &[u8],
+        key: &[u8],
+        expires_at: Option<&[u8]>,
+        value: &rdb::Value,
+    ) -> Result<Outcome, WriteError> {
+        // This check only saves work. RENAMENX is what protects the key.
+        if self.keeps_existing && self.call_checked(&[b"EXISTS", key])? != Value::Integer(0) {
+            // An interrupted run may have left a temporary key, under either name.
+            for name in [incomplete_name(key), name_in_slot_of(key)] {
+                self.call_checked(&[b"DEL", &name])?;
+            }
+            return Ok(Outcome::Kept);
+        }
+        self.fill(name, value)?;
+        self.rename(name, key, expires_at, value)
     }
 
     fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), WriteError> {
@@ -282,19 +351,23 @@ impl Pipeline {
         key: &[u8],
         expires_at: Option<&[u8]>,
         value: &rdb::Value,
-    ) -> Result<(), WriteError> {
+    ) -> Result<Outcome, WriteError> {
         let can_expire = expires_at.is_some() || value.ends_at_ms(None).is_some();
         if let Some(expires_at) = expires_at {
             self.call_checked(&[b"PEXPIREAT", name, expires_at])?;
         }
-        match self.call_checked(&[b"RENAME", name, key]) {
-            // The temporary key has already expired, so the key itself must not exist either.
+        let command: &[u8] = if self.keeps_existing { b"RENAMENX" } else { b"RENAME" };
+        match self.call_checked(&[command, name, key]) {
+            Ok(Value::Integer(0)) => self.call_checked(&[b"DEL", name]).map(|_| Outcome::Kept),
+            // The temporary key has already expired, so a key that it was to replace must not exist either.
             Err(WriteError::Refused(error)) if can_expire && error == "ERR no such key" => {
-                self.call_checked(&[b"DEL", key])
+                if !self.keeps_existing {
+                    self.call_checked(&[b"DEL", key])?;
+                }
+                Ok(Outcome::Written)
             }
-            renamed => renamed,
+            renamed => renamed.map(|_| Outcome::Written),
         }
-        .map(drop)
     }
 
     /// Sends the `count` buffered requests, and reads all their replies. Returns the first error.
@@ -311,7 +384,60 @@ impl Pipeline {
         accepted(self.connection.call(args)?)
     }
 
+    fn queue_unchecked(
+        &mut self,
+        key: &[u8],
+        args: &[&[u8]],
+        pending: PendingKey,
+    ) -> io::Result<()> {
+        let mut request = Vec::new();
+        append_request(args, &mut request);
+        self.unchecked.push(UncheckedKey { pending, key: key.to_vec(), request });
+        let size: usize = self.unchecked.iter().map(|one| one.request.len()).sum();
+        if self.unchecked.len() >= CHECKED_KEYS_MAX || size >= SEND_SIZE {
+            self.finish()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Writes those of the unchecked keys that don't exist, and waits for the replies.
+    fn write_missing(&mut self) -> io::Result<()> {
+        let batch = std::mem::take(&mut self.unchecked);
+        let found = self.ask_exists(batch.iter().map(|one| one.key.as_slice()))?;
+        for (one, exists) in batch.into_iter().zip(&found) {
+            if *exists == Ok(false) {
+                self.out.extend_from_slice(&one.request);
+            }
+            self.waiting.push_back(one.pending);
+        }
+        self.send()?;
+        found.into_iter().try_for_each(|exists| match exists {
+            Ok(false) => self.receive_reply(),
+            Ok(true) => self.settle_first(Outcome::Kept),
+            Err(error) => self.settle_first(Outcome::Refused(error)),
+        })
+    }
+
+    /// Sends one EXISTS for each key. No other reply may be outstanding.
+    fn ask_exists<'k>(
+        &mut self,
+        keys: impl ExactSizeIterator<Item = &'k [u8]>,
+    ) -> io::Result<Vec<Result<bool, String>>> {
+        let count = keys.len();
+        keys.for_each(|key| append_request(&[b"EXISTS", key], &mut self.out));
+        self.send()?;
+        let read = |_| match self.connection.read_reply()? {
+            Value::Error(error) => Ok(Err(error.escape_debug().to_string())),
+            reply => Ok(Ok(reply != Value::Integer(0))),
+        };
+        (0..count).map(read).collect()
+    }
+
     fn queue(&mut self, args: &[&[u8]], pending: PendingKey) -> io::Result<()> {
+        if !self.unchecked.is_empty() {
+            self.finish()?;
+        }
         append_request(args, &mut self.out);
         self.waiting.push_back(pending);
         if self.out.len() >= SEND_SIZE {
@@ -337,21 +463,30 @@ impl Pipeline {
 
     fn receive_reply(&mut self) -> io::Result<()> {
         let reply = self.connection.read_reply()?;
-        let error = match &reply {
-            Value::Simple(_) => None,
-            Value::Error(error) => Some(error.escape_debug().to_string()),
-            other => Some(format!("unexpected reply {other:?}")),
-        };
-        let pending = self.waiting.pop_front();
-        let pending = pending.ok_or_else(|| io::Error::other("a reply without a request"))?;
-        self.on_reply(&pending, error)
+        self.settle_first(match &reply {
+            Value::Simple(_) => Outcome::Written,
+            Value::Null if self.keeps_existing => Outcome::Kept,
+            Value::Error(error) if self.keeps_existing && error.starts_with("BUSYKEY") => {
+                Outcome::Kept
+            }
+            Value::Error(error) => Outcome::Refused(error.escape_debug().to_string()),
+            other => Outcome::Refused(format!("unexpected reply {other:?}")),
+        })
     }
 
-    fn on_reply(&mut self, pending: &PendingKey, error: Option<String>) -> io::Result<()> {
-        if let Some(error) = error {
-            return self.refuse(&pending.key, error);
+    /// Records the outcome of the key that has waited longest.
+    fn settle_first(&mut self, outcome: Outcome) -> io::Result<()> {
+        let pending = self.waiting.pop_front();
+        let pending = pending.ok_or_else(|| io::Error::other("a reply without a request"))?;
+        self.on_reply(&pending, outcome)
+    }
+
+    fn on_reply(&mut self, pending: &PendingKey, outcome: Outcome) -> io::Result<()> {
+        match outcome {
+            Outcome::Kept => self.kept += 1,
+            Outcome::Refused(error) => return self.refuse(&pending.key, error),
+            Outcome::Written => self.written += 1,
         }
-        self.written += 1;
         self.unavailable_in_a_row = 0;
         if self.refused == 0 {
             self.acknowledged = pending.position;

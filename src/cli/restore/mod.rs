@@ -8,9 +8,13 @@
 //! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
 
 mod collections;
+mod dry_run;
 mod rdb;
+mod selection;
+mod users;
 
 use std::{
+    fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
     time::Instant,
@@ -18,23 +22,25 @@ use std::{
 
 use base::record::{Db, Record};
 use clap::Args;
-use data::{export::Dialect, rdb::Value, store::strong::StrongDb};
+use data::export::Dialect;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError};
-use node::backup::{BackupReader, Piece};
+use node::backup::STRONG_DATABASES_KEY;
 use os::{Directory, NodeError};
 use serde_json::json;
 
 use super::{
-    backup::{BackupFile, Contents, DbFlag, ShardPart},
+    backup::{BackupFile, Contents, ShardPart, account_entry},
     client::{ConnectOptions, Login, Targets},
     failure::Failure,
-    files::OutputFile,
-    loader::{Content, Destination, Loader, ResumeFlags},
-    output::{escape_controls, keys, now_ms, print, size, warn},
+    files::{OutputFile, STDIO},
+    loader::{Destination, Loader, ResumeFlags},
+    output::{escape_controls, keys, print, size, warn},
     progress::Progress,
 };
-use collections::KeyAssembler;
-use rdb::{Conversion, Converted};
+use dry_run::Forecast;
+use rdb::{Conversion, Converted, numbered};
+use selection::{Route, Selection, State, filled};
+use users::UserPlan;
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
 const UNFINISHED: &str = "checkpoint.tmp";
@@ -51,6 +57,8 @@ Examples:
   quorate restore monday.backup --to localhost:9000 --db 0,2
   quorate restore monday.backup --to localhost:9000 --only-db 3        restore only database 3
   quorate restore monday.backup --to localhost:9000 --only-db 0=5      restore database 0 into 5
+  quorate restore monday.backup --to localhost:9000 --match 'job:*' --into-db 9
+  quorate restore monday.backup --to localhost:9000 --missing-only --dry-run
   quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
   quorate restore monday.backup --rdb dump.rdb         convert it into a file for Redis or Valkey
@@ -61,12 +69,14 @@ With --data, one restored directory is enough for a new cluster: it serves once 
 connected. If several nodes start from backups, the strong databases are those of the newest backup,
 and in databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and
 no --join. A restored node refuses nodes that still have their old data; to restore into a cluster
-that has data, use --to.
+that has data, use --to. If the backup has users and settings, the new cluster gets them.
 
 With --to, each key of the backup goes to the database of its number, and overwrites the key of the
 same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
 go there; a backup with keys in several databases then needs --only-db. Function libraries
-replace those of the same name.
+replace those of the same name. With --missing-only, a key that exists stays as it is, even if a
+client creates it during the restore; the levels quorum and eventual can't promise the latter. Users
+change only with --with-users or --only-users, and users that the backup lacks stay.
 The default --timeout is 60 seconds, and 5 to connect.
 
 With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load
@@ -98,25 +108,34 @@ pub(crate) struct Restore {
     #[arg(long, requires = "rdb", conflicts_with_all = ["data", "to"])]
     valkey: bool,
 
-    /// Restore only these of the databases 0, 1 and 2 [default: all]
-    ///
-    /// 0 stands for all strong ones. It needs --to or --rdb.
-    #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',', conflicts_with = "data")]
-    db: Vec<DbFlag>,
+    #[command(flatten)]
+    selection: Selection,
 
-    /// Restore only these databases, each into database TO
+    /// Write only the keys that don't exist, and leave the others as they are
     ///
-    /// Without TO, each goes into the database of the URL, or else the same one. It needs --to or
-    /// --rdb.
-    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    #[arg(conflicts_with_all = ["data", "db"])]
-    only_db: Vec<(Destination, Option<Destination>)>,
+    /// The same goes for libraries and users. It needs --to.
+    #[arg(long, conflicts_with_all = ["data", "rdb"])]
+    missing_only: bool,
 
-    /// Leave out the function libraries
+    /// Write nothing, and say how many keys would be created, overwritten or skipped
+    #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
+    dry_run: bool,
+
+    /// Also restore the users and cluster-wide settings, after the keys
     ///
-    /// This flag needs --to or --rdb. Libraries are also left out with --only-db, and with a --db that lacks 0.
-    #[arg(long, conflicts_with = "data")]
-    skip_functions: bool,
+    /// The backup must have been taken with --with-users. --data restores them without this flag.
+    #[arg(long, conflicts_with_all = ["rdb", "skip_users"])]
+    with_users: bool,
+
+    /// Restore the users and cluster-wide settings, and no keys
+    ///
+    /// This flag needs --to.
+    #[arg(long, conflicts_with_all = ["data", "rdb", "skip_users", "resume", "resume_file"])]
+    only_users: bool,
+
+    /// Leave out the users and cluster-wide settings, also with --data
+    #[arg(long)]
+    skip_users: bool,
 
     #[command(flatten)]
     resume: ResumeFlags,
@@ -129,17 +148,18 @@ pub(crate) struct Restore {
     login: Login,
 }
 
-/// A database of the backup, and the one that its keys are written to.
-#[derive(Clone, Copy, Debug)]
-struct Route {
-    from: Destination,
-    to: Destination,
-    keys: u64,
+/// What `--to` reports besides the loader's figures.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    deleted: u64,
+    expired: u64,
+    libraries: usize,
 }
 
 impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match (&self.data, &self.rdb) {
+            (Some(path), _) | (_, Some(path)) if self.dry_run => self.forecast_new(path),
             (Some(data), _) => self.fill_directory(data),
             (_, Some(rdb)) => self.write_rdb(rdb),
             _ => self.fill_cluster(&Targets::parse(self.to.as_deref().unwrap_or_default())?),
@@ -149,6 +169,12 @@ impl Restore {
     fn check(&self) -> Result<BackupFile, Failure> {
         let backup =
             BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))?;
+        if (self.with_users || self.only_users) && backup.contents.accounts.is_empty() {
+            return Err(Failure::Refused(format!(
+                "{} has no users, because it was taken without --with-users; nothing was restored",
+                backup.input.name
+            )));
+        }
         if let Some(part) = backup.part() {
             let name = &backup.input.name;
             let advice =
@@ -164,35 +190,42 @@ impl Restore {
         let failed =
             |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
         let mut directory = Directory::own(data).map_err(failed)?;
-        if let Some(name) = directory.names().map_err(failed)?.iter().find(|name| is_content(name))
-        {
-            return Err(Failure::Refused(format!(
-                "{shown} is not empty, it has {}; choose a new directory",
-                escape_controls(name)
-            )));
-        }
+        check_empty(data, &directory.names().map_err(failed)?)?;
+        let has_users = !self.skip_users && !backup.contents.accounts.is_empty();
         let mut checkpoint =
             CheckpointWriter::begin_restored(&mut directory, backup.contents.extension())?;
         let mut progress = Progress::new("writing");
-        let mut write = |entry: Entry<'_>| Ok(checkpoint.push(&mut directory, entry)?);
+        let mut write = |entry: Entry<'_>| match entry {
+            Entry::Record(Record { db: Db::USERS, .. }) if !has_users => Ok(()),
+            _ => Ok(checkpoint.push(&mut directory, entry)?),
+        };
         backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
+        // The backup states this setting in its snapshot, because earlier releases would take the record for a user.
+        if has_users && backup.contents.are_all_strong() {
+            write(account_entry(
+                STRONG_DATABASES_KEY,
+                b"all",
+                backup.header.begun_ms.unwrap_or(1),
+            ))?;
+        }
         let saved = checkpoint.finish(&mut directory)?;
         drop(progress);
         let (records, tombstones) = (backup.contents.records(), backup.contents.tombstones);
+        let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
         if self.json {
             let report = json!({
                 "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
-                "bytes": saved.bytes, "seconds": begun.elapsed().as_secs_f64(),
+                "bytes": saved.bytes, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json),
             });
             print(format_args!("{report}\n"));
         } else {
             print(format_args!(
-                "{shown}: {records} records, {tombstones} of them tombstones\n\
+                "{shown}: {records} records, {tombstones} of them tombstones\n{users}\
                  Now start one node of a new cluster with --data {shown}, and the others without data.\n\
                  Give all nodes the same --peers, which lists the nodes that you have now, and no --join.\n"
             ));
-            if backup.contents.are_all_strong() {
+            if backup.contents.are_all_strong() && !has_users {
                 print(format_args!(
                     "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
                      strong databases in this backup.\n"
@@ -202,91 +235,14 @@ impl Restore {
         Ok(())
     }
 
-    /// Returns the databases to restore, each with its destination. No two of them have the same destination.
-    fn routes(
-        &self,
-        contents: &Contents,
-        url_database: Option<Destination>,
-    ) -> Result<Vec<Route>, Failure> {
-        let all = unchanged_routes(contents, &DbFlag::wanted(&self.db));
-        let filled = Vec::from_iter(all.iter().copied().filter(|route| route.keys > 0));
-        let names = Vec::from_iter(filled.iter().map(|route| route.from.number())).join(", ");
-        if self.only_db.is_empty() {
-            return match url_database {
-                None => Ok(all),
-                Some(to) if filled.len() > 1 => Err(Failure::Refused(format!(
-                    "--to names database {}, but the backup has keys in the databases {names}; choose one with \
-                     --only-db, or leave the number out of the URL",
-                    to.number()
-                ))),
-                Some(to) => Ok(filled.into_iter().map(|route| Route { to, ..route }).collect()),
-            };
-        }
-        let mut routes = Vec::<Route>::new();
-        for (from, to) in &self.only_db {
-            let is_meant = |route: &&Route| {
-                route.from == *from || (!contents.are_all_strong() && route.from.may_be(*from))
-            };
-            let route = filled.iter().find(is_meant).ok_or_else(|| {
-                let others = if filled.is_empty() {
-                    "any other".to_owned()
-                } else {
-                    format!("any but {names}")
-                };
-                Failure::Refused(format!(
-                    "the backup has no keys in database {}, nor in {others}",
-                    from.number()
-                ))
-            })?;
-            let to = Destination::either(*to, url_database)?.unwrap_or(*from);
-            if routes.iter().any(|other| other.from == route.from || other.to.may_be(to)) {
-                return Err(Failure::refused(
-                    "--only-db names a database twice, or puts two into one; restore them one after the other",
-                ));
-            }
-            routes.push(Route { to, ..*route });
-        }
-        Ok(routes)
-    }
-
-    fn connect(
-        &self,
-        to: &Targets,
-        options: &ConnectOptions,
-        backup: &BackupFile,
-        routes: &[Route],
-    ) -> Result<Loader, Failure> {
-        let mut loader = Loader::connect(to, options, routes.iter().map(|route| route.keys).sum())?;
-        let mut job = format!("{} {:?}", backup.contents.digest, DbFlag::wanted(&self.db));
-        if !self.only_db.is_empty() || routes.iter().any(|route| route.from != route.to) {
-            job += &format!(" {routes:?}");
-        }
-        loader.enable_resume(&self.resume, &backup.input, &job)?;
-        if !loader.is_resumed() {
-            let filled = routes.iter().filter(|route| route.keys > 0).map(|route| route.to);
-            loader.warn_if_not_empty(
-                filled,
-                "Keys that the backup lacks stay, and the others are overwritten",
-            )?;
-        }
-        Ok(loader)
-    }
-
-    /// Returns the code of the backup's function libraries, unless the flags leave them out.
-    fn libraries<'c>(&self, contents: &'c Contents) -> Vec<&'c [u8]> {
-        let is_wanted = !self.skip_functions
-            && self.only_db.is_empty()
-            && DbFlag::wanted(&self.db).contains(&Db::STRONG);
-        contents.libraries.iter().filter(|_| is_wanted).map(|library| &*library.code).collect()
-    }
-
     fn write_rdb(&self, path: &Path) -> Result<(), Failure> {
         let (begun, mut output) = (Instant::now(), OutputFile::create(path)?);
         let backup = self.check()?;
-        let routes = self.routes(&backup.contents, None).and_then(|routes| numbered(&routes));
+        let routes = self.selection.routes(&backup, None).and_then(|routes| numbered(&routes));
         let conversion = Conversion {
             backup: &backup,
             routes: routes.map_err(|failure| failure.and("nothing was restored"))?,
+            selection: &self.selection,
             libraries: self.libraries(&backup.contents),
             dialect: if self.valkey { Dialect::Valkey } else { Dialect::Redis },
         };
@@ -317,134 +273,201 @@ impl Restore {
         Ok(())
     }
 
+    /// Reports what a new directory or RDB file would get.
+    fn forecast_new(&self, path: &Path) -> Result<(), Failure> {
+        let backup = self.check()?;
+        let routes = self.selection.routes(&backup, None)?;
+        if self.rdb.is_some() {
+            numbered(&routes)?;
+            if path != Path::new(STDIO) && path.symlink_metadata().is_ok() {
+                let name = escape_controls(path.display());
+                return Err(Failure::Refused(format!("{name} exists; choose another name")));
+            }
+        } else if path.exists() {
+            let entries =
+                fs::read_dir(path).map_err(|e| Failure::disk("read", path.display(), &e))?;
+            let names = entries.flatten().map(|it| it.file_name().to_string_lossy().into_owned());
+            check_empty(path, &Vec::from_iter(names))?;
+        }
+        let has_users = self.data.is_some() && !self.skip_users;
+        let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
+        let forecast = Forecast::make(&backup, (&self.selection, &routes), None)?;
+        self.print_forecast(&backup, &forecast, &users);
+        Ok(())
+    }
+
+    fn print_forecast(&self, backup: &BackupFile, forecast: &Forecast, users: &UserPlan) {
+        let libraries = self.libraries(&backup.contents).len();
+        if self.json {
+            let report = json!({
+                "dry_run": true, "databases": forecast.json(), "libraries": libraries,
+                "users": users.json(), "shard": backup.part().map(ShardPart::json),
+            });
+            return print(format_args!("{report}\n"));
+        }
+        print(format_args!("{forecast}{users}"));
+        if libraries > 0 {
+            let unless = if self.missing_only { ", unless they exist" } else { "" };
+            print(format_args!("function libraries: {libraries} loaded{unless}\n"));
+        }
+        print(format_args!("dry run: nothing was written\n"));
+    }
+
+    fn libraries<'c>(&self, contents: &'c Contents) -> Vec<&'c [u8]> {
+        if self.only_users { Vec::new() } else { self.selection.libraries(contents) }
+    }
+
     fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
         let (options, url_database) =
             (self.login.options()?.for_targets(to)?, Destination::from_url(to)?);
         let (begun, backup) = (Instant::now(), self.check()?);
-        let contents = &backup.contents;
-        let routes = self
-            .routes(contents, url_database)
-            .map_err(|failure| failure.and("nothing was restored"))?;
-        let mut loader = self.connect(to, &options, &backup, &routes)?;
-        let codes = self.libraries(contents);
-        let libraries = loader.load_libraries(&codes).map(|()| codes.len())?;
-        let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
-        let mut set = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
-            let Record { db, key, version, expires_at_ms, value, .. } = record;
-            let Some(route) = routes.iter().find(|route| route.from == from) else { return Ok(()) };
-            let has_fields =
-                collection.and_then(|value| value.ends_at_ms(None)).is_none_or(|end| end > wall_ms);
-            if value.is_none() || Some(version) <= contents.flushed[db.index()] {
-                deleted += 1;
-            } else if let Some(value) = record.visible(wall_ms).filter(|_| has_fields) {
-                let content = collection.map_or(Content::String(value), Content::Collection);
-                return loader.set(route.to, key, content, expires_at_ms);
-            } else {
-                expired += 1;
-            }
-            if value.is_some() {
-                loader.advance();
-            }
-            Ok(())
+        let nothing = |failure: Failure| failure.and("nothing was restored");
+        let routes = if self.only_users {
+            Vec::new()
+        } else {
+            self.selection.routes(&backup, url_database).map_err(nothing)?
         };
-        let read = walk_keys(&backup, &mut set);
-        let outcome = loader.finish(read);
-        let (written, before) = (loader.pipeline.written, loader.written_before);
+        let mut loader = self.connect(to, &options, &routes)?;
+        let mut users = if self.with_users || self.only_users {
+            UserPlan::make(&backup, &mut loader).map_err(nothing)?
+        } else {
+            UserPlan::default()
+        };
+        if self.dry_run {
+            let forecast = Forecast::make(&backup, (&self.selection, &routes), Some(&mut loader))?;
+            self.print_forecast(&backup, &forecast, &users);
+            return Ok(());
+        }
+        let mut counts = Counts::default();
+        let mut outcome = Ok(());
+        if !self.only_users {
+            counts.libraries = self.prepare(&backup, &routes, &mut loader)?;
+            let read = self.write_keys(&backup, &routes, &mut loader, &mut counts);
+            outcome = loader.finish(read);
+        }
+        // A run that has failed is to be repeated, so its login must stay valid.
+        if outcome.is_ok() {
+            outcome = users.apply(&mut loader);
+        } else {
+            users = UserPlan::default();
+        }
         if self.json {
+            let (Counts { deleted, expired, libraries }, pipeline) = (counts, &loader.pipeline);
             let report = json!({
-                "to": to.to_string(), "complete": outcome.is_ok(), "written": written,
-                "written_before": before, "refused": loader.pipeline.refused, "deleted": deleted,
-                "expired": expired, "libraries": libraries, "seconds": begun.elapsed().as_secs_f64(),
+                "to": to.to_string(), "complete": outcome.is_ok(), "written": pipeline.written,
+                "written_before": loader.written_before, "skipped": pipeline.kept,
+                "refused": pipeline.refused, "deleted": deleted, "expired": expired,
+                "libraries": libraries, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json),
             });
             print(format_args!("{report}\n"));
-            return outcome;
+        } else {
+            self.print_keys(to, &backup.contents, &loader, counts);
+            print(format_args!("{users}"));
         }
+        outcome
+    }
+
+    fn connect(
+        &self,
+        to: &Targets,
+        options: &ConnectOptions,
+        routes: &[Route],
+    ) -> Result<Loader, Failure> {
+        let mut loader = Loader::connect(to, options, routes.iter().map(|route| route.keys).sum())?;
+        let pipeline = &mut loader.pipeline;
+        pipeline.keeps_existing = self.missing_only;
+        if self.missing_only || self.dry_run {
+            pipeline.all_databases_strong().map_err(|error| pipeline.node.unreachable(&error))?;
+        }
+        for Route { to, .. } in filled(routes) {
+            if self.missing_only && pipeline.is_strong(to) != Some(true) {
+                warn(format_args!(
+                    "database {} is not known to be strong, so --missing-only checks each key and then writes it; a \
+                     client's write between the two, or one that has not reached this node, is overwritten",
+                    to.number()
+                ));
+            }
+        }
+        Ok(loader)
+    }
+
+    /// Does what precedes the first key. Returns the number of function libraries that were loaded.
+    fn prepare(
+        &self,
+        backup: &BackupFile,
+        routes: &[Route],
+        loader: &mut Loader,
+    ) -> Result<usize, Failure> {
+        let mode = if self.missing_only { " missing only" } else { "" };
+        let job = self.selection.job(&backup.contents, routes) + mode;
+        loader.enable_resume(&self.resume, &backup.input, &job)?;
+        let codes = self.libraries(&backup.contents);
+        if self.missing_only {
+            return loader.load_missing_libraries(&codes);
+        }
+        if !loader.is_resumed() {
+            loader.warn_if_not_empty(
+                filled(routes).into_iter().map(|route| route.to),
+                "Keys that the backup lacks stay, and the others are overwritten",
+            )?;
+        }
+        loader.load_libraries(&codes).map(|()| codes.len())
+    }
+
+    fn write_keys(
+        &self,
+        backup: &BackupFile,
+        routes: &[Route],
+        loader: &mut Loader,
+        counts: &mut Counts,
+    ) -> Result<(), Failure> {
+        self.selection.each_key(backup, routes, &mut |route, key, state| {
+            match state {
+                State::Live(content, at_ms) => return loader.set(route.to, key, content, at_ms),
+                State::Expired => counts.expired += 1,
+                State::Flushed | State::Tombstone => counts.deleted += 1,
+            }
+            if !matches!(state, State::Tombstone) {
+                loader.advance();
+            }
+            Ok(())
+        })
+    }
+
+    fn print_keys(&self, to: &Targets, contents: &Contents, loader: &Loader, counts: Counts) {
+        if self.only_users {
+            return;
+        }
+        let (Counts { deleted, expired, libraries }, written) = (counts, loader.pipeline.written);
         print(format_args!(
             "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
         ));
+        if self.missing_only {
+            print(format_args!("skipped {} that existed\n", keys(loader.pipeline.kept)));
+        }
         match contents.libraries.iter().len() {
             0 => {}
             all => print(format_args!("{libraries} of {all} function libraries loaded\n")),
         }
-        if before > 0 {
-            print(format_args!("resumed after {}\n", keys(before)));
+        if loader.written_before > 0 {
+            print(format_args!("resumed after {}\n", keys(loader.written_before)));
         }
-        outcome
-    }
-}
-
-/// Returns a route for each database of the backup whose level is in `wanted`, with that same database as the
-/// destination.
-fn unchanged_routes(contents: &Contents, wanted: &[Db]) -> Vec<Route> {
-    let by_name = contents.are_all_strong();
-    let is_strong = |number| by_name || Db::new(number).is_none_or(|db| db == Db::STRONG);
-    let strong = (0..).zip(contents.strong_keys());
-    let strong = strong.filter(|(number, _)| wanted.contains(&Db::STRONG) && is_strong(*number));
-    let strong = strong.map(|(number, keys)| (Destination::Numbered(number), keys));
-    let levels = wanted.iter().filter(|db| **db != Db::STRONG).map(|db| {
-        let from =
-            if by_name { Destination::Level(*db) } else { Destination::Numbered(db.number()) };
-        (from, contents.keys(*db))
-    });
-    strong.chain(levels).map(|(from, keys)| Route { from, to: from, keys }).collect()
-}
-
-/// Returns each database that has keys, with its number in an RDB file. Such a file knows no levels.
-fn numbered(routes: &[Route]) -> Result<Vec<(Destination, StrongDb)>, Failure> {
-    let mut all = Vec::<(Destination, StrongDb)>::new();
-    for Route { from, to, .. } in routes.iter().filter(|route| route.keys > 0) {
-        let (number, name) = (to.usual_number(), from.number());
-        let is_free = |db: &StrongDb| all.iter().all(|(_, other)| other != db);
-        let db = StrongDb::new(number).filter(is_free).ok_or_else(|| {
-            Failure::Refused(format!(
-                "the backup has keys in the strong database {number} and at the level {name}, which would both be \
-                 database {number} of the file; leave out the level with --db 0, or give it a free number with \
-                 --only-db, like {number},{name}=15"
-            ))
-        })?;
-        all.push((*from, db));
-    }
-    Ok(all)
-}
-
-fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {
-    let parse = |word| {
-        Destination::parse(word).ok_or(
-            "it must be a database from 0 to 15, optionally with = and a destination, like 0=5",
-        )
-    };
-    match text.split_once('=') {
-        Some((from, to)) => Ok((parse(from)?, Some(parse(to)?))),
-        None => Ok((parse(text)?, None)),
-    }
-}
-
-/// Calls `visit` with the database and the record of each key and, for a collection, its value.
-fn walk_keys(
-    backup: &BackupFile,
-    visit: &mut impl FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let (by_name, mut snapshot) = (backup.contents.are_all_strong(), KeyAssembler::new());
-    let mut reader = BackupReader::default();
-    let mut take = |entry: Entry<'_>| match entry {
-        // Users are stored as records too.
-        Entry::Record(record) if !Db::ALL.contains(&record.db) => Ok(()),
-        Entry::Record(record) if by_name && record.db != Db::STRONG => {
-            visit(Destination::Level(record.db), record, None)
+        if !self.with_users && !self.skip_users && contents.accounts.users().next().is_some() {
+            print(format_args!(
+                "the users of the backup were left out; --only-users restores them\n"
+            ));
         }
-        Entry::Record(record) => visit(Destination::Numbered(record.db.number()), record, None),
-        Entry::Strong(part) => match reader.take(part) {
-            Ok(Piece::Keys(keys)) => {
-                keys.changes().try_for_each(|change| snapshot.take(change, visit))
-            }
-            Ok(_) => Ok(()),
-            Err(error) => Err(Failure::Refused(format!("{}: {error}", backup.input.name))),
-        },
-        _ => Ok(()),
-    };
-    backup.walk(&mut take, &mut |_| {})?;
-    snapshot.end_large(visit)
+    }
+}
+
+fn check_empty(directory: &Path, names: &[String]) -> Result<(), Failure> {
+    let Some(name) = names.iter().find(|name| is_content(name)) else { return Ok(()) };
+    Err(Failure::Refused(format!(
+        "{} is not empty, it has {}; choose a new directory",
+        escape_controls(directory.display()),
+        escape_controls(name)
+    )))
 }
 
 /// Returns whether an entry with this name makes a directory count as not empty.

@@ -13,6 +13,7 @@ use data::{
 use log::Entry;
 use node::backup::{BackupReader, Piece};
 
+use super::selection::{Route, Selection, filled};
 use crate::cli::{
     backup::{BackupFile, FinalState, MEMORY_MAX, Replayer},
     failure::Failure,
@@ -30,6 +31,7 @@ pub(super) struct Conversion<'a> {
     pub(super) backup: &'a BackupFile,
     /// The databases of the backup that are wanted, each with its number in the file.
     pub(super) routes: Vec<(Destination, StrongDb)>,
+    pub(super) selection: &'a Selection,
     /// The code of each function library.
     pub(super) libraries: Vec<&'a [u8]>,
     pub(super) dialect: Dialect,
@@ -85,13 +87,16 @@ impl Conversion<'_> {
         };
         let mut take = |entry: Entry<'_>| match entry {
             Entry::Record(record) => {
-                let Some(db) = self.route_of_level(record.db) else { return Ok(()) };
+                let route =
+                    self.route_of_level(record.db).filter(|_| self.selection.has(record.key));
+                let Some(db) = route else { return Ok(()) };
                 count_in(db, &record, &mut outline);
                 replayer.take(entry).map_err(failed)
             }
             Entry::Strong(part) => match reader.take(part) {
                 Ok(Piece::Keys(keys)) => keys.changes().try_for_each(|change| {
-                    let route = change.key().and_then(|(db, _)| self.route_of_strong(db));
+                    let selected = change.key().filter(|(_, key)| self.selection.has(key));
+                    let route = selected.and_then(|(db, _)| self.route_of_strong(db));
                     let Some(db) = route else { return Ok(()) };
                     if let Change::Put { record, .. } = change {
                         count_in(db, &record, &mut outline);
@@ -140,6 +145,24 @@ impl Conversion<'_> {
     fn route(&self, from: Destination) -> Option<StrongDb> {
         self.routes.iter().find(|(own, _)| *own == from).map(|(_, to)| *to)
     }
+}
+
+/// Returns each database that has keys, with its number in an RDB file. Such a file knows no levels.
+pub(super) fn numbered(routes: &[Route]) -> Result<Vec<(Destination, StrongDb)>, Failure> {
+    let mut all = Vec::<(Destination, StrongDb)>::new();
+    for Route { from, to, .. } in filled(routes) {
+        let (number, name) = (to.usual_number(), from.number());
+        let is_free = |db: &StrongDb| all.iter().all(|(_, other)| other != db);
+        let db = StrongDb::new(number).filter(is_free).ok_or_else(|| {
+            Failure::Refused(format!(
+                "the backup has keys in the strong database {number} and at the level {name}, which would both be \
+                 database {number} of the file; leave out the level with --db 0, or give it a free number with \
+                 --only-db, like {number},{name}=15"
+            ))
+        })?;
+        all.push((from, db));
+    }
+    Ok(all)
 }
 
 fn count_in(db: StrongDb, record: &Record<'_>, outline: &mut Outline) {

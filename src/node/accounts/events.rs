@@ -7,7 +7,8 @@ use super::Accounts;
 use base::record::Db;
 use data::{messages::Events, store::Store};
 
-pub(crate) const KEY: &[u8] = b"\0events ";
+/// The key of the setting's record.
+pub const KEY: &[u8] = b"\0events ";
 
 pub(crate) fn current(accounts: &Accounts, store: &Store) -> Events {
     let letters = match accounts.catalog() {

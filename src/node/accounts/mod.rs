@@ -157,6 +157,14 @@ impl Accounts {
         !self.users.default_user().takes_any_password()
     }
 
+    /// Whether a command has changed the default user, so that `--password-file` has no effect.
+    pub(crate) fn is_default_user_stored(&self, store: &Store) -> bool {
+        match &self.catalog {
+            Some(catalog) => catalog.value(DEFAULT_USER).is_some(),
+            None => default_user::is_stored(store),
+        }
+    }
+
     /// Sets the default user's password from `--password-file`.
     pub(crate) fn set_password(&mut self, password: &[u8], store: &Store, settings: &mut Settings) {
         self.users.set_initial(Some(password));
@@ -352,7 +360,8 @@ impl Accounts {
 }
 
 /// Whether a key of the users database is a user name. All other keys there contain a zero byte.
-pub(crate) fn is_user(key: &[u8]) -> bool {
+#[must_use]
+pub fn is_user(key: &[u8]) -> bool {
     !key.contains(&0)
 }
 

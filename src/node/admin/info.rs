@@ -57,7 +57,7 @@ type Section = fn(&Node, Asker<'_>, &mut String);
 
 /// Returns the requested sections as `name:value` lines, or the default sections if none is named.
 pub(crate) fn render(node: &Node, asker: Asker<'_>, sections: Args<'_>) -> String {
-    let all: [(&str, Section); 13] = [
+    let all: [(&str, Section); 14] = [
         ("Server", |node, at, text| server(Process::of(node), at.now, at.speaks_cluster, text)),
         ("Clients", clients),
         ("Memory", memory),
@@ -71,6 +71,7 @@ pub(crate) fn render(node: &Node, asker: Asker<'_>, sections: Args<'_>) -> Strin
         ("Errorstats", |node, _, text| node.monitoring.observer.write_errors(text)),
         ("Keyspace", keyspace),
         ("Commandstats", |node, _, text| node.monitoring.observer.write_calls(text)),
+        ("Latencystats", |node, _, text| node.monitoring.observer.write_percentiles(text)),
     ];
     join(all, sections, |write, text| write(node, asker, text))
 }
@@ -85,7 +86,8 @@ pub(super) fn join<'n, S>(
     let default = is_named("default", sections) || sections.is_empty();
     let mut text = String::new();
     for (name, section) in all {
-        if everything || (default && name != "Commandstats") || is_named(name, sections) {
+        let is_long = matches!(name, "Commandstats" | "Latencystats");
+        if everything || (default && !is_long) || is_named(name, sections) {
             if !text.is_empty() {
                 text.push_str("\r\n");
             }
@@ -156,6 +158,8 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     };
     line(text, format_args!("paused_actions:{actions}"));
     line(text, format_args!("paused_timeout_milliseconds:{}", end.since(now.mono).0));
+    let is_stored = node.clients.accounts.is_default_user_stored(&node.replica.store);
+    line(text, format_args!("default_user_stored:{}", u8::from(is_stored)));
 }
 
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
@@ -213,6 +217,16 @@ fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
         line(text, format_args!("disk_free_bytes:{free}"));
         line(text, format_args!("disk_total_bytes:{total}"));
     }
+    let measured = node.monitoring.stats.load.measured.unwrap_or_default();
+    if let Some(history) = measured.history {
+        line(text, format_args!("history_since_time:{}", history.since_ms.div_ceil(1000)));
+        line(text, format_args!("history_bytes:{}", history.bytes));
+    }
+    if let Some(archive) = measured.archive {
+        let status = if archive.problem().is_some() { "err" } else { "ok" };
+        line(text, format_args!("archive_status:{status}"));
+        line(text, format_args!("archive_lag_ms:{}", archive.lag.0));
+    }
 }
 
 fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
@@ -259,6 +273,7 @@ fn stats(node: &Node, _: Asker<'_>, text: &mut String) {
 
 fn load(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     node.monitoring.stats.load.write(now.mono, text);
+    node.monitoring.observer.delays.write(text);
 }
 
 fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
