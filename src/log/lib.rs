@@ -9,6 +9,7 @@
 //!   checkpoint-0000000000000351      everything before frame 0x351
 //!   log-0000000000000200             frames 0x200 to 0x3ff; those before 0x351 are not needed
 //!   log-0000000000000400             frames 0x400 and on; only the last segment grows
+//!   old-checkpoint-..., old-log-...  replaced files, which no start reads
 //!   checkpoint.tmp, identity.tmp     unfinished; removed by the next start
 //! ```
 //!
@@ -19,25 +20,29 @@
 //! perhaps never synced, and the log is truncated there. An incarnation never writes into a segment of an earlier one.
 //!
 //! A checkpoint is written while the log keeps growing, and is exact only together with the log from its start on. It
-//! gets its final name after it is synced, and only then are older files removed. [`open`] replays the newest
-//! checkpoint and the log after it, and fails if they are damaged. With [`Mode::Repair`] it keeps what is intact, and
-//! the node counts as having lost data until [`recovered`].
+//! gets its final name after it is synced, and only then do older files become history ([`kept`]). [`open`] replays the
+//! newest checkpoint and the log after it, and fails if they are damaged. With [`Mode::Repair`] it keeps what is
+//! intact, and the node counts as having lost data until [`recovered`]. [`archive`] copies a directory to another disk.
 //!
 //! Checksums detect accidents, not forgery. Whoever opens a directory must lock it.
 
 #![deny(clippy::indexing_slicing)]
 
 mod append;
+pub mod archive;
 pub mod backup;
 mod checkpoint;
 mod chunk;
 mod disk;
 mod entry;
+mod fetch;
 pub mod frame;
 mod frame_reader;
 pub mod header;
 mod identity;
 mod incarnations;
+mod listing;
+pub mod kept;
 mod loss;
 mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.
@@ -52,14 +57,16 @@ pub struct Batch(pub u64);
 pub use append::{Appender, Extent, SEGMENT_SIZE};
 pub use checkpoint::{CheckpointWriter, Saved};
 pub use chunk::{Chunk, Cursor, read_chunk};
-pub use disk::{Disk, DiskError};
+pub use disk::{Disk, DiskError, Stat};
 pub use entry::{ENTRY_HEAD_SIZE, Entry, EntryError};
+pub use fetch::{FETCH_SIZE_MAX, Fetch, Fetched};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};
 pub use header::Owner;
 pub use identity::{
     Format, Home, Loss, RunInfo, recovered, renumbered, save_configuration, upgraded,
 };
 pub use incarnations::{Incarnations, Shortfall};
+pub use listing::{Listing, Origin, ReadError};
 pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};

@@ -1,7 +1,8 @@
 //! Reads the checkpoint and the log once, passes on each entry, and reports what is wrong.
 //!
-//! Startup, repairs and `verify` use this module. It alone decides whether a bad frame is damage or the torn end of the
-//! log. It uses each frame's *mark*, the highest frame known to be synced when that frame was written:
+//! Startup, repairs, `verify` and the readers of the history use this module. It alone decides whether a bad frame is
+//! damage or the torn end of the log. It uses each frame's *mark*, the highest frame known to be synced when that frame
+//! was written:
 //!
 //! ```text
 //!   frame  1   2   3   4   x   6   7      bad frame 5 in the last segment
@@ -19,6 +20,7 @@ use super::{
     frame::{FrameHead, LAST, Seq},
     frame_reader::{FrameReader, Search, Step},
     header::{FORMAT_OLDEST, HEADER_SIZE, Header, Kind, Owner, seeds},
+    kept,
 };
 use base::probe::{Mutant, planted};
 
@@ -173,8 +175,19 @@ pub struct Files<F> {
 #[derive(Debug)]
 pub(super) struct Source<F> {
     pub(super) first: Seq,
+    /// The name under which the file was listed.
+    pub(super) name: String,
+    /// The first frame that a segment lacks, if its name or the listing tells.
+    pub(super) end: Option<Seq>,
     /// The file, if it was opened in advance, so that it stays readable even if it is removed.
     pub(super) file: Option<F>,
+}
+
+impl<F> Source<F> {
+    /// Opens the file, which a running node may have renamed since it was listed.
+    fn open<D: Disk<File = F>>(&self, disk: &mut D, kind: Kind) -> Result<F, DiskError> {
+        disk.open(&self.name).or_else(|error| kept::open(disk, kind, self.first).or(Err(error)))
+    }
 }
 
 impl<F> Files<F> {
@@ -187,7 +200,9 @@ impl<F> Files<F> {
             firsts.sort_unstable();
             firsts
         };
-        let source = |first| Source { first, file: None };
+        let source = |kind: Kind| {
+            move |first| Source { first, name: kind.name(first), end: None, file: None }
+        };
         let mut checkpoints = of(Kind::Checkpoint, Seq(0));
         let mut segments = of(Kind::Segment, Seq(0));
         if !all {
@@ -196,8 +211,8 @@ impl<F> Files<F> {
             let needed = segments.partition_point(|first| *first <= start).saturating_sub(1);
             segments = segments.split_off(needed);
         }
-        let checkpoints = checkpoints.into_iter().map(source).collect();
-        let segments = segments.into_iter().map(source).collect();
+        let checkpoints = checkpoints.into_iter().map(source(Kind::Checkpoint)).collect();
+        let segments = segments.into_iter().map(source(Kind::Segment)).collect();
         Self { all, checkpoints, segments }
     }
 }
@@ -235,18 +250,35 @@ impl Scan {
         visit: &mut Visit<'_, D>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, DiskError> {
+        Self::run_while(disk, owner, files, visit, progress, &|_| true)
+    }
+
+    /// Like [`Scan::run`], but asks `goes_on` before each frame, and stops if that returns false.
+    pub(super) fn run_while<D: Disk>(
+        disk: &mut D,
+        owner: Owner,
+        files: &mut Files<D::File>,
+        visit: &mut Visit<'_, D>,
+        progress: &mut dyn FnMut(Progress),
+        goes_on: &dyn Fn(&Self) -> bool,
+    ) -> Result<Self, DiskError> {
         let start = files.checkpoints.last().map_or(Seq(1), |checkpoint| checkpoint.first);
         let visit_from = if files.all { Seq(0) } else { start };
         let found = Self { start, next: start, ..Self::default() };
         let reported = Progress::default();
-        let mut scanner = Scanner { disk, owner, visit_from, visit, progress, reported, found };
+        let mut scanner =
+            Scanner { disk, owner, visit_from, visit, progress, goes_on, reported, found };
         scanner.measure(files)?;
         for source in &mut files.checkpoints {
             scanner.checkpoint(source)?;
         }
         let firsts: Vec<Seq> = files.segments.iter().map(|source| source.first).collect();
         for (index, source) in files.segments.iter_mut().enumerate() {
-            scanner.segment(source, index == 0, firsts.get(index + 1).copied())?;
+            if !goes_on(&scanner.found) {
+                break;
+            }
+            let until = firsts.get(index + 1).copied().into_iter().chain(source.end).min();
+            scanner.segment(source, index == 0, until)?;
         }
         scanner.report_progress(true);
         let mut found = scanner.found;
@@ -274,6 +306,7 @@ struct Scanner<'a, 'b, D: Disk> {
     visit_from: Seq,
     visit: &'a mut Visit<'b, D>,
     progress: &'a mut dyn FnMut(Progress),
+    goes_on: &'a dyn Fn(&Scan) -> bool,
     reported: Progress,
     found: Scan,
 }
@@ -288,7 +321,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
                 let size = match &source.file {
                     Some(file) => self.disk.size(file)?,
                     None => {
-                        let file = self.disk.open(&kind.name(source.first))?;
+                        let file = source.open(self.disk, kind)?;
                         self.disk.size(&file)?
                     }
                 };
@@ -309,7 +342,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
         let first = source.first;
         let file = match source.file.take() {
             Some(file) => file,
-            None => self.disk.open(&kind.name(first))?,
+            None => source.open(self.disk, kind)?,
         };
         let size = self.disk.size(&file)?;
         let mut reader = FrameReader::new(kind, file, size, 0, next);
@@ -385,6 +418,9 @@ impl<D: Disk> Scanner<'_, '_, D> {
         let Some(mut reader) = self.begin(kind, source, Seq(1))? else { return Ok(()) };
         let (mut entries, mut ended) = (0, false);
         loop {
+            if !(self.goes_on)(&self.found) {
+                return Ok(());
+            }
             match reader.step(self.disk)? {
                 Step::Frame(head) if head.mark == Seq(LAST) => {
                     let counts = [head.seq.0 - 1, entries].map(u64::to_le_bytes).concat();
@@ -432,7 +468,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
         let Some(mut reader) = self.begin(kind, source, first)? else { return Ok(()) };
         // Anything from the next segment's first frame on was truncated once. If that truncation did not persist, the
         // leftover is not damage.
-        while until.is_none_or(|until| reader.next() < until) {
+        while until.is_none_or(|until| reader.next() < until) && (self.goes_on)(&self.found) {
             match reader.step(self.disk)? {
                 Step::Frame(head) => {
                     self.pass(&reader, &head);

@@ -67,9 +67,10 @@ pub use crate::{
     format::{
         backup::{BackupReader, BackupWriter, Keys, MalformedPart, Piece},
         pieces::CHANGE_SIZE_MAX,
-        replay::{ChangeCounts, Replay},
+        replay::{ChangeCounts, Replay, Stamp},
+        timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},
     },
-    leader::origins::Response,
+    leader::{origins::Response, slow_commands::SlowCommands},
     message::{BlockProgress, ReplyList, name_of_message},
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
@@ -78,7 +79,7 @@ pub use crate::{
         served::Served,
         subscriptions::Subscriptions,
     },
-    replication::log_reader::LogRead,
+    replication::{log_reader::LogRead, raft_log::TIME_AHEAD_MAX_MS},
     request_id::{OriginId, RequestId, Sender},
     shard::{
         rollback::{Certainty, Rollback, unverified},

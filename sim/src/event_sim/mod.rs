@@ -63,6 +63,7 @@ mod pubsub;
 mod pubsub_state;
 mod queue_state;
 mod queues;
+mod recovery;
 mod redis_replica;
 mod restored;
 
@@ -258,6 +259,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_pubsub())
                 .and_then(|()| self.end_fields())
                 .and_then(|()| self.end_redis_replicas())
+                .and_then(|()| self.check_histories())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(

@@ -30,6 +30,7 @@ pub mod monotonic_reads;
 pub mod orderly_stop;
 pub mod queue;
 pub mod raft_log;
+pub mod recovery;
 pub mod redis_replica;
 pub mod scan;
 pub mod serial;

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use base::record::Version;
+use data::store::strong::Tables;
 use node::Node;
 use raft::{Entry, Index, Position, Term};
 
@@ -29,6 +30,8 @@ pub struct RaftLog {
     /// The digest of the tables, by their version and the number by which a shard has raised its versions. A leader
     /// that loses such a raise may have used the versions that the next leader reaches with a smaller one.
     digests: BTreeMap<(Version, u64), u128>,
+    /// The digest of the keys and libraries after committed entries. It outlasts a disaster recovery start.
+    keys: BTreeMap<Position, u128>,
     /// For each node, as last seen: its applied position, the version of its tables, and whether it was the leader.
     seen: BTreeMap<usize, (Position, Version, bool)>,
     /// The term of the last disaster recovery start. Entries of earlier terms may be lost.
@@ -98,7 +101,24 @@ impl RaftLog {
                 )));
             }
         }
+        if is_all_committed
+            && tables.shard_state().is_none()
+            && let Some(digest) = self.digests.get(&(tables.version(), 0))
+        {
+            self.keys.entry(applied).or_insert(digest_of_keys(*digest, tables));
+        }
         Ok(has_leapt)
+    }
+
+    /// Returns the [`digest_of_keys`] after a committed entry, if a member was seen in that state.
+    pub fn keys_after(&self, at: Position) -> Option<u128> {
+        self.keys.get(&at).copied()
+    }
+
+    /// Whether the entry `at` can't have been committed, because another one was at its index.
+    pub fn rules_out(&self, at: Position) -> bool {
+        let committed = self.committed.get(&at.index);
+        at.term >= self.first_term && committed.is_some_and(|(term, _)| *term != at.term)
     }
 
     fn on_leader(&mut self, id: usize, term: Term, node: &Node) -> Result<bool, Failure> {
@@ -132,6 +152,12 @@ impl RaftLog {
         }
         Ok(false)
     }
+}
+
+/// Takes the version of the tables out of their `digest`, which is a sum. Tables that are built from the changes of a
+/// replay have the version of the last key in the snapshot, not that of the snapshot.
+pub fn digest_of_keys(digest: u128, tables: &Tables) -> u128 {
+    digest.wrapping_sub(tables.version().to_bits())
 }
 
 fn failure(detail: &str) -> Failure {

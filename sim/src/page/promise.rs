@@ -35,6 +35,9 @@ pub(super) fn promise(failure: &Failure) -> &'static str {
         }
         "maps" => "An epoch has one map of the members.",
         "panic" => "No node panics.",
+        "recovery" => {
+            "The keys that are recovered from before an entry are those that the members had there."
+        }
         "replies" => "Each reply fits its request.",
         "returned" => {
             "A key stays deleted, also if its tombstone was removed while members were away."
@@ -91,11 +94,12 @@ mod tests {
             include_str!("../oracle/backup.rs"),
             include_str!("../oracle/configurations.rs"),
             include_str!("../oracle/raft_log.rs"),
+            include_str!("../oracle/recovery.rs"),
             include_str!("../oracle/serial.rs"),
         ];
         let named = sources.iter().flat_map(|source| source.split("const ORACLE").skip(1));
         let names: Vec<&str> = named.filter_map(|after| after.split('"').nth(1)).collect();
-        assert_eq!(names.len(), 17, "{names:?}");
+        assert_eq!(names.len(), 18, "{names:?}");
         for name in names {
             let failure = Failure { oracle: name, ..Failure::new(Kind::Safety, "", "") };
             assert_ne!(promise(&failure), general, "{name}");

@@ -143,6 +143,12 @@ named! {
         CommitsPiece => "commits_piece",
         /// L13: a piece of a large request is applied as soon as it is committed, although the rest may never come.
         AppliesPiece => "applies_piece",
+        /// Point-in-time recovery applies each entry as soon as it finds it in the log, committed or not.
+        RecoversOpenEntries => "recovers_open_entries",
+        /// Point-in-time recovery starts from the newest checkpoint, even if that is after the point.
+        RecoversFromNewest => "recovers_from_newest",
+        /// A leader gives an entry the time of its own clock, even if the entry before has a later time.
+        EntryTimeGoesBack => "entry_time_goes_back",
         /// L14: a request that may have crashed or hung its leader is run again by the next leader.
         RetriesSuspect => "retries_suspect",
         /// L3: a key is shown as absent before its deletion is committed.
@@ -218,6 +224,8 @@ named! {
         MovesWithoutExpiry => "moves_without_expiry",
         /// S12: a change of the libraries is acknowledged as soon as the first shard has committed it.
         AnswersBeforeCopies => "answers_before_copies",
+        /// An archive uses a checkpoint before it has the log that was written during that checkpoint.
+        ArchivesCheckpointEarly => "archives_checkpoint_early",
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
     count::Count,
     digests::Digests,
     format::notes::Note,
-    leader::state::Leader,
+    leader::{slow_commands::SlowCommands, state::Leader},
     message::Message,
     post::Post,
     pubsub::{backlog::Backlog, events::CommittedEvents, subscriptions::Subscriptions},
@@ -58,6 +58,7 @@ pub struct Engine {
     /// The committed entries for the Redis replicas of this node, while it has any.
     for_replicas: Option<Box<CommittedEvents>>,
     pub(super) hooks: Hooks,
+    pub slow_commands: SlowCommands,
 
     /// Whether databases 1 and 2 are strong databases too.
     pub(super) all_are_strong: bool,
@@ -107,6 +108,7 @@ impl Engine {
             events: CommittedEvents::default(),
             for_replicas: None,
             hooks: Hooks::default(),
+            slow_commands: SlowCommands::NONE,
             all_are_strong: false,
             is_new: false,
             connected: Votes::default(),
@@ -252,6 +254,7 @@ impl Engine {
 
     /// Brings the leader's state and the tables in line with this node's role and commit index.
     pub(super) fn follow_log(&mut self, turn: &mut Turn<'_>) {
+        self.log.wall_ms = turn.now.wall_ms;
         self.follow_role(turn.tables);
         if self.log.is_whole() {
             self.shard.logged_replies.before_entries(self.log.committed().index);
@@ -402,6 +405,7 @@ impl Engine {
             leader.importer.get_or_insert_with(|| Importer::new(self.log.import(), highest));
         let mut entry = Vec::new();
         Note::Import(importer.write(store, leader.term, rng, &mut entry)).encode(&mut entry);
+        self.log.note_time(&mut entry);
         self.log.raft.propose(entry, usize::MAX);
     }
 }

@@ -7,9 +7,11 @@
 //! | `pieces` | large values in checkpoints, snapshots, backups and slot moves |
 //! | `backup` | the snapshot in a backup |
 //! | `replay` | reading a directory without a node |
+//! | `timeline` | reading the history of a directory up to a time or a position |
 
 pub(crate) mod backup;
 pub(crate) mod notes;
 pub(crate) mod parts;
 pub(crate) mod pieces;
 pub(crate) mod replay;
+pub(crate) mod timeline;

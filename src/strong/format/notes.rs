@@ -1,14 +1,17 @@
-//! Notes: the records among an entry's changes that tell a follower the outcome of the requests it has forwarded (L6).
+//! Notes: the records among an entry's changes that change no key. Most of them tell a follower the outcome of the
+//! requests it has forwarded (L6).
 //!
 //! ```text
 //!   begin   member u16, incarnation u64, number u64, the leader's time in Unix milliseconds u64
 //!   reply   the bytes of the next reply
 //!   read    nothing: the follower runs the next request itself, at this point among the changes (L8)
 //!   failed  a command of a script: see [`FailedCall::encode`]
+//!   timing  the execution time of each request: see [`data::tx::Timing`]
 //!   served  nothing: the changes since the last note are those of unblocked commands
 //!   end     hits u32, misses u32
 //!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
+//!   time    Unix milliseconds u64: when the entry ran. It is the last note of each entry
 //!   message, listening  see [`data::messages`]
 //!   flush   who has sent it: see [`data::audit`]
 //!   subscriptions  member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
@@ -29,6 +32,8 @@ const DIGEST: u8 = 6;
 const SUBSCRIPTIONS: u8 = MESSAGE_NOTE + 1;
 const FAILED: u8 = 12;
 const SERVED: u8 = 13;
+const TIMING: u8 = 20;
+const TIME: u8 = 14;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Note<'a> {
@@ -41,6 +46,16 @@ pub(crate) enum Note<'a> {
     Read,
     Reply(&'a [u8]),
     Served,
+    Timing(&'a [u8]),
+    Time { ms: u64 },
+}
+
+/// Returns the time in `change`, if that is a time note.
+pub(crate) fn time_in(change: Change<'_>) -> Option<u64> {
+    match change {
+        Change::Note([TIME, ms @ ..]) => Fields::of(ms).u64(),
+        _ => None,
+    }
 }
 
 impl<'a> Note<'a> {
@@ -70,8 +85,10 @@ impl<'a> Note<'a> {
                 Change::encode_note(SUBSCRIPTIONS, &[&bytes], changes);
             }
             Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
+            Self::Timing(times) => Change::encode_note(TIMING, &[times], changes),
             Self::Read => Change::encode_note(3, &[], changes),
             Self::Served => Change::encode_note(SERVED, &[], changes),
+            Self::Time { ms } => Change::encode_note(TIME, &[&ms.to_le_bytes()], changes),
             Self::End(Lookups { hits, misses }) => {
                 Body::of(&mut bytes).u32(hits).u32(misses);
                 Change::encode_note(4, &[&bytes], changes);
@@ -94,7 +111,9 @@ impl<'a> Note<'a> {
             },
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
+            TIMING => Self::Timing(fields.rest()?),
             SERVED => Self::Served,
+            TIME => Self::Time { ms: fields.u64()? },
             DIGEST => Self::Digest(Digest::decode(&mut fields)?),
             FAILED => Self::Failed(FailedCall::decode(&mut fields)?),
             IMPORT => Self::Import(Import::decode(&mut fields)?),

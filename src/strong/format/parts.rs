@@ -13,19 +13,23 @@
 //! ```
 //! The log contains Raft records and `numbers`. A checkpoint contains a snapshot, from `begin` to `end`, followed by
 //! the term and vote (the promise) and the entries after the snapshot. A follower that is far behind is sent a snapshot
-//! in the same parts.
+//! in the same parts. If the time of the snapshot's last entry is known, the first `keys` part has only a note with
+//! that time.
 //!
 //! The snapshot in a backup starts with `backup` instead. In a restored directory that snapshot takes effect only if
 //! `adopted` follows before any Raft record, because the node may instead be replacing a lost disk in a running
 //! cluster.
 
-use super::pieces::{ChangePiece, Joiner, SliceKind, Slices};
+use super::{
+    notes::{Note, time_in},
+    pieces::{ChangePiece, Joiner, SliceKind, Slices},
+};
 use crate::upgrade::Import;
 use base::record::{
     Version,
     fields::{Body, Fields},
 };
-use data::store::strong::Tables;
+use data::store::strong::{Change, Tables};
 use raft::{Index, Position, Record, Snapshot, Term};
 
 const RAFT: u8 = 1;
@@ -61,6 +65,8 @@ pub(crate) struct Head {
     pub(crate) version: Version,
     pub(crate) import: Import,
     pub(crate) snapshot: Snapshot,
+    /// The time of the last entry with data. It is not in the part `begin`, whose format the last release must read.
+    pub(crate) time_ms: Option<u64>,
 }
 
 impl<'a> Part<'a> {
@@ -77,13 +83,19 @@ impl<'a> Part<'a> {
         Body::of(out).u8(BACKUP).version(version);
     }
 
-    pub(crate) fn encode_begin(Head { version, import, snapshot }: Head, out: &mut Vec<u8>) {
+    pub(crate) fn encode_begin(Head { version, import, snapshot, .. }: Head, out: &mut Vec<u8>) {
         import.encode(Body::of(out).u8(BEGIN).version(version));
         Record::Snapshot(snapshot).encode(out);
     }
 
     pub(crate) fn encode_numbers(all_are_strong: bool, out: &mut Vec<u8>) {
         Body::of(out).u8(NUMBERS).flag(all_are_strong);
+    }
+
+    /// Returns the time of the snapshot's last entry, if this is the part that has it.
+    pub(crate) fn time_ms(&self) -> Option<u64> {
+        let Self::Keys(changes) = self else { return None };
+        time_in(Change::all(changes).next()??)
     }
 
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
@@ -95,7 +107,7 @@ impl<'a> Part<'a> {
                 let Record::Snapshot(snapshot) = Record::decode(fields.rest()?)? else {
                     return None;
                 };
-                Self::Begin(Head { version, import, snapshot })
+                Self::Begin(Head { version, import, snapshot, time_ms: None })
             }
             ADOPTED => Self::Adopted,
             BACKUP => Self::Backup(fields.version()?),
@@ -121,6 +133,8 @@ pub(crate) fn position_of_backup(version: Version) -> Position {
 pub(crate) struct SnapshotWriter {
     /// The first part, until it is written.
     first: Vec<u8>,
+    /// The time for the second part, until it is written.
+    time_ms: Option<u64>,
     slices: Slices,
     parts: u64,
     is_done: bool,
@@ -128,15 +142,15 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn new(head: Head, slices: Slices) -> Self {
-        let mut first = Vec::new();
+        let (mut first, time_ms) = (Vec::new(), head.time_ms);
         Part::encode_begin(head, &mut first);
-        Self { first, slices, parts: 0, is_done: false }
+        Self { first, time_ms, slices, parts: 0, is_done: false }
     }
 
     pub(crate) fn for_backup(version: Version, slices: Slices) -> Self {
         let mut first = Vec::new();
         Part::encode_backup(version, &mut first);
-        Self { first, slices, parts: 0, is_done: false }
+        Self { first, time_ms: None, slices, parts: 0, is_done: false }
     }
 
     pub(crate) const fn is_done(&self) -> bool {
@@ -147,6 +161,10 @@ impl SnapshotWriter {
     pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
         if !self.first.is_empty() {
             out.append(&mut self.first);
+        } else if let Some(ms) = self.time_ms.take() {
+            out.push(KEYS);
+            self.parts += 1;
+            Note::Time { ms }.encode(out);
         } else if !self.slices.is_done() {
             out.push(match self.slices.next_kind() {
                 SliceKind::Changes => KEYS,
@@ -186,6 +204,7 @@ impl SnapshotReader {
     pub(crate) fn on_keys(&mut self, part: &Part<'_>, tables: &mut Tables) -> bool {
         let is_read = load_keys(part, &mut self.joiner, tables);
         self.parts += u64::from(is_read);
+        self.head.time_ms = self.head.time_ms.or_else(|| part.time_ms());
         is_read
     }
 

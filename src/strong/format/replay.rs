@@ -1,4 +1,5 @@
-//! Reads the strong databases of a directory without a node, for `backup` and `verify`.
+//! Reads the strong databases of a directory without a node, for `backup`, `verify` and the
+//! [timeline](super::timeline).
 //!
 //! The [parts](crate::format::parts) are interpreted as at [startup](crate::replication::disk), but
 //! without tables: the keys of the snapshot, and the changes that the log shows to be committed, are passed to a
@@ -8,12 +9,13 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::{
     backup::MalformedPart,
-    notes::Note,
+    notes::{Note, time_in},
     parts::{Part, position_of_backup},
     pieces::Joiner,
 };
 use crate::upgrade::Import;
 use base::{
+    probe::{Mutant, planted},
     record::{Db, Version},
     shards::ShardState,
 };
@@ -29,8 +31,14 @@ pub struct Replay {
     /// rest.
     is_alone: bool,
     committed: Position,
+    /// The time of the last entry with data up to `committed`.
+    time_ms: Option<u64>,
     /// The entries after `committed`.
     open: VecDeque<Entry>,
+    /// The index up to which the entries in `open` are known to be committed, and so are due to be applied.
+    due: Index,
+    /// Whether the last entry that was read continues a log of which some entries are missing here.
+    is_detached: bool,
     promised: Term,
     /// The version of the snapshot, or of the last committed change.
     version: Version,
@@ -49,6 +57,32 @@ pub struct Replay {
     /// The names of the libraries, which a later snapshot has to delete.
     libraries: BTreeSet<Box<[u8]>>,
     counts: ChangeCounts,
+}
+
+/// The position of an entry in the Raft log, and its time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    pub index: u64,
+    pub term: u64,
+    /// When the entry ran, in Unix milliseconds. An entry of a leader with protocol 18 has no time.
+    pub time_ms: Option<u64>,
+}
+
+impl Stamp {
+    /// Returns the time of the entry with these encoded changes.
+    #[must_use]
+    pub fn time_of(changes: &[u8]) -> Option<u64> {
+        Change::all(changes).flatten().find_map(time_in)
+    }
+
+    pub(super) const fn new(at: Position, time_ms: Option<u64>) -> Self {
+        Self { index: at.index.0, term: at.term.0, time_ms }
+    }
+
+    #[must_use]
+    pub const fn position(self) -> Position {
+        Position { term: Term(self.term), index: Index(self.index) }
+    }
 }
 
 /// Statistics of the snapshot and the committed changes.
@@ -74,7 +108,13 @@ impl Replay {
     /// # Errors
     /// If the part, or an entry that it commits, can't be decoded.
     pub fn take(&mut self, part: &[u8], visit: Visit<'_>) -> Result<(), MalformedPart> {
-        match Part::decode(part).ok_or(MalformedPart::UNREADABLE)? {
+        self.read(Part::decode(part).ok_or(MalformedPart::UNREADABLE)?, visit)?;
+        self.apply_due(visit)
+    }
+
+    /// Like [`Replay::take`], but leaves the entries that the part commits to [`Replay::apply_next`].
+    pub(super) fn read(&mut self, part: Part<'_>, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        match part {
             Part::Adopted => self.adopt(),
             Part::Backup(version) => {
                 self.begin(version, Position::default(), Import::default(), visit);
@@ -165,6 +205,33 @@ impl Replay {
         self.counts
     }
 
+    /// Returns the last entry that is applied, with the time of the last one that has data.
+    pub(super) const fn stamp(&self) -> Stamp {
+        Stamp::new(self.committed, self.time_ms)
+    }
+
+    /// Whether the visited changes are all that the cluster had after the last applied entry.
+    pub(super) fn is_exact(&self, slots: u32) -> bool {
+        !self.has_gap() && !self.is_backup && self.version(slots).is_some()
+    }
+
+    /// Whether the log goes on from a state that the parts so far don't lead to.
+    pub(super) const fn is_stuck(&self) -> bool {
+        self.is_detached || self.has_gap()
+    }
+
+    /// Whether an entry that is not applied may have changed something before `time_ms`.
+    pub(super) fn has_open_before(&self, time_ms: u64) -> bool {
+        let first = self.open.iter().find_map(|entry| match &entry.payload {
+            Payload::Data(changes) => Some(changes.whole()),
+            _ => None,
+        });
+        match first {
+            Some(changes) => Stamp::time_of(changes).is_none_or(|first| first < time_ms),
+            None => self.open.iter().any(Entry::is_piece),
+        }
+    }
+
     /// Counts a part with keys or with a piece.
     const fn count_part(&mut self) {
         match &mut self.loading {
@@ -195,27 +262,32 @@ impl Replay {
 
     fn take_record(&mut self, record: Record, visit: Visit<'_>) -> Result<(), MalformedPart> {
         match record {
-            Record::Commit(at) if self.has(at) => self.commit(at.index, visit)?,
-            Record::Commit(_) => {}
+            Record::Commit(at) => self.commit(at),
             Record::Entry { previous, .. } if previous.index < self.committed.index => {}
             Record::Entry { previous, .. } if previous.index.0 == u64::MAX => {
                 return Err(MalformedPart("an entry has no index"));
             }
             Record::Entry { previous, mut entry } => {
                 if self.is_alone && !self.has(previous) {
-                    self.commit(self.last().index, visit)?;
+                    self.commit(self.last());
+                    self.apply_due(visit)?;
                     self.open.clear();
-                    (self.committed, self.has_gap) = (previous, true);
+                    (self.committed, self.due, self.has_gap) = (previous, previous.index, true);
                 }
-                if self.has(previous) {
+                self.is_detached = !self.has(previous);
+                if !self.is_detached {
                     self.open.truncate((previous.index.0 - self.committed.index.0) as usize);
                     entry.join_pieces(self.open.iter_mut().rev());
                     self.open.push_back(entry);
+                    if planted(Mutant::RecoversOpenEntries) {
+                        self.commit(self.last());
+                    }
                 }
             }
             Record::Promise(promise) => self.promised = promise.term,
             Record::Snapshot(snapshot) => {
                 (self.committed, self.open) = (snapshot.last, VecDeque::new());
+                (self.due, self.time_ms) = (snapshot.last.index, None);
             }
         }
         Ok(())
@@ -233,18 +305,38 @@ impl Replay {
         Position { term, index: Index(self.committed.index.0 + self.open_entries()) }
     }
 
-    fn commit(&mut self, index: Index, visit: Visit<'_>) -> Result<(), MalformedPart> {
-        // Trailing pieces stay uncommitted, because the entry that completes them may follow.
-        let count = index.0.saturating_sub(self.committed.index.0) as usize;
-        let pieces = self.open.iter().take(count).rev().take_while(|entry| entry.is_piece());
-        let index = Index(index.0 - pieces.count() as u64);
-        while self.committed.index < index
-            && let Some(Entry { term, payload }) = self.open.pop_front()
-        {
-            self.committed = Position { term, index: self.committed.index.next() };
-            if let Payload::Data(changes) = payload {
-                self.apply(changes.whole(), visit)?;
-            }
+    /// Records that the entry `at` is committed. That has no effect unless it is one of the stored entries.
+    pub(super) fn commit(&mut self, at: Position) {
+        if self.has(at) {
+            // Trailing pieces stay uncommitted, because the entry that completes them may follow.
+            let count = (at.index.0 - self.committed.index.0) as usize;
+            let pieces = self.open.iter().take(count).rev().take_while(|entry| entry.is_piece());
+            self.due = self.due.max(Index(at.index.0 - pieces.count() as u64));
+        }
+    }
+
+    /// Returns the committed entry that is to be applied next, if there is one, with its changes if it has data.
+    pub(super) fn next_due(&self) -> Option<(Position, Option<&[u8]>)> {
+        let entry = self.open.front().filter(|_| self.committed.index < self.due)?;
+        let at = Position { term: entry.term, index: self.committed.index.next() };
+        match &entry.payload {
+            Payload::Data(changes) => Some((at, Some(&changes.whole()[..]))),
+            _ => Some((at, None)),
+        }
+    }
+
+    /// Applies the entry that [`Replay::next_due`] has returned.
+    pub(super) fn apply_next(&mut self, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        let Some(Entry { term, payload }) = self.open.pop_front() else { return Ok(()) };
+        self.committed = Position { term, index: self.committed.index.next() };
+        let Payload::Data(changes) = payload else { return Ok(()) };
+        self.time_ms = None;
+        self.apply(changes.whole(), visit)
+    }
+
+    fn apply_due(&mut self, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        while self.next_due().is_some() {
+            self.apply_next(visit)?;
         }
         Ok(())
     }
@@ -255,8 +347,10 @@ impl Replay {
             let change = change.ok_or(unreadable)?;
             let version = match change {
                 Change::Note(note) => {
-                    if let Some(Note::Import(import)) = Note::decode(note) {
-                        self.import = import;
+                    match Note::decode(note) {
+                        Some(Note::Import(import)) => self.import = import,
+                        Some(Note::Time { ms }) => self.time_ms = Some(ms),
+                        _ => {}
                     }
                     continue;
                 }

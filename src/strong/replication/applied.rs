@@ -22,8 +22,10 @@ pub(super) struct Applied {
     /// The last committed entry that has been applied. `savepoint` is the state of the tables after it.
     committed: Position,
     savepoint: Savepoint,
-    /// The position and savepoint of each later entry that has been applied but is not committed yet.
-    open: VecDeque<(Position, Savepoint)>,
+    /// The time of the last committed entry with data. An entry of a leader with protocol 18 has none.
+    pub(super) time_ms: Option<u64>,
+    /// The same three values for each later entry that has been applied but is not committed yet.
+    open: VecDeque<(Position, Savepoint, Option<u64>)>,
     /// The notes on flushes in applied entries, each with its entry, until the audit trail has them.
     flushes: VecDeque<(Index, Box<[u8]>)>,
     /// The term in which this node applies entries as a leader, without waiting for their commit.
@@ -52,6 +54,11 @@ impl Applied {
         self.savepoint.version
     }
 
+    /// Returns the time of the last applied entry with data, committed or not.
+    pub(super) fn last_time_ms(&self) -> Option<u64> {
+        self.open.back().map_or(self.time_ms, |(.., time_ms)| *time_ms)
+    }
+
     /// Applies or undoes entries until the tables match this node's role and commit index. Calls `on_note` for each
     /// note of an applied entry, at the note's position among the changes.
     pub(super) fn follow(
@@ -73,8 +80,11 @@ impl Applied {
             let index = self.last().next();
             let entry = raft.entry(index).expect("an entry stays until it is applied");
             let (at, was_done) = (Position { term: entry.term, index }, self.import.is_done());
+            let mut time_ms =
+                self.last_time_ms().filter(|_| !matches!(entry.payload, Payload::Data(_)));
             let on_note = |tables: &mut Tables, note: &[u8]| match Note::decode(note) {
                 Some(Note::Import(import)) => self.import = import,
+                Some(Note::Time { ms }) => time_ms = Some(ms),
                 Some(note) => on_note(tables, at, note),
                 None if Flush::decode(note).is_some() => {
                     self.flushes.push_back((index, note.into()))
@@ -93,15 +103,14 @@ impl Applied {
                 tables.apply_all(piece.own(), |_, _| {});
             }
             if was_done {
-                self.open.push_back((at, tables.savepoint()));
+                self.open.push_back((at, tables.savepoint(), time_ms));
             } else {
-                self.committed = at;
-                self.savepoint = tables.savepoint();
+                (self.committed, self.savepoint, self.time_ms) = (at, tables.savepoint(), time_ms);
             }
         }
-        while let Some(committed) = self.open.pop_front_if(|(at, _)| at.index <= raft.commit()) {
+        while let Some(committed) = self.open.pop_front_if(|(at, ..)| at.index <= raft.commit()) {
             self.unsaved += changes_between(self.savepoint.version, committed.1.version);
-            (self.committed, self.savepoint) = committed;
+            (self.committed, self.savepoint, self.time_ms) = committed;
         }
         tables.forget_undo(self.savepoint);
         Ok(())
@@ -109,9 +118,14 @@ impl Applied {
 
     /// Records that the leader has proposed the changes since its last entry as a new entry at `at`, which has
     /// these notes on flushes.
-    pub(super) fn on_proposed(&mut self, at: Position, tables: &Tables, flushes: Vec<Box<[u8]>>) {
+    pub(super) fn on_proposed(
+        &mut self,
+        (at, time_ms): (Position, u64),
+        tables: &Tables,
+        flushes: Vec<Box<[u8]>>,
+    ) {
         debug_assert!(at.index > self.last());
-        self.open.push_back((at, tables.savepoint()));
+        self.open.push_back((at, tables.savepoint(), Some(time_ms)));
         self.flushes.extend(flushes.into_iter().map(|note| (at.index, note)));
     }
 
@@ -136,7 +150,7 @@ impl Applied {
     }
 
     fn last(&self) -> Index {
-        self.open.back().map_or(self.committed.index, |(at, _)| at.index)
+        self.open.back().map_or(self.committed.index, |(at, ..)| at.index)
     }
 
     fn undo(&mut self, tables: &mut Tables) {

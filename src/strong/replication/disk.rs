@@ -55,7 +55,11 @@ impl Disk {
     /// keeps the log before the first gap, and gets the rest from a leader. A single node keeps all that it can.
     pub(crate) fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
         let is_alone = log.raft.configuration().members.len() == 1;
-        match (Part::decode(part), &mut log.content) {
+        let part = Part::decode(part);
+        if let Some(time_ms) = part.as_ref().and_then(Part::time_ms) {
+            log.applied.time_ms = Some(time_ms);
+        }
+        match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
                 self.drop_backup(log, tables);
                 if log.raft.restore(record.clone()).is_err() && is_alone {
@@ -68,7 +72,8 @@ impl Disk {
             (Some(Part::Adopted), _) => self.restore_backup(log, tables),
             (Some(Part::Backup(version)), _) => {
                 let snapshot = snapshot_at(Position::default(), log);
-                begin_loading(Head { version, import: Import::default(), snapshot }, log, tables);
+                let head = Head { version, import: Import::default(), snapshot, time_ms: None };
+                begin_loading(head, log, tables);
                 self.backup = Some(version);
             }
             (Some(Part::Begin(head)), _) => begin_loading(head, log, tables),
@@ -244,6 +249,7 @@ impl Disk {
             tracing::info!(entry = %head.snapshot.last, "this node has the leader's snapshot");
             reached(Hook::SnapshotInstalled);
             log.applied = Applied::at(head.snapshot.last, tables, head.import);
+            log.applied.time_ms = head.time_ms;
             log.raft.install(head.snapshot.clone());
             log.raft.set_fitness(Fitness::Fit);
             log.content = Content::Whole;

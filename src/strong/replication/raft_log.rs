@@ -17,7 +17,7 @@ use crate::{
 use base::{
     limits::{Limits, Timing},
     members::{Configuration, Members, Votes},
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{NodeId, Version},
     shards::{ShardState, Slots},
     time::{Instant, Millis},
@@ -45,6 +45,9 @@ const SLOW_DISK: Millis = Millis(2000);
 /// How long a leader goes on logging for replicas after it last knew of one. A member whose link to the leader breaks
 /// has reported its replicas again by then.
 const PROPAGATION_GRACE: Millis = Millis(10_000);
+/// The time of an entry is not below that of the entry before, unless it would then be more than this many milliseconds
+/// ahead of the leader's clock. Without this limit, a clock that once was a year ahead would stop the time for a year.
+pub const TIME_AHEAD_MAX_MS: u64 = 10 * 60 * 1000;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct RaftLog {
@@ -56,6 +59,8 @@ pub(crate) struct RaftLog {
     pub(crate) timing: Timing,
     /// The time of the last turn.
     pub(crate) now: Instant,
+    /// The wall clock of the turn that is making changes, in Unix milliseconds.
+    pub(crate) wall_ms: u64,
     pub(super) applied: Applied,
     pub(crate) content: Content,
     pub(crate) digests: Digests,
@@ -102,6 +107,7 @@ impl RaftLog {
             limits,
             timing,
             now: Instant::ZERO,
+            wall_ms: 0,
             applied: Applied::default(),
             content: Content::Whole,
             digests: Digests::default(),
@@ -273,7 +279,8 @@ impl RaftLog {
     pub(crate) fn begin_snapshot(&mut self, tables: &mut Tables) -> SnapshotWriter {
         let snapshot =
             self.raft.snapshot(self.committed().index).expect("an entry stays until it is applied");
-        let head = Head { version: self.committed_version(), import: self.import(), snapshot };
+        let (version, time_ms) = (self.committed_version(), self.applied.time_ms);
+        let head = Head { version, import: self.import(), snapshot, time_ms };
         let id = self.with_committed(tables, Tables::begin_snapshot);
         SnapshotWriter::new(head, self.slices_of(id, tables))
     }
@@ -366,9 +373,21 @@ impl RaftLog {
         work: impl FnOnce(&mut Tx<'_>) -> T,
     ) -> T {
         let mode = self.leader_mode().expect("only a leader makes changes");
+        self.wall_ms = turn.now.wall_ms;
         let options =
             Options { propagates: self.propagates(turn), ..Options::new(mode, turn.now.wall_ms) };
         work(&mut Tx::new(turn.tables, &mut self.entry, turn.rng, options))
+    }
+
+    /// Ends an entry with the note of its time, and returns that time.
+    pub(crate) fn note_time(&self, entry: &mut Vec<u8>) -> u64 {
+        let is_binding = |last: &u64| {
+            last.saturating_sub(self.wall_ms) <= TIME_AHEAD_MAX_MS
+                && !planted(Mutant::EntryTimeGoesBack)
+        };
+        let ms = self.applied.last_time_ms().filter(is_binding).unwrap_or(0).max(self.wall_ms);
+        Note::Time { ms }.encode(entry);
+        ms
     }
 
     /// Proposes the changes collected so far as one Raft entry.
@@ -382,6 +401,7 @@ impl RaftLog {
         {
             Note::Digest(digest).encode(&mut entry);
         }
+        let time_ms = self.note_time(&mut entry);
         self.size_hint = entry.len().min(ENTRY_SIZE_MAX);
         let is_whole = entry.len() <= 4 * self.limits.entry_piece || !self.splits_entries;
         let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
@@ -396,7 +416,7 @@ impl RaftLog {
         let flushes =
             if std::mem::take(&mut self.has_flush) { flushes_in(&entry) } else { Vec::new() };
         let at = self.raft.propose(entry, piece_size).expect("only a leader makes changes");
-        self.applied.on_proposed(at, tables, flushes);
+        self.applied.on_proposed((at, time_ms), tables, flushes);
         if awaiting.count() > 0 {
             let followers = self.raft.followers().map(|(member, ..)| member);
             for member in Vec::from_iter(followers.filter(|member| awaiting.contains(*member))) {
