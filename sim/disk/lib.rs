@@ -18,7 +18,7 @@ use std::{
     fmt::Display,
 };
 
-use log::{Disk, DiskError};
+use log::{Disk, DiskError, Stat};
 
 mod shortcuts;
 
@@ -45,6 +45,8 @@ pub struct MemoryDisk {
     misdirected: Vec<(u64, usize, Vec<u8>)>,
     /// Whether the last misdirected write replaced an earlier write of the same length (its "twin").
     on_twin: bool,
+    /// The time that written files get.
+    now_ms: u64,
 }
 
 /// An open file. It stays readable after it is removed.
@@ -107,6 +109,7 @@ struct Inode {
     dirty: Vec<usize>,
     resized: bool,
     syncs: u64,
+    modified_ms: u64,
     writes: VecDeque<Written>,
 }
 
@@ -117,6 +120,11 @@ impl MemoryDisk {
     /// Returns the number of changes so far. Every operation counts except reading and opening.
     pub const fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Sets the time that written files get from now on, in Unix milliseconds.
+    pub const fn set_time(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
     }
 
     /// Sets the failure to inject, or clears it.
@@ -387,6 +395,12 @@ impl Disk for MemoryDisk {
         Ok(self.inode(*file)?.cache.len() as u64)
     }
 
+    fn stat(&mut self, name: &str) -> Result<Stat, DiskError> {
+        let file = self.open(name)?;
+        let inode = self.inode(file)?;
+        Ok(Stat { size: inode.cache.len() as u64, modified_ms: inode.modified_ms })
+    }
+
     fn read(
         &mut self,
         file: &MemoryFile,
@@ -415,6 +429,7 @@ impl Disk for MemoryDisk {
             }
             let part = bytes.get(..part).unwrap_or_default();
             self.inode(*file)?.write(offset as usize, part);
+            self.inode(*file)?.modified_ms = self.now_ms;
             // This write may replace the padding of a misdirected write. `undo_misdirected` must not bring that padding
             // back.
             self.overwrite_misdirected(*file, offset as usize, part);

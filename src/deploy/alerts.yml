@@ -110,6 +110,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} is filling up"
           runbook: docs/operate/failures.md#disk-full
 
+      - alert: QuorateArchiveBehind
+        expr: quorate_problem{problem="archive_behind"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The archive of {{ $labels.instance }} lacks the latest writes"
+          runbook: docs/operate/backups.md#history
+
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1
         labels: { severity: critical }

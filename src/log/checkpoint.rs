@@ -4,12 +4,12 @@
 //!   begin(start)   checkpoint.tmp       header | frame 1 | frame 2 | ...
 //!   finish                              ... | last frame: 2 frames, n entries;  sync
 //!                  checkpoint-<start>   renamed;  directory synced
-//!                  older checkpoints, and segments before start, removed;  directory synced
+//!                  older checkpoints, and segments before start, renamed;  directory synced
 //! ```
 //!
 //! The file is written while the log keeps growing. So an entry in it may be newer than its start, and the log from the
-//! start on is replayed after it. A crash leaves the old state or the new one, and perhaps obsolete files, which the
-//! next startup removes.
+//! start on is replayed after it. A crash leaves the old state or the new one, and perhaps replaced files, which the
+//! next startup renames.
 
 use super::{
     backup::Extension,
@@ -17,6 +17,7 @@ use super::{
     entry::{Entry, EntryError},
     frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_head},
     header::{FORMAT, FORMAT_RESTORED, HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
+    kept,
 };
 
 /// Entries are gathered into frames of this size, so that frame headers cost little.
@@ -118,11 +119,10 @@ impl<D: Disk> CheckpointWriter<D> {
         Ok(())
     }
 
-    /// Completes the checkpoint durably, and removes what it replaces.
+    /// Completes the checkpoint durably, and turns what it replaces into history: see [`kept`].
     pub fn finish(self, disk: &mut D) -> Result<Saved, DiskError> {
-        let start = self.start;
         let saved = self.complete(disk)?;
-        remove_obsolete(disk, start)?;
+        kept::retire(disk)?;
         Ok(saved)
     }
 
@@ -160,25 +160,4 @@ fn count(mut payload: &[u8]) -> Result<u64, EntryError> {
         entries += 1;
     }
     Ok(entries)
-}
-
-/// Removes the files that a complete checkpoint at `start` makes obsolete: older checkpoints, and segments that have
-/// only frames before `start`, as the name of the next segment shows.
-pub(super) fn remove_obsolete<D: Disk>(disk: &mut D, start: Seq) -> Result<(), DiskError> {
-    let names = disk.names()?;
-    let of = |wanted| {
-        let ours = names.iter().filter_map(|name| Kind::of(name));
-        ours.filter(move |(kind, _)| *kind == wanted).map(|(_, first)| first)
-    };
-    let segment = of(Kind::Segment).filter(|first| *first <= start).max().unwrap_or_default();
-    let old = of(Kind::Checkpoint).filter(|first| *first < start);
-    let old = old.map(|first| Kind::Checkpoint.name(first));
-    let passed = of(Kind::Segment).filter(|first| *first < segment);
-    let passed = passed.map(|first| Kind::Segment.name(first));
-    let mut any = false;
-    for name in old.chain(passed) {
-        disk.remove(&name)?;
-        any = true;
-    }
-    if any { disk.sync_names() } else { Ok(()) }
 }

@@ -20,6 +20,12 @@ pub trait Disk {
 
     fn size(&mut self, file: &Self::File) -> Result<u64, DiskError>;
 
+    /// Returns the size and the time of a file. The default is for disks without a clock, whose times are 0.
+    fn stat(&mut self, name: &str) -> Result<Stat, DiskError> {
+        let file = self.open(name)?;
+        Ok(Stat { size: self.size(&file)?, modified_ms: 0 })
+    }
+
     /// Reads from `offset` on until `into` is full or the file ends. Returns the number of bytes
     /// read.
     fn read(&mut self, file: &Self::File, offset: u64, into: &mut [u8])
@@ -51,6 +57,13 @@ pub trait Disk {
 
     /// Syncs the directory, which makes created, renamed and removed names durable.
     fn sync_names(&mut self) -> Result<(), DiskError>;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stat {
+    pub size: u64,
+    /// When the file was last written, in Unix milliseconds.
+    pub modified_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

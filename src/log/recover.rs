@@ -12,7 +12,8 @@ use std::fmt;
 
 use super::{
     append::Appender,
-    checkpoint::{CheckpointWriter, remove_obsolete},
+    archive::is_archive,
+    checkpoint::CheckpointWriter,
     disk::{Disk, DiskError},
     entry::Entry,
     frame::Seq,
@@ -20,6 +21,7 @@ use super::{
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
     identity::{Format, Home, IDENTITY, Identity, Loss, RunInfo, UNFINISHED_IDENTITY},
     incarnations::Incarnations,
+    kept,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
 
@@ -102,6 +104,8 @@ pub struct Salvaged {
 /// Why a directory can't be opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpenError {
+    /// The directory is an archive, whose log may lack votes and acknowledged writes.
+    Archive,
     /// Data is damaged. A repair helps.
     Damage(Vec<Finding>),
     Disk(DiskError),
@@ -114,6 +118,11 @@ pub enum OpenError {
 impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Archive => write!(
+                f,
+                "it is an archive, on which no node can run; make a backup from it with `quorate \
+                 backup`, and restore that"
+            ),
             Self::Damage(findings) => {
                 for finding in findings.iter().take(3) {
                     writeln!(f, "{finding}")?;
@@ -207,7 +216,8 @@ pub fn open<D: Disk>(
     identity.history.begin(incarnation, scan.next.previous());
     identity.store(disk)?;
     let rewritten = make_durable(disk, home.owner(), &scan)?;
-    remove_obsolete(disk, scan.start)?;
+    kept::set_aside_unrelated(disk, scan.start, incarnation)?;
+    kept::retire(disk)?;
     disk.sync_names()?;
     let report = Report {
         fresh: matches!(found, Found::Fresh),
@@ -296,6 +306,9 @@ fn identify<D: Disk>(disk: &mut D, home: &Home, names: &[String]) -> Result<Foun
             Err(OpenError::Refused(finding))
         }
     };
+    if is_archive(names) {
+        return Err(OpenError::Archive);
+    }
     if names.iter().any(|name| name == IDENTITY) {
         return match Identity::load(disk)? {
             Ok(identity) => match identity.refusal(home) {

@@ -47,6 +47,7 @@ pub use crate::{
     monitoring::{
         expiry::{CertificateEnds, expiry_warning},
         histogram::Histogram,
+        history::{ArchiveFailure, ArchiveState, History},
         load::Measured,
     },
     node::Node,

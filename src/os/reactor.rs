@@ -156,7 +156,9 @@ impl Reactor {
         let opened = opened?;
         sockets.set_members(node.members());
         early.hand_over(&mut node, clock.now());
-        let disk = DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
+        let mut disk =
+            DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
+        options.archive.iter().try_for_each(|root| disk.start_archive(&options.path, root))?;
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
         sockets.set_keepalive(keepalive.commands());
         Ok(Self {
@@ -222,7 +224,7 @@ impl Reactor {
         // A large recovery may have enabled huge pages.
         memory::avoid_huge_pages();
         let _purger = memory::Purger::start()?;
-        self.node.set_clock(clock::micros);
+        self.node.set_clock(clock::for_commands());
         self.keepalive.watch_this_thread();
         self.node.set_request_watcher(keepalive::watch_request);
 
@@ -263,10 +265,15 @@ impl Reactor {
         while let Some(done) = self.disk.poll()? {
             match done {
                 Completion::Durable(batch) => self.node.handle_durable(now, batch),
-                Completion::Saved => self.node.handle_saved(now),
+                Completion::Saved => {
+                    // The checkpoint has changed the history and the free space.
+                    self.measure_at = now.mono;
+                    self.node.handle_saved(now);
+                }
                 Completion::NotSaved => self.node.handle_not_saved(now),
                 Completion::LogRead(chunk) => self.node.handle_log_read(chunk),
-                Completion::Written => {}
+                Completion::Fetched(fetched) => self.node.handle_fetched(&fetched),
+                Completion::Written | Completion::Trimmed => {}
             }
         }
         self.measure(now);
@@ -315,6 +322,7 @@ impl Reactor {
     /// Publishes the turn to the keepalive thread, and tells the node which nodes have been busy, before any timer
     /// runs.
     fn begin_turn(&mut self, now: Now) {
+        self.node.begin_turn(now);
         self.keepalive.begin_turn(now.mono);
         self.keepalive.set_frame(self.node.busy_frame(), self.node.busy_max());
         if let Some(took) = self.long_turn.take() {
@@ -337,6 +345,7 @@ impl Reactor {
 
     /// Hands the node system measurements every [`MEASURE_EVERY`], and when the disk fills up.
     fn measure(&mut self, now: Now) {
+        self.disk.set_keep_history(self.node.settings().keep_history);
         if now.mono >= self.measure_at || self.disk.free_space.has_changed() {
             let (resident_bytes, peak_bytes) = memory::resident_bytes();
             let (system_bytes, allowed_bytes) = self.memory;
@@ -352,7 +361,7 @@ impl Reactor {
                 certificate_ends: self.sockets.certificate_ends(),
                 ..Measured::default()
             };
-            self.disk.measure(&mut measured);
+            self.disk.measure(&mut measured, self.node.disk_room_wanted());
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
             if let Some(service) = &mut self.service {
@@ -531,6 +540,7 @@ mod tests {
         let options = DataOptions {
             path,
             fsync: Fsync::Always,
+            archive: None,
             repair: false,
             disaster_start: false,
             strong_databases: node::StrongDatabases::Default,

@@ -7,7 +7,10 @@ use std::{
     process::Command,
 };
 
-use super::common::{Client, Nodes, Process, wait_until};
+use super::{
+    common::{Client, Nodes, Process, wait_until},
+    directory::files,
+};
 
 const VALUE_SIZE: usize = 10_000;
 
@@ -154,6 +157,44 @@ fn a_disk_that_is_full_of_data_takes_writes_again_when_some_keys_are_deleted() {
     nodes.kill(0);
     nodes.restart(0);
     assert!(has_all(&mut nodes.client(0), some * 3 / 4));
+}
+
+#[test]
+fn history_is_given_up_before_anybody_is_warned() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let Some(disk) = Mounted::new(nodes.directory(0)) else { return };
+    disk.enlarge();
+    nodes.start_all();
+    let mut client = nodes.client(0);
+    let kept =
+        || files(&disk.0, "old-").iter().flat_map(fs::metadata).map(|f| f.len()).sum::<u64>();
+    for _ in 0..6 {
+        (0..100).for_each(|key| assert_eq!(client.ask(set(key).trim_end()), "OK"));
+        assert_eq!(client.ask("SAVE"), "OK");
+        assert!(kept() <= (64 << 20) / 10, "{} bytes are more than a tenth", kept());
+    }
+    assert!(kept() > 4 << 20);
+    // Of 64 MiB, the ballast takes 2 and the data 1. So 9 are left with no history, and 6.4 would be low.
+    fs::write(disk.0.join("other"), vec![1; 52 << 20]).expect("there is room");
+    wait_until("no history", || kept() == 0);
+    assert_eq!(client.ask("SET more 1"), "OK");
+    assert!(!nodes.process(0).logged().contains("WARN"), "{}", nodes.process(0).logged());
+}
+
+#[test]
+fn a_full_archive_disk_stops_nothing_and_heals() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let Some(disk) = Mounted::new(nodes.data.path().join("archive")) else { return };
+    nodes.add_flag(&format!("--archive={}", disk.0.display()));
+    nodes.start_all();
+    let mut client = nodes.client(0);
+    disk.fill_up();
+    (0..20).for_each(|key| assert_eq!(client.ask(set(key).trim_end()), "OK"));
+    wait_until("a warning", || nodes.process(0).logged().contains("because its disk is full"));
+    disk.enlarge();
+    wait_until("no problem", || client.info("persistence").contains("archive_status:ok"));
+    let archive = files(&disk.0, "localhost").remove(0);
+    assert!(fs::metadata(&files(&archive, "log-")[0]).unwrap().len() > 20 * VALUE_SIZE as u64);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn can_stop_says_no_while_another_node_is_down() {
 
 #[test]
 fn flushall_frees_the_disk_of_each_node() {
-    let nodes = Nodes::start(3);
+    let nodes = Nodes::start_with(3, &["--keep-history", "0"]);
     let size = |node| {
         let files = fs::read_dir(nodes.directory(node)).expect("a directory").flatten();
         files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>()

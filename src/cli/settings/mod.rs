@@ -155,7 +155,9 @@ impl Setting {
         if is_empty && *origin == Origin::Default {
             // Compose files leave variables empty on purpose. Warn only where the default could lose data or
             // protection.
-            if ["data", "password-file", "secret-file", "tls-cert"].contains(&name.as_str()) {
+            if ["archive", "data", "password-file", "secret-file", "tls-cert"]
+                .contains(&name.as_str())
+            {
                 tracing::warn!("the variable {variable} is empty, so {name} has its default");
             } else {
                 tracing::info!("the variable {variable} is empty, so {name} has its default");

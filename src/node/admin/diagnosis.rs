@@ -72,7 +72,8 @@ pub(crate) fn problems_to_log(
 
 fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + use<> {
     let ([disk_full, disk_low], [full, low]) = (disk_problems(node), memory_problems(node));
-    [disk_full, disk_low, full, low, setting_problem(node), refusal_problem(node, now)]
+    let archive = node.monitoring.stats.load.measured.and_then(|all| all.archive?.problem());
+    [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
         .chain(stall_problems(node))
         .chain(certificate_problems(node, now))

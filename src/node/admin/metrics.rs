@@ -112,10 +112,15 @@ fn request_metrics(node: &Node, out: &mut Metrics) {
     let mut errors = std::collections::BTreeMap::from(ALERTING_ERRORS.map(|code| (code, 0)));
     errors.extend(&node.monitoring.observer.errors);
     out.begin("errors_total", "Error replies by their first word.").by("code", errors);
-    out.begin("request_duration_seconds", "How long requests for keys waited for peers and disks.");
+    out.begin("request_duration_seconds", "How long requests for keys took, with all waiting.");
     for db in Db::ALL {
         out.histogram(&[("level", db.name())], stats.load.histogram(db));
     }
+    let (observer, in_seconds) = (&node.monitoring.observer, |(name, us)| (name, seconds(us)));
+    out.begin("request_seconds_total", "Time that requests spent executing, and waiting.")
+        .by("phase", observer.delays.totals().map(in_seconds));
+    out.begin("command_seconds_total", "Execution time of commands.")
+        .by("command", observer.executions.totals().map(in_seconds));
     out.begin("requests_in_progress", "Requests that wait for a majority.").is(node.under_way().0);
     out.begin("lookups_total", "Reads of keys.")
         .by("outcome", [("hit", traffic.hits), ("miss", traffic.misses)]);
@@ -222,6 +227,12 @@ fn storage_metrics(node: &Node, out: &mut Metrics) {
     out.begin("checkpoints_total", "Completed checkpoints.").is(checkpoint.completed());
     out.begin("disk_free_bytes", "Free space on the disk of the data directory.").maybe(free);
     out.begin("disk_size_bytes", "The size of that disk.").maybe(total);
+    out.begin("history_start_time_seconds", "The oldest moment that can be recovered.")
+        .maybe(measured.history.map(|history| history.since_ms.div_ceil(1000)));
+    out.begin("history_size_bytes", "Old checkpoints and segments, which count as free space.")
+        .maybe(measured.history.map(|history| history.bytes));
+    out.begin("archive_lag_seconds", "Time since the archive last had the whole log.")
+        .maybe(measured.archive.map(|archive| seconds(archive.lag.0 * 1000)));
     out.begin("cpu_seconds_total", "Processor time of the process.")
         .maybe(measured.processor_us.map(|(user, system)| seconds(user + system)));
     out.begin(

@@ -1,5 +1,7 @@
 //! The HTTP pages, and STATUSJSON. Nothing here shows a key or a value.
 
+use std::{cmp::Reverse, collections::BTreeSet};
+
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -8,6 +10,7 @@ use super::{
     keyspace::numbered,
     leader::{leader, slots_led, slots_vacant},
     metrics::metrics,
+    overview::{load_json, nodes_json},
     shards::shard_report,
     status::{Part, state},
 };
@@ -22,6 +25,8 @@ use base::{
 };
 
 const SLOW_SHOWN: usize = 10;
+/// Maximum number of entries of the slow log that are grouped, the newest first.
+const SLOW_GROUPED_MAX: usize = 1024;
 
 /// Returns a closure that writes the reply to a request for a page. `is_open` is whether the request came to the
 /// HTTP port.
@@ -37,7 +42,7 @@ pub(crate) fn page(
         _ if node.clients.accounts.admission.refuses() && !is_open => Err(NO_USERS.to_owned()),
         Page::Home => Ok(include_str!("status.html").to_owned()),
         Page::Script => Ok(include_str!("status.js").to_owned()),
-        Page::Status => Ok(json_for(node, now, get.hides_clients)),
+        Page::Status => Ok(json_for(node, now, get.hides_clients, is_open)),
         Page::Metrics => Ok(metrics(node, now)),
         Page::Ready => {
             unready(node, &problems(node, now)).map_or_else(|| Ok("ok\n".to_owned()), Err)
@@ -50,29 +55,16 @@ pub(crate) fn page(
 }
 
 pub(crate) fn status_json(node: &Node, now: Now) -> String {
-    json_for(node, now, false)
+    json_for(node, now, false, false)
 }
 
-fn json_for(node: &Node, now: Now, hides_clients: bool) -> String {
+fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String {
     let problems = problems(node, now);
     let (store, load, settings) =
         (&node.replica.store, &node.monitoring.stats.load, &node.monitoring.observer.settings);
     let (voters, _, needed) = node.peers.tally(node.cluster.votes());
     let listed = problems.iter().map(|problem| {
         json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
-    });
-    let databases = Db::ALL.map(|db| {
-        let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
-        let own = numbered(store, node.strong.all_are_strong()).filter(|one| one.level == db);
-        let own = own.map(|one| json!({ "number": one.number, "keys": one.keys }));
-        json!({
-            "number": db.number(),
-            "level": db.name(),
-            "keys": store.live(db),
-            "keyspace": own.collect::<Value>(),
-            "requests": load.begun[db.index()],
-            "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),
-        })
     });
     let (free, total) = node.capacity.disk.space.bytes.unzip();
     let objection = objection_to_stop(node);
@@ -93,7 +85,7 @@ fn json_for(node: &Node, now: Now, hides_clients: bool) -> String {
         "slots": { "all": node.setup.slots, "without_leader": slots_vacant(node) },
         "highest_ballot": node.strong.ballot(),
         "members": members_json(node, now),
-        "databases": databases,
+        "databases": databases_json(node, now),
         "clients": node.clients.census(&node.strong).open,
         "requests": {
             "per_second": node.monitoring.stats.traffic.rates()[0].round() as u64,
@@ -107,12 +99,54 @@ fn json_for(node: &Node, now: Now, hides_clients: bool) -> String {
             "resident_bytes": load.resident(),
         },
         "disk": { "free_bytes": free, "total_bytes": total },
+        "history": load.measured.and_then(|all| Some(all.history?.json(now.wall_ms, all.archive))),
         "slow": node.monitoring.observer.slow_log.latest(hides_clients).take(SLOW_SHOWN).collect::<Value>(),
     });
+    status["slow_groups"] = slow_groups(node.monitoring.observer.slow_log.latest(hides_clients));
+    status["time"] = node.monitoring.observer.delays.json();
+    status["nodes"] = nodes_json(node, now, is_open);
+    status["load"] = load_json(node, now);
     if let Some(report) = shard_report(node, now) {
         status["shards"] = report.json();
     }
     format!("{status}\n")
+}
+
+fn databases_json(node: &Node, now: Now) -> [Value; Db::COUNT] {
+    let (store, load) = (&node.replica.store, &node.monitoring.stats.load);
+    Db::ALL.map(|db| {
+        let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
+        let own = numbered(store, node.strong.all_are_strong()).filter(|one| one.level == db);
+        let own = own.map(|one| json!({ "number": one.number, "keys": one.keys }));
+        json!({
+            "number": db.number(),
+            "level": db.name(),
+            "keys": store.live(db),
+            "keyspace": own.collect::<Value>(),
+            "requests": load.begun[db.index()],
+            "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),
+        })
+    })
+}
+
+/// Groups the entries of the slow log by command, the slowest first. A group names the client of its slowest entry.
+fn slow_groups(entries: impl Iterator<Item = Value>) -> Value {
+    let mut entries = Vec::from_iter(entries.take(SLOW_GROUPED_MAX));
+    entries.sort_by_key(|entry| Reverse(entry["took_us"].as_u64()));
+    let mut seen = BTreeSet::new();
+    let worst = entries.iter().filter(|entry| seen.insert(entry["command"].as_str()));
+    let groups = worst.take(SLOW_SHOWN).map(|worst| {
+        let equal = || entries.iter().filter(|entry| entry["command"] == worst["command"]);
+        json!({
+            "command": worst["command"],
+            "count": equal().count(),
+            "worst_us": worst["took_us"],
+            "last_at": equal().filter_map(|entry| entry["at"].as_u64()).max(),
+            "client": worst["client"],
+            "client_name": worst["client_name"],
+        })
+    });
+    groups.collect()
 }
 
 fn members_json(node: &Node, now: Now) -> Vec<Value> {

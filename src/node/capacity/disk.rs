@@ -41,7 +41,7 @@ pub enum Fullness {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Space {
     pub fullness: Fullness,
-    /// Free bytes and total bytes. `None` if the system does not report them.
+    /// Free bytes, including those of old history, and total bytes. `None` if the system does not report them.
     pub bytes: Option<(u64, u64)>,
 }
 
@@ -69,9 +69,7 @@ impl Disk {
 
     /// Whether writes that add data will be refused once the data have grown by a tenth.
     pub(crate) fn is_low(&self, store: &Store) -> bool {
-        // A tenth more data takes its own size in the log, and more than that in a checkpoint.
-        self.space.fullness >= Fullness::Low
-            || self.free() < room_kept(store) + records_size(store) / 4
+        self.space.fullness >= Fullness::Low || self.free() < room_wanted(store)
     }
 
     /// Whether writes that add data are refused.
@@ -157,6 +155,12 @@ pub(crate) fn checkpoint_estimate(store: &Store) -> u64 {
 /// members.
 fn room_kept(store: &Store) -> u64 {
     checkpoint_estimate(store) / 8 * 9
+}
+
+/// Returns the free bytes below which the disk is low.
+pub(crate) fn room_wanted(store: &Store) -> u64 {
+    // A tenth more data takes its own size in the log, and more than that in a checkpoint.
+    room_kept(store) + records_size(store) / 4
 }
 
 /// Returns the size in bytes of all records when they are written as entries of a file.

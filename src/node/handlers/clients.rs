@@ -153,6 +153,12 @@ impl Node {
         self.clients.on_rewritten(outcome);
     }
 
+    /// Returns the bytes that old history must leave free on the disk. A checkpoint in progress is using them already.
+    pub fn disk_room_wanted(&self) -> u64 {
+        let wanted = capacity::disk::room_wanted(&self.replica.store);
+        if self.checkpoint.is_idle() { wanted } else { 0 }
+    }
+
     pub const fn settings(&self) -> &Settings {
         &self.monitoring.observer.settings
     }
@@ -351,6 +357,7 @@ impl Node {
         self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
         self.levels.iter_mut().for_each(|levels| levels.forget(link));
         self.monitoring.observer.monitors.forget(link);
+        self.monitoring.observer.unfinished.remove(&link);
         self.cluster_port.iter_mut().for_each(|port| port.forget(link));
     }
 
@@ -436,9 +443,9 @@ impl Node {
     }
 
     #[inline]
-    pub(crate) fn note_usage(&mut self, frame: &Frame<'_>) {
+    pub(crate) fn note_usage(&mut self, now: Now, frame: &Frame<'_>) {
         if capacity::tracks_usage(self.settings()) {
-            self.capacity.usage.on_frame(&self.replica.store, frame);
+            self.capacity.usage.on_frame(now.mono, &self.replica.store, frame);
         }
     }
 

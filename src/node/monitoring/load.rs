@@ -1,8 +1,8 @@
 //! The load of a node: operations by database, and their latencies.
 //!
 //! A latency is measured from the turn that received a request to the turn that has the answer. It includes waiting for
-//! peers and disks, but not the client's network. INFO shows the latencies of the last 10 to 20 seconds, from a
-//! histogram in which a bucket's width is at most an eighth of its lower bound.
+//! peers and disks, and the length of that last turn if it is long, but not the client's network. INFO shows the
+//! latencies of the last 10 to 20 seconds.
 //!
 //! The driver passes in the figures that only it can measure ([`Measured`]).
 
@@ -15,6 +15,7 @@ use super::{
     expiry::CertificateEnds,
     histogram::Histogram,
     lines::{human, line},
+    log_scale::{bucket, highest},
 };
 use crate::{capacity::disk::Space, conn::Ticket};
 use base::{
@@ -26,13 +27,8 @@ use data::command::op::Absence;
 
 /// How long a histogram is filled before a new one starts. INFO shows the current and the previous one.
 const WINDOW: Millis = Millis(10_000);
-/// Latencies below this many microseconds have a bucket each.
-const EXACT: u64 = 16;
-/// Each power of two has `2^PARTS_BITS` buckets.
-const PARTS_BITS: u32 = 3;
 /// Latencies of 2^36 microseconds (19 hours) or more share the last bucket.
-const BITS_MAX: u32 = 36;
-const BUCKETS: usize = EXACT as usize + ((BITS_MAX - EXACT.ilog2()) << PARTS_BITS) as usize;
+const BUCKETS: usize = bucket(1 << 36);
 
 /// What the driver measures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -40,7 +36,12 @@ pub struct Measured {
     pub log_syncs: Histogram,
     /// Sequence number of the sync that is running in the background, if there is one.
     pub running_sync: Option<u64>,
+    /// The disk of the data directory. The old files of the history count as free.
     pub space: Space,
+    /// `None` if the driver keeps no history, or can't examine it.
+    pub history: Option<super::history::History>,
+    /// `None` without `--archive`.
+    pub archive: Option<super::history::ArchiveState>,
     pub certificate_ends: CertificateEnds,
     /// Resident memory of the process. This and the following figures are `None` if the system does not report them.
     pub resident_bytes: Option<u64>,
@@ -111,6 +112,13 @@ impl Load {
 
     pub(crate) fn histogram(&self, db: Db) -> &Histogram {
         &self.latencies[db.index()].ever
+    }
+
+    /// Returns the latencies of all databases together.
+    pub(crate) fn total(&self) -> Histogram {
+        let mut total = Histogram::default();
+        self.latencies.iter().for_each(|latencies| total.merge(&latencies.ever));
+        total
     }
 
     pub(crate) fn recent(&self, now: Instant, db: Db) -> Option<[(&'static str, u64); 5]> {
@@ -277,7 +285,7 @@ impl Counts {
         if self.buckets.is_empty() {
             self.buckets = vec![0; BUCKETS];
         }
-        if let Some(count) = self.buckets.get_mut(bucket(micros)) {
+        if let Some(count) = self.buckets.get_mut(bucket(micros).min(BUCKETS - 1)) {
             *count += times;
         }
         self.total += u64::from(times);
@@ -298,42 +306,9 @@ fn quantile(counts: &[&Counts], rank: u64) -> u64 {
     u64::MAX
 }
 
-fn bucket(micros: u64) -> usize {
-    if micros < EXACT {
-        return micros as usize;
-    }
-    let bits = micros.ilog2();
-    let part = (micros >> (bits - PARTS_BITS)) & ((1 << PARTS_BITS) - 1);
-    let bucket = EXACT + u64::from((bits - EXACT.ilog2()) << PARTS_BITS) + part;
-    (bucket as usize).min(BUCKETS - 1)
-}
-
-/// Returns the highest latency that falls into a bucket.
-const fn highest(bucket: usize) -> u64 {
-    let bucket = bucket as u64;
-    if bucket < EXACT {
-        return bucket;
-    }
-    let (bits, part) = ((bucket - EXACT) >> PARTS_BITS, (bucket - EXACT) & ((1 << PARTS_BITS) - 1));
-    let bits = bits as u32 + EXACT.ilog2();
-    (1 << bits) + ((part + 1) << (bits - PARTS_BITS)) - 1
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn buckets_are_an_eighth_wide_and_without_gaps() {
-        for micros in (0..100_000).chain((20..36).flat_map(|bits| [(1 << bits) - 1, 1 << bits])) {
-            let bucket = bucket(micros);
-            let (low, high) =
-                (bucket.checked_sub(1).map_or(0, |low| highest(low) + 1), highest(bucket));
-            assert!(low <= micros && micros <= high, "{micros} is not in {low}..={high}");
-            assert!(high - low <= low / 8, "{low}..={high} is too wide");
-        }
-        assert_eq!(bucket(u64::MAX), BUCKETS - 1);
-    }
 
     fn at(seconds: u64) -> Instant {
         Instant::from_micros(seconds * 1_000_000)

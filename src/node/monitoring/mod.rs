@@ -9,18 +9,28 @@ use strong::Engine;
 
 use leaderless::Replica;
 
+pub(crate) mod bulletin;
 pub(crate) mod cross_slot;
+pub(crate) mod delays;
+pub(crate) mod disk_times;
+pub(crate) mod executions;
 pub(crate) mod expiry;
 pub(crate) mod histogram;
+pub(crate) mod hot_keys;
+pub(crate) mod history;
 pub(crate) mod lag;
 pub(crate) mod latency;
 pub(crate) mod lines;
 pub(crate) mod load;
+mod log_scale;
+pub(crate) mod long_turns;
 pub(crate) mod monitor;
 pub(crate) mod observer;
+pub(crate) mod overview;
 pub(crate) mod problems;
 pub(crate) mod slow_log;
 pub(crate) mod stats;
+pub(crate) mod top_keys;
 pub(crate) mod traffic;
 
 /// The statistics and observations that a node keeps about itself.
@@ -38,6 +48,7 @@ impl Monitoring {
         replica: &Replica,
         strong: &Engine,
     ) {
+        self.observer.hot_keys.on_measured(now, measured.processor_us.unwrap_or_default());
         self.stats.load.measured = Some(measured);
         self.stats.traffic.look(now, self.observer.calls());
         self.stats.lags.resize_with(replica.streams().count(), Lag::default);

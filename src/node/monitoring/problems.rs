@@ -30,11 +30,12 @@ pub(crate) enum Kind {
     DiskStalled,
     MemberStalled,
     DatabaseRefusals,
+    ArchiveBehind,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 23] = [
+    pub(crate) const NAMES: [&str; 24] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -58,6 +59,7 @@ impl Kind {
         "disk_stalled",
         "member_stalled",
         "database_refusals",
+        "archive_behind",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -76,6 +78,7 @@ impl Kind {
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")
             }
+            Self::ArchiveBehind => Some("archive"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")

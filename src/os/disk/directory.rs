@@ -5,11 +5,18 @@ use std::{
     io::{self, ErrorKind, IoSlice},
     os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::{free_space::FreeSpace, page_cache::CachedRange};
-use log::{Disk, DiskError};
+use super::{
+    free_space::{FreeSpace, is_full},
+    page_cache::CachedRange,
+};
+use log::{
+    Disk, DiskError, Stat,
+    kept::{self, Kept, Policy},
+};
 
 /// The name of the lock file. The process that holds its lock owns the directory. The file is never removed, because a
 /// lock on a removed file would keep nobody out.
@@ -25,8 +32,19 @@ pub struct Directory {
     path: PathBuf,
     /// The lock, held until the last clone is dropped or the process ends. `None` if the directory is opened read-only.
     _lock: Option<Arc<File>>,
-    /// Makes writes wait for space while the disk is full. If `None`, they fail instead.
-    free_space: Option<Arc<FreeSpace>>,
+    when_full: WhenFull,
+    /// Held while old files are removed.
+    trimming: Arc<Mutex<()>>,
+}
+
+/// What a write does that finds the disk full.
+#[derive(Clone, Debug)]
+enum WhenFull {
+    Fail,
+    /// It removes history, and fails when none is left.
+    GiveUpHistory,
+    /// It removes history, and waits for space when none is left.
+    Wait(Arc<FreeSpace>),
 }
 
 /// An open file, with its name for errors.
@@ -38,9 +56,13 @@ pub struct OpenFile {
 }
 
 impl Directory {
+    fn new(path: &Path, when_full: WhenFull) -> Self {
+        Self { path: path.to_owned(), _lock: None, when_full, trimming: Arc::default() }
+    }
+
     /// Opens and locks a directory, creating it if it does not exist.
     pub fn own(path: &Path) -> Result<Self, DiskError> {
-        let mut directory = Self { path: path.to_owned(), _lock: None, free_space: None };
+        let mut directory = Self::new(path, WhenFull::GiveUpHistory);
         let made = ancestors(path).take_while(|folder| !folder.exists()).count();
         create_private(path).map_err(|e| directory.error("create", "", &e))?;
         sync_parents(path, made).map_err(|e| directory.error("sync a parent folder of", "", &e))?;
@@ -64,7 +86,7 @@ impl Directory {
 
     /// Opens a directory read-only, without taking the lock.
     pub fn open_read_only(path: &Path) -> Result<Self, DiskError> {
-        let directory = Self { path: path.to_owned(), _lock: None, free_space: None };
+        let directory = Self::new(path, WhenFull::Fail);
         fs::read_dir(path).map_err(|e| directory.error("read", "", &e))?;
         Ok(directory)
     }
@@ -75,13 +97,37 @@ impl Directory {
 
     /// Returns a clone whose writes wait for space while the disk is full.
     pub(crate) fn waiting_for_space(&self, free_space: &Arc<FreeSpace>) -> Self {
-        Self { free_space: Some(Arc::clone(free_space)), ..self.clone() }
+        Self { when_full: WhenFull::Wait(Arc::clone(free_space)), ..self.clone() }
+    }
+
+    /// Returns a clone whose writes fail at once if the disk is full. The event loop has no time to remove files.
+    pub(super) fn failing_when_full(&self) -> Self {
+        Self { when_full: WhenFull::Fail, ..self.clone() }
+    }
+
+    pub(super) fn trim_history(&self, policy: Policy, now_ms: u64) -> Result<Kept, DiskError> {
+        let _alone = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
+        kept::trim(&mut self.clone(), policy, now_ms)
+    }
+
+    fn give_up_history(&self) -> bool {
+        let _alone = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
+        kept::give_up_oldest(&mut self.clone()).unwrap_or(false)
     }
 
     fn retry_if_full<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        match &self.free_space {
-            Some(free_space) => free_space.retry_while_full(operation),
-            None => operation(),
+        let mut making_room = || {
+            loop {
+                let outcome = operation();
+                if !is_full(&outcome) || !self.give_up_history() {
+                    return outcome;
+                }
+            }
+        };
+        match &self.when_full {
+            WhenFull::Fail => operation(),
+            WhenFull::GiveUpHistory => making_room(),
+            WhenFull::Wait(free_space) => free_space.retry_while_full(making_room),
         }
     }
 
@@ -99,6 +145,10 @@ impl Directory {
             ),
         }
     }
+}
+
+pub(super) fn unix_ms(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 /// Returns the ancestors of `path`, nearest first. Each holds the directory entry of the previous one, so all must be
@@ -205,6 +255,12 @@ impl Disk for Directory {
         let metadata = file.file.metadata();
         let metadata = metadata.map_err(|e| self.error("read the size of", &file.name, &e))?;
         Ok(metadata.len())
+    }
+
+    fn stat(&mut self, name: &str) -> Result<Stat, DiskError> {
+        let stat = fs::metadata(self.path.join(name))
+            .and_then(|file| Ok(Stat { size: file.len(), modified_ms: unix_ms(file.modified()?) }));
+        stat.map_err(|e| self.error("read the size of", name, &e))
     }
 
     fn read(&mut self, file: &OpenFile, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {

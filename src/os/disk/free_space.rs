@@ -62,12 +62,11 @@ impl FreeSpace {
         self.has_changed.load(Ordering::Relaxed)
     }
 
-    /// Measures the free space, and allocates the ballast file if it is missing and there is room for it.
-    pub(super) fn measure(&self) -> Space {
+    /// Measures the free space, and allocates the ballast file if it is missing and there is room for it. `history`
+    /// is the size of the files that can be removed at any time, which count as free.
+    pub(super) fn measure(&self, history: u64) -> Space {
         self.has_changed.store(false, Ordering::Relaxed);
-        let found = rustix::fs::statvfs(&self.path).ok().filter(|found| found.f_blocks > 0);
-        let bytes =
-            found.map(|found| (found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize));
+        let bytes = free_and_total(&self.path);
         let (mut free, total) = bytes.unwrap_or((u64::MAX, u64::MAX));
         let (mut state, reserve) = (self.lock(), reserve(total));
         let mut lacks_ballast = state.ballast.is_none();
@@ -79,11 +78,14 @@ impl FreeSpace {
         }
         state.bytes_until_check = free.saturating_sub(reserve) / 2;
         state.fullness = match state.waiting {
-            0 if lacks_ballast => Fullness::Full,
-            0 => classify(state.fullness, free, total),
+            0 if lacks_ballast && history == 0 => Fullness::Full,
+            0 => classify(state.fullness, free.saturating_add(history), total),
             _ => Fullness::Stalled,
         };
-        Space { fullness: state.fullness, bytes }
+        Space {
+            fullness: state.fullness,
+            bytes: bytes.map(|(free, total)| (free + history, total)),
+        }
     }
 
     /// Records that the log has grown, so that a fast writer cannot run past the reserve between two checks.
@@ -106,12 +108,6 @@ impl FreeSpace {
         &self,
         mut operation: impl FnMut() -> std::io::Result<T>,
     ) -> std::io::Result<T> {
-        let is_full = |outcome: &std::io::Result<T>| {
-            matches!(
-                outcome.as_ref().err().and_then(Errno::from_io_error),
-                Some(Errno::NOSPC | Errno::DQUOT)
-            )
-        };
         let mut outcome = operation();
         if !is_full(&outcome) {
             return outcome;
@@ -157,13 +153,34 @@ impl FreeSpace {
     }
 }
 
+/// Returns the free bytes and the size of the disk that holds `path`, if the system reports them.
+pub(super) fn free_and_total(path: &Path) -> Option<(u64, u64)> {
+    let found = rustix::fs::statvfs(path).ok().filter(|found| found.f_blocks > 0)?;
+    Some((found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize))
+}
+
+/// Whether an operation has failed for lack of space.
+pub(super) fn is_full<T>(outcome: &std::io::Result<T>) -> bool {
+    let error = outcome.as_ref().err().and_then(Errno::from_io_error);
+    matches!(error, Some(Errno::NOSPC | Errno::DQUOT))
+}
+
+/// Returns the free bytes from which a disk is not low, whatever its state was before.
+pub(super) fn comfortable(total: u64) -> u64 {
+    low(total) / 2 * 3
+}
+
+fn low(total: u64) -> u64 {
+    LOW_MAX.min(total / LOW_PART)
+}
+
 fn reserve(total: u64) -> u64 {
     RESERVE_MAX.min(total / RESERVE_PART)
 }
 
 /// Classifies the free space, with hysteresis: a state is left only at 1.5 times the free space at which it is entered.
 fn classify(was: Fullness, free: u64, total: u64) -> Fullness {
-    let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, LOW_MAX.min(total / LOW_PART))];
+    let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, low(total))];
     let holds =
         |(state, bound): &(Fullness, u64)| free < bound + if was >= *state { bound / 2 } else { 0 };
     bounds.into_iter().find(holds).map_or(Fullness::Fine, |(state, _)| state)

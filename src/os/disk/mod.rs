@@ -14,7 +14,11 @@
 //!
 //! The first failure ends both threads. The loop receives the error once, and the node must then stop. A full disk does
 //! not count as a failure ([`free_space`]).
+//!
+//! The checkpoint thread also removes old files ([`retention`]). With `--archive` there is a third thread
+//! ([`archive`]).
 
+mod archive;
 pub(crate) mod directory;
 mod free_space;
 pub(crate) mod log_end;
@@ -22,12 +26,15 @@ mod log_thread;
 mod pacing;
 mod page_cache;
 pub(crate) mod reports;
+mod retention;
 mod unmerged;
 
 use std::{
     io,
+    path::Path,
     sync::{
         Arc, Mutex, TryLockError,
+        atomic::Ordering,
         mpsc::{self, Receiver, Sender},
     },
     thread::{self, JoinHandle},
@@ -37,7 +44,8 @@ use std::{
 use tracing::{debug, info};
 
 use super::{config::Fsync, process::stop::Stopper};
-use base::members::Configuration;
+use archive::ArchiveThread;
+use base::{members::Configuration, time::Millis};
 use directory::Directory;
 use free_space::FreeSpace;
 use log::{Appender, CheckpointWriter, DiskError, Seq};
@@ -48,6 +56,7 @@ use node::{
 };
 use pacing::Pacer;
 use reports::{Completion, PanicGuard, Report, Reporter};
+use retention::Retention;
 use unmerged::UnmergedFile;
 
 /// Maximum number of checkpoint parts in flight: enough that the thread never waits for the loop.
@@ -71,6 +80,8 @@ pub(super) struct DiskThreads {
     parts: usize,
     syncs: Arc<SyncTimes>,
     pub(super) free_space: Arc<FreeSpace>,
+    retention: Arc<Retention>,
+    archive: Option<ArchiveThread>,
     unmerged: UnmergedFile,
     /// Whether saving unmerged writes has failed. The log must then not record their removal.
     has_failed: bool,
@@ -84,7 +95,7 @@ enum CheckpointJob {
     },
     Entries(Vec<u8>),
     End,
-    /// Records that the node has recovered. This and the next three jobs are not part of a checkpoint, but run on this
+    /// Records that the node has recovered. This and the following jobs are not part of a checkpoint, but run on this
     /// thread because nothing waits for them either.
     Recovered,
     /// Records a new data format.
@@ -95,6 +106,10 @@ enum CheckpointJob {
     Incarnation(u64),
     /// Reads a part of the log, for a follower that is far behind.
     ReadLog(LogRead),
+    /// Reads for a HISTORY request.
+    Fetch(log::Fetch),
+    /// Removes the history that is too old or in the way.
+    Trim,
 }
 
 impl DiskThreads {
@@ -112,8 +127,11 @@ impl DiskThreads {
         let owner = appender.owner();
         let syncs = Arc::new(SyncTimes::default());
         let free_space = Arc::new(FreeSpace::new(directory.path(), waker));
+        let retention = Arc::new(Retention::new(appender.extent().directory_id));
+        // A disk that became short while the node was down gets its room before it is first measured.
+        retention.trim(directory);
         let writer = LogWriter::new(
-            directory.clone(),
+            directory.failing_when_full(),
             Arc::clone(&free_space),
             appender,
             fsync,
@@ -129,9 +147,10 @@ impl DiskThreads {
         let (disk, waiting_disk) = (directory.clone(), directory.waiting_for_space(&free_space));
         let checkpoint_thread = thread::Builder::new().name("checkpoint".to_owned());
         let panics = PanicGuard(reporter.clone());
+        let shared = Arc::clone(&retention);
         let checkpoint_thread = checkpoint_thread.spawn(move || {
             if let Err(error) =
-                write_checkpoints(disk, waiting_disk, owner, &checkpoint_jobs, &panics.0)
+                write_checkpoints(disk, waiting_disk, &shared, owner, &checkpoint_jobs, &panics.0)
             {
                 panics.0.send(Err(error));
             }
@@ -149,16 +168,37 @@ impl DiskThreads {
             parts: 0,
             syncs,
             free_space,
+            retention,
+            archive: None,
             unmerged: UnmergedFile::new(directory.path()),
             has_failed: false,
         })
     }
 
-    pub(super) fn measure(&self, measured: &mut Measured) {
+    /// Starts to copy the data directory `data` into a subfolder of `root`.
+    pub(super) fn start_archive(&mut self, data: &Path, root: &Path) -> io::Result<()> {
+        self.archive = Some(ArchiveThread::start(data, root, Arc::clone(&self.retention))?);
+        Ok(())
+    }
+
+    pub(super) fn set_keep_history(&self, keep: Millis) {
+        self.retention.keep_ms.store(keep.0, Ordering::Relaxed);
+    }
+
+    /// Measures the disk, and has history removed if it is too old, or leaves less than `room` bytes for the node.
+    pub(super) fn measure(&mut self, measured: &mut Measured, room: u64) {
         let syncs = *log_thread::lock(&self.syncs);
         measured.log_syncs = syncs.durations;
         measured.running_sync = syncs.running;
-        measured.space = self.free_space.measure();
+        measured.archive = self.archive.as_ref().map(ArchiveThread::state);
+        measured.history = self.retention.history();
+        let history = measured.history.map_or(0, |history| history.bytes);
+        measured.space = self.free_space.measure(history);
+        self.retention.room.store(room, Ordering::Relaxed);
+        let space = measured.space.bytes.map(|(free, total)| (free - history, total));
+        if self.retention.wants_trim(space) {
+            self.send_checkpoint_job(CheckpointJob::Trim);
+        }
     }
 
     /// Returns the next completed disk operation, if there is one.
@@ -193,6 +233,9 @@ impl DiskThreads {
             report?;
         }
         log_thread::lock(&self.writer).end();
+        if let Some(archive) = self.archive {
+            archive.close();
+        }
         Ok(())
     }
 
@@ -284,6 +327,11 @@ impl Storage for DiskThreads {
         true
     }
 
+    fn fetch(&mut self, fetch: log::Fetch) -> bool {
+        self.send_checkpoint_job(CheckpointJob::Fetch(fetch));
+        true
+    }
+
     fn set_recovered(&mut self) {
         self.send_checkpoint_job(CheckpointJob::Recovered);
     }
@@ -294,6 +342,7 @@ impl Storage for DiskThreads {
 fn write_checkpoints(
     mut disk: Directory,
     mut waiting_disk: Directory,
+    retention: &Retention,
     owner: log::Owner,
     jobs: &Receiver<CheckpointJob>,
     reporter: &Reporter,
@@ -320,12 +369,22 @@ fn write_checkpoints(
                 done = Completion::LogRead(log::read_chunk(disk, from, size));
                 Ok(())
             }
+            CheckpointJob::Fetch(fetch) => {
+                done = Completion::Fetched(fetch.run(disk).map_err(|error| error.to_string()));
+                Ok(())
+            }
             CheckpointJob::End => writer.take().map_or(Ok(()), |writer| {
                 let saved = writer.finish(disk)?;
                 debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
+                retention.trim(disk);
                 done = Completion::Saved;
                 Ok(())
             }),
+            CheckpointJob::Trim => {
+                retention.trim(disk);
+                done = Completion::Trimmed;
+                Ok(())
+            }
             CheckpointJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
             CheckpointJob::Configuration(configuration) => {
                 Ok(log::save_configuration(&mut waiting_disk, configuration)?)
@@ -372,7 +431,7 @@ mod tests {
     use base::record::NodeId;
     use log::{Entry, Home, Mode, Opened};
 
-    fn open(path: &std::path::Path) -> (Directory, Opened<Directory>, u64) {
+    fn open(path: &Path) -> (Directory, Opened<Directory>, u64) {
         let mut directory = Directory::own(path).expect("it is ours");
         let members = vec!["a:1".to_owned()];
         let home = Home { cluster: 1, node: NodeId(0), slots: 8, configuration: None, members };

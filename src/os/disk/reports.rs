@@ -16,8 +16,12 @@ pub(crate) enum Completion {
     NotSaved,
     /// A part of a checkpoint is written, so another can be queued.
     Written,
+    /// The history was checked, and perhaps old files were removed.
+    Trimmed,
     /// The result of a read of the log.
     LogRead(Result<Chunk, DiskError>),
+    /// The result of a read for a HISTORY request.
+    Fetched(Result<log::Fetched, String>),
 }
 
 /// What a thread reports to the loop.

@@ -29,6 +29,8 @@ pub struct DataOptions {
     /// The data directory. It is created if it does not exist.
     pub path: PathBuf,
     pub fsync: Fsync,
+    /// The directory in which a subfolder gets a copy of the log and the checkpoints.
+    pub archive: Option<PathBuf>,
     /// Whether to set damaged files aside and continue with the intact data.
     pub repair: bool,
     /// Whether to take part in a disaster recovery start. The node then does not vote until that has happened, or until

@@ -80,13 +80,13 @@ fn a_loss_is_remembered_until_the_node_has_recovered() {
 }
 
 /// Successive incarnations on one directory. `seen` is the extent of the last log, as the machine remembers it.
-struct Incarnations {
+struct Machine {
     disk: MemoryDisk,
     everysec: bool,
     seen: Option<Extent>,
 }
 
-impl Incarnations {
+impl Machine {
     /// Runs an incarnation that writes `frames` frames and syncs the first `synced` of them. Returns what its startup
     /// found to be missing from the previous log.
     fn run_incarnation(&mut self, (frames, synced): (u64, u64), clean: bool) -> Loss {
@@ -144,29 +144,29 @@ fn a_log_that_was_cut_between_two_frames_is_detected_by_its_remembered_length() 
         (true, true, 2, Loss::More),
     ];
     for (everysec, clean, frames, lost) in cases {
-        let mut incarnations = Incarnations { disk: MemoryDisk::default(), everysec, seen: None };
-        assert_eq!(incarnations.run_incarnation((5, 2), clean), Loss::None);
+        let mut machine = Machine { disk: MemoryDisk::default(), everysec, seen: None };
+        assert_eq!(machine.run_incarnation((5, 2), clean), Loss::None);
         if clean {
             // After a clean shutdown, the record in the directory itself is enough.
-            incarnations.seen = None;
+            machine.seen = None;
         }
-        incarnations.cut(frames);
-        let found = incarnations.run_incarnation((0, 0), false);
+        machine.cut(frames);
+        let found = machine.run_incarnation((0, 0), false);
         assert_eq!(found, lost, "everysec {everysec}, clean {clean}, {frames} frames cut off");
     }
 }
 
 #[test]
 fn an_incarnation_that_nobody_remembers_may_have_lost_what_it_had_not_synced() {
-    let mut incarnations = Incarnations { disk: MemoryDisk::default(), everysec: true, seen: None };
-    incarnations.run_incarnation((5, 5), false);
-    incarnations.seen = None;
-    assert_eq!(incarnations.run_incarnation((1, 0), false), Loss::Tail);
+    let mut machine = Machine { disk: MemoryDisk::default(), everysec: true, seen: None };
+    machine.run_incarnation((5, 5), false);
+    machine.seen = None;
+    assert_eq!(machine.run_incarnation((1, 0), false), Loss::Tail);
     // An incarnation that ended before the machine recorded it cannot have acknowledged anything.
-    let before = incarnations.seen;
-    assert_eq!(incarnations.run_incarnation((0, 0), false), Loss::None);
-    incarnations.seen = before;
-    assert_eq!(incarnations.run_incarnation((0, 0), false), Loss::None);
+    let before = machine.seen;
+    assert_eq!(machine.run_incarnation((0, 0), false), Loss::None);
+    machine.seen = before;
+    assert_eq!(machine.run_incarnation((0, 0), false), Loss::None);
 }
 
 /// Opens the directory, writes a frame and crashes. Returns the incarnation number and the history found at startup.

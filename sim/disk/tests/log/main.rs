@@ -7,6 +7,7 @@ use sample::{Replayed, entry, home, number, reopen, replay};
 mod basic;
 mod boot;
 mod crash;
+mod history;
 mod kinds;
 mod misdirected;
 mod padding;

@@ -21,7 +21,7 @@ fn played(script: usize) -> (World, MemoryDisk) {
 
 fn files(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
     let mut names = log::Disk::names(&mut disk.clone()).expect("healthy");
-    names.retain(|name| name != "identity.tmp");
+    names.retain(|name| name != "identity.tmp" && !name.starts_with("old-"));
     let bytes = |name: String| {
         let bytes = disk.bytes(&name).expect("listed").to_vec();
         (name, bytes)
@@ -65,6 +65,7 @@ fn flip_everything(script: usize) {
                     damaged += 1;
                 }
                 Err(OpenError::Disk(error)) => panic!("{error}"),
+                Err(OpenError::Archive) => panic!("this is no archive"),
                 Err(OpenError::Empty) => panic!("nobody wants a disaster recovery start"),
                 Err(OpenError::Refused(finding)) => panic!("{name} at {at}: {finding}"),
             }

@@ -55,6 +55,7 @@ impl NodeSettings {
         let data = DataOptions {
             path: self.path.clone(),
             fsync: Fsync::Always,
+            archive: None,
             repair: false,
             disaster_start: false,
             strong_databases: node::StrongDatabases::Auto,

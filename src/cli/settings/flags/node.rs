@@ -39,6 +39,12 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
+    /// Copy the history to another disk [default: none]
+    ///
+    /// The directory must exist. The node keeps a copy of its log and checkpoints in a subfolder, about a second behind
+    /// and for as long as --keep-history says. `quorate backup` reads that subfolder like a data directory.
+    #[arg(long, value_name = "DIR")]
+    archive: Option<PathBuf>,
     /// Sync to disk: always or everysec
     ///
     /// This decides when a write is durable and can be acknowledged.
@@ -126,6 +132,7 @@ impl NodeFlags {
                 FsyncFlag::Always => Fsync::Always,
                 FsyncFlag::Everysec => Fsync::EverySec,
             },
+            archive: self.archive.clone(),
             repair,
             disaster_start,
             strong_databases: match self.strong_databases {

@@ -31,6 +31,7 @@ const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
 const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
 /// The longest `script-timeout` in milliseconds: a day.
 const SCRIPT_TIMEOUT_MAX: u64 = 24 * 3_600_000;
+const HOUR_MS: u64 = 3_600_000;
 /// The default of `tcp-keepalive`, as in Redis.
 pub const TCP_KEEPALIVE_SECONDS: u32 = 300;
 /// The log levels, by their Redis names.
@@ -143,6 +144,13 @@ settings! {
         details "0 stands for all strong databases, 1 for the quorum database, and 2 for the eventual one.",
         parse from_str(text);
 
+    keep_history: Millis = Millis(24 * HOUR_MS),
+        config "keep-history", flag "keep-history" "DURATION",
+        help "Keep old data this long for recovery",
+        details "Old checkpoints and log segments take at most a tenth of the disk, and are removed earlier if it gets \
+                 short. Give a time with a unit, like 90m or 7d. 0 turns it off.",
+        parse keep_history(text), format with_unit;
+
     clients_max: usize = limits.clients_max,
         config "maxclients", flag "max-clients" "N",
         help "Limit the client connections",
@@ -219,7 +227,7 @@ settings! {
     slower_than_us: i64 = 10_000,
         config "slowlog-log-slower-than", flag "slowlog-log-slower-than" "US",
         help "Set the threshold for SLOWLOG",
-        details "Requests that take longer are recorded. A number without a unit is in microseconds. -1 turns it off.",
+        details "It applies to execution time. A number without a unit is in microseconds. -1 turns it off.",
         from_flag |text| without_unit(text, Unit::MICROSECOND),
         parse integer(text, i64::MIN..=i64::MAX);
 
@@ -235,6 +243,12 @@ settings! {
         details "Events that take longer are recorded. 0 turns it off.",
         from_flag |text| without_unit(text, Unit::MILLISECOND),
         parse integer(text, 0..=i64::MAX).map(Millis), format millis;
+
+    tracks_latency: bool = true,
+        config "latency-tracking", flag "latency-tracking" "yes|no",
+        help "Keep a histogram of each command",
+        details "INFO latencystats and LATENCY HISTOGRAM show these execution times.",
+        parse boolean(text), format yes_or_no;
 
     acl_log_len: usize = 128,
         config "acllog-max-len", flag "acllog-max-len" "N",
@@ -321,6 +335,25 @@ fn script_timeout(text: &[u8]) -> Result<Millis, Reason> {
     let text = String::from_utf8_lossy(text);
     let count = duration::count(&text, Unit::MILLISECOND, 1..=SCRIPT_TIMEOUT_MAX);
     count.map(Millis).map_err(|error| error.to_string().into())
+}
+
+/// Parses `keep-history`. It needs a unit, because a 24 that was meant as hours must not remove the history.
+fn keep_history(text: &[u8]) -> Result<Millis, Reason> {
+    let text = String::from_utf8_lossy(text);
+    let has_unit = text.trim_end().ends_with(|c: char| c.is_ascii_alphabetic());
+    let seconds = duration::count(&text, Unit::SECOND, 0..=u64::MAX).ok();
+    let seconds = seconds.filter(|seconds| has_unit || *seconds == 0);
+    Ok(Millis(seconds.ok_or("it must be 0 or a time like 24h, in s, m, h or d")? * 1000))
+}
+
+/// Formats whole seconds in the largest unit up to hours that fits.
+fn with_unit(Millis(ms): Millis) -> String {
+    match ms {
+        0 => "0".to_owned(),
+        _ if ms.is_multiple_of(HOUR_MS) => format!("{}h", ms / HOUR_MS),
+        _ if ms.is_multiple_of(60_000) => format!("{}m", ms / 60_000),
+        _ => format!("{}s", ms / 1000),
+    }
 }
 
 /// Converts a time to a number of `unit`. An integer stays as it is, because a negative one may have a meaning.
