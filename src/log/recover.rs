@@ -186,10 +186,8 @@ pub fn open<D: Disk>(
     }
     let mut identity = next_incarnation(&found, home, run_info, wall_ms);
     let Identity { incarnation, directory_id, begun, .. } = identity;
-    for name in [UNFINISHED, UNFINISHED_IDENTITY] {
-        if names.iter().any(|held| held == name) {
-            disk.remove(name)?;
-        }
+    for name in names.iter().filter(|name| [UNFINISHED, UNFINISHED_IDENTITY].contains(&&name[..])) {
+        disk.remove(name)?;
     }
     let salvaged = match mode {
         Mode::Normal => None,

@@ -102,6 +102,7 @@ fn the_archive_outlives_the_data_directory() {
     for args in [&["backup", &from, &file][..], &["restore", &file, "--data", &to]] {
         let outcome = quorate(args);
         assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
+        assert!(!outcome.stdout.contains("complete:"), "an archive may lack the last writes");
     }
     nodes.restart(0);
     nodes.client(0).wait_for("EXISTS a b", "2");

@@ -3,27 +3,32 @@
 //! With `--from` the data is requested from the nodes ([`cluster`]). With DIR the checkpoint and the log are
 //! read from disk, up to some frame of the log: the backup is the state of the node at that moment, whatever the node
 //! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of databases 1 and 2 are
-//! included as tombstones.
+//! included as tombstones. With `--before` the strong databases are recovered from the history instead ([`past`]).
 
 mod accounts;
 mod cluster;
 mod databases;
 mod directory;
 mod file;
+mod history_files;
 mod key_groups;
 mod mismatches;
+mod past;
+mod recovery;
 mod replay;
+mod replayed;
 mod shard_part;
 mod shards;
+mod shares;
 mod sink;
+pub(crate) mod sources;
 pub(crate) mod verify;
 
 use super::{
     client::{Login, Targets},
     failure::Failure,
     files::OutputFile,
-    output::{count, duration, now_ms, print, size, warn},
-    progress::Progress,
+    output::{duration, now_ms, print, size, warn},
 };
 use accounts::Accounts;
 pub(crate) use accounts::{EVENTS, account_entry, listed_users};
@@ -37,14 +42,14 @@ use log::{
     Entry,
     backup::{self, Sizes, Writer},
 };
-use node::{
-    backup::{BackupWriter, Keys, MalformedPart},
-    hlc_ms,
-};
-use replay::StrongFormat;
+use node::hlc_ms;
+use past::Past;
+use recovery::Before;
 pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
+use replayed::write_replayed;
 use serde_json::json;
 pub(crate) use shard_part::ShardPart;
+use sources::Source;
 use std::{
     io::{self, Write as _},
     os::unix::fs::FileExt as _,
@@ -60,6 +65,7 @@ Examples:
   quorate backup --from localhost:9000 monday.backup   copy the data of a running cluster
   quorate backup ./quorate-9000 monday.backup          copy the data of one node, running or not
   quorate backup --from localhost:9000 - | gpg -e ...  write it to standard output
+  quorate backup --from db1 x.backup --before '5m ago' copy the data as it was five minutes ago
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
 With --from, any node of the cluster will do: it lists the others. The file has every write that was
@@ -73,6 +79,12 @@ With DIR, the file has the data of this one node, which may lack writes that the
 acknowledged. The strong databases include what its log knows to be committed. The output says how
 much may be missing. If the cluster has several shards, the file has only the slots of this node's
 shard.
+
+With --before, the file has the strong databases exactly as they were before a time, like
+2026-03-01T14:30:00Z or '10m ago', or before a position that `quorate history` lists. 'end' is the
+end of the history. DIR may also be an archive. With shards, give a time or, with --from, a position
+for each shard, like 0:812,1:790. With --from, the user also needs &* +shards|json +history. Users
+and settings are always the newest ones.
 
 With --with-users, the file also has the ACL users with the hashes of their passwords, and the
 settings that the cluster stores. Whoever can read it can try to guess those passwords. With --from,
@@ -111,7 +123,11 @@ pub(crate) struct Backup {
     )]
     db: Vec<DbFlag>,
 
-    /// Also copy the ACL users, with password hashes, and the cluster-wide settings
+    /// Copy the strong databases as they were before this time or position
+    #[arg(long, value_name = "TIME", value_parser = Before::parse, conflicts_with = "db")]
+    before: Option<Before>,
+
+    /// Also copy the users, with password hashes, and cluster-wide settings
     #[arg(long)]
     with_users: bool,
 
@@ -123,6 +139,25 @@ pub(crate) struct Backup {
     login: Login,
 }
 
+/// What has been read before the file is begun.
+enum Origin<'a> {
+    /// Nothing: the data of a cluster is written as it arrives.
+    Cluster,
+    Directory(&'a Path, Box<(Replayer<'a>, DirectoryScan)>),
+    Past(Past<'a>),
+}
+
+impl Origin<'_> {
+    /// Returns the part of the cluster that the backup covers, if that is one of several shards.
+    fn part(&self) -> Option<ShardPart<'_>> {
+        match self {
+            Self::Cluster => None,
+            Self::Directory(_, copied) => copied.1.part(),
+            Self::Past(past) => past.part(),
+        }
+    }
+}
+
 impl Backup {
     /// Writes the backup file and prints a report.
     pub(crate) fn run(self) -> Result<(), Failure> {
@@ -130,29 +165,31 @@ impl Backup {
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
         let begun_ms = now_ms();
-        let copied = self.dir.as_deref().map(|dir| replay_directory(dir, &output)).transpose()?;
-        let part = copied.as_ref().and_then(|(_, read)| read.part()).map(ShardPart::encode);
-        let mut writer =
-            Writer::of_part(&output.file, begun_ms, part.as_deref()).map_err(failed)?;
+        let find = |_| sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login);
+        let groups = self.before.as_ref().map(find).transpose()?.unwrap_or_default();
+        let origin = match (&self.before, &self.dir) {
+            (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
+            (None, Some(dir)) => Origin::Directory(dir, Box::new(replay_directory(dir, &output)?)),
+            (None, None) => Origin::Cluster,
+        };
+        let (part, encoded) = origin.part().map(|part| (part.json(), part.encode())).unzip();
+        let (time_ms, last_entries, frame) = match &origin {
+            Origin::Cluster => (None, None, None),
+            Origin::Directory(_, copied) => (None, None, Some(copied.1.verified.last.0)),
+            Origin::Past(past) => (past.time_ms(), Some(past.json()), None),
+        };
+        let writer = Writer::of_part(&output.file, time_ms.unwrap_or(begun_ms), encoded.as_deref());
+        let mut writer = writer.map_err(failed)?;
         let mut push = |entry: Entry<'_>| {
             contents.record_entry(entry)?;
             writer.push(entry)
         };
-        self.accounts(copied.as_ref())?
+        self.accounts(&origin, &output)?
             .iter()
             .flat_map(|all| all.entries(begun_ms))
             .try_for_each(&mut push)
             .map_err(failed)?;
-        let (origin, complete, frame, part) =
-            if let Some((dir, (replayer, read))) = self.dir.as_ref().zip(copied) {
-                write_replayed(dir, replayer, &read, &output, push)?;
-                let origin = format!("{}\n{}", describe_position(&read), completeness(dir, &read));
-                let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
-                (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
-            } else {
-                let mut push = |entry: Entry<'_>| push(entry).map_err(failed);
-                (self.copy_cluster(&mut push)?, true, None, None)
-            };
+        let (origin, complete) = self.write(origin, &output, push)?;
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
         if let Some(extension) = contents.extension().filter(|_| output.path.is_some()) {
@@ -166,7 +203,8 @@ impl Backup {
             let report = json!({
                 "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": written, "uncompressed_bytes": uncompressed, "complete": complete,
-                "frame": frame, "shard": part, "seconds": took.as_secs_f64(),
+                "frame": frame, "shard": part, "last_entries": last_entries,
+                "seconds": took.as_secs_f64(),
             });
             format!("{report}\n")
         } else {
@@ -191,26 +229,59 @@ impl Backup {
     /// the cluster.
     fn accounts(
         &self,
-        copied: Option<&(Replayer<'_>, DirectoryScan)>,
+        origin: &Origin<'_>,
+        output: &OutputFile,
     ) -> Result<Option<Accounts>, Failure> {
         if !self.with_users {
             return Ok(None);
         }
-        let Some((replayer, read)) = copied else {
-            let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
-            return match cluster::fetch_accounts(&from, &self.login.options()?) {
-                Err(Failure::Remote(why)) if why.contains("NOPERM") => {
-                    Err(Failure::Remote(format!(
-                        "{why}\nA backup with users needs these ACL rules: {USER_RULES} +acl|list +config|get"
-                    )))
-                }
-                fetched => fetched.map(Some),
-            };
+        let of_directory = |(replayer, read): &(Replayer<'_>, DirectoryScan)| {
+            Some(match read.strong.sharded().filter(|state| state.me != ShardId::FIRST) {
+                Some(state) => Accounts::of_catalog(&state.assignment.catalog),
+                None => replayer.accounts.clone(),
+            })
         };
-        Ok(Some(match read.strong.sharded().filter(|state| state.me != ShardId::FIRST) {
-            Some(state) => Accounts::of_catalog(&state.assignment.catalog),
-            None => replayer.accounts.clone(),
-        }))
+        match origin {
+            Origin::Directory(_, copied) => return Ok(of_directory(copied)),
+            Origin::Past(Past { source: Source::Folder(dir), .. }) => {
+                return Ok(of_directory(&replay_directory(dir, output)?));
+            }
+            Origin::Cluster | Origin::Past(_) => {}
+        }
+        let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+        match cluster::fetch_accounts(&from, &self.login.options()?) {
+            Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
+                "{why}\nA backup with users needs these ACL rules: {USER_RULES} +acl|list +config|get"
+            ))),
+            fetched => fetched.map(Some),
+        }
+    }
+
+    /// Passes the keys to `push`. Returns a text for the report that says how complete they are, and whether they are.
+    fn write(
+        &self,
+        origin: Origin<'_>,
+        output: &OutputFile,
+        mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
+    ) -> Result<(String, bool), Failure> {
+        match origin {
+            Origin::Cluster => {
+                let mut push = |entry: Entry<'_>| push(entry).map_err(|e| output.failure(&e));
+                Ok((self.copy_cluster(&mut push)?, true))
+            }
+            Origin::Directory(dir, copied) => {
+                let (replayer, read) = *copied;
+                let slots = read.verified.owner.map_or(0, |owner| owner.slots);
+                let replay = (&read.strong, slots, read.has_lost());
+                write_replayed(&dir.display().to_string(), replayer, replay, output, push)?;
+                let text = format!("{}\n{}", describe_position(&read), completeness(dir, &read));
+                Ok((text, read.is_alone() && !read.has_lost() && read.part().is_none()))
+            }
+            Origin::Past(past) => {
+                let report = (past.describe(), past.is_complete());
+                past.write(output, push).map(|()| report)
+            }
+        }
     }
 
     /// Passes the entries of the `--from` cluster to `push`. Returns a text for the report that says how complete they
@@ -272,41 +343,6 @@ fn replay_directory<'a>(
     Ok((replayer, read))
 }
 
-fn write_replayed(
-    dir: &Path,
-    replayer: Replayer<'_>,
-    read: &DirectoryScan,
-    output: &OutputFile,
-    mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
-) -> Result<(), Failure> {
-    let shown = dir.display();
-    let (mut progress, mut written) = (Progress::new("writing"), 0);
-    let slots = read.verified.owner.map_or(0, |owner| owner.slots);
-    let old_table = StrongFormat::OldTable { next_slot: read.strong.next_old_slot(), slots };
-    let strong = read.strong.version(slots).map_or(old_table, StrongFormat::Snapshot);
-    let is_own = |db, key: &[u8]| read.part().is_none_or(|part| part.has(db, key));
-    let finished = replayer.finish(strong, &is_own, &mut |entry, share| {
-        progress.show((share * 1e6) as u64, 1_000_000, || format!("{} records", count(written)));
-        written += match entry {
-            Entry::Strong(part) => Keys::of(part).iter().count() as u64,
-            _ => 1,
-        };
-        push(entry)
-    });
-    let mismatches = finished.map_err(|error| output.failure(&error))?;
-    // After a repair the node itself skips changes that don't fit their key, and the report says that data was lost.
-    if mismatches > 0 && !read.has_lost() {
-        return Err(Failure::Refused(format!(
-            "{shown} is damaged, and a backup would hide that: {}; use another node, or --from HOST:PORT",
-            MalformedPart::MISFIT
-        )));
-    }
-    if read.strong.all_are_strong() {
-        push(Entry::Strong(&BackupWriter::all_are_strong())).map_err(|e| output.failure(&e))?;
-    }
-    Ok(())
-}
-
 /// Describes how complete the backup of one node is, as far as its files show.
 fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     let DirectoryScan { verified, strong, .. } = read;
@@ -318,6 +354,15 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     let node = format!("this node {end}{written}");
     let others = verified.home.as_ref().map_or(0, |home| home.others());
     let part = read.part().map(|part| format!("only a part of the cluster: {part}\n"));
+    let names = os::Directory::open_read_only(dir).and_then(|mut dir| log::Disk::names(&mut dir));
+    if names.is_ok_and(|names| log::archive::is_archive(&names)) {
+        let last = last_written_ms(dir).map_or(0, ago);
+        return format!(
+            "{}copied an archive whose log was last written {last} seconds ago. Writes that had not reached it \
+             are missing",
+            part.unwrap_or_default()
+        );
+    }
     if others == 0 {
         return match part {
             Some(part) => format!(

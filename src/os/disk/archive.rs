@@ -132,6 +132,8 @@ impl Copier {
                 if matches!(stepped, Stepped::Current { .. }) {
                     lock(&self.progress).current_at = began;
                 }
+                // The step may have completed a checkpoint, which makes files old.
+                self.trimmed = self.trimmed.filter(|_| !has_more);
                 if has_more { Duration::ZERO } else { COPY_EVERY }
             }
         }
