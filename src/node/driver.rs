@@ -67,6 +67,8 @@ pub struct Access {
     pub asks_certificates: bool,
     /// The HTTP port. Connections to it get pages without a login, and nothing else.
     pub http_port: Option<u16>,
+    /// The address that the HTTP port is bound to.
+    pub http_ip: Option<IpAddr>,
 }
 
 /// Options of the port on which a node emulates Redis Sentinel.

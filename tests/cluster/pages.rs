@@ -249,3 +249,37 @@ fn a_failover_leaves_the_other_nodes_ready() {
         status["leader"].as_str().is_some_and(|leader| leader != name)
     });
 }
+
+#[test]
+fn a_node_shows_the_load_and_the_problems_of_the_others() {
+    let nodes = Nodes::start(3);
+    let (port, other, mut client) = (nodes.ports[0], nodes.ports[2], nodes.client(2));
+    let seen = || status(port)["nodes"][2].clone();
+    assert_eq!(seen()["page"], format!("http://localhost:{other}/"));
+    wait_until("the requests of another node", || {
+        (0..20).for_each(|_| assert_eq!(client.ask("SET a 1"), "OK"));
+        let load = &status(port)["load"];
+        let last = |name: &str| load[name].as_array().and_then(|all| all.last()?.as_u64());
+        last("nodes") == Some(3) && last("per_second") > Some(5) && last("p99_us") > Some(0)
+    });
+    assert_eq!(client.ask("SELECT 2"), "OK");
+    assert!(client.ask("LPUSH list a").starts_with("ERR "));
+    wait_until("its problem", || seen()["report"].to_string().contains("database_refusals"));
+    assert!(!status(port)["problems"].to_string().contains("database_refusals"));
+}
+
+#[test]
+fn equal_slow_commands_are_grouped() {
+    let nodes = Nodes::start_with(1, &["--slowlog-log-slower-than", "0"]);
+    let mut client = nodes.client(0);
+    (0..15).for_each(|n| assert_eq!(client.ask(&format!("SET k{n} 1")), "OK"));
+    assert_eq!(client.ask("GET k0"), "1");
+    let status = status(nodes.ports[0]);
+    let groups = status["slow_groups"].as_array().expect("a list");
+    let counts = ["SET", "GET"].map(|command| {
+        let equal = groups.iter().filter(|group| group["command"] == command);
+        Vec::from_iter(equal.filter_map(|group| group["count"].as_u64()))
+    });
+    assert_eq!(counts, [[15], [1]], "{status}");
+    assert!(groups.is_sorted_by(|a, b| a["worst_us"].as_u64() >= b["worst_us"].as_u64()));
+}

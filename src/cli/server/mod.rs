@@ -72,6 +72,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     }
     let http = http.map(|address| listeners.add(address)).transpose()?;
     access.access.http_port = http.as_ref().map(SocketAddr::port);
+    access.access.http_ip = http.as_ref().map(SocketAddr::ip);
     let pages =
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
     let alone = members.len() == 1;

@@ -106,10 +106,13 @@ frames! {
         93 Pause { id: u64, ms: u64, all: bool },
         /// CLIENT UNPAUSE, in protocol 19.
         94 Unpause { id: u64 },
+        /// For the receiver's statistics, in protocol 19: the length of the sender's turn if it leads and the turn is
+        /// long, and the time that its disk takes for a write. It gets no answer.
+        120 Delays { turn_us: u32, disk_us: u32 },
         /// CLIENT KILL with SCOPE CLUSTER, in protocol 19. `options` are encoded as a [`Stored`](base::proto::Stored).
         96 Kill { id: u64, options: &'a [u8] as Rest },
         /// The sender's load and problems for the status page, in protocol 19. It gets no answer.
-        120 Bulletin { bulletin: &'a [u8] as Rest },
+        113 Bulletin { bulletin: &'a [u8] as Rest },
     }
 
     /// The answers of the side that accepted the link.

@@ -3,120 +3,375 @@
 
 const EVERY_MS = 2000;
 const NONE = "–";
+/** A member's clock offset is shown from this many milliseconds on. */
+const OFFSET_SHOWN_MS = 100;
+/** How many other nodes are suggested when this one does not answer. */
+const SUGGESTED_MAX = 3;
+/** The time spans that a chart can have, in minutes. It takes the shortest that fits its samples. */
+const SPANS = [1, 2, 4, 10];
 
-function element(name, children, className = "") {
-  const made = Object.assign(document.createElement(name), { className });
-  made.append(...[children].flat());
+/** The last status that the node gave, and when it arrived. */
+let latest, receivedAt;
+/** Where the pointer is on a chart, from 0 at the left edge to 1 at the right; `null` if it is elsewhere. */
+let pointer = null;
+
+// Elements
+
+function element(name, children = [], attributes = {}) {
+  const isSvg = name === "svg" || name === "path";
+  const made = isSvg ? document.createElementNS("http://www.w3.org/2000/svg", name) : document.createElement(name);
+  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
+  made.append(...[children].flat(Infinity).filter(Boolean));
   return made;
 }
 
-/** Leaves what has not changed, so that it stays selected and is not read aloud again. */
-function fill(id, children) {
-  const place = document.getElementById(id);
-  if (place.innerHTML !== element("div", children).innerHTML) place.replaceChildren(...children);
+/** Changes only what differs, so that the rest keeps its focus and selection, and is not read aloud again. */
+function patch(place, children) {
+  children.forEach((child, at) => {
+    const old = place.childNodes[at];
+    if (!old) return place.append(child);
+    if (old.isEqualNode(child)) return;
+    if (old.nodeName !== child.nodeName || !child.attributes) return old.replaceWith(child);
+    for (const name of old.getAttributeNames()) if (!child.hasAttribute(name)) old.removeAttribute(name);
+    for (const { name, value } of child.attributes) old.setAttribute(name, value);
+    patch(old, [...child.childNodes]);
+  });
+  while (place.childNodes.length > children.length) place.lastChild.remove();
 }
+
+const fill = (id, children) => patch(document.getElementById(id), [...element("div", children).childNodes]);
+const small = (text, attributes) => element("small", text, attributes);
+const row = (cells, tone = "") => element("tr", cells.map((cell) => element("td", cell)), { class: tone });
+const head = (names) => element("thead", element("tr", names.map((name) => element("th", name, { scope: "col" }))));
+const card = (name, value, note, tone = "") =>
+  element("div", [small(name), element("b", value), small(note)], { class: tone });
+const listed = (items) => items.flatMap((item, at) => (at ? [", ", item] : [item]));
+const joined = (parts) => parts.filter(Boolean).join(" · ");
+
+/** A node's name, as a link to its page unless this is that page. */
+function link(status, name) {
+  const page = status.nodes.find((node) => node.name === name)?.page;
+  return name !== status.node && /^https?:\/\//.test(page) ? element("a", name, { href: page }) : name;
+}
+
+// Numbers
 
 function scaled(value, units) {
   if (value == null) return NONE;
   const [unit, size] = units.findLast(([, size]) => Math.abs(value) >= size) ?? units[0];
-  return `${(value / size).toLocaleString("en", { maximumFractionDigits: 1 })}\u00a0${unit}`;
+  const maximumFractionDigits = Math.abs(value / size) < 10 ? 1 : 0;
+  return `${(value / size).toLocaleString("en", { maximumFractionDigits })}\u00a0${unit}`;
 }
 
-const count = (value) => Math.round(value).toLocaleString("en");
+const count = (value) => (value == null ? NONE : Math.round(value).toLocaleString("en"));
+const counted = (value, one, many = `${one}s`) => `${count(value)}\u00a0${value === 1 ? one : many}`;
+const compact = (value) => value.toLocaleString("en", { notation: "compact" });
 const bytes = (value) => scaled(value, ["B", "KiB", "MiB", "GiB", "TiB"].map((unit, at) => [unit, 1024 ** at]));
 const time = (ms) => scaled(ms, [["ms", 1], ["s", 1e3], ["min", 6e4], ["h", 36e5], ["days", 864e5]]);
 const took = (us) => scaled(us, [["µs", 1], ["ms", 1e3], ["s", 1e6]]);
-const small = (text) => element("small", text);
-const row = (cells, tone) => element("tr", cells.map((cell) => element("td", cell)), tone);
-const notice = (tone, title, text) => element("p", [element("b", title), text], tone);
-const figure = (name, value, note) => element("div", [small(name), element("b", value), small(note)]);
+const ago = (ms) => (ms < 1000 ? "now" : `${time(Math.round(ms / 1000) * 1000)} ago`);
+const moment = (ms) => new Date(ms).toLocaleString("en", {
+  month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23",
+  timeZoneName: "short",
+});
+const words = (name) => name.replaceAll("_", " ");
 
-function lag({ up, leads, lag_entries, lag_bytes, lag_ms, catching_up }) {
-  if (!up) return "unknown";
-  const entries = lag_entries == null ? "" : `${count(lag_entries)} entries`;
-  if (lag_bytes == null) return leads ? NONE : entries;
-  const amount = catching_up ? "must catch up" : bytes(lag_bytes);
-  return [amount, small(entries), small(lag_ms ? `for ${time(lag_ms)}` : "")];
+// Problems
+
+const notice = (tone, title, where, lines) => element("div",
+  [element("b", title), " ", small(where), lines.map((line) => element("p", line))], { class: tone });
+
+/** The problems that this node sees and those that the others report, one notice for each kind, the critical first. */
+function problemNotices(status) {
+  const others = status.nodes.filter(({ name }) => name !== status.node);
+  const all = [
+    ...status.problems.map((problem) => ({ ...problem, node: status.node })),
+    ...others.flatMap(({ name, report }) => (report?.problems ?? []).map((problem) => ({ ...problem, node: name }))),
+  ].sort((a, b) => b.critical - a.critical);
+  const distinct = (list, key) => [...new Set(list.map((item) => item[key]))];
+  return distinct(all, "name").map((name) => {
+    const equal = all.filter((problem) => problem.name === name);
+    const nodes = distinct(equal, "node");
+    // The texts of several nodes differ in their figures, but not in their remedy.
+    const texts = distinct(equal.filter(({ node }) => node === nodes[0]), "text");
+    const where = ["reported by ", listed(nodes.map((node) => link(status, node)))];
+    return notice(equal[0].critical ? "critical" : "warning", words(name), where, texts);
+  });
 }
 
-const role = ({ up, leads }) => (leads ? "leader" : up ? "follower" : NONE);
+function showProblems(status) {
+  const notices = problemNotices(status);
+  document.title = `${notices.length ? "⚠ " : ""}${status.node} · quorate`;
+  if (!notices.length) notices.push(notice("good", "healthy", "no node reports a problem", []));
+  if (status.following != null) {
+    const text = `${status.following}; other writes are refused until FOLLOW STOP`;
+    notices.push(notice("warning", "following", "", [text]));
+  }
+  fill("problems", notices);
+}
+
+// Shards and members
+
+/** This node's shard as it sees it, and the others as their leaders report them. */
+function shardsOf(status) {
+  const own = { leader: status.leader, members: status.members, isOwn: true };
+  const member = ({ leader, unreachable }, name) =>
+    ({ name, leads: name === leader, up: leader ? !unreachable.includes(name) : null });
+  const all = (status.shards?.shards ?? []).map((shard) => (shard.id === status.shards.shard
+    ? { ...shard, ...own }
+    : { ...shard, members: shard.members.map((name) => member(shard, name)) }));
+  return all.some(({ isOwn }) => isOwn) ? all : [{ id: status.shards?.shard, state: "removed", ...own }, ...all];
+}
+
+function leaderCard(status, { id, state, leader, members, isOwn }) {
+  const { voters, needed } = status.majority;
+  const up = members.filter(({ up }) => up).length;
+  const note = isOwn
+    ? joined([`${voters} of ${members.length} members vote`, `${needed} needed`, `term ${status.term}`])
+    : leader ? `${up} of ${members.length} members are up` : "this node reaches no leader of the shard";
+  const name = id == null ? "Leader" : `Leader of shard ${id}`;
+  if (leader) return card(name, link(status, leader), note, up < members.length ? "warning" : "");
+  return state === "joining" ? card(name, "joining", "") : card(name, "no leader", note, "critical");
+}
+
+/** The tone and the word for a member's health. `state` is known only of the members of this node's shard. */
+function health({ up, state = "" }, report) {
+  if (up === false) return ["critical", "unreachable"];
+  const problems = report?.problems ?? [];
+  const doubts = [
+    ...problems.map(({ name }) => words(name)),
+    ...state.split(", ").filter((word) => !["", "this node", "up", "voting"].includes(word)),
+  ];
+  const tone = problems.some(({ critical }) => critical) ? "critical" : "warning";
+  if (doubts.length) return [tone, [...new Set(doubts)].join(", ")];
+  if (report) return ["good", "healthy"];
+  return ["unknown", up ? "up, no report" : "unknown"];
+}
+
+function lag({ up, lag_entries, lag_bytes, lag_ms, catching_up, clock_offset_ms }) {
+  if (!up) return "";
+  const amounts = [lag_entries && counted(lag_entries, "entry", "entries"), lag_bytes && bytes(lag_bytes)];
+  const behind = amounts.filter(Boolean).join(", ");
+  return joined([
+    catching_up ? "must catch up" : behind && `${behind} behind${lag_ms >= 1000 ? ` for ${time(lag_ms)}` : ""}`,
+    Math.abs(clock_offset_ms) >= OFFSET_SHOWN_MS && `clock off by ${time(clock_offset_ms)}`,
+  ]);
+}
+
+function memberRow(status, member) {
+  const report = member.up === false ? null : status.nodes.find(({ name }) => name === member.name)?.report;
+  const [tone, word] = health(member, report);
+  const name = element("span", [
+    element("span", link(status, member.name), { class: "name" }),
+    member.leads && [" ", element("span", "leader", { class: "badge" })],
+    member.name === status.node && [" ", small("this\u00a0node")],
+  ]);
+  const state = element("span", [element("span", word, { class: "health" }), " ", small(lag(member))]);
+  const cells = [count(report?.per_second), took(report?.p99_us), count(report?.clients)];
+  return row([element("div", [name, " ", state], { class: "member" }), ...cells], tone);
+}
+
+function shardRows(status, { id, state, slots, keys, bytes: size, members }) {
+  const about = joined([
+    state !== "active" && state,
+    slots != null && counted(slots, "slot"),
+    keys != null && `${counted(keys, "key")} · ${bytes(size)}`,
+  ]);
+  const title = element("th", [element("b", `Shard ${id}`), " ", about], { colspan: 4, scope: "rowgroup" });
+  return element("tbody", [id != null && element("tr", title), members.map((member) => memberRow(status, member))]);
+}
 
 function movesOf({ moves, stopped }) {
-  if (!moves) return "no slot is left to move";
+  if (!moves) return "";
   const rest = moves.seconds_left == null ? "" : `, about ${time(moves.seconds_left * 1000)} to go`;
-  return `${count(moves.slots_left)} slots left to move, ${stopped ? "stopped" : `${moves.percent} % done${rest}`}`;
+  return `${counted(moves.slots_left, "slot")} left to move, ${stopped ? "stopped" : `${moves.percent} % done${rest}`}`;
 }
 
-/** A cluster with one shard has no list. */
-function showShards(list) {
-  document.querySelector("section").hidden = !list;
-  if (!list) return;
-  fill("moves", [movesOf(list)]);
-  fill("shards", list.shards.map(({ id, state, leader, unreachable, slots, keys, bytes: size }) => row([
-    [String(id), small(id === list.shard ? `${state}, this node's` : state)],
-    [leader ?? NONE, small(unreachable.length ? `unreachable: ${unreachable.join(", ")}` : "")],
-    count(slots),
-    keys == null ? NONE : count(keys),
-    bytes(size),
-  ], (leader && !unreachable.length) || state === "joining" ? "" : "critical")));
+// Charts. Both axes of a plot run from 0 to 100.
+
+/** A scale has the values of its grid lines, and gives the height of a value from 0 to 1. */
+function linearScale(values) {
+  const most = Math.max(10, ...values);
+  const power = 10 ** Math.floor(Math.log10(most));
+  const top = power * [1, 2, 3, 4, 6, 8, 10].find((factor) => factor * power >= most);
+  return { ticks: [0, top / 2, top], height: (value) => value / top };
 }
 
-function show(status, before) {
-  const { majority, memory, disk } = status;
-  document.title = `${status.problems.length ? "⚠ " : ""}${status.node} · quorate`;
-  document.querySelector("h1").textContent = status.node;
-  fill("about", [`quorate ${status.version}, up for ${time(status.uptime_ms)}`]);
-  const problems = status.problems.map(({ critical, name, text }) =>
-    notice(critical ? "critical" : "warning", name.replaceAll("_", " "), text));
-  if (!problems.length) problems.push(notice("good", "healthy", "This node knows of no problem."));
-  if (status.following != null) {
-    problems.push(notice("warning", "following", `${status.following}; other writes are refused until FOLLOW STOP`));
-  }
-  fill("problems", problems);
-  const limit = memory.limit_bytes ? `of ${bytes(memory.limit_bytes)}, ` : "";
-  fill("figures", [
-    figure("voting nodes", `${majority.voters} of ${status.members.length}`, `${majority.needed} needed`),
-    figure("term", String(status.term), status.leader ? `led by ${status.leader}` : "no leader"),
-    figure("requests/s", count(status.requests.per_second), `connections: ${count(status.clients)}`),
-    figure("data", bytes(memory.data_bytes), `${limit}process: ${bytes(memory.resident_bytes)}`),
-    figure("free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
+/** A scale on which one slow request does not flatten all others. */
+function logScale(values) {
+  const powers = values.length ? values.map((value) => Math.log10(Math.max(value, 10))) : [2];
+  const low = Math.floor(Math.min(...powers));
+  const high = Math.max(Math.ceil(Math.max(...powers)), low + 2);
+  const ticks = Array.from({ length: high - low + 1 }, (_, at) => 10 ** (low + at));
+  return { ticks, height: (value) => Math.max(0, Math.log10(value) - low) / (high - low) };
+}
+
+/** The path through some points. It has a gap where they are more than `gap` apart. */
+function trace(points, gap) {
+  const step = ([x, y], at) => `${at && x - points[at - 1][0] <= gap ? "L" : "M"}${x.toFixed(2)} ${y.toFixed(2)}h0`;
+  return points.map(step).join("");
+}
+
+function chart({ title, load, lines, scaleOf, format, tick, isArea }) {
+  const span = 6e4 * (SPANS.find((minutes) => minutes * 6e4 >= (load.age_ms[0] ?? 0)) ?? SPANS.at(-1));
+  const samples = load.age_ms.map((age, at) => ({ age, at, x: 100 - (100 * age) / span })).filter(({ x }) => x >= 0);
+  const having = (values) => samples.filter(({ at }) => values[at] != null);
+  const all = lines.flatMap(({ values }) => having(values).map(({ at }) => values[at]));
+  const scale = scaleOf(all);
+  const y = (value) => 100 - 100 * scale.height(value);
+  const distance = ({ x }) => Math.abs(x - 100 * (pointer ?? 1));
+  const chosen = samples.toSorted((a, b) => distance(a) - distance(b))[0];
+  const path = (d, style = "") => element("path", [], { d, class: style });
+  const paths = lines.map(({ values, tone }) => {
+    const points = having(values).map(({ at, x }) => [x, y(values[at])]);
+    const d = trace(points, isArea ? Infinity : (100 * 3 * load.every_ms) / span);
+    return [isArea && d && path(`${d}V100H${points[0][0]}Z`, `area ${tone}`), path(d, `line ${tone}`)];
+  });
+  const grid = path(scale.ticks.map((value) => `M0 ${y(value)}H100`).join(""));
+  const cursor = pointer != null && chosen && path(`M${chosen.x} 0V100`, "unknown");
+  const labels = [
+    scale.ticks.map((value) => small(tick(value), { style: `right: 100%; top: ${y(value)}%; translate: -.4rem -50%` })),
+    [0, 50, 100].map((x) =>
+      small(ago(span * (1 - x / 100)), { style: `left: ${x}%; top: 100%; translate: -${x}% .3rem` })),
+  ];
+  const range = all.length ? `between ${format(Math.min(...all))} and ${format(Math.max(...all))}` : "no requests";
+  const plot = element("div",
+    [element("svg", [grid, paths, cursor], { viewBox: "0 0 100 100", preserveAspectRatio: "none" }), labels],
+    { class: "plot", role: "img", "aria-label": `${title} in the last ${time(span)}: ${range}` });
+  const legend = lines.map(({ name, values, tone }) =>
+    element("span", [element("b", format(values[chosen?.at])), " ", small(name)], { class: tone }));
+  const caption = small(joined([title, cursor && ago(chosen.age)]));
+  return element("figure", [element("figcaption", [caption, legend]), plot]);
+}
+
+function showCharts({ load, nodes }) {
+  const reporting = load.nodes.at(-1) ?? 0;
+  const share = reporting < nodes.length ? `; only ${reporting} of its ${nodes.length} nodes report` : "";
+  fill("scope", `of the whole cluster${share}`);
+  const rate = [{ name: "per second", values: load.per_second, tone: "first" }];
+  const latency = [
+    { name: "median", values: load.p50_us, tone: "first" },
+    { name: "p99", values: load.p99_us, tone: "second" },
+  ];
+  fill("charts", [
+    chart({ title: "Requests", load, lines: rate, scaleOf: linearScale, format: count, tick: compact, isArea: true }),
+    chart({ title: "Latency", load, lines: latency, scaleOf: logScale, format: took, tick: took }),
   ]);
-  showShards(status.shards);
-  fill("members", status.members.map((member) => row(
-    [[member.name, small(member.state)], role(member), lag(member), time(member.clock_offset_ms)],
-    member.up ? "" : "critical")));
+}
+
+function point(event) {
+  const plot = event.type === "pointerleave" ? null : event.target.closest(".plot")?.getBoundingClientRect();
+  pointer = plot ? (event.clientX - plot.left) / plot.width : null;
+  showCharts(latest);
+}
+
+// This node
+
+const PHASES = {
+  execution: "executing commands",
+  queue: "waiting behind others",
+  disk: "waiting for the disk",
+  majority: "waiting for a majority",
+};
+
+function timeCard({ dominant, phases } = {}) {
+  if (!dominant) return card("Most time goes to", NONE, "no requests in the last minute");
+  const { total_us, longest_us } = phases.find(({ phase }) => phase === dominant);
+  const share = (100 * total_us) / Math.max(1, phases.reduce((sum, phase) => sum + phase.total_us, 0));
+  return card("Most time goes to", PHASES[dominant], `${count(share)} % in the last minute, up to ${took(longest_us)}`);
+}
+
+function historyCard(history) {
+  if (!history) return card("History goes back", NONE, "none is kept");
+  const { since_ms, span_ms, bytes: size, archive_lag_ms: lag } = history;
+  const archive = lag != null && (lag < 1000 ? "archived" : `archive ${time(lag)} behind`);
+  return card("History goes back", time(span_ms), joined([`to ${moment(since_ms)}`, size && bytes(size), archive]));
+}
+
+function showNode(status) {
+  const { memory, disk } = status;
+  fill("node", joined([status.node, `version ${status.version}`, `up for ${time(status.uptime_ms)}`]));
+  const limit = memory.limit_bytes && `of ${bytes(memory.limit_bytes)}`;
+  fill("figures", [
+    card("Data", bytes(memory.data_bytes), joined([limit, `process: ${bytes(memory.resident_bytes)}`])),
+    card("Free disk", bytes(disk.free_bytes), `of ${bytes(disk.total_bytes)}`),
+    historyCard(status.history),
+    timeCard(status.time),
+  ]);
+}
+
+function showLevels(status, before) {
   const seconds = before ? (status.uptime_ms - before.uptime_ms) / 1000 : 0;
-  fill("databases", status.databases.map(({ number, level, keys, keyspace, requests, latency_us }) => row([
-    [level, small(keyspace.map((db) => `db${db.number}: ${count(db.keys)}`).join(", "))],
+  const used = status.databases.filter(({ level, keys, requests }) => level === "strong" || keys || requests);
+  const rows = used.map(({ number, level, keys, keyspace, requests, latency_us }) => row([
+    [level, small(keyspace.map((db) => `db${db.number}:\u00a0${count(db.keys)}`).join(", "))],
     count(keys),
     seconds > 0 ? count(Math.max(0, requests - before.databases[number].requests) / seconds) : NONE,
-    ...["p50", "p99"].map((name) => took(latency_us?.[name])),
-  ])));
-  const slow = status.slow.map(({ command, client, client_name, took_us, at }) => row(
-    [[command, small(`${client} ${client_name}`)], took(took_us), new Date(at * 1000).toLocaleString()]));
-  fill("slow", slow.length ? slow : [row(["none", "", ""])]);
+    took(latency_us?.p50),
+    took(latency_us?.p99),
+  ]));
+  fill("databases", [head(["level", "keys", "req/s", "median", "p99"]), element("tbody", rows)]);
 }
 
-async function update(before, shownAt) {
-  let status, response;
+function showSlow({ slow_groups }) {
+  const rows = slow_groups.map(({ command, client, client_name, count: times, worst_us, last_at }) => row([
+    [command, small(joined([client_name, client]))],
+    count(times),
+    took(worst_us),
+    element("span", ago(Date.now() - last_at * 1000), { title: moment(last_at * 1000) }),
+  ]));
+  const names = head(["command", "count", "worst", "last"]);
+  fill("slow", rows.length ? [names, element("tbody", rows)] : element("thead", element("tr", element("th", "none"))));
+}
+
+// Updates
+
+function show(status, before) {
+  const shards = shardsOf(status);
+  const size = [status.shards && counted(shards.length, "shard"), counted(status.nodes.length, "node")];
+  fill("about", joined([...size, `as seen by ${status.node}`]));
+  showProblems(status);
+  fill("leaders", shards.map((shard) => leaderCard(status, shard)));
+  showCharts(status);
+  fill("moves", movesOf(status.shards ?? {}));
+  const rows = shards.map((shard) => shardRows(status, shard));
+  fill("members", [head(["member", "req/s", "p99", "clients"]), rows]);
+  showNode(status);
+  showLevels(status, before);
+  showSlow(status);
+  document.querySelector("main").hidden = false;
+}
+
+/** `refusal` is what the node has answered instead of its status, if it has answered. */
+function showSilence(refusal) {
+  document.title = "⚠ no answer · quorate";
+  const all = latest?.nodes.filter(({ name }) => name !== latest.node) ?? [];
+  const others = all.sort((a, b) => !a.report - !b.report).slice(0, SUGGESTED_MAX);
+  fill("problems", notice("critical", refusal ? "this node gives no status" : "this node does not answer", "", [
+    refusal ?? "It is down, cut off, or busy with a long request.",
+    latest && `The figures below are from ${moment(receivedAt)}.`,
+    others.length && ["Try ", listed(others.map(({ name }) => link(latest, name))), "."],
+  ].filter(Boolean)));
+}
+
+async function update() {
+  let response, isAnswered = false;
   try {
     // A relative address would have the password of the page's own, which fetch refuses.
     const address = new URL("status.json", location.origin + location.pathname);
     response = await fetch(address, { signal: AbortSignal.timeout(2 * EVERY_MS) });
     if (!response.ok) throw new Error(await response.text());
-    status = await response.json();
-    show(status, before);
-    shownAt = new Date();
+    const status = await response.json();
+    show(status, latest);
+    [latest, receivedAt, isAnswered] = [status, Date.now(), true];
   } catch (error) {
-    document.title = "⚠ no answer · quorate";
-    const [title, why] = response
-      ? ["this node gives no status", error.message]
-      : ["this node does not answer", "Try the page of another member."];
-    const age = shownAt ? `The figures below are from ${shownAt.toLocaleString()}. ` : "";
-    fill("problems", [notice("critical", title, age + why)]);
+    showSilence(response && error.message);
   }
-  document.body.classList.toggle("stale", !status);
-  setTimeout(update, EVERY_MS, status, shownAt);
+  document.body.classList.toggle("stale", !isAnswered);
+  setTimeout(update, EVERY_MS);
 }
 
+for (const type of ["pointerdown", "pointermove", "pointerleave"]) {
+  document.getElementById("charts").addEventListener(type, point);
+}
 update();

@@ -6,6 +6,7 @@
 
 use crate::{
     LinkId, Node,
+    capacity::tracks_usage,
     client::client_pause::PauseMode,
     peers::{Peer, hangup::Hangup},
     ports::directory::{ClientPort, Mode},
@@ -106,7 +107,7 @@ impl Node {
                 self.links.set_side(link, Side::Accepted { from: Some(from), begun: true });
             }
             (Side::Accepted { from: Some(from), begun: true }, frame) => {
-                self.note_usage(&frame);
+                self.note_usage(now, &frame);
                 if frame.stream_pos().is_some() {
                     self.on_stream(now, from, &frame, size)?;
                 } else {
@@ -234,8 +235,10 @@ impl Node {
                     self.capacity.eviction.due_at = Some(now.mono);
                 }
             }
-            Notification::Nothing => {}
-            Notification::Used(keys) => self.capacity.usage.on_reported(&self.replica.store, &keys),
+            Notification::Used(keys) if tracks_usage(self.settings()) => {
+                self.capacity.usage.on_reported(now.mono, &self.replica.store, &keys);
+            }
+            Notification::Nothing | Notification::Used(_) => {}
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! | module | handles |
 //! |---|---|
-//! | `clients` | client input, which the folder `commands` executes |
+//! | `clients` | client input, which the folder `commands` executes; measurements, and the bulletins about them |
 //! | `ports` | queries on the sentinel port and the cluster port |
 //! | `links` | links between members: their opening, handshake and closing, and peers that restart |
 //! | `frames` | all other frames on those links |

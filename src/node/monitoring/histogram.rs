@@ -1,6 +1,8 @@
 //! A histogram for Prometheus of all durations since the node started. Each bucket's upper bound is twice the previous
 //! one.
 
+use net::encoding::Plain;
+
 /// Upper bound of the first bucket, in microseconds. The second to last bucket ends at 16 seconds.
 const FIRST: u64 = 125;
 const BUCKETS: usize = 19;
@@ -29,10 +31,50 @@ impl Histogram {
         self.sum_us / self.count().max(1)
     }
 
+    /// Returns the buckets of the durations that were recorded after `earlier`, without their sum and maximum.
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
+        let counts = std::array::from_fn(|at| self.counts[at].saturating_sub(earlier.counts[at]));
+        Self { counts, ..Self::default() }
+    }
+
+    /// Adds the buckets of another histogram.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.counts = std::array::from_fn(|at| self.counts[at].saturating_add(other.counts[at]));
+    }
+
+    /// Estimates a percentile as Prometheus does: the durations are taken to be spread evenly within each bucket.
+    pub(crate) fn percentile(&self, percent: u8) -> Option<u64> {
+        let counts = self.counts.map(u128::from);
+        // The rank is in hundredths of a request.
+        let mut rank = counts.iter().sum::<u128>() * u128::from(percent);
+        for (bucket, count) in counts.into_iter().enumerate() {
+            if count > 0 && rank <= count * 100 {
+                let high = FIRST << bucket;
+                let low = if bucket == 0 { 0 } else { high / 2 };
+                return Some(low + (u128::from(high - low) * rank / (count * 100)) as u64);
+            }
+            rank -= count * 100;
+        }
+        None
+    }
+
     /// Returns each bucket's upper bound in microseconds, with the number of durations that were at most that long.
     pub(crate) fn bounds(&self) -> impl Iterator<Item = (u64, u64)> {
         (0..BUCKETS - 1).map(|bucket| (FIRST << bucket, self.counts[..=bucket].iter().sum()))
     }
+}
+
+// Only the buckets are sent.
+net::encodings! {
+    Histogram as Plain:
+        |histogram, out| histogram.counts.iter().fold(out, |out, count| out.u64(*count)),
+        |fields| {
+            let mut histogram = Histogram::default();
+            for count in &mut histogram.counts {
+                *count = fields.u64()?;
+            }
+            Some(histogram)
+        };
 }
 
 #[cfg(test)]

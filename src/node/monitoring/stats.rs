@@ -3,7 +3,10 @@
 use data::tx::Expired;
 use std::hash::{Hash, Hasher};
 
-use super::{cross_slot::CrossSlot, lag::Lag, load::Load, problems::ProblemLog, traffic::Traffic};
+use super::{
+    cross_slot::CrossSlot, lag::Lag, load::Load, overview::Overview, problems::ProblemLog,
+    traffic::Traffic,
+};
 use base::time::{Instant, Now};
 
 #[derive(Clone, Debug, Default)]
@@ -29,6 +32,7 @@ pub(crate) struct Stats {
     /// Records and flushes that were refused because their version was too far in the future.
     pub(crate) ahead: u64,
     pub(crate) load: Load,
+    pub(crate) overview: Overview,
     pub(crate) cross_slot: CrossSlot,
     /// The replication lag of each peer, in the order of the peers.
     pub(crate) lags: Vec<Lag>,

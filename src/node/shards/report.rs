@@ -3,6 +3,7 @@
 use super::{message::State, shard_links::ShardLinks};
 use crate::monitoring::problems::{Kind, size};
 use base::{
+    members::MemberAddress,
     shards::{Owner, Owners, Phase, Shard, ShardId, SlotSet, TargetAssignment},
     time::{Instant, Millis},
 };
@@ -122,12 +123,18 @@ impl Report<'_> {
         Some((Kind::ShardBehind, text))
     }
 
+    fn addresses<'s>(&'s self, shard: &'s Shard) -> &'s [MemberAddress] {
+        self.state(shard.id).map_or(&shard.members, |state| &state.members)
+    }
+
     fn members(&self, shard: &Shard) -> Vec<String> {
-        self.state(shard.id)
-            .map_or(&shard.members, |state| &state.members)
-            .iter()
-            .map(ToString::to_string)
-            .collect()
+        self.addresses(shard).iter().map(ToString::to_string).collect()
+    }
+
+    /// Returns the members of all shards except this node's.
+    pub(crate) fn members_of_others(&self) -> impl Iterator<Item = &MemberAddress> {
+        let others = self.assignment.shards.iter().filter(|shard| shard.id != self.me);
+        others.flat_map(|shard| self.addresses(shard))
     }
 
     /// Returns the percentage that is done, and the seconds that the rest will take at the pace so far.

@@ -1,0 +1,124 @@
+//! What the status page shows of the whole cluster: this node's vitals for the others, and the vitals of all as JSON.
+
+use std::net::{IpAddr, SocketAddr};
+
+use serde_json::{Value, json};
+
+use super::{diagnosis::problems, shards::shard_report};
+use crate::{
+    Node,
+    monitoring::{
+        bulletin::{Bulletin, PROBLEMS_MAX, ReportedProblem, TEXT_SIZE_MAX, Vitals},
+        histogram::Histogram,
+        overview::{EVERY, Sample},
+        problems::{Kind, Problem},
+    },
+};
+use base::{members::MemberAddress, time::Now};
+
+/// The problems that are about other nodes, and that every node therefore finds by itself.
+const ABOUT_OTHERS: [Kind; 6] = [
+    Kind::MemberDown,
+    Kind::MemberStalled,
+    Kind::ShardDown,
+    Kind::ShardMemberDown,
+    Kind::ShardBehind,
+    Kind::MoveStuck,
+];
+
+/// Returns the bulletin of this node, given its rate and latencies since the previous one.
+pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bulletin {
+    let reported = |Problem { kind, mut text }: Problem| {
+        while text.len() > TEXT_SIZE_MAX {
+            text.pop();
+        }
+        ReportedProblem { name: kind.name().to_owned(), is_critical: kind.is_critical(), text }
+    };
+    let own = problems(node, now).into_iter().filter(|one| !ABOUT_OTHERS.contains(&one.kind));
+    let (address, access) = (node.members.address(node.members.me()), node.setup.access);
+    let (per_second, latencies) = load;
+    let vitals = Vitals {
+        address: address.clone(),
+        http: access.http_ip.zip(access.http_port).and_then(|bound| http_address(address, bound)),
+        per_second,
+        p99_us: latencies.percentile(99),
+        clients: node.clients.census(&node.strong).open as u64,
+        problems: own.take(PROBLEMS_MAX).map(reported).collect(),
+    };
+    Bulletin { latencies, nodes: vec![vitals] }
+}
+
+/// Returns where those who can reach a node at `address` find its HTTP port, or `None` if that port is closed to them.
+fn http_address(address: &MemberAddress, (ip, port): (IpAddr, u16)) -> Option<MemberAddress> {
+    if ip.is_unspecified() {
+        return Some(address.with_port(port));
+    }
+    (address.is_loopback() || !ip.is_loopback())
+        .then(|| MemberAddress::Ip(SocketAddr::new(ip, port)))
+}
+
+/// Returns each node of each shard, with the URL of its page and its vitals. If `is_open`, the reader came to the HTTP
+/// port, and is sent to those of the others too. The main port needs a login, and with TLS a trusted certificate.
+pub(super) fn nodes_json(node: &Node, now: Now, is_open: bool) -> Value {
+    let scheme = if node.setup.access.members_prove { "https" } else { "http" };
+    let describe = |name: &str, address: &MemberAddress| {
+        let vitals = node.monitoring.stats.overview.vitals(address);
+        let page = match vitals.and_then(|vitals| vitals.http.as_ref()).filter(|_| is_open) {
+            Some(http) => format!("http://{http}/"),
+            None => format!("{scheme}://{address}/"),
+        };
+        json!({ "name": name, "page": page, "report": vitals.map(vitals_json) })
+    };
+    let own =
+        node.members.ids().map(|id| describe(node.members.name(id), node.members.address(id)));
+    let report = shard_report(node, now);
+    let others = report.iter().flat_map(|report| report.members_of_others());
+    own.chain(others.map(|address| describe(&address.to_string(), address))).collect()
+}
+
+fn vitals_json(vitals: &Vitals) -> Value {
+    let problems = vitals.problems.iter().map(|problem| {
+        json!({ "name": problem.name, "critical": problem.is_critical, "text": problem.text })
+    });
+    json!({
+        "per_second": vitals.per_second,
+        "p99_us": vitals.p99_us,
+        "clients": vitals.clients,
+        "problems": problems.collect::<Value>(),
+    })
+}
+
+/// Returns the samples of the cluster's load, oldest first, as one list for each figure.
+pub(super) fn load_json(node: &Node, now: Now) -> Value {
+    let column = |figure: &dyn Fn(&Sample) -> Value| {
+        node.monitoring.stats.overview.samples().map(figure).collect::<Value>()
+    };
+    json!({
+        "every_ms": EVERY.0,
+        "age_ms": column(&|sample| now.mono.since(sample.at).0.into()),
+        "per_second": column(&|sample| sample.per_second.into()),
+        "p50_us": column(&|sample| sample.p50_us.into()),
+        "p99_us": column(&|sample| sample.p99_us.into()),
+        "nodes": column(&|sample| sample.nodes.into()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_http_port_is_linked_only_where_it_can_be_reached() {
+        for (member, bound, link) in [
+            ("db1:9000", "0.0.0.0", Some("db1:9121")),
+            ("[2001:db8::1]:9000", "::", Some("[2001:db8::1]:9121")),
+            ("db1:9000", "10.0.0.7", Some("10.0.0.7:9121")),
+            ("db1:9000", "127.0.0.1", None),
+            ("localhost:9000", "127.0.0.1", Some("localhost:9121")),
+        ] {
+            let address = MemberAddress::parse(member).unwrap();
+            let found = http_address(&address, (bound.parse().unwrap(), 9121));
+            assert_eq!(found.map(|found| found.to_string()).as_deref(), link, "{member} {bound}");
+        }
+    }
+}

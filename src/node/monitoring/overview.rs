@@ -1,0 +1,181 @@
+//! The load of the whole cluster: the latest vitals of each node, and the samples for the charts of the status page.
+//!
+//! A sample adds up the nodes' latest rates, and merges the latencies that were reported since the previous sample.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{
+    bulletin::{Bulletin, Vitals},
+    histogram::Histogram,
+};
+use base::{
+    members::{MEMBERS_MAX, MemberAddress},
+    shards::SHARDS_MAX,
+    time::{Instant, Millis},
+};
+
+/// The time between two samples, and between two bulletins of a node.
+pub(crate) const EVERY: Millis = Millis(2000);
+/// Maximum number of samples: those of ten minutes.
+const SAMPLES_MAX: usize = 300;
+/// How long the vitals of a node are valid. One bulletin may be late or lost.
+const VALID_FOR: Millis = Millis(5000);
+const NODES_MAX: usize = SHARDS_MAX * MEMBERS_MAX;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Overview {
+    /// This node's counters at the previous sample.
+    counted: Option<Counters>,
+    /// The latest vitals of each node, and when they arrived.
+    nodes: BTreeMap<MemberAddress, (Instant, Vitals)>,
+    /// The latencies reported since the previous sample: those of this node's shard, and those of the others.
+    of_shard: Histogram,
+    of_others: Histogram,
+    samples: VecDeque<Sample>,
+}
+
+/// The requests that a node has answered up to a time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Counters {
+    pub(crate) at: Instant,
+    pub(crate) requests: u64,
+    pub(crate) latencies: Histogram,
+}
+
+/// The load of the cluster at one time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sample {
+    pub(crate) at: Instant,
+    pub(crate) per_second: u64,
+    /// The median latency, and its 99th percentile. `None` if no request was answered.
+    pub(crate) p50_us: Option<u64>,
+    pub(crate) p99_us: Option<u64>,
+    /// Number of nodes whose requests are included.
+    pub(crate) nodes: usize,
+}
+
+impl Overview {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        self.counted.is_none_or(|counted| counted.at + EVERY <= now)
+    }
+
+    /// Returns this node's rate of requests and its latencies since the previous call.
+    pub(crate) fn count(&mut self, now: Counters) -> (u64, Histogram) {
+        let before = self.counted.replace(now).unwrap_or(now);
+        let ms = now.at.since(before.at).0.max(1);
+        // CONFIG RESETSTAT sets the number of requests back to 0.
+        let requests = now.requests.checked_sub(before.requests).unwrap_or(now.requests);
+        ((requests * 1000 + ms / 2) / ms, now.latencies.since(&before.latencies))
+    }
+
+    /// Records the bulletin of this node or of a peer.
+    pub(crate) fn on_member(&mut self, now: Instant, bulletin: Bulletin) {
+        self.of_shard.merge(&bulletin.latencies);
+        self.keep(now, bulletin.nodes);
+    }
+
+    /// Records the bulletin of another shard.
+    pub(crate) fn on_shard(&mut self, now: Instant, bulletin: Bulletin) {
+        self.of_others.merge(&bulletin.latencies);
+        self.keep(now, bulletin.nodes);
+    }
+
+    fn keep(&mut self, now: Instant, nodes: Vec<Vitals>) {
+        for vitals in nodes {
+            if self.nodes.len() < NODES_MAX || self.nodes.contains_key(&vitals.address) {
+                self.nodes.insert(vitals.address.clone(), (now, vitals));
+            }
+        }
+    }
+
+    /// Takes a sample, and returns the bulletin of this node's shard, which has these members.
+    pub(crate) fn sample<'a>(
+        &mut self,
+        now: Instant,
+        members: impl Iterator<Item = &'a MemberAddress>,
+    ) -> Bulletin {
+        self.nodes.retain(|_, (at, _)| now < *at + VALID_FOR);
+        let latencies = std::mem::take(&mut self.of_shard);
+        let mut all = std::mem::take(&mut self.of_others);
+        all.merge(&latencies);
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        let rates = self.nodes.values().map(|(_, vitals)| vitals.per_second);
+        self.samples.push_back(Sample {
+            at: now,
+            per_second: rates.fold(0, u64::saturating_add),
+            p50_us: all.percentile(50),
+            p99_us: all.percentile(99),
+            nodes: self.nodes.len(),
+        });
+        let nodes = members.filter_map(|address| self.vitals(address)).take(MEMBERS_MAX);
+        Bulletin { latencies, nodes: nodes.cloned().collect() }
+    }
+
+    /// Returns the vitals of a node, if it has reported recently.
+    pub(crate) fn vitals(&self, address: &MemberAddress) -> Option<&Vitals> {
+        self.nodes.get(address).map(|(_, vitals)| vitals)
+    }
+
+    /// Returns the samples, oldest first.
+    pub(crate) fn samples(&self) -> impl Iterator<Item = &Sample> {
+        self.samples.iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::from_micros(seconds * 1_000_000)
+    }
+
+    fn last(overview: &Overview) -> (u64, Option<u64>, Option<u64>, usize) {
+        let sample = overview.samples().last().expect("a sample");
+        (sample.per_second, sample.p50_us, sample.p99_us, sample.nodes)
+    }
+
+    #[test]
+    fn a_sample_covers_all_shards_and_a_bulletin_only_its_own() {
+        let (mut overview, own) = (Overview::default(), Bulletin::sample(1, 90, 200));
+        overview.on_member(at(1), own.clone());
+        overview.on_shard(at(1), Bulletin::sample(2, 10, 3000));
+        assert_eq!(overview.sample(at(2), [&own.nodes[0].address].into_iter()), own);
+        assert_eq!(last(&overview), (100, Some(194), Some(3800), 2));
+    }
+
+    #[test]
+    fn latencies_count_once_and_a_silent_node_drops_out() {
+        let mut overview = Overview::default();
+        overview.on_member(at(1), Bulletin::sample(1, 90, 200));
+        overview.sample(at(2), std::iter::empty());
+        overview.sample(at(4), std::iter::empty());
+        assert_eq!(last(&overview), (90, None, None, 1));
+        overview.sample(at(6), std::iter::empty());
+        assert_eq!(last(&overview), (0, None, None, 0));
+    }
+
+    #[test]
+    fn only_the_latest_samples_are_kept() {
+        let mut overview = Overview::default();
+        for seconds in 0..1000 {
+            overview.sample(at(seconds), std::iter::empty());
+        }
+        assert!(overview.samples().map(|sample| sample.at).eq((700..1000).map(at)));
+    }
+
+    #[test]
+    fn a_rate_survives_a_reset_of_the_counters() {
+        let mut overview = Overview::default();
+        let rates = [(10, 500), (12, 700), (16, 40)].map(|(seconds, requests)| {
+            assert!(overview.is_due(at(seconds)));
+            overview
+                .count(Counters { at: at(seconds), requests, latencies: Histogram::default() })
+                .0
+        });
+        assert_eq!(rates, [0, 100, 10]);
+        assert!(!overview.is_due(at(17)));
+    }
+}
