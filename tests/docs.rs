@@ -257,7 +257,7 @@ const MISSING_FEATURES: [(&str, &str, &str); 7] = [
         "cluster migrate restore-asking trimslots",
         "[Shards](../operate/shards.md) move their slots themselves. DUMP and RESTORE copy a key.",
     ),
-    ("diagnostics", "hotkeys latency lolwut memory", "Use INFO, SLOWLOG or `quorate top`."),
+    ("diagnostics", "latency lolwut memory", "Use INFO, SLOWLOG or `quorate top`."),
 ];
 
 /// Lists commands in capital letters. Subcommands follow the name of their command, unless that is missing too.

@@ -7,6 +7,7 @@ use base::{
     time::{Clock, Now},
 };
 use data::{
+    command::usage::KeyUsage,
     lua,
     messages::Events,
     store::strong::Tables,
@@ -30,12 +31,14 @@ pub struct Turn<'a> {
     /// Whether CLIENT PAUSE is in effect, so that nothing expires in the background.
     pub is_paused: bool,
     pub limits: RequestLimits,
-    /// The clock that enforces the time limit of scripts and transactions.
+    /// The clock that times requests, and enforces the time limit of scripts and transactions.
     pub clock: Option<Clock>,
     /// The enabled keyspace notifications.
     pub events: Events,
     /// What a script reads with INFO, if this node leads.
     pub info: Option<&'a dyn NodeInfo>,
+    /// What OBJECT FREQ and OBJECT IDLETIME read.
+    pub usage: Option<&'a dyn KeyUsage>,
 }
 
 impl Turn<'_> {

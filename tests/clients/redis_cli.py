@@ -127,6 +127,16 @@ def big_keys():
     assert '"the-biggest"' in printed and "5000 bytes" in printed, printed[-600:]
 
 
+def hot_keys():
+    cli("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")
+    try:
+        cli("-r", "50", "INCR", "the-hottest")
+        printed = cli("--hotkeys")
+    finally:
+        cli("CONFIG", "SET", "maxmemory-policy", "noeviction")
+    assert "the-hottest" in printed.split("summary")[-1].split("counter")[1], printed[-600:]
+
+
 def memory_keys():
     printed = cli("--memkeys")
     assert "unknown" not in printed.lower(), printed[-300:]
@@ -164,6 +174,7 @@ check("redis-cli --pipe of 10,000 commands", pipe)
 check("redis-cli --stat", lambda: endless("--stat", "-i", "1", pattern=r"keys[^\n]*\n\d+ +[0-9.]+[BKMG] +\d+ +\d+ +\d+ \(\+0\) +\d+"))
 check("redis-cli --latency", latency)
 check("redis-cli --bigkeys", big_keys)
+check("redis-cli --hotkeys", hot_keys)
 check("redis-cli --memkeys", lambda: (has("MEMORY", "USAGE", "the-biggest"), memory_keys()), "MEMORY USAGE")
 check("redis-cli monitor", monitor, "MONITOR")
 check("redis-cli CLIENT LIST", lambda: same("addr=" in has("CLIENT", "LIST"), True), "CLIENT LIST")

@@ -166,6 +166,7 @@ fn usage_errors_are_printed_once_with_code_2() {
         (&["status", "--askpass", "-a", "secret"], "cannot be used with"),
         (&["cli", "-h", "localhost:1", "-p", "2"], "its port is 1, but --port is 2"),
         (&["top", "::1:9000"], "put an IPv6 address in brackets"),
+        (&["top", "--view", "commands", "--sort", "bytes"], "--sort needs --view"),
         (&["top", "--interval", "0"], "the interval must be 0.05 to 3600 seconds"),
     ];
     for (arguments, expected) in cases {

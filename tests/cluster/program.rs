@@ -407,6 +407,43 @@ fn top_fits_the_terminal_and_restores_it() {
 }
 
 #[test]
+fn top_names_the_busiest_key_command_and_client() {
+    use std::{
+        io::{Read as _, Write as _},
+        sync::atomic::{AtomicBool, Ordering},
+    };
+
+    let nodes = Nodes::start(1);
+    let node = format!("localhost:{}", nodes.ports[0]);
+    let top = |view| {
+        let arguments = ["top", &node, "--once", "--json", "--sort", "requests", "--view", view];
+        let output = Command::new(PROGRAM).args(arguments).args(["-t", "10s"]).output();
+        output.map(|output| output.stdout).unwrap_or_default()
+    };
+    let mut client = std::net::TcpStream::connect(&node).expect("the node listens");
+    client.set_read_timeout(Some(PATIENCE)).expect("it is positive");
+    client.write_all(b"CLIENT SETNAME noisy\r\n").expect("the node reads");
+    let is_done = AtomicBool::new(false);
+    let printed = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // Both +OK and a null take five bytes.
+            while !is_done.load(Ordering::Relaxed) {
+                client.read_exact(&mut [0; 5]).expect("a reply");
+                client.write_all(b"*2\r\n$3\r\nGET\r\n$4\r\nhot\x1b\r\n").expect("the node reads");
+            }
+        });
+        let printed = ["keys", "commands", "clients"].map(top);
+        is_done.store(true, Ordering::Relaxed);
+        printed
+    });
+    let [keys, commands, clients] =
+        printed.map(|json| serde_json::from_slice::<serde_json::Value>(&json).expect("JSON"));
+    assert_eq!(keys["keys"][0]["key"], r"hot\x1b", "{keys}");
+    assert_eq!(commands["commands"][0]["command"], "get", "{commands}");
+    assert_eq!(clients["clients"][0]["name"], "noisy", "{clients}");
+}
+
+#[test]
 fn bench_measures_levels_and_counts_errors() {
     let nodes = Nodes::start(3);
     let addresses: Vec<String> =

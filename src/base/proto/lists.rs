@@ -25,6 +25,16 @@ pub fn errors_in_list(
     })
 }
 
+/// Returns the size in bytes of each element of a list in RESP, or nothing for any other reply.
+pub fn sizes_in_list(list: &[u8]) -> impl Iterator<Item = usize> {
+    let mut rest = list.strip_prefix(b"*").and_then(split_line).map_or(&[][..], |(_, rest)| rest);
+    std::iter::from_fn(move || {
+        let size = rest.len();
+        rest = skip_reply(rest)?;
+        Some(size - rest.len())
+    })
+}
+
 /// Cuts some elements out of a list, and returns the bytes before, between and after them. `is_left_out` says for each
 /// element whether to cut it out. Returns `None` unless each of those elements is the simple reply `QUEUED`, which no
 /// plain value can look like. In RESP it may also be an error, which a leader of protocol 18 writes for bad arguments.

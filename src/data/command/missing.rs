@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn names_of_redis_are_told_from_misspelled_ones() {
-        for name in ["migrate", "VADD", "arset", "Cluster|Meet", "hotkeys|get", "FT._LIST"] {
+        for name in ["migrate", "VADD", "arset", "Cluster|Meet", "latency|graph", "FT._LIST"] {
             assert!(is_command(name.as_bytes()), "{name}");
         }
         for name in ["", "#", "migrat", "cluster|", "get|x", "json.", "json.a b", "@array"] {

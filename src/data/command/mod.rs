@@ -5,6 +5,7 @@
 //! functions in the node.
 
 pub mod about;
+pub mod abridged;
 pub mod client_memory;
 
 pub mod eviction;
@@ -20,6 +21,7 @@ pub mod script;
 pub mod spec;
 pub mod table;
 pub mod tuning;
+pub mod usage;
 
 mod error;
 

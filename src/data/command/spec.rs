@@ -469,14 +469,40 @@ impl Spec {
             "flushdb" | "records" | "swapdb" => Scope::Database,
             "flushall" | "monitor" | "psync" | "snapshot" | "sync" => Scope::Everything,
             "follow|apply" | "follow|start" | "follow|stop" => Scope::Everything,
+            "history|files" | "history|read" => Scope::Everything,
             _ => Scope::Named,
         }
     }
 
-    /// Whether the command is PSYNC or SYNC, whose client gets all keys and all published messages.
+    /// Whether a request counts as a use of its keys for LRU and LFU. As in Redis, a look at their metadata does not.
+    #[inline]
+    #[must_use]
+    pub fn touches(&self) -> bool {
+        let looks = matches!(
+            self.name,
+            "exists"
+                | "expiretime"
+                | "memory|usage"
+                | "pexpiretime"
+                | "pttl"
+                | "ttl"
+                | "type"
+                | "watch"
+        );
+        !(looks || self.is_about_messages || self.name.starts_with("object|"))
+    }
+
+    /// Whether the command is OBJECT FREQ or OBJECT IDLETIME.
+    #[inline]
+    #[must_use]
+    pub fn shows_usage(&self) -> bool {
+        matches!(self.name, "object|freq" | "object|idletime")
+    }
+
+    /// Whether the command is PSYNC, SYNC or HISTORY, whose client gets all keys and all published messages.
     #[must_use]
     pub fn replicates(&self) -> bool {
-        matches!(self.name, "psync" | "sync")
+        matches!(self.name, "history|files" | "history|read" | "psync" | "sync")
     }
 
     /// Whether the command runs a script or a function, and so executes other commands.

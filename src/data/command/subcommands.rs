@@ -1,13 +1,14 @@
 //! The table of subcommands: what CLIENT, CONFIG and the like take as their first argument.
 
 use super::{
-    op::{Action, Refusal},
+    op::Action,
     run::{self, keys::read},
     spec::{
         Access, Group, Keys,
         Run::{self, Function},
         Spec, specs,
     },
+    usage::Measure,
 };
 
 /// The subcommands, sorted by command.
@@ -58,7 +59,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "client|no-evict" 3 Connection [] "admin noscript loading stale" "connection"
         "CLIENT NO-EVICT ON|OFF" "Do nothing: clients are never evicted";
     "client|no-touch" 3 Connection [] "noscript loading stale" "connection"
-        "CLIENT NO-TOUCH ON|OFF" "Do nothing: access times are not recorded";
+        "CLIENT NO-TOUCH ON|OFF" "Keep this client's requests from counting as uses of their keys";
     "client|pause" -3 Connection [] "admin noscript loading stale" "connection"
         "CLIENT PAUSE ms [WRITE|ALL]" "Hold the writes or all requests of clients, at all members of this shard";
     "client|reply" 3 Connection [] "noscript loading stale" "connection"
@@ -168,12 +169,29 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "function|stats" 2 Data [] "noscript allow_busy" "scripting"
         "FUNCTION STATS" "Count the libraries and their functions"
         => Run::Libraries;
+    "hotkeys|get" 2 Server [] "admin noscript" ""
+        "HOTKEYS GET" "Show the busiest keys of the sample";
+    "hotkeys|help" 2 Server [] "loading stale" ""
+        "HOTKEYS HELP" "Print this help";
+    "hotkeys|reset" 2 Server [] "admin noscript" ""
+        "HOTKEYS RESET" "Forget a sample that has ended";
+    "hotkeys|start" -2 Server [] "admin noscript" ""
+        "HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [DETAILS]"
+        "Start to sample the keys that this node's clients use";
+    "hotkeys|stop" 2 Server [] "admin noscript" ""
+        "HOTKEYS STOP" "End the sample, and keep its result";
+    "history|files" 2 Server [] "admin noscript stale" ""
+        "HISTORY FILES" "List the files of this node's history";
+    "history|help" 2 Server [] "loading stale" ""
+        "HISTORY HELP" "Print this help";
+    "history|read" 5 Server [] "admin noscript stale" ""
+        "HISTORY READ file offset count" "Return the size of a file of the history, and up to 1 MiB of it";
     "latency|doctor" 2 Server [] "admin noscript loading stale" ""
-        "LATENCY DOCTOR" "Explain what was slow";
+        "LATENCY DOCTOR" "Say where the time of recent requests went";
     "latency|help" 2 Server [] "loading stale" ""
         "LATENCY HELP" "Print this help";
     "latency|histogram" -2 Server [] "admin noscript loading stale" ""
-        "LATENCY HISTOGRAM [command ...]" "Return an empty map; INFO commandstats has averages";
+        "LATENCY HISTOGRAM [command ...]" "Show the distribution of execution times";
     "latency|history" 3 Server [] "admin noscript loading stale" ""
         "LATENCY HISTORY event" "List when an event was slow and how long it took";
     "latency|latest" 2 Server [] "admin noscript loading stale" ""
@@ -214,13 +232,13 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "OBJECT ENCODING key" "Show how Redis would store the value"
         leaderless => Function(|t, a, r| read(t, a.from(1), Action::Encoding, r));
     "object|freq" 3 Data [2 0 1 Look] "readonly" "keyspace"
-        "OBJECT FREQ key" "Return an error: access frequencies are not recorded"
-        leaderless => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::Frequency), r));
+        "OBJECT FREQ key" "Estimate how often the key is used, under an LFU policy"
+        leaderless => Function(|t, a, r| run::keys::usage(t, a, Measure::Frequency, r));
     "object|help" 2 Data [] "loading stale" "keyspace"
         "OBJECT HELP" "Print this help";
     "object|idletime" 3 Data [2 0 1 Look] "readonly" "keyspace"
-        "OBJECT IDLETIME key" "Return an error: access times are not recorded"
-        leaderless => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::IdleTime), r));
+        "OBJECT IDLETIME key" "Estimate the seconds since its last use, under an LRU policy"
+        leaderless => Function(|t, a, r| run::keys::usage(t, a, Measure::IdleTime, r));
     "object|refcount" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT REFCOUNT key" "Return how many references Redis would hold to the value"
         leaderless => Function(|t, a, r| read(t, a.from(1), Action::RefCount, r));
@@ -237,7 +255,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "script|load" 3 Data [] "noscript stale" "scripting"
         "SCRIPT LOAD script" "Store a script on all nodes and return its SHA-1";
     "slowlog|get" -2 Server [] "admin loading stale" ""
-        "SLOWLOG GET [count]" "Show the latest slow requests";
+        "SLOWLOG GET [count]" "Show the latest commands that took long to execute";
     "slowlog|help" 2 Server [] "loading stale" ""
         "SLOWLOG HELP" "Print this help";
     "slowlog|len" 2 Server [] "admin loading stale" ""

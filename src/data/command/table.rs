@@ -295,6 +295,8 @@ const ROWS: &[Spec] = &specs! {
     "snapshot" -1 Server [] "readonly" "keyspace dangerous"
         "SNAPSHOT [first last]"
         "For quorate backup: return the next part of a snapshot of the strong databases, or of some slots";
+    "history" -2 Server [] "" ""
+        "HISTORY FILES|READ ..." "For quorate history and backup --before: read this node's checkpoints and log";
     "config" -2 Server [] "" ""
         "CONFIG GET pattern | SET name value ..." "Show or set parameters by their Redis names";
     "command" -1 Server [] "loading stale" "connection"
@@ -312,6 +314,8 @@ const ROWS: &[Spec] = &specs! {
         "REPLCONF [option value ...]" "For a Redis replica: describe itself before PSYNC, or acknowledge an offset";
     "slowlog" -2 Server [] "" ""
         "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply";
+    "hotkeys" -2 Server [] "" ""
+        "HOTKEYS START|GET|STOP|RESET" "Find the keys that take the most time or traffic";
     "latency" -2 Server [] "" ""
         "LATENCY LATEST|HISTORY|RESET|DOCTOR" "Show what took longer than latency-monitor-threshold";
     "monitor" 1 Server [] "admin noscript loading stale" ""

@@ -92,6 +92,12 @@ impl Excerpt {
         self.tree.size()
     }
 
+    /// Estimates the bytes that are not written yet, as their elements' share of the collection.
+    #[must_use]
+    pub fn expected_size(&self) -> usize {
+        self.tree.size() / self.tree.len().max(1) * self.left.0.len()
+    }
+
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.left.0.is_empty()

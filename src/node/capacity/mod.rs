@@ -8,6 +8,7 @@ use base::{
     proto::{Args, Stored},
     shards::ShardState,
     slot::Slot,
+    time::Instant,
 };
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
@@ -19,6 +20,7 @@ pub(crate) mod eviction;
 mod lowest;
 pub(crate) mod memory;
 pub(crate) mod stall;
+mod timeline;
 pub(crate) mod usage;
 
 pub(crate) use eviction::{Cache, Candidate};
@@ -29,7 +31,7 @@ use disk::Disk;
 use eviction::Eviction;
 use lowest::Lowest;
 use memory::{excess, has_too_many_tombstones};
-use usage::Usage;
+use usage::{Usage, UsageView};
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
@@ -57,22 +59,14 @@ impl Hash for Capacity {
 }
 
 impl Capacity {
-    /// Checks that there is memory and disk space for a request.
-    #[inline]
-    pub(crate) fn admit(
-        &mut self,
-        (store, settings): (&Store, &Settings),
-        called: &Spec,
-        args: Args<'_>,
-    ) -> Result<(), &'static str> {
-        if settings.memory_max == 0 && !self.disk.is_tight {
-            return Ok(());
-        }
-        self.admit_within_limits((store, settings), called, args)
+    /// Whether requests must pass [`Capacity::admit`], because there is a limit to check or a policy to serve.
+    #[inline(always)]
+    pub(crate) const fn is_watchful(&self, settings: &Settings) -> bool {
+        settings.memory_max > 0 || self.disk.is_tight || tracks_usage(settings)
     }
 
-    #[inline(never)]
-    fn admit_within_limits(
+    /// Checks that there is memory and disk space for a request.
+    pub(crate) fn admit(
         &mut self,
         (store, settings): (&Store, &Settings),
         called: &Spec,
@@ -86,22 +80,29 @@ impl Capacity {
         {
             return Err(error);
         }
-        if tracks_usage(settings) {
-            let touch = if settings.caches.has(Db::STRONG) {
-                Usage::touch_and_report
-            } else {
-                Usage::touch
-            };
-            match (called.key_range(), args.get(1)) {
-                ([1, 1, _], Some(key)) => touch(&mut self.usage, store, key),
-                _ => called
-                    .keys_of(args)
-                    .iter()
-                    .for_each(|(key, _)| touch(&mut self.usage, store, key)),
-            }
-        }
         self.eviction.is_asked |= !called.keys.is_empty();
         Ok(())
+    }
+
+    /// Records that a client uses the keys of a request in database `db`.
+    pub(crate) fn touch(
+        &mut self,
+        now: Instant,
+        (store, db): (&Store, Db),
+        called: &Spec,
+        args: Args<'_>,
+    ) {
+        let touch = if db == Db::STRONG { Usage::touch_and_report } else { Usage::touch };
+        let mut touch = |key| touch(&mut self.usage, now, store, key);
+        match called.only_key(args) {
+            Some(key) => touch(key),
+            None => called.keys_of(args).iter().for_each(|(key, _)| touch(key)),
+        }
+    }
+
+    #[inline]
+    pub(crate) const fn usage_view(&self, now: Instant, settings: &Settings) -> UsageView<'_> {
+        UsageView { usage: &self.usage, order: settings.policy.order, now }
     }
 
     /// Returns the error for writes that add data, if they are currently refused.
@@ -162,7 +163,7 @@ pub(crate) fn shortage_for_all(
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
-    settings.memory_max > 0 && matches!(settings.policy.order, Some(Order::Lru | Order::Lfu))
+    matches!(settings.policy.order, Some(Order::Lru | Order::Lfu))
 }
 
 /// Whether other shards own all keys of the request, in every database. Those shards then decide whether they have

@@ -2,15 +2,28 @@
 //!
 //! A key has two cells in one cache line, which it shares with other keys. So its usage may be overestimated, but never
 //! underestimated. Time is counted in uses, and counts are halved as it passes, as in TinyLFU (Einziger, Friedman and
-//! Manes 2017).
+//! Manes 2017). Under an LRU policy a [`Timeline`] translates that time into seconds.
+//!
+//! The members tell each other which keys of the strong databases their clients use. So each of them can answer OBJECT
+//! FREQ and OBJECT IDLETIME, and a new leader knows what to evict.
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::timeline::Timeline;
 use crate::wire::{self, Frame};
-use base::record::{Db, Record};
-use data::store::Store;
+use base::{
+    record::{Db, Record},
+    time::Instant,
+};
+use data::{
+    command::{
+        eviction::Order,
+        usage::{Estimate, IDLE_TIME_UNDER_LFU, KeyUsage, Measure},
+    },
+    store::Store,
+};
 
-/// Maximum bytes of key hashes that are sent to the leader in one turn. The leader does not learn of further uses in
+/// Maximum bytes of key hashes that are sent to the other members in one turn. They do not learn of further uses in
 /// that turn.
 const UNSENT_SIZE_MAX: usize = 256 * 1024;
 /// Number of parts of the sketch. The sketch grows one part at a time.
@@ -26,14 +39,28 @@ const PERIOD_BITS: u32 = 10;
 const COUNT_BITS: u32 = 8;
 const COUNT_MAX: u32 = (1 << COUNT_BITS) - 1;
 const TICK_MAX: u32 = u32::MAX >> COUNT_BITS;
+/// A count is a floating-point number with this many bits of mantissa. It is exact up to 32, and above that rises in
+/// ever larger and rarer steps, to half a million (Morris 1978).
+const MANTISSA_BITS: u32 = 4;
+/// The frequency that Redis gives a new key, and its default `lfu-log-factor`.
+const FREQUENCY_NEW: u64 = 5;
+const LOG_FACTOR: u64 = 10;
+const FREQUENCY_MAX: u64 = 255;
+/// 2^64 divided by the golden ratio. Its multiples are spread evenly.
+const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
     parts: Vec<Vec<[u32; LINE]>>,
-    tick: u32,
+    /// Number of ticks so far. A cell holds the lowest bits.
+    tick: u64,
     /// Number of uses since the last tick.
     uses: usize,
-    /// Hashes of the keys that clients have used in this turn, not yet sent to the leader.
+    /// Decides whether a use raises an inexact count.
+    draw: u64,
+    /// Present under an LRU policy.
+    timeline: Option<Timeline>,
+    /// Hashes of the keys that clients have used in this turn, not yet sent to the other members.
     unsent: Vec<u8>,
 }
 
@@ -42,26 +69,65 @@ pub(crate) struct Usage {
 pub(super) struct Used {
     /// Ticks since the last use.
     pub(super) idle: u32,
+    /// Grows with the number of uses: see [`MANTISSA_BITS`].
     pub(super) count: u32,
 }
 
+/// The sketch as OBJECT FREQ and OBJECT IDLETIME read it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UsageView<'a> {
+    pub(crate) usage: &'a Usage,
+    pub(crate) order: Option<Order>,
+    pub(crate) now: Instant,
+}
+
+impl KeyUsage for UsageView<'_> {
+    fn estimate(&self, measure: Measure, key: &[u8]) -> Estimate {
+        let Usage { tick, timeline, .. } = self.usage;
+        let Used { idle, count } = self.usage.of(key);
+        match (measure, self.order) {
+            (Measure::Frequency, Some(Order::Lfu)) => Ok(frequency(count)),
+            (Measure::IdleTime, Some(Order::Lfu)) => Err(IDLE_TIME_UNDER_LFU),
+            (Measure::IdleTime, Some(Order::Lru)) => {
+                let used_at = tick.saturating_sub(idle.into());
+                Ok(timeline.as_ref().map_or(0, |line| line.seconds_since(used_at, self.now)))
+            }
+            _ => Err(measure.untracked()),
+        }
+    }
+}
+
 impl Usage {
-    pub(crate) fn touch(&mut self, store: &Store, key: &[u8]) {
-        self.touch_hashed(store, xxh3_64(key));
+    /// Starts or ends the timeline, if the policy has changed.
+    #[inline]
+    pub(crate) fn follow_policy(&mut self, now: Instant, order: Option<Order>) {
+        let is_lru = matches!(order, Some(Order::Lru));
+        if is_lru != self.timeline.is_some() {
+            self.timeline = is_lru.then(|| Timeline::new(now));
+        }
     }
 
-    /// Records a use of a key that the leader may evict, and queues its hash to be sent to the leader.
-    pub(crate) fn touch_and_report(&mut self, store: &Store, key: &[u8]) {
+    pub(crate) fn touch(&mut self, now: Instant, store: &Store, key: &[u8]) {
+        self.touch_hashed(now, store, xxh3_64(key));
+    }
+
+    /// Records a use of a key of the strong databases, and queues its hash to be sent to the other members.
+    pub(crate) fn touch_and_report(&mut self, now: Instant, store: &Store, key: &[u8]) {
         let hash = xxh3_64(key);
-        self.touch_hashed(store, hash);
+        self.touch_hashed(now, store, hash);
+        self.report(&hash.to_le_bytes());
+    }
+
+    /// Queues hashes of keys to be sent to the other members.
+    pub(crate) fn report(&mut self, hashes: &[u8]) {
         if self.unsent.len() < UNSENT_SIZE_MAX {
-            self.unsent.extend_from_slice(&hash.to_le_bytes());
+            self.unsent.extend_from_slice(hashes);
         }
     }
 
     /// Records which keys the clients of a peer use, as far as a frame shows it.
-    pub(crate) fn on_frame(&mut self, store: &Store, frame: &Frame<'_>) {
-        let touch = |key| self.touch(store, key);
+    pub(crate) fn on_frame(&mut self, now: Instant, store: &Store, frame: &Frame<'_>) {
+        let touch = |key| self.touch(now, store, key);
         match *frame {
             Frame::Record { record, .. } => {
                 let written = Record::decode(record).ok().filter(|record| record.value.is_some());
@@ -79,21 +145,24 @@ impl Usage {
         }
     }
 
-    /// Records the uses that a follower has sent. `hashes` comes from its [`Usage::take_unsent`].
-    pub(crate) fn on_reported(&mut self, store: &Store, hashes: &[u8]) {
+    /// Records the uses that another member has sent. `hashes` comes from its [`Usage::take_unsent`].
+    pub(crate) fn on_reported(&mut self, now: Instant, store: &Store, hashes: &[u8]) {
         hashes
             .as_chunks()
             .0
             .iter()
-            .for_each(|hash| self.touch_hashed(store, u64::from_le_bytes(*hash)));
+            .for_each(|hash| self.touch_hashed(now, store, u64::from_le_bytes(*hash)));
     }
 
-    fn touch_hashed(&mut self, store: &Store, hash: u64) {
+    fn touch_hashed(&mut self, now: Instant, store: &Store, hash: u64) {
         let keys = Db::ALL.into_iter().map(|db| store.live(db)).sum::<u64>() as usize;
         self.uses += 1;
-        if self.uses > keys / TICKS_PER_ROUND {
-            (self.uses, self.tick) = (0, (self.tick + 1) & TICK_MAX);
+        let next = self.tick + 1;
+        let is_new_second = self.timeline.as_mut().is_some_and(|line| line.begin_second(now, next));
+        if is_new_second || self.uses > keys / TICKS_PER_ROUND {
+            (self.uses, self.tick) = (0, next);
         }
+        let tick = self.tick as u32 & TICK_MAX;
         if self.parts.is_empty() {
             self.parts = vec![vec![[0; LINE]]; PARTS];
         }
@@ -103,17 +172,20 @@ impl Usage {
             part.extend_from_within(..);
         }
         let line = line & (part.len() - 1);
-        let counts = cells.map(|cell| read(part[line][cell], self.tick).count);
-        let own = (counts[0].min(counts[1]) + 1).min(COUNT_MAX);
+        let counts = cells.map(|cell| read(part[line][cell], tick).count);
+        let least = counts[0].min(counts[1]);
+        self.draw = self.draw.wrapping_add(GOLDEN_STEP);
+        let rises = self.draw.leading_zeros() >= exponent(least);
+        let own = (least + u32::from(rises)).min(COUNT_MAX);
         for (cell, count) in cells.into_iter().zip(counts) {
-            part[line][cell] = self.tick << COUNT_BITS | count.max(own);
+            part[line][cell] = tick << COUNT_BITS | count.max(own);
         }
     }
 
     pub(super) fn of(&self, key: &[u8]) -> Used {
         let (part, line, cells) = place(xxh3_64(key));
         let line = self.parts.get(part).map_or(&[0; LINE], |part| &part[line & (part.len() - 1)]);
-        let [a, b] = cells.map(|cell| read(line[cell], self.tick));
+        let [a, b] = cells.map(|cell| read(line[cell], self.tick as u32 & TICK_MAX));
         Used { idle: a.idle.max(b.idle), count: a.count.min(b.count) }
     }
 
@@ -134,5 +206,50 @@ fn read(cell: u32, now: u32) -> Used {
     let then = cell >> COUNT_BITS;
     let idle = now.wrapping_sub(then) & TICK_MAX;
     let periods = ((then + idle) >> PERIOD_BITS) - (then >> PERIOD_BITS);
-    Used { idle, count: (cell & COUNT_MAX).checked_shr(periods).unwrap_or(0) }
+    Used { idle, count: halved(cell & COUNT_MAX, periods) }
+}
+
+/// Returns the binary logarithm of the number of uses for which one step of this count stands.
+const fn exponent(count: u32) -> u32 {
+    (count >> MANTISSA_BITS).saturating_sub(1)
+}
+
+fn halved(count: u32, times: u32) -> u32 {
+    let of_exponent = times.min(exponent(count));
+    (count - (of_exponent << MANTISSA_BITS)).checked_shr(times - of_exponent).unwrap_or(0)
+}
+
+fn uses(count: u32) -> u64 {
+    u64::from(halved(count, exponent(count))) << exponent(count)
+}
+
+/// Returns the counter that Redis is expected to have after as many uses. Its step number `n`, from 0, takes
+/// `n * LOG_FACTOR + 1` uses.
+fn frequency(count: u32) -> u64 {
+    let Some(mut left) = uses(count).checked_sub(1) else { return 0 };
+    let steps = (0..FREQUENCY_MAX - FREQUENCY_NEW).map_while(|step| {
+        left = left.checked_sub(step * LOG_FACTOR + 1)?;
+        Some(())
+    });
+    FREQUENCY_NEW + steps.count() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_rise_and_halve_like_the_uses_that_they_stand_for() {
+        for count in 0..COUNT_MAX {
+            assert_eq!(uses(count + 1), uses(count) + (1 << exponent(count)));
+            for times in 0..40 {
+                assert_eq!(uses(halved(count, times)), uses(count) >> times);
+            }
+        }
+    }
+
+    #[test]
+    fn frequencies_have_the_scale_of_redis() {
+        assert_eq!([0, 1, 2, 12, 13, COUNT_MAX].map(frequency), [0, 5, 6, 6, 7, 255]);
+    }
 }

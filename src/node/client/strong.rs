@@ -7,14 +7,12 @@ use crate::{
     LinkId,
     audit::Trail,
     conn::{After, Connection, Note, Ticket},
-    connections::{
-        Connections,
-        state::{Client, ClientInfo},
-    },
+    connections::{Connections, state::Client},
     monitoring::{
         Monitoring,
+        delays::{Needs, Phase, Waited},
+        hot_keys::{Cost, HotKeys},
         observer::Observer,
-        slow_log::{self, SlowLogClient},
         stats::Stats,
     },
     refusal::Refusal,
@@ -24,14 +22,14 @@ use base::{
     limits::Limits,
     proto::{
         Style,
-        lists::errors_in_list,
+        lists::{errors_in_list, sizes_in_list},
         reply::{ReplyWriter, error_code},
     },
     record::Db,
-    time::Now,
+    time::{Instant, Now},
 };
 use data::{
-    command::{Spec, op::Answer, spec::Run},
+    command::{Spec, abridged::Abridged, op::Answer, spec::Run},
     store::strong::Watch,
     tx::{self, Apart, Replies, Watched},
 };
@@ -56,14 +54,13 @@ pub(crate) fn deliver(
     if batch.after == After::FlushAll && !is_error(batch, replies, 0) {
         *flush = batch.places.front().map(|place| (link, place.ticket));
     }
-    table.give(link, |Client { connection, client_info, .. }, limits| {
-        count(
-            (&mut monitoring.observer, &mut monitoring.stats),
-            now,
-            (connection, client_info),
-            batch,
-            replies,
-        );
+    if monitoring.observer.hot_keys.is_on() {
+        sample_keys(now, &mut monitoring.observer.hot_keys, batch, replies);
+    }
+    let mut executed = 0;
+    table.give(link, |client, limits| {
+        executed = count(monitoring, now, client, batch, replies);
+        let connection = &mut client.connection;
         if !connection.replies.trail.is_empty() {
             audit(&mut connection.replies.trail, batch, replies, *flush);
         }
@@ -73,6 +70,13 @@ pub(crate) fn deliver(
         }
         flush.is_none()
     });
+    // A blocking command waits because its client has asked for that.
+    let since = batch.places.front().filter(|_| !batch.blocks()).map(|place| place.since);
+    if let Some(since) = since.filter(|at| !monitoring.observer.delays.is_prompt(now.mono, *at)) {
+        let needs = replies.timing.holdups.map_or(Needs::Majority, Needs::OtherShard);
+        let (writes, answered_at) = (batch.needs_leader(), strong.progress_at(link));
+        monitoring.observer.on_waited(now, Waited { since, answered_at, executed, writes, needs });
+    }
     strong.handle_delivered(now.mono, link, is_backed_up);
     if is_backed_up {
         revocation::check_open_requests(link, strong, table);
@@ -100,6 +104,37 @@ fn audit(trail: &mut Trail, batch: &Batch, replies: &Replies, flush: Option<(Lin
     }
 }
 
+/// Counts the answered requests of a batch for HOTKEYS.
+#[cold]
+fn sample_keys(now: Now, hot_keys: &mut HotKeys, batch: &Batch, replies: &Replies) {
+    let (requests, mut apart) = (&batch.requests, replies.apart().iter().peekable());
+    let db = requests.context.db.number();
+    for (index, at) in (batch.first..batch.first + replies.len()).enumerate() {
+        let apart_size =
+            apart.next_if(|(of, _)| *of == index).map_or(0, |(_, apart)| match apart {
+                Apart::Excerpts(all) => {
+                    all.iter().map(|(_, excerpt)| excerpt.expected_size()).sum()
+                }
+                Apart::Value(value) => value.bytes().len(),
+            });
+        let (called, reply) = (requests.called(at), replies.bytes(index, index + 1));
+        let nanos = replies.timing.of(index..index + 1).iter().sum();
+        let cost = Cost { reply_size: reply.len() + apart_size, nanos };
+        if called.name != "exec" {
+            hot_keys.on_command(now.mono, db, (called, requests.args(at)), cost);
+            continue;
+        }
+        // Equal shares stand in for what is not known of each command.
+        let share = cost.share(requests.commands(at).len());
+        let (mut sizes, mut times) = (sizes_in_list(reply), replies.timing.queued(index));
+        let costs = std::iter::repeat_with(|| Cost {
+            reply_size: sizes.next().unwrap_or(share.reply_size),
+            nanos: times.next().unwrap_or(share.nanos),
+        });
+        hot_keys.on_transaction(now.mono, db, requests.commands(at).zip(costs));
+    }
+}
+
 /// Returns the error replies for the requests of a batch up to `end`.
 #[cold]
 fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> Replies {
@@ -120,59 +155,55 @@ fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> 
     replies
 }
 
-/// Records the requests of a batch for INFO and the slow log. Consecutive similar requests are counted together.
+/// Records the requests of a batch for INFO and the slow log, and returns the nanoseconds of their execution.
+/// Consecutive similar requests are counted together.
 fn count(
-    (observer, stats): (&mut Observer, &mut Stats),
+    Monitoring { observer, stats }: &mut Monitoring,
     now: Now,
-    (connection, client_info): (&Connection, &ClientInfo),
+    client: &Client,
     batch: &Batch,
     replies: &Replies,
-) {
+) -> u64 {
     let requests = &batch.requests;
     stats.traffic.on_lookups(replies.lookups);
     replies.failures.iter().for_each(|call| observer.count_failed(call));
     let (mut at, end) = (batch.first, batch.first + replies.len());
+    let (answered_at, mut executed) = (now.mono.plus_nanos(observer.delays.turns.current), 0);
     for place in &batch.places {
-        let micros = now.mono.as_micros().saturating_sub(place.since.as_micros());
-        let is_slow =
-            u64::try_from(observer.settings.slower_than_us).is_ok_and(|least| micros >= least);
         while at < place.end.min(end) {
             let (called, failed) =
                 (requests.called(at), error_of(batch, replies, at - batch.first));
-            let is_single = failed.is_some() || observer.settings.slower_than_us == 0;
-            let alike = if is_single || requests.context.style == Style::Plain {
+            let alike = if failed.is_some() || requests.context.style == Style::Plain {
                 1
             } else {
                 requests.alike(at..place.end.min(end))
             };
             let times =
                 1 + replies.before_resp_error(at - batch.first + 1, at - batch.first + alike);
-            let mut words = Vec::new();
-            if is_slow {
-                let args = requests.args(at);
-                slow_log::pack(
-                    called,
-                    if called.name == "exec" { args.first(1) } else { args },
-                    &mut words,
-                );
-            }
             let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
             note.failed = failed;
-            observer.end(now, &note, &words, || SlowLogClient {
-                address: client_info.addr(),
-                name: connection.name().into(),
-            });
-            count_commands((observer, stats), now, &note, (batch, replies, at..at + times));
+            observer.count_many(called, failed, note.times);
+            let first = at - batch.first;
+            executed += observer.time(called, replies.timing.of(first..first + times));
+            count_commands((observer, stats), answered_at, &note, (batch, replies, at..at + times));
             at += times;
         }
     }
+    observer.delays.add(Phase::Execution, executed);
+    let least = observer.slow_from();
+    if executed >= least {
+        replies.timing.show_slow(requests, batch.first..end, least, |called, args, nanos| {
+            observer.on_slow(now, Abridged::of(called, args), nanos, client.for_slow_log());
+        });
+    }
+    executed
 }
 
 /// Counts requests in the load statistics of the strong databases. Also counts the commands inside transactions, and
 /// other requests that span several slots.
 fn count_commands(
     (observer, stats): (&mut Observer, &mut Stats),
-    now: Now,
+    now: Instant,
     note: &Note,
     (batch, replies, some): (&Batch, &Replies, Range<usize>),
 ) {
@@ -192,19 +223,24 @@ fn count_commands(
         }
         let (errors, mut operations) =
             (errors_in_list(reply, commands.len(), batch.requests.context.style), 0_u32);
+        let mut took = replies.timing.queued(at - batch.first);
         for (called, failed) in commands.map(Spec::of).zip(errors) {
-            let Ok(called) = called else { continue };
+            let (Ok(called), nanos) = (called, took.next()) else { continue };
             observer.count(called, failed);
+            // A server command is timed when this node runs it.
+            if !matches!(called.run, Run::Never) {
+                observer.time(called, nanos.as_slice());
+            }
             operations += u32::from(!matches!(called.run, Run::Inside(_)));
         }
         // The transaction's commands count in place of EXEC.
         times += operations.saturating_sub(1);
     }
     stats.load.on_begun(Db::STRONG, times);
-    if note.since == now.mono {
-        stats.load.on_instant(now.mono, Db::STRONG, times);
+    if note.since == now {
+        stats.load.on_instant(now, Db::STRONG, times);
     } else {
-        stats.load.on_ended(now.mono, (note.since, Db::STRONG), times);
+        stats.load.on_ended(now, (note.since, Db::STRONG), times);
     }
 }
 

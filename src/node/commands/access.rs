@@ -8,12 +8,15 @@ use super::{
 use crate::{
     Node, Proof,
     accounts::{GUESS_PAUSE, entrance::NO_USERS},
-    capacity::shortage_for_all,
+    capacity::{shortage_for_all, tracks_usage},
     client::sleep::Delayed,
     connections::{list, state::Caller},
     peers::Service,
 };
-use base::proto::{Args, Stored, http::Get};
+use base::{
+    proto::{Args, Stored, http::Get},
+    time::Instant,
+};
 use data::{
     acl::{Context, DEFAULT_USER, Denial, Login, LoginError, User},
     command::{CommandError, Spec},
@@ -47,7 +50,9 @@ pub(super) fn check(call: &mut Call<'_>, request: Request<'_>) -> bool {
     let connection = call.connection();
     connection.begin_reply();
     if matches!(connection.login(), Login::Default) || check_rules(call, request) {
-        let Err(error) = check_room(call.node, request.called, request.args) else { return true };
+        let Err(error) = check_room(call.node, call.now.mono, request.called, request.args) else {
+            return true;
+        };
         call.connection().say(request.style, |reply| CommandError::Fixed(error).write(reply));
     }
     call.count_rejected(Some(request.called));
@@ -58,14 +63,14 @@ pub(super) fn check(call: &mut Call<'_>, request: Request<'_>) -> bool {
 /// request must not be a SELECT.
 #[inline(always)]
 pub(super) fn is_allowed(
-    node: &mut Node,
+    (node, now): (&mut Node, Instant),
     user: Option<&User>,
     db: u8,
     called: &'static Spec,
     args: Args<'_>,
 ) -> bool {
     user.is_none_or(|user| user.check(called, args, db).is_ok())
-        && check_room(node, called, args).is_ok()
+        && check_room(node, now, called, args).is_ok()
 }
 
 /// Returns the error for EXEC if a queued request is refused because the user's ACL rules or the room for writes have
@@ -84,7 +89,7 @@ pub(super) fn check_again(call: &mut Call<'_>, queued: &Stored) -> Result<(), St
             return Err(error);
         }
         db = connection.selected_by(called, args).unwrap_or(db);
-        check_room(call.node, called, args)?;
+        check_room(call.node, call.now.mono, called, args)?;
     }
     let shortage = shortage_for_all(call.node.store(), call.node.settings(), queued);
     shortage.map_or(Ok(()), |error| Err(error.to_owned()))
@@ -147,11 +152,41 @@ pub(super) fn log_denial(call: &mut Call<'_>, denial: Denial) {
 
 /// Checks that the node serves this command now, and has memory and disk space for what it may write.
 #[inline(always)]
-fn check_room(node: &mut Node, called: &'static Spec, args: Args<'_>) -> Result<(), &'static str> {
+fn check_room(
+    node: &mut Node,
+    now: Instant,
+    called: &'static Spec,
+    args: Args<'_>,
+) -> Result<(), &'static str> {
     if node.peers.service != Service::Full {
         node.peers.service.admit(called)?;
     }
-    node.capacity.admit((&node.replica.store, &node.monitoring.observer.settings), called, args)
+    if node.capacity.is_watchful(node.settings()) {
+        return check_limits(node, now, called, args);
+    }
+    Ok(())
+}
+
+/// Checks the limits of memory and disk, and records the use of the request's keys for LRU and LFU.
+#[inline(never)]
+fn check_limits(
+    node: &mut Node,
+    now: Instant,
+    called: &'static Spec,
+    args: Args<'_>,
+) -> Result<(), &'static str> {
+    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
+    node.capacity.admit((store, settings), called, args)?;
+    let connection = &node.clients.table.current().connection;
+    // EXEC checks the queued requests again, and only then are their keys used.
+    if tracks_usage(settings)
+        && called.touches()
+        && !connection.multi.is_open()
+        && (!connection.is_no_touch || called.name == "touch")
+    {
+        node.capacity.touch(now, (store, connection.db()), called, args);
+    }
+    Ok(())
 }
 
 /// Returns whether the client's user may make a request. If not, answers it with the reason.

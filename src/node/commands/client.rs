@@ -77,7 +77,16 @@ pub(super) fn set_info<'a>(
     ok(reply)
 }
 
-/// CLIENT NO-EVICT and CLIENT NO-TOUCH, which are accepted without effect.
+pub(super) fn no_touch<'a>(
+    connection: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    connection.is_no_touch = is_on(word(args, 2))?;
+    ok(reply)
+}
+
+/// CLIENT NO-EVICT, which is accepted without effect.
 pub(super) fn ignored_switch<'a>(
     _: &mut Connection,
     args: Args<'a>,
@@ -111,7 +120,7 @@ pub(super) fn list<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
     match (&word(args, 2).to_ascii_lowercase()[..], args.len()) {
         (_, 2) => {
             // The full list includes the named clients of other nodes.
-            let (own, caller) = (lines(call, |_, _| true), call.defer_alone(args));
+            let (own, caller) = (lines(call, |_, _| true), call.defer_alone());
             call.node.clients.named.begin(call.now.mono, caller, own, &mut call.node.peers);
             call.node.run_waiting_requests(call.now);
         }
@@ -164,7 +173,7 @@ fn kill_everywhere(call: &mut Call<'_>, args: Args<'_>, count: usize) {
     let (mut options, mut encoded) = (Stored::default(), Vec::new());
     options.push(args.from(2));
     options.encode(0, &mut encoded);
-    let (asker, node) = (Asker::Client(call.defer_alone(args)), &mut *call.node);
+    let (asker, node) = (Asker::Client(call.defer_alone()), &mut *call.node);
     let (members, peers, shards) = (&node.members, &mut node.peers, node.shards.as_deref_mut());
     let parts = &mut Parts { members, peers, shards };
     node.clients.kills.begin(call.now.mono, (asker, &encoded, count as u64), parts);
@@ -190,7 +199,7 @@ pub(super) fn unblock<'a>(
         return Ok(());
     };
     node.strong.end_block(blocked, ending, &node.replica.store.strong);
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
     call.node.clients.unblocks.begin(caller, blocked);
     Ok(())
 }
@@ -200,7 +209,7 @@ pub(super) fn tracking<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
     if options.is_some() && call.connection().db() != Db::STRONG {
         call.count_level_refusal();
     }
-    let (caller, node) = (call.defer_alone(args), &mut *call.node);
+    let (caller, node) = (call.defer_alone(), &mut *call.node);
     node.clients.listeners.track(caller, options, &mut node.strong, &mut node.clients.table);
     Ok(())
 }

@@ -32,6 +32,8 @@ mod cluster;
 mod config;
 mod connection;
 mod debug;
+mod history;
+mod hot_keys;
 mod introspection;
 mod monitoring;
 mod multi;

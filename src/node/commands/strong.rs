@@ -81,7 +81,7 @@ pub(super) fn submit_run<'a>(
         && let Some(called) = args.get(0).and_then(lookup)
         && called.is_plain
         && called.takes(args.len())
-        && access::is_allowed(call.node, user.as_deref(), db, called, args)
+        && access::is_allowed((call.node, call.now.mono), user.as_deref(), db, called, args)
     {
         run.push((called, args));
         taken += size;

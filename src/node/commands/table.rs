@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use super::{
     acl,
     call::{Call, Outcome, Reply},
-    client, cluster, config, connection, debug, introspection, monitoring, multi, pause,
-    persistence, pubsub, replication, scripting, topology,
+    client, cluster, config, connection, debug, history, hot_keys, introspection, monitoring,
+    multi, pause, persistence, pubsub, replication, scripting, topology,
 };
 use crate::conn::Connection;
 use Function::{Connection as OnConnection, Node as OnNode};
@@ -102,7 +102,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("client|kill",             OnNode(client::kill),                     IN_MULTI),
     ("client|list",             OnNode(client::list),                     IN_MULTI),
     ("client|no-evict",         OnConnection(client::ignored_switch),     IN_MULTI | SETUP),
-    ("client|no-touch",         OnConnection(client::ignored_switch),     IN_MULTI | SETUP),
+    ("client|no-touch",         OnConnection(client::no_touch),           IN_MULTI | SETUP),
     ("client|pause",            OnNode(pause::pause),                     IN_MULTI),
     ("client|reply",            OnConnection(client::reply),              SETUP),
     ("client|setinfo",          OnConnection(client::set_info),           IN_MULTI | SETUP),
@@ -148,10 +148,16 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("function|kill",           OnConnection(scripting::kill),            IN_MULTI),
     ("hello",                   OnNode(connection::hello),                SETUP),
     ("help",                    OnConnection(introspection::help),        SETUP),
+    ("hotkeys|get",             OnNode(hot_keys::get),            IN_MULTI),
+    ("hotkeys|reset",           OnNode(hot_keys::reset),          IN_MULTI),
+    ("hotkeys|start",           OnNode(hot_keys::start),          IN_MULTI),
+    ("hotkeys|stop",            OnNode(hot_keys::stop),           IN_MULTI),
+    ("history|files",           OnNode(history::files),                   0),
+    ("history|read",            OnNode(history::read),                    0),
     ("info",                    OnNode(monitoring::info),                 IN_MULTI | SETUP),
     ("lastsave",                OnNode(persistence::last_save),           IN_MULTI),
     ("latency|doctor",          OnNode(monitoring::latency_doctor),       IN_MULTI),
-    ("latency|histogram",       OnConnection(monitoring::histogram),      IN_MULTI),
+    ("latency|histogram",       OnNode(monitoring::latency_histogram),    IN_MULTI),
     ("latency|history",         OnNode(monitoring::latency_history),      IN_MULTI),
     ("latency|latest",          OnNode(monitoring::latency_latest),       IN_MULTI),
     ("latency|reset",           OnNode(monitoring::latency_reset),        IN_MULTI),

@@ -97,6 +97,8 @@ pub struct Connection {
     pub(crate) strong: StrongSession,
     /// Set by READONLY and READWRITE.
     pub(crate) readonly: bool,
+    /// Set by CLIENT NO-TOUCH.
+    pub(crate) is_no_touch: bool,
     /// Set by HELLO: replies to clients are in RESP3.
     pub(crate) resp3: bool,
     /// The client ID, which is unique within the node.
@@ -154,6 +156,7 @@ impl Connection {
             db: Db::STRONG,
             strong: StrongSession::default(),
             readonly: false,
+            is_no_touch: false,
             resp3: false,
             id,
             name: Box::default(),
@@ -322,12 +325,6 @@ impl Connection {
     /// Returns the number of reply bytes that the client could read, or that wait only for the disk.
     pub const fn unread(&self) -> usize {
         self.replies.unread()
-    }
-
-    /// Calls `show` for the requests whose replies have finished waiting, with the note, its arguments, and the
-    /// client's name. Removes these notes.
-    pub fn take_ended(&mut self, mut show: impl FnMut(&Note, &[u8], &[u8])) {
-        self.replies.take_ended(|note, words| show(note, words, &self.name));
     }
 
     /// Sends a push message between replies.

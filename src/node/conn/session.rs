@@ -169,6 +169,7 @@ impl Connection {
         self.select(Selected::Strong(StrongDb::FIRST));
         self.discard();
         self.readonly = false;
+        self.is_no_touch = false;
         self.resp3 = false;
         self.name = Box::default();
         self.pushes = None;

@@ -93,6 +93,7 @@ fn flags(state: State, connection: &Connection, client_info: &ClientInfo) -> Str
         ('R', tracking.is_some_and(|tracking| tracking.is_broken)),
         ('B', tracking.is_some_and(|tracking| tracking.mode == TrackingMode::Broadcast)),
         ('U', client_info.addresses.is_unix),
+        ('T', connection.is_no_touch),
     ];
     let set: String = all.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
     if set.is_empty() { "N".to_owned() } else { set }

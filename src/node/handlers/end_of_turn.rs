@@ -17,9 +17,10 @@ use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
     record::Db,
-    time::{Earliest, Instant, Now},
+    time::{Earliest, Instant, Now, Stopwatch},
 };
 use data::command::{
+    Spec,
     op::{self, Op},
     parameters::Settings,
 };
@@ -132,13 +133,26 @@ impl Node {
         }
     }
 
-    /// Adds the commands that scripts have called in this turn to the statistics, and their denials to ACL LOG.
+    /// Adds the commands that scripts have called in this turn to the statistics and to MONITOR, and their denials to
+    /// ACL LOG.
     fn count_script_calls(&mut self, now: Now) {
         let (lua, observer) = (self.strong.lua_mut(), &mut self.monitoring.observer);
-        lua.take_calls().for_each(|called| observer.count(called, None));
+        for (called, nanos) in lua.take_calls() {
+            observer.count(called, None);
+            observer.time(called, &[nanos]);
+        }
         for denial in lua.end_turn() {
             // The client may be connected to another node, so no client info is recorded.
             observer.deny(now, denial, String::new());
+        }
+        if observer.monitors.is_on() {
+            for (db, request) in lua.take_monitored() {
+                if let Ok(called) = Spec::of(request.get(0)) {
+                    observer.monitors.note(now, (db, "lua"), called, request.get(0));
+                }
+            }
+            self.clients.table.feed_monitors(&mut self.monitoring);
+            self.forget_closed();
         }
     }
 
@@ -234,9 +248,22 @@ impl Node {
         if !self.can_run_background() {
             return;
         }
+        let mut watch = Stopwatch::start(self.strong.hooks().clock);
         let Clients { background, table, .. } = &mut self.clients;
+        let link = background.next_client(|batch| self.replica.group_commit.is_durable(batch));
         if let Some(slice) = background.run(now.wall_ms, &self.replica, table) {
             self.submit_slice(now, slice);
+        }
+        let observer = &mut self.monitoring.observer;
+        if let Some(link) = link
+            && let Some((_, nanos)) = observer.unfinished.get_mut(&link)
+        {
+            *nanos += watch.lap().unwrap_or(0);
+            if let Some(client) = self.clients.table.get(link)
+                && !self.clients.background.has(link)
+            {
+                observer.on_finished(now, link, client.for_slow_log());
+            }
         }
     }
 
@@ -342,7 +369,11 @@ impl Node {
         if self.strong.imports() && self.votes() {
             self.run_import();
         }
-        self.capacity.usage.take_unsent(|keys| self.strong.send_used_keys(keys));
+        self.capacity.usage.follow_policy(now.mono, self.monitoring.observer.settings.policy.order);
+        self.capacity.usage.take_unsent(|keys| {
+            let in_reach = self.peers.iter().filter(|peer| peer.votes_in_reach());
+            in_reach.for_each(|peer| self.strong.send_used_keys(peer.id, keys));
+        });
         self.run_strong(now);
         if self.clients.replicas.is_on() {
             self.run_replicas(now);
@@ -446,6 +477,7 @@ impl Node {
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
         let process = Process { setup, members, cluster, monitoring, clock, incarnation };
         let info = ScriptInfo { now, process, peers };
+        let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
         let turn = &mut Turn {
             now,
             is_mixed,
@@ -458,6 +490,7 @@ impl Node {
 
             events: monitoring.observer.settings.events,
             info: Some(&info),
+            usage: Some(&usage),
         };
         work(&mut self.strong, turn)
     }

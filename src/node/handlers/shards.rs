@@ -124,7 +124,7 @@ impl Node {
             self.log_users(now);
             self.begin_turn_of_shards(now);
         }
-        self.with_strong(now, Engine::end_turn);
+        self.run_timed_requests(now);
         if self.strong.committed_shard_state().is_some() || self.strong.has_routed() {
             self.ensure_shards();
         }
@@ -144,7 +144,8 @@ impl Node {
             self.share_users(now);
             let is_wanted = tracks_usage(&self.monitoring.observer.settings);
             if let Some(used) = self.strong.poll_keys_used_by_origins(is_wanted) {
-                self.capacity.usage.on_reported(&self.replica.store, &used);
+                self.capacity.usage.on_reported(now.mono, &self.replica.store, &used);
+                self.capacity.usage.report(&used);
             }
         }
     }

@@ -1,9 +1,8 @@
 //! What a node records about its own work: calls by command, errors by code, slow requests, latencies, and the lines
 //! for MONITOR.
 //!
-//! A node's only clock is the time of its turns. So a request is timed from the turn that received it to the turn in
-//! which its reply may be sent, including all waiting for a majority, a leader or the disk. A request that is answered
-//! in the turn that received it took no time by this clock.
+//! Commands are timed by the clock that the driver lends, and waits by the times of turns. Without that clock, as in
+//! simulations, commands take no time.
 //!
 //! Except for the settings, none of this influences what the node does, so it is left out of the hash of the node's
 //! state.
@@ -15,20 +14,27 @@ use std::{
 };
 
 use super::{
+    delays::{Delays, Needs, Phase, Waited},
+    executions::Executions,
+    hot_keys::HotKeys,
     latency::Latency,
     monitor::Monitors,
     slow_log::{SlowLog, SlowLogClient},
 };
-use crate::{conn::Note, peers::reach::ReachLog};
+use crate::{LinkId, conn::Note, peers::reach::ReachLog};
 use base::{
     limits::Limits,
+    proto::Args,
     time::{Instant, Now},
 };
 use data::{
     acl::{AclLog, Denial},
-    command::{Spec, parameters::Settings, tuning::Tuning},
+    command::{Spec, abridged::Abridged, parameters::Settings, tuning::Tuning},
     lua::FailedCall,
 };
+
+/// The events of the latency monitor, in the order of the phases that `Delays::divide` returns.
+const WAIT_EVENTS: [&str; 3] = ["wait-queue", "wait-disk", "wait-majority"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Observer {
@@ -37,7 +43,12 @@ pub(crate) struct Observer {
     pub(crate) slow_log: SlowLog,
     pub(crate) acl_log: AclLog,
     pub(crate) latency: Latency,
+    pub(crate) executions: Executions,
+    pub(crate) delays: Delays,
+    /// The commands that run as background jobs, by client, each with its nanoseconds so far.
+    pub(crate) unfinished: BTreeMap<LinkId, (Abridged, u64)>,
     pub(crate) monitors: Monitors,
+    pub(crate) hot_keys: HotKeys,
     pub(crate) reach: ReachLog,
     /// Whether this node has been away, and its replica may still lack what was written meanwhile.
     pub(crate) is_catching_up: bool,
@@ -45,9 +56,8 @@ pub(crate) struct Observer {
     calls: Vec<Calls>,
     /// Number of error replies for each error code.
     pub(crate) errors: BTreeMap<&'static str, u64>,
-    /// When the turn started. `handed_at` is when the disk was given the batch that it is writing.
+    /// When the turn started.
     turn_at: Instant,
-    handed_at: Option<Instant>,
 }
 
 impl Hash for Observer {
@@ -57,7 +67,6 @@ impl Hash for Observer {
 #[derive(Clone, Copy, Debug, Default)]
 struct Calls {
     calls: u64,
-    micros: u64,
     rejected: u64,
     failed: u64,
 }
@@ -70,13 +79,16 @@ impl Observer {
             slow_log: SlowLog::default(),
             acl_log: AclLog::default(),
             latency: Latency::default(),
+            executions: Executions::default(),
+            delays: Delays::default(),
+            unfinished: BTreeMap::new(),
             monitors: Monitors::default(),
+            hot_keys: HotKeys::default(),
             reach: ReachLog::default(),
             is_catching_up: false,
             calls: vec![Calls::default(); Spec::COUNT],
             errors: BTreeMap::new(),
             turn_at: Instant::ZERO,
-            handed_at: None,
         }
     }
 
@@ -84,6 +96,8 @@ impl Observer {
     pub(crate) fn reset(&mut self) {
         self.calls.fill(Calls::default());
         self.errors.clear();
+        self.executions = Executions::default();
+        self.delays.reset();
     }
 
     /// Counts a request that was answered in the turn that received it. `failed` is its error code, if any.
@@ -101,19 +115,6 @@ impl Observer {
         if let Some(calls) = self.calls.get_mut(called.number) {
             calls.calls += u64::from(times);
             calls.failed += u64::from(failed.is_some());
-        }
-    }
-
-    /// Counts an answered request of a transaction. It is charged the duration of the whole transaction.
-    pub(crate) fn count_queued(
-        &mut self,
-        called: &Spec,
-        failed: Option<&'static str>,
-        micros: u64,
-    ) {
-        self.count(called, failed);
-        if let Some(calls) = self.calls.get_mut(called.number) {
-            calls.micros += micros;
         }
     }
 
@@ -143,21 +144,100 @@ impl Observer {
         self.acl_log.note(now.wall_ms, denial, client, self.settings.acl_log_len);
     }
 
-    /// Records a request whose reply may now be sent: in the command statistics, the latency monitor and the slow log.
-    pub(crate) fn end(
+    /// Records the execution times of calls of one command, in nanoseconds. Returns their total.
+    #[inline(always)]
+    pub(crate) fn time(&mut self, called: &Spec, times: &[u64]) -> u64 {
+        self.executions.record(called, times, self.settings.tracks_latency)
+    }
+
+    /// Records the execution of a request that has run at this node, outside the strong databases.
+    #[inline(always)]
+    pub(crate) fn on_executed(
         &mut self,
         now: Now,
-        note: &Note,
-        words: &[u8],
+        (called, args): (&'static Spec, Args<'_>),
+        nanos: u64,
         asker: impl FnOnce() -> SlowLogClient,
     ) {
-        let micros = now.mono.as_micros().saturating_sub(note.since.as_micros());
-        self.count_many(note.called, note.failed, note.times);
-        if let Some(calls) = self.calls.get_mut(note.called.number) {
-            calls.micros += micros * u64::from(note.times);
+        self.time(called, &[nanos]);
+        self.delays.add(Phase::Execution, nanos);
+        if nanos >= self.slow_from() {
+            self.on_slow(now, Abridged::of(called, args), nanos, asker());
         }
-        self.latency.note(now, "command", micros, &self.settings);
-        self.slow_log.note(now, micros, &self.settings, words, asker);
+    }
+
+    /// Records the execution of a client's background job, which has ended.
+    pub(crate) fn on_finished(&mut self, now: Now, link: LinkId, asker: SlowLogClient) {
+        let Some((command, nanos)) = self.unfinished.remove(&link) else { return };
+        self.time(command.called, &[nanos]);
+        self.delays.add(Phase::Execution, nanos);
+        self.on_slow(now, command, nanos, asker);
+    }
+
+    /// Returns the nanoseconds from which a command belongs in the slow log or in the latency monitor.
+    #[inline(always)]
+    pub(crate) fn slow_from(&self) -> u64 {
+        // A negative threshold turns the slow log off, and becomes a huge number here.
+        let logged = self.settings.slower_than_us.cast_unsigned().saturating_mul(1000);
+        match self.settings.latency_threshold.0 {
+            0 => logged,
+            millis => logged.min(millis.saturating_mul(1_000_000)),
+        }
+    }
+
+    /// Adds a command of this node's client to the slow log and the latency monitor, if it reaches their thresholds.
+    #[cold]
+    pub(crate) fn on_slow(
+        &mut self,
+        now: Now,
+        command: Abridged,
+        nanos: u64,
+        asker: SlowLogClient,
+    ) {
+        let called = command.called;
+        if self.log_slow(now, command, nanos, asker) {
+            self.executions.on_slow(called, nanos);
+        }
+    }
+
+    /// Like [`Observer::on_slow`], without the statistics of the command. Returns whether the slow log has taken it.
+    pub(crate) fn log_slow(
+        &mut self,
+        now: Now,
+        command: Abridged,
+        nanos: u64,
+        asker: SlowLogClient,
+    ) -> bool {
+        let event = if command.called.is("fast") { "fast-command" } else { "command" };
+        self.latency.note(now, event, nanos, &self.settings);
+        self.slow_log.note(now, (command, nanos / 1000), asker, &self.settings)
+    }
+
+    /// Records what requests have waited for, now that their replies may be sent.
+    pub(crate) fn on_waited(&mut self, now: Now, waited: Waited) {
+        let parts = self.delays.divide(now.mono, waited);
+        for ((phase, nanos), event) in parts.into_iter().zip(WAIT_EVENTS) {
+            if nanos > 0 {
+                self.delays.add(phase, nanos);
+                self.latency.note(now, event, nanos, &self.settings);
+            }
+        }
+    }
+
+    /// Counts requests outside the strong databases whose replies have finished waiting.
+    pub(crate) fn end(&mut self, now: Now, note: &Note) {
+        self.count_many(note.called, note.failed, note.times);
+        let Note { called, since, timed, .. } = *note;
+        let has_keys =
+            || (called.is_leaderless && !called.keys.is_empty()) || called.name == "exec";
+        let needs = match timed {
+            Some(_) => Needs::OwnDisk,
+            None if has_keys() => Needs::Majority,
+            // Commands such as WAIT and SAVE wait because they were asked to.
+            None => return,
+        };
+        let writes = called.may_write || timed.is_some();
+        self.on_waited(now, Waited { since, answered_at: since, executed: 0, writes, needs });
     }
 
     /// Records the time of the turn that is ending. Batches are handed to the disk at this time.
@@ -171,32 +251,41 @@ impl Observer {
     }
 
     pub(crate) const fn on_handed(&mut self) {
-        self.handed_at = Some(self.turn_at);
+        self.delays.disks.on_handed(self.turn_at);
     }
 
     pub(crate) fn on_durable(&mut self, now: Now) {
-        let Some(since) = self.handed_at.take() else { return };
-        let micros = now.mono.as_micros().saturating_sub(since.as_micros());
+        let Some(nanos) = self.delays.disks.on_durable(now.mono, &self.delays.turns) else {
+            return;
+        };
         let event = if self.settings.synced { "aof-fsync-always" } else { "aof-write" };
-        self.latency.note(now, event, micros, &self.settings);
+        self.latency.note(now, event, nanos, &self.settings);
     }
 
     /// Writes the commandstats section of INFO.
     pub(crate) fn write_calls(&self, text: &mut String) {
         for spec in Spec::all() {
             let calls = self.calls.get(spec.number).copied().unwrap_or_default();
-            let Calls { calls, micros, rejected, failed } = calls;
+            let Calls { calls, rejected, failed } = calls;
             if calls + rejected == 0 {
                 continue;
             }
-            let name = spec.name;
+            let (name, slow) = (spec.name, self.executions.slow_fields(spec));
+            let micros = self.executions.micros(spec);
             let each = micros as f64 / calls.max(1) as f64;
             // Writing to a string can't fail.
             let _ = write!(
                 text,
                 "cmdstat_{name}:calls={calls},usec={micros},usec_per_call={each:.2},\
-                 rejected_calls={rejected},failed_calls={failed}\r\n"
+                 rejected_calls={rejected},failed_calls={failed}{slow}\r\n"
             );
+        }
+    }
+
+    /// Writes the latencystats section of INFO.
+    pub(crate) fn write_percentiles(&self, text: &mut String) {
+        if self.settings.tracks_latency {
+            self.executions.write_percentiles(text);
         }
     }
 

@@ -5,7 +5,11 @@ use crate::{
     replication::raft_log::RaftLog,
     turn::{Budget, Turn},
 };
-use base::{limits::Limits, record::Version, time::Deadline};
+use base::{
+    limits::Limits,
+    record::Version,
+    time::{Deadline, Stopwatch},
+};
 use data::{
     lua,
     messages::Audience,
@@ -31,6 +35,7 @@ pub(crate) fn read<'s>(
     }
     let options = Options {
         block_state: session.block.as_ref().and_then(|block| block.saved.as_deref()),
+        usage: turn.usage,
         shares_values: true,
         whole_size_max: limits.reply_slice(),
         ..turn.options(mode)
@@ -97,7 +102,12 @@ pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
         return;
     };
     let limits = (Deadline::after(turn.clock, turn.limits.time_max), turn.limits.reply_size_max);
-    if listing.step(turn.tables, &batch.requests, &mut session.replies, limits) {
+    let mut watch = Stopwatch::start(turn.clock);
+    let is_done = listing.step(turn.tables, &batch.requests, &mut session.replies, limits);
+    if let Some(nanos) = watch.lap() {
+        session.replies.timing.add(0, nanos);
+    }
+    if is_done {
         turn.tables.end_snapshot(listing.snapshot);
         session.attempt =
             confirmation.map_or(Attempt::Over(Outcome::Answered), Attempt::Confirming);
@@ -114,7 +124,8 @@ pub(crate) fn count_subscribers<'s>(
     limits: &Limits,
 ) -> &'s Replies {
     let batch = session.batches.front().expect("it has an attempt");
-    let options = Options { audience: Some(own), ..Options::new(Mode::Keyless, turn.now.wall_ms) };
+    let options = Options::new(Mode::Keyless, turn.now.wall_ms);
+    let options = Options { audience: Some(own), clock: turn.clock, ..options };
     let changes = &mut Vec::new();
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, options);
     batch.requests.run(batch.first, tx, lua, &mut session.replies, |_, replies, _| {

@@ -32,7 +32,7 @@ use base::{
 use data::{
     command::eviction::Policy,
     store::strong::{Libraries, Tables},
-    tx::{Replies, Route},
+    tx::{Replies, Route, Timing},
 };
 use net::LinkId;
 use raft::{DataLoss, Fitness, Index, Term, Unfit};
@@ -139,13 +139,11 @@ impl Engine {
     }
 }
 
-/// Requests to the leader.
+/// Reports and requests to other members.
 impl Engine {
-    /// Sends the leader, which does the evicting, the hashes of the keys that this node's clients have used.
-    pub fn send_used_keys(&mut self, keys: &[u8]) {
-        if let Some(leader) = self.log.other_leader() {
-            self.post.send(leader, &Message::Used(keys));
-        }
+    /// Sends a member the hashes of the keys that this node's clients have used.
+    pub fn send_used_keys(&mut self, to: NodeId, keys: &[u8]) {
+        self.post.send(to, &Message::Used(keys));
     }
 
     /// Sends the leader the memory limit that it should evict down to: see [`Notification::Limit`].
@@ -455,6 +453,11 @@ impl Engine {
             leader.forget_origin(origin, tables);
         }
         self.wants_turn = true;
+    }
+
+    /// Returns the execution times in the responses that [`Engine::poll_response`] will return.
+    pub fn timings_for_origins(&mut self) -> impl Iterator<Item = &mut Timing> {
+        self.leader.iter_mut().flat_map(|leader| leader.origins.released_timings())
     }
 
     /// Returns the next response to send, with its receiver and the number that it refers to.

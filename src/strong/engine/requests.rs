@@ -30,7 +30,6 @@ use base::{
 };
 use data::{
     crossings::Crossings,
-    messages::Events,
     store::{
         PREFETCH_MAX,
         strong::{StrongDb, Tables},
@@ -165,6 +164,12 @@ impl Engine {
         found
     }
 
+    /// Returns when the client last got a reply, or held up its own requests.
+    #[inline]
+    pub fn progress_at(&self, client: LinkId) -> Instant {
+        self.sessions.get(client).map_or(Instant::ZERO, |session| session.progress_at)
+    }
+
     /// Returns the current point in the history of a client's session.
     pub fn moment(&self, client: LinkId) -> Moment {
         self.sessions.get(client).map_or_else(Moment::default, |session| session.moment)
@@ -192,11 +197,7 @@ impl Engine {
         let options = Options { waiters, propagates, ..turn.options(mode) };
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
         tx.select(db);
-        let existed = tx.delete(key);
-        if existed {
-            tx.notify((Events::EVICTED, "evicted"), key);
-        }
-        existed
+        tx.evict(key)
     }
 
     /// Proposes the changes collected so far as one Raft entry.
@@ -338,6 +339,10 @@ impl Engine {
 impl Engine {
     /// Runs a batch for the first time.
     fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, budget: &mut Budget) {
+        // A flush begins an entry, so that the state before its position has all earlier writes of other clients.
+        if job.requests(&self.sessions).is_some_and(|(requests, _)| requests.has_flush()) {
+            self.log.propose(turn.tables);
+        }
         if let Some(wait) = self.run_watched(turn, &job, budget)
             && let Some(leader) = &mut self.leader
         {
@@ -380,6 +385,7 @@ impl Engine {
             let options = Options {
                 audience: Some(&self.subscriptions.audience),
                 info: turn.info,
+                usage: turn.usage,
                 waiters: Some(&mut self.leader.as_mut()?.blocked.queues),
                 may_block: job.block.as_ref().is_some_and(|block| !block.is_expired),
                 block_state: job.block.as_ref().and_then(|block| block.saved.as_deref()),
@@ -424,6 +430,8 @@ impl Engine {
         }
         let logged_size = self.log.entry.len() - begin.start;
         budget.add(&replies, logged_size);
+        self.slow_commands.note(job, &replies);
+        path.prepare_timing(&mut replies, turn);
         path.log_end(&replies, &mut self.log.entry);
         self.return_replies(path, replies, (logged_size == 0).then_some(saw));
         None
@@ -573,6 +581,7 @@ impl Engine {
                     let tx = &mut Tx::new(tables, changes, turn.rng, options);
                     batch.requests.run(next, tx, &mut self.lua, replies, |_, _, _| false);
                 }
+                Note::Timing(times) => replies.timing.decode(times),
                 Note::Failed(call) => replies.failures.push(call),
                 Note::End(lookups) => {
                     replies.lookups = lookups;

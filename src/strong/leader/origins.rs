@@ -12,7 +12,7 @@ use crate::{
 use base::record::Version;
 use data::{
     command::Spec,
-    tx::{Replies, Requests},
+    tx::{Replies, Requests, Timing},
 };
 use raft::{Index, Round};
 use std::collections::VecDeque;
@@ -85,7 +85,8 @@ impl Origins {
         for args in
             (0..requests.len()).flat_map(|at| requests.commands(at).chain([requests.args(at)]))
         {
-            let keys = Spec::of(args).map(|called| called.keys_of(args)).unwrap_or_default();
+            let called = Spec::of(args).ok().filter(|called| called.touches());
+            let keys = called.map(|called| called.keys_of(args)).unwrap_or_default();
             used.extend(keys.iter().flat_map(|(key, _)| xxh3_64(key).to_le_bytes()));
         }
     }
@@ -116,6 +117,14 @@ impl Origins {
                 .extend(due.map(|(_, origin, number, response)| (origin, number, response)));
         }
         self.tracked.follow(&log.raft, log.committed().index);
+    }
+
+    /// Returns the execution times in the responses that are about to be sent.
+    pub(crate) fn released_timings(&mut self) -> impl Iterator<Item = &mut Timing> {
+        self.released.iter_mut().filter_map(|(_, _, response)| match response {
+            Response::Replies(replies) if !replies.timing.is_empty() => Some(&mut replies.timing),
+            _ => None,
+        })
     }
 
     #[inline]

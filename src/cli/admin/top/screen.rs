@@ -20,13 +20,21 @@ use crate::cli::output::print_bytes;
 
 /// q, Q, Ctrl-C and Ctrl-D.
 const QUIT_KEYS: [u8; 4] = [b'q', b'Q', 3, 4];
+/// Maximum number of key presses that wait to be handled.
+const INPUTS_MAX: usize = 64;
 /// `ENTER` switches to the alternate screen and hides the cursor. `LEAVE` undoes that.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Input {
+    Key(u8),
+    Quit,
+}
+
 pub(super) struct Screen {
     before: Termios,
-    quit: Receiver<()>,
+    inputs: Receiver<Input>,
 }
 
 impl Screen {
@@ -38,16 +46,16 @@ impl Screen {
         let before = tcgetattr(io::stdin())?;
         let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
         os::on_signals_caught();
-        let (sender, quit) = mpsc::channel();
+        let (sender, inputs) = mpsc::sync_channel(INPUTS_MAX);
         let signalled = sender.clone();
-        thread::spawn(move || signals.forever().next().map(|_| signalled.send(())));
+        thread::spawn(move || signals.forever().next().map(|_| signalled.send(Input::Quit)));
         thread::spawn(move || {
-            let quits = |key: io::Result<u8>| key.map_or(true, |key| QUIT_KEYS.contains(&key));
+            let keys = io::stdin().lock().bytes().map_while(Result::ok);
             // The end of input quits too.
-            let _ = io::stdin().lock().bytes().any(quits);
-            sender.send(())
+            let keys = keys.take_while(|key| !QUIT_KEYS.contains(key)).map(Input::Key);
+            keys.chain([Input::Quit]).try_for_each(|input| sender.send(input))
         });
-        let screen = Self { before, quit };
+        let screen = Self { before, inputs };
         let mut modes = screen.before.clone();
         modes.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
         tcsetattr(io::stdin(), OptionalActions::Now, &modes)?;
@@ -55,23 +63,29 @@ impl Screen {
         Ok(Some(screen))
     }
 
-    /// Replaces what the screen shows; lines that do not fit are left out. Returns false if the terminal is gone.
-    pub(super) fn show(&self, text: &str) -> bool {
-        let (columns, mut rows) = size().map_or((80, 24), |size| (size.ws_col, size.ws_row));
+    /// Replaces what the screen shows by the lines of `text` that fit above `footer`. Returns false if the terminal is
+    /// gone.
+    pub(super) fn show(&self, text: &str, footer: &str) -> bool {
+        let (columns, rows) = size().map_or((80, 24), |size| (size.ws_col, size.ws_row));
+        let height = |line: &str| line.chars().count().div_ceil(usize::from(columns)).max(1);
+        let mut used = 1 + height(footer);
         let lines = text.lines().take_while(|line| {
-            let needed = line.chars().count().div_ceil(usize::from(columns).max(1)).max(1);
-            let fits = needed <= usize::from(rows);
-            rows = rows.saturating_sub(needed as u16);
-            fits
+            used += height(line);
+            used <= usize::from(rows)
         });
+        let lines = lines.chain(["", footer]);
         // Clear to the end of each line, and everything below the last line.
         let lines: Vec<String> = lines.map(|line| format!("{line}\x1b[K")).collect();
         print_bytes(format!("\x1b[H{}\x1b[J", lines.join("\n")).as_bytes())
     }
 
-    /// Waits for up to `time`. Returns true if the user quits.
-    pub(super) fn wait(&self, time: Duration) -> bool {
-        self.quit.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
+    /// Waits for up to `time`. Returns early with what the user does.
+    pub(super) fn wait(&self, time: Duration) -> Option<Input> {
+        match self.inputs.recv_timeout(time) {
+            Ok(input) => Some(input),
+            Err(RecvTimeoutError::Disconnected) => Some(Input::Quit),
+            Err(RecvTimeoutError::Timeout) => None,
+        }
     }
 }
 

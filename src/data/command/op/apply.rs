@@ -13,14 +13,9 @@ use super::{
     held::Held,
     options::Refusal,
 };
+use crate::command::usage::Measure;
 use base::proto::integer;
 
-const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
-    tracked. Please note that \
-    when switching between policies at runtime LRU and LFU data will take some time to adjust.";
-/// The error of OBJECT IDLETIME. Redis has one too, but its text blames an LFU eviction policy, which is not the cause
-/// here.
-const NO_IDLE_TIME: &str = "ERR idle time not tracked: keys are never evicted";
 /// The longest value that Redis stores in the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;
 /// Redis shares one object for each non-negative integer below this limit.
@@ -30,8 +25,8 @@ impl Refusal {
     pub(in crate::command) const fn text(self) -> &'static str {
         match self {
             Self::ExpireTime => "ERR invalid expire time in 'getex' command",
-            Self::Frequency => NO_FREQUENCY,
-            Self::IdleTime => NO_IDLE_TIME,
+            Self::Frequency => Measure::Frequency.untracked(),
+            Self::IdleTime => Measure::IdleTime.untracked(),
             Self::NotAnInteger => NOT_AN_INTEGER,
         }
     }

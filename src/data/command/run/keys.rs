@@ -7,10 +7,11 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        op::{Action, Op, Refusal},
+        op::{Action, Answer, Op, Refusal},
         parse::{self, number, server, word},
         time_limit::TimeLimit,
         types,
+        usage::Measure,
     },
     store::{
         Key, PageCursor, RECORD_COST, ScanCursor,
@@ -143,6 +144,27 @@ pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_,
     match record {
         Some(record) => reply.integer(stored_size(&record) as i64 + RECORD_COST as i64),
         None => reply.null(),
+    }
+    Ok(())
+}
+
+/// OBJECT FREQ and OBJECT IDLETIME.
+pub(crate) fn usage<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    measure: Measure,
+    reply: Reply<'_, '_>,
+) -> Done<'a> {
+    let key = key(tx, args, 2)?;
+    let exists = if tx.is_leaderless() {
+        tx.perform(&Op::new(key.bytes, Action::Exists)) == Answer::Integer(1)
+    } else {
+        tx.read_any(key).is_some()
+    };
+    if exists {
+        reply.integer(tx.estimate(measure, key.bytes).map_err(Fixed)? as i64);
+    } else {
+        reply.null();
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 use super::{
     excerpt::Excerpt,
+    removal::Removal,
     waiters::{Wait, Waiters},
 };
 use crate::{
@@ -12,6 +13,7 @@ use crate::{
     command::{
         CommandError,
         op::{Action, Answer, Expiry, Held, Op},
+        usage::{Estimate, KeyUsage, Measure},
     },
     messages::{Audience, Events, Topics},
     store::{
@@ -91,6 +93,7 @@ pub struct Tx<'a> {
     pub(crate) events: Events,
     audience: Option<&'a Audience>,
     info: Option<&'a dyn NodeInfo>,
+    usage: Option<&'a dyn KeyUsage>,
     waiters: Option<&'a mut Waiters>,
     pub(crate) may_block: bool,
     block_state: Option<&'a [u8]>,
@@ -163,6 +166,7 @@ impl<'a> Tx<'a> {
             events: options.events,
             audience: options.audience,
             info: options.info,
+            usage: options.usage,
             waiters: options.waiters.filter(|waiters| !waiters.is_empty()),
             may_block: options.may_block,
             block_state: options.block_state,
@@ -231,10 +235,20 @@ impl<'a> Tx<'a> {
         self.info
     }
 
+    /// Returns this node's estimate of a key's usage. Another node's may differ.
+    pub(crate) fn estimate(&mut self, measure: Measure, key: &[u8]) -> Estimate {
+        self.is_unrepeatable = true;
+        match (&self.records, self.usage) {
+            (Some(access), _) => access.records.estimate(measure, key),
+            (None, Some(usage)) => usage.estimate(measure, key),
+            (None, None) => Err(measure.untracked()),
+        }
+    }
+
     /// Reads the monotonic clock, in microseconds, for a script. Simulations have none.
     pub(super) fn read_clock(&mut self) -> Option<u64> {
         self.is_unrepeatable = true;
-        self.clock.map(|clock| clock())
+        self.clock.map(|clock| clock() / 1000)
     }
 
     /// Returns the time from which a time to live counts, and the time up to which an expiry has passed.
@@ -472,6 +486,16 @@ impl<'a> Tx<'a> {
         existed
     }
 
+    /// Evicts a key of a strong database, and returns whether it existed.
+    pub fn evict(&mut self, key: Key<'_>) -> bool {
+        let existed = self.find(key).is_some();
+        if existed {
+            self.remove_unasked(key, Removal::Evicted);
+            self.notify((Events::EVICTED, "evicted"), key);
+        }
+        existed
+    }
+
     /// Sets or clears the expiry time of a key, which must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
         match self.tables.edited(self.db, key) {
@@ -650,7 +674,7 @@ impl<'a> Tx<'a> {
     fn expire(&mut self, key: Key<'_>) -> Place {
         if !self.only_hides() {
             self.expired += Expired { keys: self.leads().into(), fields: 0 };
-            self.remove(key);
+            self.remove_unasked(key, Removal::Expired);
             self.expiries.extend(self.events.is_on().then_some(self.saw));
             self.notify((Events::EXPIRED, "expired"), key);
         }
@@ -661,6 +685,13 @@ impl<'a> Tx<'a> {
     /// that source deletes them.
     fn only_hides(&self) -> bool {
         self.mode == Mode::Copy || self.tables.following().is_on()
+    }
+
+    fn remove_unasked(&mut self, key: Key<'_>, why: Removal) {
+        if self.leads() {
+            why.encode(self.changes);
+        }
+        self.remove(key);
     }
 
     fn remove(&mut self, key: Key<'_>) {

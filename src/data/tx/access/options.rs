@@ -1,6 +1,7 @@
 //! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
 
 use crate::{
+    command::usage::KeyUsage,
     messages::{Audience, Events},
     store::strong::{StrongDb, Tables},
     tx::waiters::{Wait, Waiters},
@@ -24,7 +25,8 @@ pub struct Options<'a> {
     /// The current time in Unix milliseconds.
     pub wall_ms: u64,
     pub limits: RequestLimits,
-    /// The clock that enforces `limits.time_max`. Without one, scripts are limited by their instruction count.
+    /// The clock that times requests and enforces `limits.time_max`. Without one, scripts are limited by their
+    /// instruction count.
     pub clock: Option<Clock>,
     /// The enabled keyspace notifications.
     pub events: Events,
@@ -32,6 +34,8 @@ pub struct Options<'a> {
     pub audience: Option<&'a Audience>,
     /// The INFO of the node. Without it, a script that calls INFO needs the leader.
     pub info: Option<&'a dyn NodeInfo>,
+    /// What the node knows about the usage of keys. Without it, none is tracked.
+    pub usage: Option<&'a dyn KeyUsage>,
     /// The blocked clients, whose keys are marked as ready when they change.
     pub waiters: Option<&'a mut Waiters>,
     /// Whether a blocking command may block. Otherwise it replies as if it had timed out.
@@ -63,6 +67,7 @@ impl Options<'_> {
             events: Events::NONE,
             audience: None,
             info: None,
+            usage: None,
             waiters: None,
             may_block: true,
             block_state: None,

@@ -1,6 +1,9 @@
 //! The second backing of a [`Tx`](super::Tx): database 1 or 2.
 
-use crate::command::op::{Answer, Op};
+use crate::command::{
+    op::{Answer, Op},
+    usage::{Estimate, Measure},
+};
 
 /// Performs the operations of a command on database 1 or 2.
 ///
@@ -9,6 +12,14 @@ use crate::command::op::{Answer, Op};
 pub trait Records {
     /// Returns the answer to `op`. The answer to a GET must borrow its value.
     fn perform(&mut self, op: &Op<'_>) -> Answer<'_>;
+
+    /// Returns the usage of a key, as the client's node knows it.
+    ///
+    /// # Errors
+    /// If the eviction policy does not track the measure.
+    fn estimate(&self, measure: Measure, _key: &[u8]) -> Estimate {
+        Err(measure.untracked())
+    }
 }
 
 /// The operations that a command has performed.

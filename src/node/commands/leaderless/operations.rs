@@ -14,6 +14,7 @@ use crate::{
     },
     commands::call::{Call, Reply},
     conn::{Done, Wait},
+    monitoring::hot_keys::Cost,
     peers::Service,
     reply_to::ReplyTo,
 };
@@ -29,7 +30,39 @@ use data::command::op::{Absence, Action, Answer, KeptOp, Op};
 const TRANSACTION_AT_ONCE_MAX: usize = 65_536;
 
 /// Runs a request, or starts its operations.
+#[inline(always)]
 pub(super) fn start(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
+    if call.node.monitoring.observer.hot_keys.is_on() {
+        return start_sampled(call, work, reply);
+    }
+    start_unsampled(call, work, reply)
+}
+
+/// Starts a request, and counts it for HOTKEYS. A reply that comes later counts with its expected size.
+#[cold]
+fn start_sampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
+    let clock = call.node.strong.hooks().clock;
+    let read_clock = || clock.map_or(0, |clock| clock());
+    let (begun, size) = (read_clock(), reply.size());
+    let done = start_unsampled(call, work, reply);
+    let reply_size = match done {
+        Done::Now(_) => reply.size() - size,
+        Done::Alone(expected) | Done::Later(expected) => expected,
+    };
+    let cost = Cost { reply_size, nanos: read_clock().saturating_sub(begun) };
+    let (now, db) = (call.now.mono, call.connection().db_number());
+    let hot_keys = &mut call.node.monitoring.observer.hot_keys;
+    match work {
+        Work::Command(called, args) => hot_keys.on_command(now, db, (called, args), cost),
+        Work::Transaction(queued) => {
+            let share = cost.share(queued.len());
+            hot_keys.on_transaction(now, db, queued.iter().map(|args| (args, share)));
+        }
+    }
+    done
+}
+
+fn start_unsampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
     let (db, is_readonly) = (call.connection().db(), call.connection().is_readonly());
     let may_read_replica =
         is_readonly && matches!(work, Work::Command(called, _) if !called.may_write);
@@ -77,8 +110,8 @@ pub(super) fn start(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -
 
 /// Writes the reply to a request whose operations are all answered.
 pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answers }: Answered) {
-    let wall_ms = node.replica.wall_clock.shown_ms(now.mono);
-    let Node { clients, monitoring, .. } = node;
+    let clocks = (node.replica.wall_clock.shown_ms(now.mono), node.strong.hooks().clock);
+    let Node { clients, monitoring, capacity, .. } = node;
     clients.table.end_wait(now, caller, &mut monitoring.stats);
     let (work, db, since) = match &waiting {
         Waiting::Writes => {
@@ -95,10 +128,12 @@ pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answ
             (command.map_or(Work::Transaction(requests), alone), *db, *since)
         }
     };
-    let records = &mut Answers { answers: answers.iter(), traffic: &mut monitoring.stats.traffic };
+    let usage = capacity.usage_view(now.mono, &monitoring.observer.settings);
+    let records =
+        &mut Answers { answers: answers.iter(), traffic: &mut monitoring.stats.traffic, usage };
     let mut counts = None;
     clients.table.reply(caller, |reply| {
-        counts = Some(work.run(&mut clients.executor, records, wall_ms, reply));
+        counts = Some(work.run(&mut clients.executor, records, clocks, reply));
     });
     if let Some(counts) = counts {
         counts.add_to(node, db, since, now.mono);
@@ -120,17 +155,19 @@ fn is_small(node: &Node, work: Work<'_>) -> bool {
 
 fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
     let (now, db) = (call.now, call.connection().db());
-    let Node { replica, monitoring, clients, .. } = &mut *call.node;
+    let Node { replica, monitoring, clients, strong, capacity, .. } = &mut *call.node;
     if let Work::Command(called, args) = work
         && called.is_split()
     {
         let step = called.keys.first().map_or(1, |keys| keys.step);
         replica.store.prefetch(args.iter().skip(1).step_by(step).map(|key| (db, key)));
     }
-    let wall_ms = replica.wall_clock.shown_ms(now.mono);
+    let clocks = (replica.wall_clock.shown_ms(now.mono), strong.hooks().clock);
     let traffic = &mut monitoring.stats.traffic;
-    let records = &mut OnReplica { now, db, replica, traffic, wait: None, has_written: false };
-    let counts = work.run(&mut clients.executor, records, wall_ms, reply);
+    let usage = capacity.usage_view(now.mono, &monitoring.observer.settings);
+    let records =
+        &mut OnReplica { now, db, replica, traffic, usage, wait: None, has_written: false };
+    let counts = work.run(&mut clients.executor, records, clocks, reply);
     let (wait, has_keys) = (records.wait, counts.with_keys > 0);
     if records.has_written {
         clients.table.current().wrote.note(db);
@@ -149,7 +186,7 @@ fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> 
 /// Returns the operations of a request, and leaves `reply` as it was.
 fn collect(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> KeptOps {
     let (mut collector, start) = (Collector::default(), reply.mark());
-    work.run(&mut call.node.clients.executor, &mut collector, 0, reply);
+    work.run(&mut call.node.clients.executor, &mut collector, (0, None), reply);
     reply.rewind(start);
     collector.0
 }
@@ -159,7 +196,9 @@ fn submit_all(call: &mut Call<'_>, work: Work<'_>, ops: &[KeptOp]) -> usize {
     let (now, db, (link, ticket)) = (call.now, call.connection().db(), call.next_caller());
     let fan_out = match (work, ops) {
         // The reply to a command on one key is the answer to its operation, so the function need not run again.
-        (Work::Command(called, args), [op]) if called.only_key(args).is_some() => {
+        (Work::Command(called, args), [op])
+            if called.only_key(args).is_some() && !called.shows_usage() =>
+        {
             count_deferred(call, op.op().absence());
             None
         }

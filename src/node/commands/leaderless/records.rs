@@ -1,9 +1,12 @@
 //! The three things on which a command function can run in databases 1 and 2.
 
-use crate::monitoring::traffic::Traffic;
+use crate::{capacity::usage::UsageView, monitoring::traffic::Traffic};
 use base::{record::Db, time::Now};
 use data::{
-    command::op::{Answer, KeptOp, Op},
+    command::{
+        op::{Answer, KeptOp, Op},
+        usage::{Estimate, KeyUsage, Measure},
+    },
     tx::Records,
 };
 use leaderless::Replica;
@@ -20,6 +23,7 @@ pub(super) struct OnReplica<'a> {
     pub(super) replica: &'a mut Replica,
 
     pub(super) traffic: &'a mut Traffic,
+    pub(super) usage: UsageView<'a>,
     /// The batch of the log that must be durable before the answers so far may be sent.
     pub(super) wait: Option<Batch>,
     pub(super) has_written: bool,
@@ -38,6 +42,10 @@ impl Records for OnReplica<'_> {
         self.wait = self.wait.max(self.replica.group_commit.wait_for_key(self.db, op.key));
         op.answer(held, self.now.wall_ms)
     }
+
+    fn estimate(&self, measure: Measure, key: &[u8]) -> Estimate {
+        self.usage.estimate(measure, key)
+    }
 }
 
 /// Only collects the operations, and answers as if no key existed.
@@ -55,6 +63,7 @@ impl Records for Collector {
 pub(super) struct Answers<'a> {
     pub(super) answers: std::slice::Iter<'a, Answer<'static>>,
     pub(super) traffic: &'a mut Traffic,
+    pub(super) usage: UsageView<'a>,
 }
 
 impl Records for Answers<'_> {
@@ -65,5 +74,9 @@ impl Records for Answers<'_> {
             Answer::Bulk(value) => Answer::Bulk(value.as_ref().into()),
             other => other.clone(),
         }
+    }
+
+    fn estimate(&self, measure: Measure, key: &[u8]) -> Estimate {
+        self.usage.estimate(measure, key)
     }
 }

@@ -177,7 +177,7 @@ impl ServedPart {
                 return Answer::Error(shortage.into());
             }
             if capacity::tracks_usage(settings) {
-                capacity.usage.touch(store, op.key);
+                capacity.usage.touch(now.mono, store, op.key);
             }
             capacity.eviction.is_asked = true;
         }

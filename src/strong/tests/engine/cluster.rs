@@ -202,6 +202,7 @@ impl Cluster {
             clock: None,
             events: Events::NONE,
             info: None,
+            usage: None,
         };
         work(engine, turn)
     }
