@@ -9,7 +9,8 @@
 //! | [`compare`] | the comparison of two running servers |
 //! | [`restore`], [`import`] | the subcommands that write a backup or Redis data to a cluster |
 //! | [`loader`] | their pipelined, resumable writing of keys |
-//! | [`backup`] | `backup`, `verify`, and reading backups and data directories |
+//! | [`history`] | the list of what happened |
+//! | [`backup`] | `backup`, `verify`, and reading backups, data directories and histories |
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
 //! | [`client`] | connections to nodes: addresses, login, TLS and replies |
@@ -32,11 +33,13 @@ mod durations;
 mod failure;
 mod files;
 mod help;
+mod history;
 mod import;
 mod loader;
 mod logs;
 mod manual;
 mod output;
+mod points;
 mod progress;
 mod restore;
 mod server;
@@ -107,6 +110,8 @@ enum Command {
     Demo(server::demo::Demo),
     /// Transfers leadership to another member without downtime
     Failover(admin::failover::Failover),
+    /// Lists flushes, mass deletions or changes of keys, and how to undo them
+    History(history::History),
     /// Copies the keys of an RDB file or of a running Redis into a cluster
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
@@ -176,6 +181,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Config(show) => show.run(),
         Command::Demo(demo) => demo.run(),
         Command::Failover(failover) => failover.run(),
+        Command::History(history) => history.run(),
         Command::Import(import) => import.run(),
         Command::Manual(manual) => manual.run(command_line()),
         Command::Members(members) => members.run(),

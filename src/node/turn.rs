@@ -85,6 +85,11 @@ pub trait Storage {
         false
     }
 
+    /// Begins a read for a HISTORY request, and returns whether [`Node::handle_fetched`] will follow.
+    fn fetch(&mut self, _: log::Fetch) -> bool {
+        false
+    }
+
     /// Records that the node has recovered the data that its disk had lost.
     fn set_recovered(&mut self);
 
@@ -117,7 +122,7 @@ pub enum Appended {
 ///    ([`Node::end_inputs`]).
 /// 2. The log gets a batch. The node collects the next one meanwhile. If the batch is durable at once,
 ///    that is an input of this same turn.
-/// 3. The disk gets a part of a checkpoint, a read for a follower, and the mark that lost data is recovered.
+/// 3. The disk gets a part of a checkpoint, reads for followers and HISTORY, and the mark that lost data is recovered.
 /// 4. Links get their bytes: only those that need not wait for the disk.
 /// 5. Links are closed and dialed, so that a closing link has its last reply first.
 pub fn finish_turn<T, S>(node: &mut Node, now: Now, transport: &mut T, storage: &mut S)
@@ -143,6 +148,9 @@ where
     }
     if node.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
         node.handle_log_read(Ok(log::Chunk::default()));
+    }
+    while node.poll_fetch().is_some_and(|fetch| !storage.fetch(fetch)) {
+        node.handle_fetched(&Err("this node has no files".to_owned()));
     }
     if node.poll_recovered() {
         storage.set_recovered();

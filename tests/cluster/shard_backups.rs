@@ -48,7 +48,7 @@ fn wait_for_part(shard: &Nodes, slots: u32) {
 }
 
 /// Adds a shard, and waits until there are `count` shards.
-fn add(first: &Nodes, shard: &Nodes, count: usize) {
+pub(super) fn add(first: &Nodes, shard: &Nodes, count: usize) {
     let added = first.client(0).ask(&format!("SHARDS ADD localhost:{}", shard.ports[0]));
     assert!(added.parse::<u16>().is_ok(), "{added}");
     wait_for_shards(first, count);

@@ -150,8 +150,7 @@ impl<'a> Shards<'a> {
         writer.finish(|part| write(sink, part))
     }
 
-    /// Returns a version higher than those of all shards. Its low half is the current time, so that two backups have
-    /// different versions whichever shard was written to between them.
+    /// Returns a version higher than those of all shards.
     fn version(&mut self) -> Result<Version, String> {
         let (mut last, mut highest) = (None, Version::NONE);
         while let Some(shard) = self.shard_after(last) {
@@ -167,8 +166,7 @@ impl<'a> Shards<'a> {
                 Err(_) => {}
             }
         }
-        let high = ((highest.to_bits() >> 64) + VERSION_MARGIN).min(u64::MAX.into());
-        Ok(Version::from_bits(high << 64 | u128::from(now_ms())))
+        Ok(version_above(highest))
     }
 
     /// Returns the shard after `last`, or the first one for `None`, skipping joining shards. The list of shards may
@@ -251,6 +249,13 @@ impl Snapshot {
             sink.show_progress();
         }
     }
+}
+
+/// Returns the version for a snapshot that combines shards. Its low half is the current time, so that two backups have
+/// different versions whichever shard was written to between them.
+pub(super) fn version_above(highest: Version) -> Version {
+    let high = ((highest.to_bits() >> 64) + VERSION_MARGIN).min(u64::MAX.into());
+    Version::from_bits(high << 64 | u128::from(now_ms()))
 }
 
 fn next_part(connection: &mut Connection, request: &[String]) -> io::Result<Vec<u8>> {

@@ -120,6 +120,23 @@ fn a_user_who_is_limited_gets_only_the_databases_that_its_rules_name() {
 }
 
 #[test]
+fn the_history_needs_all_keys_databases_and_channels_and_no_category_grants_it() {
+    for request in ["HISTORY FILES", "HISTORY READ identity 0 1"] {
+        assert_eq!(check(&user("+history %R~* &*"), 0, request), "ok");
+        for rules in [
+            "+@all %R~a* &*",
+            "+@all ~* resetchannels",
+            "+@all ~* &* db=0",
+            "+@all -@admin ~* &*",
+            "+@all -@dangerous ~* &*",
+            "+@read +@admin ~* &*",
+        ] {
+            assert_ne!(check(&user(rules), 0, request), "ok", "{rules}");
+        }
+    }
+}
+
+#[test]
 fn a_copy_of_all_keys_needs_only_the_right_to_read_them() {
     for request in ["SNAPSHOT", "RECORDS 0 0 0"] {
         assert_eq!(check(&user("+@all %R~*"), 0, request), "ok");

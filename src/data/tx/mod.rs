@@ -10,6 +10,7 @@
 //! | `executor` | running a command on database 1 or 2 |
 //! | `requests` | a batch of one client's requests, as they are queued and forwarded |
 //! | `replies` | the replies to such a batch |
+//! | `timing` | how long each request of a batch took to execute |
 //! | `excerpt` | the part of a long reply that is written in slices |
 //! | `route` | which shard a request is for |
 //! | `judge` | which requests a second shard would refuse |
@@ -31,11 +32,13 @@ mod follow_checks;
 mod functions;
 mod judge;
 mod listing;
+mod removal;
 mod replies;
 mod requests;
 mod route;
 mod run;
 mod script;
+mod timing;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
@@ -49,11 +52,13 @@ pub(crate) use excerpt::Slice;
 pub use executor::RecordExecutor;
 pub use functions::answer_without_libraries;
 pub use listing::Listing;
+pub use removal::Removal;
 pub use replies::{Apart, Replies};
 pub use requests::{Context, Extent, Requests, Watched};
 pub use route::{CROSS_SLOT, Route, Verdict};
 pub use run::Stop;
 pub use script::parse_reply;
+pub use timing::{Holdups, Timing};
 pub(crate) use waiters::Need;
 pub use waiters::{Wait, Waiters};
 

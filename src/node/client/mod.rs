@@ -43,6 +43,7 @@ pub(crate) mod kill_filter;
 
 pub(crate) mod fan_out;
 
+mod fetches;
 mod idle;
 mod locate;
 mod pause;
@@ -87,6 +88,7 @@ pub(crate) struct Clients {
     pub(crate) listeners: Listeners,
     pub(crate) replicas: Replicas,
     pub(crate) background: background::Background,
+    pub(crate) fetches: fetches::Fetches,
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
     pub(crate) pauses: pause::Pauses,
@@ -121,6 +123,7 @@ impl Clients {
             listeners: Default::default(),
             replicas: Default::default(),
             background: Default::default(),
+            fetches: Default::default(),
             sleeps: Default::default(),
             unblocks: Default::default(),
             pauses: Default::default(),
@@ -236,6 +239,7 @@ impl Clients {
         self.named.forget(link);
         self.kills.forget(link);
         self.background.forget(link, &mut self.fan_outs);
+        self.fetches.forget(link);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
         self.client_pause.forget(link);

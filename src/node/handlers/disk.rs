@@ -155,6 +155,17 @@ impl Node {
         self.strong.handle_log_read(&chunk);
     }
 
+    /// Returns the next read for a HISTORY request. No further one is returned until [`Node::handle_fetched`] is
+    /// called.
+    #[inline]
+    pub fn poll_fetch(&mut self) -> Option<log::Fetch> {
+        self.clients.fetches.poll()
+    }
+
+    pub fn handle_fetched(&mut self, fetched: &Result<log::Fetched, String>) {
+        self.clients.fetches.finish(fetched, &mut self.clients.table);
+    }
+
     /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
     pub fn poll_recovered(&mut self) -> bool {
         self.votes() && self.replica.poll_refilled()
@@ -193,8 +204,8 @@ impl Node {
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
-        self.monitoring.observer.on_handed();
         let (batch, entries, sync) = self.replica.group_commit.take();
+        self.monitoring.observer.on_handed();
         Some(Append { batch, entries, sync, rotate })
     }
 

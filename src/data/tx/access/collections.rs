@@ -18,6 +18,7 @@ use crate::{
     },
     tx::{
         excerpt::{Excerpt, Ranks, Show},
+        removal::Removal,
         waiters::{Need, Wait},
     },
 };
@@ -366,7 +367,7 @@ impl Tx<'_> {
             self.edit(key, head, &mut removal.edit);
             self.set_deadline(key, removal.deadline);
         } else {
-            self.remove(key);
+            self.remove_unasked(key, Removal::Expired);
         }
         if self.events.is_on() {
             let changes = Change::all(&self.changes[start..]).flatten();

@@ -46,7 +46,7 @@ impl Tx<'_> {
             Change::all(&kept).flatten().for_each(|change| _ = self.import(change));
         } else {
             let mut budget = usize::MAX;
-            asked.iter().for_each(|slot| _ = self.clear_slot_of(db, slot, &mut budget));
+            asked.iter().for_each(|slot| _ = self.clear_slot_of(db, slot, None, &mut budget));
         }
         self.db = own;
     }

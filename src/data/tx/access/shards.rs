@@ -2,9 +2,12 @@
 //! when slots move.
 
 use super::Tx;
-use crate::store::{
-    PageCursor,
-    strong::{Change, StrongDb},
+use crate::{
+    store::{
+        PageCursor,
+        strong::{Change, StrongDb},
+    },
+    tx::removal::Removal,
 };
 use base::{
     shards::{ShardState, SlotSet},
@@ -90,11 +93,17 @@ impl Tx<'_> {
 
     /// Deletes keys of a slot in all databases, until their sizes use up `budget`. Returns whether the slot is empty.
     pub fn clear_slot(&mut self, slot: u32, budget: &mut usize) -> bool {
-        StrongDb::all().all(|db| self.clear_slot_of(db, slot, budget))
+        StrongDb::all().all(|db| self.clear_slot_of(db, slot, Some(Removal::Moved), budget))
     }
 
-    /// Like `clear_slot`, for one database, which it also selects.
-    pub(super) fn clear_slot_of(&mut self, db: StrongDb, slot: u32, budget: &mut usize) -> bool {
+    /// Like `clear_slot`, for one database, which it also selects. `why` is `None` if a client has asked for it.
+    pub(super) fn clear_slot_of(
+        &mut self,
+        db: StrongDb,
+        slot: u32,
+        why: Option<Removal>,
+        budget: &mut usize,
+    ) -> bool {
         /// The fixed cost of a deletion, in bytes that could be copied in that time.
         const KEY_COST: usize = 128;
         let mut keys = Vec::new();
@@ -107,7 +116,12 @@ impl Tx<'_> {
             });
         }
         self.db = db;
-        keys.iter().for_each(|key| self.remove(self.tables.key(key)));
+        for key in &keys {
+            match why {
+                Some(why) => self.remove_unasked(self.tables.key(key), why),
+                None => self.remove(self.tables.key(key)),
+            }
+        }
         self.tables.slot(db, slot).0 == 0
     }
 }

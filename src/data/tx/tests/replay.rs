@@ -59,9 +59,13 @@ fn a_replay_of_the_changes_gives_the_same_tables() {
             let name =
                 |change: Option<Change<'_>>| format!("{:.3}", format!("{:?}", change.unwrap()));
             kinds.extend(Change::all(&entry).map(name));
+            let is_of_expiry = |note: &[u8]| crate::tx::Removal::decode(note).is_some();
             let is_of_flush =
                 |note: &[u8]| matches!(Listening::decode(note), Some(Listening::Flushes(_)));
-            assert!(follower.apply_all(&entry, |_, note| assert!(is_of_flush(note))));
+            assert!(
+                follower
+                    .apply_all(&entry, |_, note| assert!(is_of_flush(note) || is_of_expiry(note)))
+            );
             assert_eq!(contents(&follower), contents(&host.tables), "seed {seed}");
             assert_eq!(follower.digest(), host.tables.digest());
         }

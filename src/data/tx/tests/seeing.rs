@@ -111,7 +111,8 @@ fn a_key_that_was_found_expired_is_absent_by_a_slower_clock_too() {
         host.wall_ms -= 5;
         host.tell("GET old") == "$-1"
             && ran.expired == 1
-            && Change::all(&ran.changes).eq([Some(delete)])
+            && Change::all(&ran.changes)
+                .eq([Some(Change::Note(&[crate::tx::Removal::Expired as u8])), Some(delete)])
     };
     assert!(reads_of_old().iter().all(stays_absent));
     // A script's error can reveal what it has seen, so the expiry must survive the script's undo.
