@@ -111,13 +111,13 @@ pub(crate) struct Restore {
     #[command(flatten)]
     selection: Selection,
 
-    /// Write only the keys that don't exist, and leave the others as they are
+    /// Write only the keys that don't exist
     ///
     /// The same goes for libraries and users. It needs --to.
     #[arg(long, conflicts_with_all = ["data", "rdb"])]
     missing_only: bool,
 
-    /// Write nothing, and say how many keys would be created, overwritten or skipped
+    /// Write nothing, and count the keys that would change
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
     dry_run: bool,
 
