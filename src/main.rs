@@ -22,7 +22,7 @@
 //!
 //! A request runs to its end within one turn. If that takes long, the keepalive thread (`os/network/keepalive/`) sends
 //! [`node::Busy`] frames, and the nodes postpone their elections and deadlines (`node/handlers/busy.rs`). The reactor
-//! also lends the node a clock, which it reads to stop a script or a transaction at `script-timeout`.
+//! also lends the node a clock, which it reads to time commands, and to stop scripts at `script-timeout`.
 //!
 //! # The path of a SET in a strong database
 //!

@@ -26,6 +26,17 @@ impl Instant {
         Self(self.0.saturating_sub(span.0.saturating_mul(1000)))
     }
 
+    /// Returns the instant `nanos` nanoseconds later.
+    #[must_use]
+    pub const fn plus_nanos(self, nanos: u64) -> Self {
+        Self(self.0.saturating_add(nanos / 1000))
+    }
+
+    /// The nanoseconds since `earlier`, or 0 if that is later.
+    pub const fn nanos_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0).saturating_mul(1000)
+    }
+
     /// The time since `earlier`, or 0 if that is later.
     pub const fn since(self, earlier: Self) -> Millis {
         Millis((self.0.saturating_sub(earlier.0)) / 1000)
@@ -89,9 +100,31 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// Reads a monotonic clock, in microseconds. A driver provides one so that long requests can be cut short. Simulations
-/// provide none, and stay deterministic.
+/// Reads a monotonic clock, in nanoseconds. A driver provides one so that long requests can be cut short, and so that
+/// commands can be timed. Simulations provide none, and stay deterministic.
 pub type Clock = fn() -> u64;
+
+/// Times consecutive pieces of work with one reading of the clock each. What it measures is only ever reported.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stopwatch {
+    clock: Option<Clock>,
+    reading: u64,
+}
+
+impl Stopwatch {
+    #[inline(always)]
+    #[must_use]
+    pub fn start(clock: Option<Clock>) -> Self {
+        Self { clock, reading: clock.map_or(0, |clock| clock()) }
+    }
+
+    /// Returns the nanoseconds since the start or the last lap, or `None` without a clock.
+    #[inline(always)]
+    pub fn lap(&mut self) -> Option<u64> {
+        let reading = self.clock?();
+        Some(reading.saturating_sub(std::mem::replace(&mut self.reading, reading)))
+    }
+}
 
 /// The time by which a running request must end.
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +136,7 @@ impl Deadline {
     /// The deadline `span` from now. Without a clock it never passes.
     #[must_use]
     pub fn after(clock: Option<Clock>, span: Millis) -> Self {
-        Self(clock.map(|clock| (clock, clock().saturating_add(span.0.saturating_mul(1000)))))
+        Self(clock.map(|clock| (clock, clock().saturating_add(span.0.saturating_mul(1_000_000)))))
     }
 
     /// The deadline `span` from now, by the same clock.
@@ -117,7 +150,13 @@ impl Deadline {
         self.0.is_some()
     }
 
-    /// Whether the deadline has passed. This reads the clock, which costs about as much as looking up a key.
+    /// Whether the deadline had passed at the last lap of `watch`.
+    #[must_use]
+    pub fn had_passed(self, watch: Stopwatch) -> bool {
+        self.0.is_some_and(|(_, at)| watch.reading > at)
+    }
+
+    /// Whether the deadline has passed. This reads the clock.
     #[must_use]
     pub fn has_passed(self) -> bool {
         self.0.is_some_and(|(clock, at)| clock() > at)

@@ -3,9 +3,9 @@
 use base::{record::NodeId, time::Millis};
 use data::{
     command::eviction::Policy,
-    tx::{Lookups, Replies},
+    tx::{Holdups, Lookups, Replies},
 };
-use net::encoding::{self, Body, Encoding, Rest, Trailing};
+use net::encoding::{self, Body, Encoding, Plain, Rest, Trailing};
 use raft::Term;
 
 net::messages! {
@@ -74,8 +74,12 @@ net::messages! {
 struct PolicyName;
 /// A flag, and then a size and bytes even if the flag is not set.
 struct SavedState;
-/// The numbers of hits and misses, and then each reply preceded by its size.
+/// The numbers of hits and misses, and then each reply preceded by its size. In protocol 19, the size `u32::MAX` may
+/// come before the replies. It is followed by their [execution times](data::tx::Timing), and by optional [`Holdups`].
 pub struct ReplyList;
+
+/// A size that no reply has.
+const TIMED: u32 = u32::MAX;
 
 net::encodings! {
     Policy as PolicyName:
@@ -86,12 +90,21 @@ net::encodings! {
         |fields| Some(fields.flag()?.then_some(fields.long()?));
     Replies as ReplyList:
         |replies, out| {
-            let out = out.u32(replies.lookups.hits).u32(replies.lookups.misses);
+            let mut out = out.u32(replies.lookups.hits).u32(replies.lookups.misses);
+            if !replies.timing.is_empty() {
+                let holdups = replies.timing.holdups.map(|of| (of.busy_us, of.disk_us));
+                out = Plain::write(&holdups, out.u32(TIMED).long(&replies.timing.encode()));
+            }
             (0..replies.len()).fold(out, |out, at| out.long(replies.bytes(at, at + 1)))
         },
         |fields| {
             let mut replies = Replies::default();
             replies.lookups = Lookups { hits: fields.u32()?, misses: fields.u32()? };
+            if encoding::skip(fields, TIMED) {
+                replies.timing.decode(fields.long()?);
+                let holdups: Option<(u32, u32)> = Plain::read(fields)?;
+                replies.timing.holdups = holdups.map(|(busy_us, disk_us)| Holdups { busy_us, disk_us });
+            }
             while !fields.is_empty() {
                 replies.push(fields.long()?);
             }
@@ -153,6 +166,20 @@ pub(crate) fn decode_replies(bytes: &[u8]) -> Option<Replies> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn replies_carry_their_times_only_if_they_have_any() {
+        let (mut replies, mut plain, mut timed) = (Replies::default(), Vec::new(), Vec::new());
+        replies.push(b"ok");
+        encode_replies(&replies, &mut plain);
+        assert_eq!(plain, b"\0\0\0\0\0\0\0\0\x02\0\0\0ok", "as protocol 18 reads them");
+        replies.timing.add(0, 700);
+        replies.timing.holdups = Some(Holdups { busy_us: 1, disk_us: 2 });
+        encode_replies(&replies, &mut timed);
+        let read = decode_replies(&timed).unwrap();
+        assert_eq!((read.bytes(0, 1), read.timing.of(0..1)), (&b"ok"[..], &[700][..]));
+        assert_eq!(read.timing.holdups, replies.timing.holdups);
+    }
 
     #[test]
     fn messages_keep_their_bytes() {

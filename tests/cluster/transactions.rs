@@ -258,7 +258,9 @@ fn counted(server: &mut Server) -> Vec<String> {
         let kept =
             kept.filter_map(|line| line.split_once(':').filter(|(name, _)| name.contains("stat_")));
         lines.extend(kept.map(|(name, figures)| {
-            let figures = figures.split(',').filter(|figure| !figure.starts_with("usec"));
+            let figures = figures
+                .split(',')
+                .filter(|figure| !figure.starts_with("usec") && !figure.starts_with("slowlog"));
             format!("{name}:{}", figures.collect::<Vec<_>>().join(","))
         }));
     }

@@ -200,10 +200,10 @@ fn the_scripts_of_a_transaction_share_one_budget() {
 /// With this clock each reading takes a second.
 #[test]
 fn the_clock_is_read_more_often_when_strings_are_large() {
-    thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
+    thread_local!(static NANOS: Cell<u64> = const { Cell::new(0) });
     let compare = |size: &str| {
         eval_by(
-            || MICROS.replace(MICROS.get() + 1_000_000),
+            || NANOS.replace(NANOS.get() + 1_000_000_000),
             &format!("local s = ('a'):rep({size}) for i = 1, 99 do end return 1"),
         )
     };
@@ -213,10 +213,10 @@ fn the_clock_is_read_more_often_when_strings_are_large() {
 
 #[test]
 fn os_has_only_a_clock_that_advances() {
-    thread_local!(static MICROS: Cell<u64> = const { Cell::new(2_500_000) });
+    thread_local!(static NANOS: Cell<u64> = const { Cell::new(2_500_000_000) });
     let names = "local all = {} for name in pairs(os) do all[#all + 1] = name end return all";
     assert_eq!(run(names), "*1\r\n$5\r\nclock\r\n");
-    assert_eq!(eval_by(|| MICROS.get(), "return os.clock() * 1000"), ":2500\r\n");
+    assert_eq!(eval_by(|| NANOS.get(), "return os.clock() * 1000"), ":2500\r\n");
     // Without a clock, the time follows from the steps.
     let wait = |seconds| {
         format!(

@@ -43,7 +43,7 @@ const OTHERS: [(&str, &str); 5] = [
     (
         NO_EQUIVALENT,
         "acl-pubsub-default enable-debug-command enable-module-command enable-protected-configs \
-         include latency-tracking loadmodule syslog-enabled syslog-facility syslog-ident \
+         include loadmodule syslog-enabled syslog-facility syslog-ident \
          tls-ca-cert-dir tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file \
          tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-protocols \
          tls-session-caching",

@@ -5,7 +5,7 @@ use crate::{
     acl::{Context, Denial, User},
     command::{CommandError, Spec, op::Answer},
 };
-use base::{proto::Args, rng::Rng};
+use base::{proto::Args, rng::Rng, time::Stopwatch};
 
 /// Number of steps charged for reading or writing one key.
 const KEY_STEPS: usize = 32;
@@ -32,6 +32,8 @@ pub trait Commands {
     fn has_written(&self) -> bool;
     /// Reads a monotonic clock in microseconds, if there is one.
     fn read_clock(&mut self) -> Option<u64>;
+    /// Starts to time a command for the statistics.
+    fn start_watch(&self) -> Stopwatch;
     fn rng(&mut self) -> &mut Rng;
 }
 
@@ -75,9 +77,13 @@ impl Host for Session<'_> {
         })?;
         self.admit(called, request)
             .inspect_err(|error| self.call_stats.on_failure(called, error, true))?;
+        if self.call_stats.is_monitored {
+            self.call_stats.show(self.commands.db_number(), request);
+        }
+        let mut watch = self.commands.start_watch();
         let answer = self.commands.call(called, request, self.resp3);
         match &answer {
-            Ok(_) => self.call_stats.on_success(called),
+            Ok(_) => self.call_stats.on_success(called, watch.lap().unwrap_or(0)),
             Err(error) => self.call_stats.on_failure(called, error, false),
         }
         answer

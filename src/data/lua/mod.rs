@@ -18,7 +18,7 @@ use crate::{
 };
 use base::{
     limits::{Limits, RequestLimits},
-    proto::reply::error_code,
+    proto::{Stored, reply::error_code},
     time::Deadline,
 };
 
@@ -89,9 +89,23 @@ impl Engine {
         self.call_stats.end_request(failures);
     }
 
-    /// Returns and forgets the commands that scripts have called successfully.
-    pub fn take_calls(&mut self) -> impl Iterator<Item = &'static Spec> {
+    /// Returns and forgets the commands that scripts have called successfully, each with its nanoseconds.
+    pub fn take_calls(&mut self) -> impl Iterator<Item = (&'static Spec, u64)> {
         self.call_stats.take_succeeded()
+    }
+
+    /// Sets whether the commands of scripts are kept for [`Engine::take_monitored`].
+    #[inline]
+    pub fn set_monitored(&mut self, is_monitored: bool) {
+        if std::mem::replace(&mut self.call_stats.is_monitored, is_monitored) != is_monitored {
+            self.call_stats.take_shown();
+        }
+    }
+
+    /// Returns and forgets the commands that scripts have called, each with its database.
+    #[inline]
+    pub fn take_monitored(&mut self) -> Vec<(u8, Stored)> {
+        self.call_stats.take_shown()
     }
 
     /// Whether scripts have used up their share of this turn.

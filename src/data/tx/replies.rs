@@ -1,6 +1,6 @@
 //! The replies to a batch of requests, kept until they may be sent.
 
-use super::{access::Lookups, excerpt::Excerpt};
+use super::{access::Lookups, excerpt::Excerpt, timing::Timing};
 use crate::lua::FailedCall;
 use base::buffer::{OutBuf, Shared};
 
@@ -28,6 +28,7 @@ pub struct Replies {
     pub lookups: Lookups,
     /// The commands that failed inside scripts.
     pub failures: Vec<FailedCall>,
+    pub timing: Timing,
 }
 
 impl Replies {
@@ -104,6 +105,7 @@ impl Replies {
         self.apart.clear();
         self.unanswered.clear();
         self.failures.clear();
+        self.timing.clear();
         (self.apart_size, self.lookups) = (0, Lookups::default());
     }
 
@@ -131,5 +133,6 @@ impl Replies {
     pub(super) fn retract(&mut self) {
         let end = self.ends.last().copied().unwrap_or(0);
         self.bytes.tail().truncate(end);
+        self.timing.retract();
     }
 }

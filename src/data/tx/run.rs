@@ -8,6 +8,7 @@ use super::{
     requests::{Extent, Requests},
     route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, Verdict},
     script,
+    timing::Timing,
 };
 use crate::{
     command::{Spec, Subscribe, spec::Run},
@@ -18,9 +19,10 @@ use base::{
     limits::RequestLimits,
     probe::{Mutant, planted},
     proto::{Args, Style, reply::ReplyWriter},
+    time::Stopwatch,
 };
 
-/// A transaction reads the clock after each command once it has run this many commands, or has done a lot of work.
+/// A transaction checks its deadline after each command once it has run this many commands, or has done a lot of work.
 const UNTIMED_COMMANDS: usize = 16;
 /// Maximum size of a likely key that is prefetched. A longer argument is rarely a key, and takes longer to hash than to
 /// look up.
@@ -72,6 +74,7 @@ impl Requests {
 
         let may_share = tx.shares_values && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
+        let mut watch = Stopwatch::start(tx.clock);
         let stop = 'requests: loop {
             if at >= self.len() {
                 break Stop::Done;
@@ -82,6 +85,9 @@ impl Requests {
                 tx.may_share = may_share;
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     break 'requests stop;
+                }
+                if let Some(nanos) = watch.lap() {
+                    replies.timing.push(nanos);
                 }
                 if !goes_on(tx, replies, at) || tx.has_done_enough() {
                     break 'requests Stop::Done;
@@ -129,7 +135,7 @@ impl Requests {
                 self.check(at, tx, before.changes, reply.size() - size)
             }
             _ => {
-                let outcome = self.run_several(at, tx, lua, reply);
+                let outcome = self.run_several(at, tx, lua, (reply, &mut replies.timing));
                 if lua.is_busy() {
                     tx.charge(TURN_KEYS + 1, 0);
                 }
@@ -249,7 +255,7 @@ impl Requests {
         at: usize,
         tx: &mut Tx<'_>,
         lua: &mut Engine,
-        reply: &mut ReplyWriter<'_>,
+        (reply, timing): (&mut ReplyWriter<'_>, &mut Timing),
     ) -> Result<(), Failure> {
         let (changes, size) = (tx.changes.len(), reply.size());
         let may_block = std::mem::take(&mut tx.may_block);
@@ -266,7 +272,7 @@ impl Requests {
                 follow::apply((self, self.args(at)), (tx, &mut judge), lua, reply);
                 self.check(at, tx, changes, reply.size() - size)
             }
-            _ => self.run_transaction((at, &mut judge), tx, lua, reply),
+            _ => self.run_transaction((at, &mut judge), tx, lua, (reply, timing)),
         };
         if !matches!(outcome, Err(Failure::Stop(_))) {
             judge.end(self, at, &mut lua.crossings);
@@ -281,7 +287,7 @@ impl Requests {
         (at, judge): (usize, &mut Judge),
         tx: &mut Tx<'_>,
         lua: &mut Engine,
-        reply: &mut ReplyWriter<'_>,
+        (reply, timing): (&mut ReplyWriter<'_>, &mut Timing),
     ) -> Result<(), Failure> {
         let is_changed = self.watched(at).any(|watched| {
             let Some((db, key, watch)) = watched else { return true };
@@ -310,13 +316,17 @@ impl Requests {
         let (changes, size) = (tx.changes.len(), reply.size());
 
         reply.array(self.commands(at).len());
+        let mut watch = Stopwatch::start(tx.clock);
         for (count, args) in self.commands(at).enumerate() {
             match Spec::of(args) {
                 Ok(called) => self.step((called, args), (changes, judge), tx, lua, reply)?,
                 Err(error) => error.write(reply),
             }
+            if let Some(nanos) = watch.lap() {
+                timing.push_queued(nanos);
+            }
             if count >= UNTIMED_COMMANDS || tx.has_done_enough() || lua.has_timed_out() {
-                tx.check_time();
+                tx.is_overdue |= tx.deadline().had_passed(watch);
             }
             self.check(at, tx, changes, reply.size() - size)?;
         }

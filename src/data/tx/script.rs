@@ -20,6 +20,7 @@ use base::{
     probe::{Mutant, planted},
     proto::{Args, Style, integer, reply::ReplyWriter},
     rng::Rng,
+    time::Stopwatch,
 };
 
 const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only keys in the slot of those that it \
@@ -190,6 +191,10 @@ impl Commands for Caller<'_, '_> {
 
     fn read_clock(&mut self) -> Option<u64> {
         self.tx.read_clock()
+    }
+
+    fn start_watch(&self) -> Stopwatch {
+        Stopwatch::start(self.tx.clock)
     }
 
     fn rng(&mut self) -> &mut Rng {

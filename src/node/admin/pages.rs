@@ -99,8 +99,11 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
             "resident_bytes": load.resident(),
         },
         "disk": { "free_bytes": free, "total_bytes": total },
-        "history": load.measured.and_then(|all| Some(all.history?.json(now.wall_ms, all.archive))),
-        "slow": node.monitoring.observer.slow_log.latest(hides_clients).take(SLOW_SHOWN).collect::<Value>(),
+        "history": load.measured.and_then(|all| {
+            let files = node.checkpoint.files_size(node.replica.group_commit.logged());
+            Some(all.history?.json(now.wall_ms, files, all.archive))
+        }),
+        "slow": node.monitoring.observer.slow_log.latest_requests(hides_clients, SLOW_SHOWN),
     });
     status["slow_groups"] = slow_groups(node.monitoring.observer.slow_log.latest(hides_clients));
     status["time"] = node.monitoring.observer.delays.json();

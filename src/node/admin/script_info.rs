@@ -18,7 +18,7 @@ type Section<'a> = (&'a str, &'a dyn Fn(&mut String));
 /// The sections of INFO that a script can't have.
 const MISSING: [&str; 5] = ["clients", "load", "persistence", "stats", "strong"];
 const NOT_IN_SCRIPT: &str = "ERR in a script, INFO has only the sections server, memory, replication, cpu, cluster, \
-    errorstats, keyspace and commandstats";
+    errorstats, keyspace, commandstats and latencystats";
 
 /// What a node lends to the scripts of one turn. Nothing is computed until a script calls INFO.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl NodeInfo for ScriptInfo<'_> {
         }
         let monitoring = self.process.monitoring;
         let (load, observer) = (&monitoring.stats.load, &monitoring.observer);
-        let all: [Section<'_>; 8] = [
+        let all: [Section<'_>; 9] = [
             ("Server", &|text| info::server(self.process, self.now, speaks_cluster, text)),
             ("Memory", &|text| self.memory(text)),
             ("Replication", &|text| self.replication(text)),
@@ -49,6 +49,7 @@ impl NodeInfo for ScriptInfo<'_> {
             ("Errorstats", &|text| observer.write_errors(text)),
             ("Keyspace", &|text| self.keyspace(tables, text)),
             ("Commandstats", &|text| observer.write_calls(text)),
+            ("Latencystats", &|text| observer.write_percentiles(text)),
         ];
         Ok(info::join(all, sections, |write, text| write(text)))
     }

@@ -143,6 +143,17 @@ impl Background {
         self.queue.retain(|running| running.caller.0 != link);
     }
 
+    /// Whether a client has a job.
+    #[inline]
+    pub(crate) fn has(&self, link: LinkId) -> bool {
+        self.queue.iter().any(|running| running.caller.0 == link)
+    }
+
+    /// Returns the client whose job [`Background::run`] will advance.
+    pub(crate) fn next_client(&self, is_durable: impl Fn(Batch) -> bool) -> Option<LinkId> {
+        Some(self.queue[self.first_ready(is_durable)?].caller.0)
+    }
+
     /// Whether a job can make progress.
     pub(crate) fn is_ready(&self, is_durable: impl Fn(Batch) -> bool) -> bool {
         self.first_ready(is_durable).is_some()

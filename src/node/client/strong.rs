@@ -74,8 +74,12 @@ pub(crate) fn deliver(
     let since = batch.places.front().filter(|_| !batch.blocks()).map(|place| place.since);
     if let Some(since) = since.filter(|at| !monitoring.observer.delays.is_prompt(now.mono, *at)) {
         let needs = replies.timing.holdups.map_or(Needs::Majority, Needs::OtherShard);
-        let (writes, answered_at) = (batch.needs_leader(), strong.progress_at(link));
-        monitoring.observer.on_waited(now, Waited { since, answered_at, executed, writes, needs });
+        let (called, writes) = (batch.requests.called(batch.first), batch.needs_leader());
+        let answered_at = strong.progress_at(link);
+        let waited = Waited { since, answered_at, executed, writes, needs };
+        monitoring
+            .observer
+            .on_waited(now, called, waited, || table.get(link).map(Client::for_slow_log));
     }
     strong.handle_delivered(now.mono, link, is_backed_up);
     if is_backed_up {

@@ -39,7 +39,7 @@ pub(super) fn del_user<'a>(
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
     let names = args.from(2).iter().map(Box::from).collect();
-    change_users(call, args, Change::DeleteUsers(names), reply)
+    change_users(call, Change::DeleteUsers(names), reply)
 }
 
 pub(super) fn dry_run<'a>(
@@ -136,7 +136,7 @@ pub(super) fn set_user<'a>(
         );
     }
     let rules = args.from(3).iter().map(Box::from).collect();
-    change_users(call, args, Change::SetUser { name: name.into(), rules }, reply)
+    change_users(call, Change::SetUser { name: name.into(), rules }, reply)
 }
 
 pub(super) fn users<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
@@ -158,12 +158,11 @@ pub(super) fn who_am_i<'a>(
 /// Changes users on all nodes. With several shards, the leader of the first shard makes the change.
 pub(super) fn change_users<'a>(
     call: &mut Call<'_>,
-    args: Args<'a>,
     change: Change,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
     if call.node.has_several_shards() {
-        let caller = call.defer_alone(args);
+        let caller = call.defer_alone();
         call.node.send_change(call.now, caller, change);
         return Ok(());
     }

@@ -6,15 +6,14 @@ use crate::{
     LinkId, Node,
     conn::{Connection, Done, Note, Wait},
     connections::state::{Caller, Client},
-    monitoring::slow_log::{self, SlowLogClient},
 };
 use base::{
     buffer::OutBuf,
     proto::{Args, Style, reply::ReplyWriter},
     record::Db,
-    time::Now,
+    time::{Millis, Now, Stopwatch},
 };
-use data::command::{CommandError, Spec};
+use data::command::{CommandError, Spec, abridged::Abridged};
 
 /// The result of a command function. A function that returns an error has written no reply.
 pub(super) type Outcome<'a> = Result<(), CommandError<'a>>;
@@ -37,6 +36,9 @@ pub(crate) struct Call<'n> {
     pub(super) now: Now,
     pub(super) link: LinkId,
     running: Running,
+    /// Has run since the end of the client's previous command, if that was timed here. One reading of the clock then
+    /// ends a command and starts the next.
+    pub(super) watch: Option<Stopwatch>,
 }
 
 /// What the running command function has decided about its reply.
@@ -50,11 +52,14 @@ struct Running {
     wait: Option<Wait>,
     is_deferred: bool,
     closes: bool,
+    /// Time that counts as execution, although the node does other work meanwhile.
+    sleeps: Millis,
 }
 
 impl Running {
     const fn new(style: Style, counted_as: Option<&'static Spec>) -> Self {
-        Self { style, counted_as, timed: None, wait: None, is_deferred: false, closes: false }
+        let (is_deferred, closes, sleeps) = (false, false, Millis(0));
+        Self { style, counted_as, timed: None, wait: None, is_deferred, closes, sleeps }
     }
 }
 
@@ -62,7 +67,7 @@ impl Running {
 impl<'n> Call<'n> {
     /// `link` must be the [current](crate::connections::Connections::begin_run) client.
     pub(crate) fn new(node: &'n mut Node, now: Now, link: LinkId) -> Self {
-        Self { node, now, link, running: Running::new(Style::Resp, None) }
+        Self { node, now, link, running: Running::new(Style::Resp, None), watch: None }
     }
 
     #[inline(always)]
@@ -81,29 +86,29 @@ impl<'n> Call<'n> {
     }
 
     /// Declares that the reply is written later, and returns the address for it. Later requests go on meanwhile.
-    pub(super) fn defer(&mut self, args: Args<'_>) -> Caller {
+    pub(super) fn defer(&mut self) -> Caller {
         let caller = self.next_caller();
-        self.settle(args, Done::Later(0));
+        self.settle(Done::Later(0));
         caller
     }
 
     /// Like `defer`, but no later request of the client starts before this one is answered.
-    pub(super) fn defer_alone(&mut self, args: Args<'_>) -> Caller {
+    pub(super) fn defer_alone(&mut self) -> Caller {
         let caller = self.next_caller();
-        self.settle(args, Done::Alone(0));
+        self.settle(Done::Alone(0));
         caller
     }
 
     /// Declares that the reply is written now and what it waits for, or that it is deferred.
     #[inline(always)]
-    pub(super) fn settle(&mut self, args: Args<'_>, done: Done) {
+    pub(super) fn settle(&mut self, done: Done) {
         match done {
             Done::Now(wait) => self.running.wait = wait,
-            _ => self.settle_deferred(args, done),
+            _ => self.settle_deferred(done),
         }
     }
 
-    fn settle_deferred(&mut self, args: Args<'_>, done: Done) {
+    fn settle_deferred(&mut self, done: Done) {
         let Running { style, counted_as, timed, .. } = self.running;
         self.running.is_deferred = true;
         let connection = self.connection();
@@ -112,7 +117,7 @@ impl<'n> Call<'n> {
             connection.pause_until_answered();
         }
         if let Some(called) = counted_as {
-            self.count_later(Request { called, args, style }, 1, timed);
+            self.count_later(called, timed);
         }
     }
 
@@ -131,6 +136,11 @@ impl<'n> Call<'n> {
         self.running.timed = Some(db);
     }
 
+    /// Counts `span` as the command's execution time, as Redis does for DEBUG SLEEP.
+    pub(super) const fn count_sleep(&mut self, span: Millis) {
+        self.running.sleeps = span;
+    }
+
     /// Closes the connection after the reply.
     pub(super) const fn close_after_reply(&mut self) {
         self.running.closes = true;
@@ -146,18 +156,30 @@ impl Call<'_> {
         request: Request<'a>,
         function: impl FnOnce(&mut Self, Reply<'_, '_>) -> Outcome<'a>,
     ) {
-        self.run(request.style, Some(request.called), function);
+        let nanos = self.run(request.style, Some(request.called), function);
+        self.time(request, nanos);
         self.client().client_info.commands += 1;
         if self.running.is_deferred {
             return;
         }
         match self.running.wait {
-            Some(_) => self.count_later(request, 1, self.running.timed),
-            None => self.count(request),
+            Some(_) => self.count_later(request.called, self.running.timed),
+            None => self.count_call(request.called),
         }
     }
 
-    /// Like `answer`, for a request that does not count as a command of its own.
+    /// Like `answer`, for a request whose call is counted with its transaction.
+    pub(super) fn answer_queued<'a>(
+        &mut self,
+        request: Request<'a>,
+        function: impl FnOnce(&mut Self, Reply<'_, '_>) -> Outcome<'a>,
+    ) {
+        self.watch = None;
+        let nanos = self.run(request.style, None, function);
+        self.time(request, nanos);
+    }
+
+    /// Like `answer`, for a request that is no command.
     pub(super) fn answer_uncounted<'a>(
         &mut self,
         style: Style,
@@ -185,38 +207,35 @@ impl Call<'_> {
         self.node.numbering.on_refusal(self.now.mono);
     }
 
-    /// Counts `times` requests like this one when the last reply, which has to wait, is sent.
+    /// Counts a call when the last reply, which has to wait, is sent.
     #[inline]
-    pub(super) fn count_later(&mut self, request: Request<'_>, times: u32, timed: Option<Db>) {
-        let (Request { called, args, .. }, since) = (request, self.now.mono);
-        let settings = &self.node.monitoring.observer.settings;
-        self.node.clients.table.current().connection.replies.remember(|earlier, words| {
-            if let Some(note) = earlier
-                && (note.called.number, note.since, note.timed) == (called.number, since, timed)
-                && settings.slower_than_us != 0
-            {
-                note.times += times;
-                return None;
-            }
-            if slow_log::is_on(settings) {
-                slow_log::pack(called, args, words);
-            }
-            Some(Note::new(called, times, since, timed))
-        });
+    fn count_later(&mut self, called: &'static Spec, timed: Option<Db>) {
+        let note = Note::new(called, 1, self.now.mono, timed);
+        self.connection().replies.remember(note);
     }
 
-    /// Counts a request whose reply was the last one, and waits for nothing.
-    pub(super) fn count(&mut self, Request { called, args, .. }: Request<'_>) {
-        let (client, observer) =
-            (self.node.clients.table.current(), &mut self.node.monitoring.observer);
-        observer.count(called, client.connection.replies.last_error());
-        // The request took no time by the node's clock, but a threshold of 0 logs every request.
-        if observer.settings.slower_than_us == 0 {
-            let mut words = Vec::new();
-            slow_log::pack(called, args, &mut words);
-            let (address, name) = (client.client_info.addr(), client.connection.name());
-            let asker = || SlowLogClient { address, name: name.into() };
-            observer.slow_log.note(self.now, 0, &observer.settings, &words, asker);
+    /// Counts a call whose reply was the last one, and waits for nothing.
+    #[inline]
+    fn count_call(&mut self, called: &Spec) {
+        let failed = self.connection().replies.last_error();
+        self.node.monitoring.observer.count(called, failed);
+    }
+
+    /// Counts a request that was answered without a command function, and so took no time.
+    pub(super) fn count(&mut self, request: Request<'_>) {
+        self.count_call(request.called);
+        self.time(request, 0);
+    }
+
+    /// Records the execution time of a request. A background job is recorded when it ends.
+    #[inline(always)]
+    fn time(&mut self, Request { called, args, .. }: Request<'_>, nanos: u64) {
+        let Node { clients, monitoring, .. } = &mut *self.node;
+        if self.running.is_deferred && clients.background.has(self.link) {
+            monitoring.observer.unfinished.insert(self.link, (Abridged::of(called, args), nanos));
+        } else {
+            let asker = || clients.table.current().for_slow_log();
+            monitoring.observer.on_executed(self.now, (called, args), nanos, asker);
         }
     }
 
@@ -234,14 +253,17 @@ impl Call<'_> {
         }
     }
 
-    /// The function writes into a buffer of the node, so that it is free to use the connection too.
+    /// Runs a function and returns the nanoseconds that it took. It writes into a buffer of the node, so that it is
+    /// free to use the connection too.
     #[inline]
     fn run<'a>(
         &mut self,
         style: Style,
         counted_as: Option<&'static Spec>,
         function: impl FnOnce(&mut Self, Reply<'_, '_>) -> Outcome<'a>,
-    ) {
+    ) -> u64 {
+        let start = || Stopwatch::start(self.node.strong.hooks().clock);
+        let mut watch = self.watch.take().unwrap_or_else(start);
         self.running = Running::new(style, counted_as);
         let mut written = std::mem::take(&mut self.node.clients.reply_buffer);
         let reply = &mut ReplyWriter::new(&mut written, style);
@@ -258,6 +280,9 @@ impl Call<'_> {
         }
         debug_assert!(written.is_empty(), "a deferred reply is written later");
         self.node.clients.reply_buffer = written;
+        let nanos = watch.lap().map_or(0, |nanos| nanos + self.running.sleeps.0 * 1_000_000);
+        self.watch = Some(watch);
+        nanos
     }
 }
 

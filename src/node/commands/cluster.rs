@@ -98,7 +98,7 @@ pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
     ) {
         return Err(CommandError::Syntax);
     }
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
     call.node.begin_failover(call.now, caller, &Target::ThisNode, None);
     Ok(())
 }
@@ -172,7 +172,7 @@ pub(super) fn slots<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -
 /// Passes a question about the topology to the cluster port, which may wait for an election before it answers.
 fn ask_port<'a>(call: &mut Call<'_>, args: Args<'a>, question: Question) -> Outcome<'a> {
     check_port(call.connection(), args)?;
-    let (link, ticket) = call.defer_alone(args);
+    let (link, ticket) = call.defer_alone();
     if let Some(port) = &mut call.node.cluster_port {
         port.ask(Asked { link, ticket, question });
     }

@@ -55,7 +55,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         return if pairs.len() > 2 {
             Err(Fixed(NOT_ALONE))
         } else {
-            acl::change_users(call, args, change, reply)
+            acl::change_users(call, change, reply)
         };
     }
     if let Some(Answer::Error(error)) =
@@ -67,14 +67,14 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let limits_before = *call.node.clients.table.limits();
     call.node.set_settings(*call.node.settings());
     if let Some(password) = password {
-        acl::change_users(call, args, set_password(password), reply)?;
+        acl::change_users(call, set_password(password), reply)?;
     } else if events.is_some() {
         // The leader must have the new `notify-keyspace-events` before the client's next write.
-        let caller = call.defer_alone(args);
+        let caller = call.defer_alone();
         call.node.answer_when_replicated(call.now, caller, Answer::Ok);
     } else if *call.node.clients.table.limits() != limits_before {
         // The client's next request waits for the end of the turn, so that it is parsed under the new limits.
-        let caller = call.defer_alone(args);
+        let caller = call.defer_alone();
         call.node.clients.sleeps.begin(call.now.mono, caller, Delayed::Ok);
     } else {
         reply.ok();
@@ -99,11 +99,11 @@ pub(super) fn reset_stat<'a>(
 }
 
 /// CONFIG REWRITE. The driver writes the file.
-pub(super) fn rewrite<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+pub(super) fn rewrite<'a>(call: &mut Call<'_>, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     if !call.node.settings().has_file {
         return Err(Fixed("ERR The server is running without a config file"));
     }
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
     call.node.clients.rewrites.push(caller);
     Ok(())
 }
@@ -122,7 +122,7 @@ pub(super) fn strong_databases<'a>(
     if connection.db() != Db::STRONG || matches!(connection.db_number(), 1 | 2) {
         return Err(Fixed(IN_SWITCHED_DATABASE));
     }
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
     call.node.switch_numbering(call.now, caller, all_are_strong);
     Ok(())
 }

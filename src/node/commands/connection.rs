@@ -103,7 +103,7 @@ pub(super) fn hello<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_
             return Err(Fixed(refusal));
         }
         if let Err(error) = access::log_in(call, "hello", Some(user), password) {
-            return refuse_login(call, args, error);
+            return refuse_login(call, error);
         }
     }
     if call.connection().is_logged_out() {
@@ -128,7 +128,7 @@ pub(super) fn auth<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
     };
     match access::log_in(call, "auth", user, password) {
         Ok(()) => ok(reply),
-        Err(error) => refuse_login(call, args, error),
+        Err(error) => refuse_login(call, error),
     }
 }
 
@@ -231,11 +231,11 @@ pub(super) fn do_nothing<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '
     ok(reply)
 }
 
-fn refuse_login<'a>(call: &mut Call<'_>, args: Args<'a>, error: LoginError) -> Outcome<'a> {
+fn refuse_login<'a>(call: &mut Call<'_>, error: LoginError) -> Outcome<'a> {
     match error {
         LoginError::NoPassword => return Err(Fixed(NO_PASSWORDS)),
         LoginError::Wrong => {
-            let caller = call.defer_alone(args);
+            let caller = call.defer_alone();
             access::refuse_login(call, caller, None);
         }
     }

@@ -90,7 +90,8 @@ pub(super) fn sleep<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -
     if span > SLEEP_MAX {
         return Err(Fixed("ERR DEBUG SLEEP takes at most 60 seconds"));
     }
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
+    call.count_sleep(span);
     call.node.clients.sleeps.begin(call.now.mono + span, caller, Delayed::Ok);
     Ok(())
 }

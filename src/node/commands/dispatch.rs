@@ -52,7 +52,11 @@ impl Server for Call<'_> {
         let connection = self.connection();
         let takes_runs = connection.is_ordinary() && connection.db() == Db::STRONG;
         if takes_runs && !is_observed && !is_refused && !is_paused {
-            strong::submit_run(self, requests)
+            let taken = strong::submit_run(self, requests);
+            if taken > 0 {
+                self.watch = None;
+            }
+            taken
         } else {
             0
         }
@@ -81,6 +85,7 @@ fn route(call: &mut Call<'_>, request: Request<'_>) -> bool {
         transaction::queue(call, request);
         true
     } else if let Some(after) = strong::takes(call, request) {
+        call.watch = None;
         strong::submit(call, request, after)
     } else if let Some(row) = row {
         run_server_command(call, request, row)
@@ -138,6 +143,7 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
 /// Answers a request that names no command, or has the wrong number of arguments for it.
 #[cold]
 fn refuse_malformed(call: &mut Call<'_>, error: CommandError<'_>, style: Style) {
+    call.watch = None;
     let connection = call.connection();
     if connection.multi.is_open() && matches!(error, CommandError::Arity { name: "exec", .. }) {
         connection.discard();

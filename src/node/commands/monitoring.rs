@@ -4,13 +4,11 @@ use super::{
     call::{Call, Outcome, Reply, ok},
     replication,
 };
-use crate::{
-    admin::{
-        info::{self, Asker},
-        memory::account,
-        pages, status,
-    },
-    conn::Connection,
+use crate::admin::{
+    info::{self, Asker},
+    latency_doctor,
+    memory::account,
+    pages, status,
 };
 use base::proto::{Args, integer};
 use data::command::{
@@ -113,13 +111,16 @@ pub(super) fn latency_doctor<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    reply.lines(&call.node.monitoring.observer.latency.diagnose(call.node.settings()));
+    reply.lines(&latency_doctor::report(call.node, call.now));
     Ok(())
 }
 
-/// LATENCY HISTOGRAM. The node keeps no histogram for each command.
-pub(super) fn histogram<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    reply.map(0);
+pub(super) fn latency_histogram<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    call.node.monitoring.observer.executions.show_histograms(args.from(2), reply);
     Ok(())
 }
 
@@ -147,6 +148,9 @@ pub(super) fn latency_reset<'a>(
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
     let events = args.from(2);
+    if events.is_empty() {
+        call.node.monitoring.observer.delays.forget_recent();
+    }
     let is_named = |name: &[u8]| events.is_empty() || events.iter().any(|event| event == name);
     reply.integer(call.node.monitoring.observer.latency.reset(is_named) as i64);
     Ok(())

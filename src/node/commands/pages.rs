@@ -39,7 +39,7 @@ fn may_see(
     if let Some((user, password)) = login {
         let user = if user.is_empty() { DEFAULT_USER } else { &user };
         if access::log_in(call, "auth", Some(user), &password).is_err() {
-            let caller = call.defer(Args::NONE);
+            let caller = call.defer();
             access::refuse_login(call, caller, Some(get));
             return false;
         }

@@ -38,14 +38,14 @@ pub(super) fn pause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -
         Some(Ok(ms)) => Ok(Millis(ms)),
     };
     let span = span.map_err(Fixed)?;
-    let (caller, now) = (call.defer_alone(args), call.now.mono);
+    let (caller, now) = (call.defer_alone(), call.now.mono);
     let Node { clients, members, peers, .. } = &mut *call.node;
     clients.client_pause.pause(now, caller, (mode, span), members.me(), peers);
     Ok(())
 }
 
-pub(super) fn unpause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
-    let (caller, now) = (call.defer_alone(args), call.now.mono);
+pub(super) fn unpause<'a>(call: &mut Call<'_>, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    let (caller, now) = (call.defer_alone(), call.now.mono);
     let Node { clients, peers, .. } = &mut *call.node;
     clients.client_pause.unpause(now, caller, peers, &mut clients.table);
     Ok(())

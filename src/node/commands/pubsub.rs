@@ -28,7 +28,7 @@ pub(super) fn subscribe<'a>(
         pushes.is_plain = is_plain;
         pushes.is_subscribing |= matches!(done, Done::Later(_));
     });
-    call.settle(args, done);
+    call.settle(done);
     Ok(())
 }
 

@@ -46,7 +46,7 @@ pub(super) fn wait<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) ->
     // As in Redis, a negative number of replicas is satisfied at once.
     let replicas = u64::try_from(number(args, 1)?).unwrap_or(0);
     let timeout = timeout(call, word(args, 2))?;
-    let (wrote, caller) = (call.client().wrote, call.defer(args));
+    let (wrote, caller) = (call.client().wrote, call.defer());
     begin_wait(call, caller, Wanted { wrote, local: None, replicas, timeout });
     Ok(())
 }
@@ -65,7 +65,7 @@ pub(super) fn wait_aof<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
     if replicas > 0 && !call.node.settings().synced {
         return Err(Fixed(NOT_SYNCED));
     }
-    let (wrote, caller) = (call.client().wrote, call.defer_alone(args));
+    let (wrote, caller) = (call.client().wrote, call.defer_alone());
     begin_wait(call, caller, Wanted { wrote, local, replicas, timeout });
     Ok(())
 }
@@ -80,7 +80,7 @@ fn begin_wait(call: &mut Call<'_>, caller: Caller, wanted: Wanted) {
 pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let key = checked_key(word(args, 1))?;
     leaderless::check_served_here(call, key)?;
-    let (db, caller) = (call.connection().selected(), call.defer(args));
+    let (db, caller) = (call.connection().selected(), call.defer());
     let own =
         (call.node.members.me(), Holding::own(&call.node.replica, call.node.votes(), db, key));
     let Node { clients, replica, peers, .. } = &mut *call.node;

@@ -37,10 +37,10 @@ pub(super) fn flush<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_
         return Err(Fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
     if call.node.has_several_shards() {
-        send_to_first_shard(call, args, Change::FlushScripts);
+        send_to_first_shard(call, Change::FlushScripts);
     } else {
         let answer = call.node.catalog_writer(call.now).flush_scripts();
-        answer_when_replicated(call, args, answer, reply);
+        answer_when_replicated(call, answer, reply);
     }
     Ok(())
 }
@@ -61,11 +61,11 @@ pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
             reply.error(NO_DISK);
         }
         Ok(_) if call.node.has_several_shards() => {
-            send_to_first_shard(call, args, Change::LoadScript(text.into()));
+            send_to_first_shard(call, Change::LoadScript(text.into()));
         }
         Ok(hash) => {
             let answer = call.node.catalog_writer(call.now).load_script(hash, text);
-            answer_when_replicated(call, args, answer, reply);
+            answer_when_replicated(call, answer, reply);
         }
         Err(error) => reply.error(error),
     }
@@ -134,21 +134,16 @@ fn compile(call: &mut Call<'_>, text: &[u8], by_load: bool) -> Result<Hash, Stri
     Ok(hash)
 }
 
-fn send_to_first_shard(call: &mut Call<'_>, args: Args<'_>, change: Change) {
-    let caller = call.defer_alone(args);
+fn send_to_first_shard(call: &mut Call<'_>, change: Change) {
+    let caller = call.defer_alone();
     call.node.send_change(call.now, caller, change);
 }
 
 /// Sends the answer to a change of the stored scripts once the reachable members have the change.
-fn answer_when_replicated(
-    call: &mut Call<'_>,
-    args: Args<'_>,
-    answer: Answer<'static>,
-    reply: Reply<'_, '_>,
-) {
+fn answer_when_replicated(call: &mut Call<'_>, answer: Answer<'static>, reply: Reply<'_, '_>) {
     if matches!(answer, Answer::Error(_)) || call.node.capacity.disk.is_stalled() {
         return answer.write(reply);
     }
-    let caller = call.defer(args);
+    let caller = call.defer();
     call.node.answer_when_replicated(call.now, caller, answer);
 }

@@ -39,7 +39,7 @@ pub(super) fn change_members<'a>(
         Ok(change) => change,
         Err(why) => return fail(format_args!("ERR {why}"), reply),
     };
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
     call.node.begin_change(call.now, caller, change);
     Ok(())
 }
@@ -86,7 +86,7 @@ pub(super) fn recover_shard<'a>(
 /// becomes leader only with a complete log and the votes of a majority.
 pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     if args.len() == 2 && word(args, 1).eq_ignore_ascii_case(b"abort") {
-        let caller = call.defer_alone(args);
+        let caller = call.defer_alone();
         call.node.abort_failover(call.now, caller);
         return Ok(());
     }
@@ -115,7 +115,7 @@ pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
             "ERR FAILOVER with force option requires both a timeout and target HOST and IP.",
         ));
     }
-    let caller = call.defer_alone(args);
+    let caller = call.defer_alone();
     call.node.begin_failover(call.now, caller, &target.unwrap_or(Target::Any), timeout);
     Ok(())
 }

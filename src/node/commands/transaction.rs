@@ -48,6 +48,7 @@ enum NotQueued {
 
 /// Queues a request between MULTI and EXEC, and answers `QUEUED` or an error.
 pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
+    call.watch = None;
     if !access::check(call, request) {
         return call.connection().multi.mark_broken();
     }
@@ -85,6 +86,7 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
 
 /// Executes EXEC. Returns false if it must wait.
 pub(super) fn exec(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    call.watch = None;
     let connection = call.connection();
     let is_strong = connection.db() == Db::STRONG || !connection.strong.watched.is_empty();
     if !connection.multi.is_open() || !is_strong {
@@ -192,7 +194,7 @@ fn exec_in_level(call: &mut Call<'_>, request: Request<'_>) {
             Ok(transaction) => {
                 call.client().client_info.commands += transaction.requests.len() as u64;
                 let done = leaderless::exec(call, &transaction.requests, reply);
-                call.settle(request.args, done);
+                call.settle(done);
                 Ok(())
             }
             Err(error) => fail(error, reply),
@@ -275,7 +277,8 @@ fn run_queued(call: &mut Call<'_>, request: &Stored, style: Style) {
         call.connection().write_confirmation(style);
     } else if let Some(row) = table::row(called) {
         audit::begin(call, called, args);
-        call.answer_uncounted(style, |call, reply| row.run(call, args, reply));
+        let request = Request { called, args, style };
+        call.answer_queued(request, |call, reply| row.run(call, args, reply));
     }
 }
 

@@ -1,13 +1,12 @@
-//! Notes on requests whose replies wait, kept for the statistics and the slow log.
+//! Notes on requests whose replies wait, kept for the statistics.
 
 use std::{
     collections::VecDeque,
     hash::{Hash, Hasher},
-    ops::Range,
 };
 
 use super::gate::Wait;
-use base::{buffer::OutBuf, record::Db, time::Instant};
+use base::{record::Db, time::Instant};
 use data::command::Spec;
 
 /// The note on a request, or on several requests of one command whose replies are sent together.
@@ -21,13 +20,17 @@ pub struct Note {
     pub timed: Option<Db>,
     /// The error code of the reply, if the request failed.
     pub failed: Option<&'static str>,
-    /// The position of the request's arguments in `Notes::words`, counted from the first byte ever written there.
-    words: Range<u64>,
 }
 
 impl Note {
     pub const fn new(called: &'static Spec, times: u32, since: Instant, timed: Option<Db>) -> Self {
-        Self { called, since, times, timed, failed: None, words: 0..0 }
+        Self { called, since, times, timed, failed: None }
+    }
+
+    #[inline]
+    fn is_like(&self, other: &Self) -> bool {
+        let alike = |note: &Self| (note.called.number, note.since, note.timed);
+        self.failed.or(other.failed).is_none() && alike(self) == alike(other)
     }
 }
 
@@ -43,10 +46,6 @@ pub(super) struct Notes {
     pub(super) held: VecDeque<(Wait, Note)>,
     /// The notes of replies that have finished waiting.
     pub(super) ended: Vec<Note>,
-    /// The arguments of all notes, in order, in an encoding that the server chooses.
-    words: OutBuf,
-    /// Number of bytes removed from the front of `words` so far.
-    dropped: u64,
 }
 
 impl Hash for Notes {
@@ -56,62 +55,27 @@ impl Hash for Notes {
 }
 
 impl Notes {
-    /// Calls `make` to create a note and append its arguments. `make` also gets the last held note, if that is not for
-    /// an error and waits for `wait`.
+    /// Merges `note` into the last held note, if that is alike and waits for `wait`. Otherwise holds it as a new one.
     #[inline]
-    pub(super) fn write(
-        &mut self,
-        wait: Option<Wait>,
-        make: impl FnOnce(Option<&mut Note>, &mut Vec<u8>) -> Option<Note>,
-    ) -> Option<Note> {
-        let start = self.end();
-        let last =
-            self.held.back_mut().filter(|(of, note)| Some(*of) == wait && note.failed.is_none());
-        let note = make(last.map(|(_, note)| note), self.words.tail())?;
-        Some(Note { words: start..self.end(), ..note })
+    pub(super) fn hold(&mut self, wait: Wait, note: Note) {
+        match self.held.back_mut() {
+            Some((of, last)) if *of == wait && last.is_like(&note) => last.times += note.times,
+            _ => self.held.push_back((wait, note)),
+        }
     }
 
-    /// Ends the note of a deferred reply that has been supplied. Successful requests without stored arguments are
-    /// merged into one note.
+    /// Ends the note of a deferred reply that has been supplied. Successful requests are merged into one note.
     #[inline]
     pub(super) fn on_given(&mut self, note: &Note, failed: Option<&'static str>) {
-        let alike = |note: &Note| (note.called.number, note.since, note.timed);
+        let note = Note { failed, ..note.clone() };
         match self.ended.last_mut() {
-            Some(last)
-                if note.words.is_empty()
-                    && failed.or(last.failed).is_none()
-                    && alike(last) == alike(note) =>
-            {
-                last.times += note.times;
-            }
-            _ => self.ended.push(Note { failed, ..note.clone() }),
+            Some(last) if last.is_like(&note) => last.times += note.times,
+            _ => self.ended.push(note),
         }
-    }
-
-    /// Passes the ended notes with their arguments to `show`, and removes them. `deferred` is the oldest note that is
-    /// kept with a deferred reply.
-    pub(super) fn take_ended(
-        &mut self,
-        deferred: Option<&Note>,
-        mut show: impl FnMut(&Note, &[u8]),
-    ) {
-        let at = |position: u64| (position - self.dropped) as usize;
-        for note in &self.ended {
-            show(note, &self.words.pending()[at(note.words.start)..at(note.words.end)]);
-        }
-        self.ended.clear();
-        let oldest = self.held.front().map(|(_, note)| note).into_iter().chain(deferred);
-        let needed = oldest.fold(self.end(), |needed, note| needed.min(note.words.start));
-        self.words.consume(at(needed));
-        self.dropped = needed;
     }
 
     /// Returns the memory that the notes hold, in bytes.
     pub(super) fn memory(&self) -> usize {
-        self.held.capacity() * size_of::<(Wait, Note)>() + self.words.capacity()
-    }
-
-    const fn end(&self) -> u64 {
-        self.dropped + self.words.len() as u64
+        self.held.capacity() * size_of::<(Wait, Note)>()
     }
 }

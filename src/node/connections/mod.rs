@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use crate::{
     Action, LinkId,
     conn::{Connection, Wait},
-    monitoring::{Monitoring, slow_log::SlowLogClient, stats::Stats},
+    monitoring::{Monitoring, stats::Stats},
 };
 use base::{
     limits::Limits,
@@ -438,14 +438,14 @@ impl Connections {
         }
         self.apply_soft_limits(now.mono, stats);
         while let Some(link) = self.answered.pop() {
-            self.change(link, |Client { connection, client_info, .. }| {
-                connection.take_ended(|note, words, name| {
-                    let asker = || SlowLogClient { address: client_info.addr(), name: name.into() };
+            let end = now.mono.plus_nanos(observer.delays.turns.current);
+            self.change(link, |client| {
+                while let Some(note) = client.connection.replies.poll_ended() {
                     if let Some(db) = note.timed {
-                        stats.load.on_ended(now.mono, (note.since, db), note.times);
+                        stats.load.on_ended(end, (note.since, db), note.times);
                     }
-                    observer.end(now, note, words, asker);
-                });
+                    observer.end(now, &note, || client.for_slow_log());
+                }
             });
         }
     }

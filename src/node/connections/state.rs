@@ -9,7 +9,7 @@ use crate::{
     Addresses, LinkId, Proof, UnixSocketOptions,
     conn::{Connection, Ticket},
     driver::Endpoint,
-    monitoring::load::Asked,
+    monitoring::{load::Asked, slow_log::SlowLogClient},
 };
 use base::{
     record::Db,
@@ -46,6 +46,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    #[cold]
+    pub(crate) fn for_slow_log(&self) -> SlowLogClient {
+        let address = self.client_info.addr().to_string();
+        SlowLogClient { address, name: self.connection.name().into() }
+    }
+
     /// Whether the client uses only strong databases, and without READONLY. Operators and their tools don't count:
     /// their last request was about the node or the connection.
     pub(crate) fn needs_leader(&self) -> bool {

@@ -7,14 +7,22 @@
 //! Busy time counts toward no deadline, so the deadline of a request restarts. A timeout that protects this node from a
 //! client is only extended by the length of this node's own turn, so that it still expires during a series of long
 //! requests. Timeouts that a client has asked for, and the expiry of keys, stay in real time.
+//!
+//! The node also measures its turns, to report how long requests wait behind others. That changes nothing that it does.
 
-use crate::{Busy, Node, driver::target_of};
+use crate::{
+    Busy, Node,
+    driver::target_of,
+    monitoring::{delays::Delays, long_turns::BusyNode, slow_log::SlowLogClient},
+    wire::Frame,
+};
 use base::{
     members::Votes,
     record::NodeId,
-    time::{Clock, Millis, Now},
+    time::{Clock, Instant, Millis, Now},
 };
-use strong::{Engine, RequestWatcher};
+use data::tx::Holdups;
+use strong::{Engine, RequestWatcher, Sender};
 
 impl Node {
     /// Returns the frame that the driver should send if the next turn is long. Its `request` is left empty.
@@ -44,8 +52,8 @@ impl Node {
         self.strong.hooks_mut().watcher = Some(watcher);
     }
 
-    /// Sets the clock that enforces the time limit of scripts and transactions. Without one, scripts are limited by
-    /// instruction count, so that a run can be replayed exactly.
+    /// Sets the clock that times commands, and enforces the time limit of scripts and transactions. Without one,
+    /// scripts are limited by instruction count, so that a run can be replayed exactly.
     pub fn set_clock(&mut self, clock: Clock) {
         self.strong.hooks_mut().clock = Some(clock);
     }
@@ -93,6 +101,90 @@ impl Node {
         self.strong.postpone(now.mono);
         self.postpone_for_any_node(now);
     }
+}
+
+/// The measurement of turns and disks, for the statistics.
+impl Node {
+    /// Starts to measure a turn. A driver that has set a clock calls this before the turn's first input.
+    #[inline]
+    pub fn begin_turn(&mut self, now: Now) {
+        let delays = &mut self.monitoring.observer.delays;
+        delays.advance(now.mono);
+        delays.turns.begin_turn(self.strong.hooks().clock);
+    }
+
+    /// Ends the turn of the strong databases, which run their requests then, and records what has taken long.
+    #[inline]
+    pub(crate) fn run_timed_requests(&mut self, now: Now) {
+        let observer = &self.monitoring.observer;
+        self.strong.slow_commands.least = observer.slow_from();
+        self.strong.lua_mut().set_monitored(observer.monitors.is_on());
+        self.with_strong(now, Engine::end_turn);
+        if !self.strong.slow_commands.found.is_empty() {
+            self.log_slow_commands_of_others(now);
+        }
+        let delays = &mut self.monitoring.observer.delays;
+        delays.advance(now.mono);
+        let Delays { turns, disks, .. } = delays;
+        let is_awaited = turns.measure(now.mono) && self.strong.raft().leads().is_some();
+        if self.shards.is_some() {
+            for timing in self.strong.timings_for_origins() {
+                let busy = turns.after(timing.ran_at) + turns.before(timing.ran_at, Instant::ZERO);
+                let (busy_us, disk_us) = (micros(busy), micros(disks.of_commit()));
+                timing.holdups = Some(Holdups { busy_us, disk_us });
+            }
+        }
+        if let Some(disk) = disks.poll_report(now.mono, turns, is_awaited) {
+            let turn = if is_awaited { turns.current } else { 0 };
+            self.report_delays(&Frame::Delays { turn_us: micros(turn), disk_us: micros(disk) });
+        }
+    }
+
+    #[cold]
+    fn log_slow_commands_of_others(&mut self, now: Now) {
+        for (sender, command, nanos) in std::mem::take(&mut self.strong.slow_commands.found) {
+            let (address, name) = match sender {
+                Sender::Follower { member, .. } if self.peers.get(member).is_some() => {
+                    (self.members.name(member), "(forwarded)")
+                }
+                // Redis shows an unknown address like this.
+                Sender::Follower { .. } | Sender::Origin(_) => ("?:0", "(relayed)"),
+            };
+            let asker = SlowLogClient { address: address.to_owned(), name: name.as_bytes().into() };
+            self.monitoring.observer.log_slow(now, command, nanos, asker);
+        }
+    }
+
+    /// Sends a report to the peers, ahead of the turn's Raft messages. Without a clock, as in simulations, the node
+    /// sends none.
+    fn report_delays(&mut self, report: &Frame<'_>) {
+        self.find_disk_majority();
+        let in_reach = self.peers.in_reach().iter(self.peers.ids);
+        for member in in_reach {
+            let is_wanted = self.strong.hooks().clock.is_some() && self.has_keepalive(member);
+            if let Some(peer) = self.peers.get_mut(member).filter(|_| is_wanted) {
+                peer.ask(report);
+            }
+        }
+    }
+
+    pub(crate) fn on_delays(&mut self, now: Now, from: NodeId, turn_us: u32, disk_us: u32) {
+        let Delays { turns, disks, .. } = &mut self.monitoring.observer.delays;
+        if turn_us > 0 {
+            turns.add(BusyNode::Leader(from), now.mono, u64::from(turn_us) * 1000);
+        }
+        disks.on_report(from, u64::from(disk_us) * 1000);
+        self.find_disk_majority();
+    }
+
+    fn find_disk_majority(&mut self) {
+        let (disks, peers) = (&mut self.monitoring.observer.delays.disks, &self.peers);
+        disks.find_majority(self.members.me(), peers.in_reach().iter(peers.ids), &peers.quorums);
+    }
+}
+
+fn micros(nanos: u64) -> u32 {
+    u32::try_from(nanos / 1000).unwrap_or(u32::MAX)
 }
 
 /// The deadlines outside the strong databases.

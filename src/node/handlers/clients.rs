@@ -89,7 +89,9 @@ impl Node {
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.close(now, link));
         }
-        self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint);
+        let files = self.checkpoint.files_size(self.replica.group_commit.logged());
+        let delay = measured.history.map(|history| history.delay(files)).unwrap_or_default();
+        self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint, delay);
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);
         self.watch_stalls(now);
         let found = diagnosis::problems_to_log(self, now);

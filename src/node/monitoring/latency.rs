@@ -1,7 +1,10 @@
 //! LATENCY: samples of what took longer than the threshold, by event.
 //!
-//! Events are `command`, from the arrival of a request to its reply, and the writes of the log:
-//! `aof-fsync-always`, or `aof-write` with `--fsync everysec`.
+//! | event | what took long |
+//! |---|---|
+//! | `command`, `fast-command` | the execution of a command without or with the flag `fast` |
+//! | `wait-queue`, `wait-disk`, `wait-majority` | a [phase](super::delays::Phase) of a request's wait |
+//! | `aof-fsync-always`, `aof-write` | a write of the log; the second with `--fsync everysec` |
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -24,11 +27,15 @@ struct Event {
 }
 
 impl Latency {
-    pub(crate) fn note(&mut self, now: Now, event: &'static str, micros: u64, settings: &Settings) {
-        let (millis, threshold) = (micros / 1000, settings.latency_threshold.0);
-        if threshold == 0 || millis < threshold {
-            return;
+    #[inline]
+    pub(crate) fn note(&mut self, now: Now, event: &'static str, nanos: u64, settings: &Settings) {
+        let threshold = settings.latency_threshold.0;
+        if threshold > 0 && nanos / 1_000_000 >= threshold {
+            self.add(now, event, nanos / 1_000_000);
         }
+    }
+
+    fn add(&mut self, now: Now, event: &'static str, millis: u64) {
         let Event { samples, worst_ms } = self.events.entry(event).or_default();
         *worst_ms = (*worst_ms).max(millis);
         let second = now.wall_ms / 1000;
@@ -69,31 +76,13 @@ impl Latency {
         before - self.events.len()
     }
 
-    /// Returns the report of LATENCY DOCTOR.
-    pub(crate) fn diagnose(&self, settings: &Settings) -> String {
-        if settings.latency_threshold.0 == 0 {
-            return "Latency monitoring is off. To turn it on: CONFIG SET latency-monitor-threshold MILLISECONDS\n"
-                .to_owned();
-        }
-        if self.events.is_empty() {
-            return format!("No event took {} ms or longer.\n", settings.latency_threshold.0);
-        }
-        let mut text = String::new();
-        for (name, Event { samples, worst_ms }) in &self.events {
+    /// Returns a line about each event, for LATENCY DOCTOR.
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = String> {
+        self.events.iter().map(|(name, Event { samples, worst_ms })| {
             let sum: u64 = samples.iter().map(|(_, millis)| millis).sum();
             let (count, mean) = (samples.len(), sum / samples.len().max(1) as u64);
-            let advice = match *name {
-                "command" => {
-                    "SLOWLOG GET shows the requests, STATUS whether a majority is reachable"
-                }
-                _ => "The disk is slow, and every acknowledged write waits for it",
-            };
-            text += &format!(
-                "{name}: {count} samples, {mean} ms on average, {worst_ms} ms at worst. \
-                 {advice}.\n"
-            );
-        }
-        text
+            format!("Event {name}: {count} samples, {mean} ms on average, {worst_ms} ms at worst.")
+        })
     }
 }
 
@@ -113,11 +102,11 @@ mod tests {
         latency.note(at(1), "command", 9_000_000, &settings);
         assert!(latency.events.is_empty(), "turned off");
         settings.latency_threshold = Millis(5);
-        for micros in [4_999, 5_000, 7_000, 6_000] {
-            latency.note(at(1), "command", micros, &settings);
+        for nanos in [4_999_999, 5_000_000, 7_000_000, 6_000_000] {
+            latency.note(at(1), "command", nanos, &settings);
         }
         assert_eq!(latency.events["command"].samples, [(1, 7)]);
-        (2..1000).for_each(|second| latency.note(at(second), "command", 6_000, &settings));
+        (2..1000).for_each(|second| latency.note(at(second), "command", 6_000_000, &settings));
         assert_eq!(latency.events["command"].samples.len(), SAMPLES_MAX);
         assert_eq!(latency.events["command"].worst_ms, 7);
         assert_eq!((latency.reset(|name| name == b"fsync"), latency.reset(|_| true)), (0, 1));

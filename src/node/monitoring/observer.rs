@@ -174,11 +174,16 @@ impl Observer {
         self.on_slow(now, command, nanos, asker);
     }
 
+    /// Returns the threshold of the slow log in nanoseconds. A negative one turns the log off, and becomes huge here.
+    #[inline(always)]
+    const fn logged_from(&self) -> u64 {
+        self.settings.slower_than_us.cast_unsigned().saturating_mul(1000)
+    }
+
     /// Returns the nanoseconds from which a command belongs in the slow log or in the latency monitor.
     #[inline(always)]
     pub(crate) fn slow_from(&self) -> u64 {
-        // A negative threshold turns the slow log off, and becomes a huge number here.
-        let logged = self.settings.slower_than_us.cast_unsigned().saturating_mul(1000);
+        let logged = self.logged_from();
         match self.settings.latency_threshold.0 {
             0 => logged,
             millis => logged.min(millis.saturating_mul(1_000_000)),
@@ -213,9 +218,21 @@ impl Observer {
         self.slow_log.note(now, (command, nanos / 1000), asker, &self.settings)
     }
 
-    /// Records what requests have waited for, now that their replies may be sent.
-    pub(crate) fn on_waited(&mut self, now: Now, waited: Waited) {
+    /// Records what requests have waited for, now that their replies may be sent. `called` is the first of them.
+    pub(crate) fn on_waited(
+        &mut self,
+        now: Now,
+        called: &Spec,
+        waited: Waited,
+        asker: impl FnOnce() -> Option<SlowLogClient>,
+    ) {
         let parts = self.delays.divide(now.mono, waited);
+        let took = parts.iter().map(|(_, nanos)| nanos).sum::<u64>() + waited.executed;
+        if (waited.executed + 1..=took).contains(&self.logged_from())
+            && let Some(asker) = asker()
+        {
+            self.slow_log.note_delayed(now, took / 1000, called.name, asker);
+        }
         for ((phase, nanos), event) in parts.into_iter().zip(WAIT_EVENTS) {
             if nanos > 0 {
                 self.delays.add(phase, nanos);
@@ -225,7 +242,7 @@ impl Observer {
     }
 
     /// Counts requests outside the strong databases whose replies have finished waiting.
-    pub(crate) fn end(&mut self, now: Now, note: &Note) {
+    pub(crate) fn end(&mut self, now: Now, note: &Note, asker: impl FnOnce() -> SlowLogClient) {
         self.count_many(note.called, note.failed, note.times);
         let Note { called, since, timed, .. } = *note;
         let has_keys =
@@ -237,7 +254,8 @@ impl Observer {
             None => return,
         };
         let writes = called.may_write || timed.is_some();
-        self.on_waited(now, Waited { since, answered_at: since, executed: 0, writes, needs });
+        let waited = Waited { since, answered_at: since, executed: 0, writes, needs };
+        self.on_waited(now, called, waited, || Some(asker()));
     }
 
     /// Records the time of the turn that is ending. Batches are handed to the disk at this time.

@@ -1,32 +1,21 @@
-//! SLOWLOG: the latest slow requests.
+//! SLOWLOG: the latest commands that took long to execute.
 
-use std::{borrow::Cow, collections::VecDeque};
+use std::{cmp::Reverse, collections::VecDeque};
 
-use crate::driver::Endpoint;
-use base::{
-    proto::{Args, reply::ReplyWriter},
-    time::Now,
-};
-use data::command::{Spec, parameters::Settings};
+use base::{proto::reply::ReplyWriter, time::Now};
+use data::command::{abridged::Abridged, parameters::Settings};
 
-/// Maximum number of arguments that are kept of a request, as in Redis.
-const WORDS_MAX: usize = 32;
-/// Maximum number of bytes that are kept of an argument, as in Redis.
-const WORD_SIZE_MAX: usize = 128;
-/// Limit on the bytes that are kept of all arguments together. Every waiting request can hold this many.
-const SIZE_MAX: usize = 512;
-/// Marker in place of an argument's size: the argument was truncated to [`WORD_SIZE_MAX`]. The number of removed bytes
-/// follows as u32, then the truncated argument.
-const CUT: u8 = 254;
-/// Marker in place of an argument's size: the number of omitted arguments follows as u32.
-const MORE: u8 = 255;
-const SECRET: &[u8] = b"(redacted)";
+/// Number of delayed requests that are kept.
+const DELAYED_MAX: usize = 10;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowLog {
     /// The entries, newest first.
     entries: VecDeque<Entry>,
     next_id: u64,
+    /// The latest requests that were slow only because they waited, newest first: each with its Unix time in seconds,
+    /// its microseconds, its command and its client. SLOWLOG does not show them, but `slow` in the status does.
+    delayed: VecDeque<(u64, u64, &'static str, SlowLogClient)>,
 }
 
 #[derive(Clone, Debug)]
@@ -35,35 +24,61 @@ struct Entry {
     /// When the request finished, in Unix seconds.
     at: u64,
     micros: u64,
-    words: Box<[u8]>,
+    command: Abridged,
     asker: SlowLogClient,
 }
 
-/// The client that sent a request.
+/// The client that sent a request, or the node that passed it on.
 #[derive(Clone, Debug)]
 pub(crate) struct SlowLogClient {
-    pub(crate) address: Endpoint,
+    pub(crate) address: String,
     pub(crate) name: Box<[u8]>,
 }
 
+impl Entry {
+    fn name(&self) -> String {
+        String::from_utf8_lossy(self.command.words().next().unwrap_or_default()).to_uppercase()
+    }
+}
+
 impl SlowLog {
-    /// Adds a request if it was slow.
+    /// Adds a command if it was slow, and returns whether it was.
     pub(crate) fn note(
         &mut self,
         now: Now,
-        micros: u64,
+        (command, micros): (Abridged, u64),
+        asker: SlowLogClient,
         settings: &Settings,
-        words: &[u8],
-        asker: impl FnOnce() -> SlowLogClient,
-    ) {
-        let slow = u64::try_from(settings.slower_than_us).is_ok_and(|least| micros >= least);
-        if slow && settings.slow_log_len > 0 && !words.is_empty() {
+    ) -> bool {
+        let is_slow = u64::try_from(settings.slower_than_us).is_ok_and(|least| micros >= least)
+            && settings.slow_log_len > 0;
+        if is_slow {
             let (id, at) = (self.next_id, now.wall_ms / 1000);
             self.next_id += 1;
-            let (words, asker) = (words.into(), asker());
-            self.entries.push_front(Entry { id, at, micros, words, asker });
+            self.entries.push_front(Entry { id, at, micros, command, asker });
             self.trim(settings);
         }
+        is_slow
+    }
+
+    /// Adds a request that has reached the threshold by waiting.
+    #[cold]
+    pub(super) fn note_delayed(
+        &mut self,
+        now: Now,
+        micros: u64,
+        name: &'static str,
+        asker: SlowLogClient,
+    ) {
+        self.delayed.truncate(DELAYED_MAX - 1);
+        self.delayed.push_front((now.wall_ms / 1000, micros, name, asker));
+    }
+
+    /// Returns the name, the microseconds and the client's address of the slowest command since a Unix time in seconds.
+    pub(crate) fn slowest(&self, since: u64) -> Option<(String, u64, &str)> {
+        let recent = self.entries.iter().take_while(|entry| entry.at >= since);
+        let entry = recent.max_by_key(|entry| entry.micros)?;
+        Some((entry.name(), entry.micros, &entry.asker.address))
     }
 
     /// Removes the oldest entries over the limit.
@@ -73,6 +88,7 @@ impl SlowLog {
 
     pub(crate) fn reset(&mut self) {
         self.entries.clear();
+        self.delayed.clear();
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -82,16 +98,18 @@ impl SlowLog {
     /// Returns the entries for the status page, newest first. They contain no keys or values.
     pub(crate) fn latest(&self, hides_clients: bool) -> impl Iterator<Item = serde_json::Value> {
         self.entries.iter().map(move |entry| {
-            let shown = |text: String| if hides_clients { String::new() } else { text };
-            let command = unpack(&entry.words).next().unwrap_or_default().to_ascii_uppercase();
-            serde_json::json!({
-                "at": entry.at,
-                "took_us": entry.micros,
-                "command": String::from_utf8_lossy(&command),
-                "client": shown(entry.asker.address.to_string()),
-                "client_name": shown(String::from_utf8_lossy(&entry.asker.name).into_owned()),
-            })
+            json(entry.at, entry.micros, &entry.name(), &entry.asker, hides_clients)
         })
+    }
+
+    /// Like [`SlowLog::latest`], for the `count` latest requests that were slow for any reason, including waiting.
+    pub(crate) fn latest_requests(&self, hides_clients: bool, count: usize) -> serde_json::Value {
+        let delayed = self.delayed.iter().map(|(at, micros, name, asker)| {
+            json(*at, *micros, &name.to_uppercase(), asker, hides_clients)
+        });
+        let mut all = Vec::from_iter(self.latest(hides_clients).take(count).chain(delayed));
+        all.sort_by_key(|request| Reverse(request["at"].as_u64()));
+        all.into_iter().take(count).collect()
     }
 
     pub(crate) fn show(&self, count: Option<usize>, reply: &mut ReplyWriter<'_>) {
@@ -102,114 +120,27 @@ impl SlowLog {
             reply.integer(entry.id as i64);
             reply.integer(entry.at as i64);
             reply.integer(entry.micros as i64);
-            let words: Vec<Cow<'_, [u8]>> = unpack(&entry.words).collect();
-            reply.array(words.len());
-            words.iter().for_each(|word| reply.bulk(word));
-            reply.bulk(entry.asker.address.to_string().as_bytes());
+            reply.array(entry.command.words().len());
+            entry.command.words().for_each(|word| reply.bulk(word));
+            reply.bulk(entry.asker.address.as_bytes());
             reply.bulk(&entry.asker.name);
         }
     }
 }
 
-pub(crate) const fn is_on(settings: &Settings) -> bool {
-    settings.slower_than_us >= 0 && settings.slow_log_len > 0
-}
-
-/// Packs the arguments that are kept of a request. They are unpacked only when SLOWLOG shows them, which is rare.
-pub(crate) fn pack(called: &'static Spec, args: Args<'_>, words: &mut Vec<u8>) {
-    let secret = called.secret_from(args);
-    let mut size = 0;
-    for (index, word) in args.iter().enumerate() {
-        let left = args.len() - index;
-        if (index + 1 == WORDS_MAX && left > 1) || size >= SIZE_MAX {
-            words.push(MORE);
-            words.extend((left as u32).to_le_bytes());
-            break;
-        }
-        let word = if index >= secret { SECRET } else { word };
-        if let Some((kept, cut)) =
-            word.split_at_checked(WORD_SIZE_MAX).filter(|(_, cut)| !cut.is_empty())
-        {
-            words.push(CUT);
-            words.extend((cut.len() as u32).to_le_bytes());
-            words.extend(kept);
-            size += kept.len();
-        } else {
-            words.push(word.len() as u8);
-            words.extend(word);
-            size += word.len();
-        }
-    }
-}
-
-fn unpack(mut packed: &[u8]) -> impl Iterator<Item = Cow<'_, [u8]>> {
-    std::iter::from_fn(move || {
-        let (&size, rest) = packed.split_first()?;
-        if size < CUT {
-            let (word, rest) = rest.split_at_checked(usize::from(size))?;
-            packed = rest;
-            return Some(Cow::Borrowed(word));
-        }
-        let (count, rest) = rest.split_first_chunk::<4>()?;
-        let count = u32::from_le_bytes(*count);
-        if size == MORE {
-            packed = rest;
-            return Some(Cow::Owned(format!("... ({count} more arguments)").into_bytes()));
-        }
-        let (word, rest) = rest.split_at_checked(WORD_SIZE_MAX)?;
-        packed = rest;
-        let more = format!("... ({count} more bytes)");
-        Some(Cow::Owned([word, more.as_bytes()].concat()))
+fn json(
+    at: u64,
+    micros: u64,
+    command: &str,
+    asker: &SlowLogClient,
+    hides_clients: bool,
+) -> serde_json::Value {
+    let shown = |text: &str| if hides_clients { String::new() } else { text.to_owned() };
+    serde_json::json!({
+        "at": at,
+        "took_us": micros,
+        "command": command,
+        "client": shown(&asker.address),
+        "client_name": shown(&String::from_utf8_lossy(&asker.name)),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use base::{
-        limits::Limits,
-        proto::{Dialect, Progress, Step, Workspace, next_request},
-    };
-
-    #[test]
-    fn packed_words_can_be_unpacked() {
-        // Sizes around the limits for one argument, for the number of arguments and for the total size.
-        let sizes = [vec![0, 3, 40], vec![128], vec![129, 1], vec![9; 40], vec![200; 6], vec![]];
-        for sizes in sizes {
-            let mut given = vec!["mget".to_owned(), "k".to_owned()];
-            given.extend(sizes.iter().map(|size| "a".repeat(*size)));
-            let words: Vec<String> =
-                given.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-            let request = format!("*{}\r\n{}", words.len(), words.concat());
-            let (limits, mut workspace) = (Limits::DEFAULT, Workspace::default());
-            let (dialect, mut progress) = (Dialect::Resp, Progress::default());
-            let bytes = request.as_bytes();
-            let step = next_request(bytes, dialect, false, &limits, &mut workspace, &mut progress);
-            let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-            let mut packed = Vec::new();
-            pack(Spec::of(args).expect("a command"), args, &mut packed);
-            let unpacked: Vec<String> =
-                unpack(&packed).map(|word| String::from_utf8_lossy(&word).into_owned()).collect();
-            assert_eq!(unpacked, shown(&given), "{sizes:?}");
-        }
-        assert_eq!(unpack(&[]).count(), 0);
-    }
-
-    /// Returns the arguments as SLOWLOG should show them.
-    fn shown(given: &[String]) -> Vec<String> {
-        let (mut shown, mut size) = (Vec::new(), 0);
-        for (index, word) in given.iter().enumerate() {
-            let left = given.len() - index;
-            if (index == 31 && left > 1) || size >= 512 {
-                shown.push(format!("... ({left} more arguments)"));
-                break;
-            }
-            size += word.len().min(128);
-            shown.push(match word.len() {
-                0..=128 => word.clone(),
-                long => format!("{}... ({} more bytes)", &word[..128], long - 128),
-            });
-        }
-        shown
-    }
 }

@@ -20,7 +20,7 @@ use base::{
     shards::ShardId,
     slot::Slot,
 };
-use data::tx::{Context, Extent, Lookups, Replies, Requests, Route};
+use data::tx::{Context, Extent, Lookups, Replies, Requests, Route, Timing};
 use std::collections::{BTreeMap, VecDeque};
 use strong::{Batch, Routed, protocol18};
 
@@ -34,6 +34,8 @@ pub(super) struct Scatter {
     /// Bytes of the replies that wait for earlier ones.
     size: usize,
     lookups: Lookups,
+    /// The execution times of the items. Those of the shares of a split request are added up.
+    timing: Timing,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -92,7 +94,8 @@ impl Scatter {
                 break;
             }
         }
-        Self { first: *first, items, parts: Vec::new(), size: 0, lookups: Lookups::default() }
+        let (lookups, timing) = (Lookups::default(), Timing::default());
+        Self { first: *first, items, parts: Vec::new(), size: 0, lookups, timing }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -122,6 +125,7 @@ impl Scatter {
         }
         (!replies.is_empty()).then(|| {
             replies.lookups = std::mem::take(&mut self.lookups);
+            replies.timing = self.timing.take_first(replies.len());
             replies
         })
     }
@@ -256,7 +260,10 @@ impl Scatter {
         let Lookups { hits, misses } = replies.lookups;
         self.lookups.hits = self.lookups.hits.saturating_add(hits);
         self.lookups.misses = self.lookups.misses.saturating_add(misses);
+        // The client waits for the shard that answers last.
+        self.timing.holdups = replies.timing.holdups;
         for ((at, share), reply) in part.routed.iter().zip(0..replies.len()) {
+            self.timing.add_from(at - self.first, &replies.timing, reply);
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {

@@ -31,10 +31,68 @@ impl Clock {
     }
 }
 
-/// Reads the monotonic clock that enforces the time limit of long requests, in microseconds.
-pub(crate) fn micros() -> u64 {
+/// Returns the clock that a node reads within a turn, after each command. That is the processor's time stamp counter if
+/// it is reliable, since the system's clock takes several times as many instructions.
+pub(crate) fn for_commands() -> base::time::Clock {
+    #[cfg(target_arch = "x86_64")]
+    if counter::calibrate() {
+        return counter::nanos;
+    }
+    system_nanos
+}
+
+fn system_nanos() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
-    time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+#[cfg(target_arch = "x86_64")]
+mod counter {
+    use std::{
+        sync::atomic::{AtomicU64, Ordering::Relaxed},
+        time::Duration,
+    };
+
+    use safe_arch::read_timestamp_counter;
+
+    /// Linux uses the counter as its own clock only while it runs steadily, and alike on all cores.
+    const CLOCK_SOURCE: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";
+    /// How long the counter is compared with the system's clock. The error is then about 0.01 %.
+    const CALIBRATION: Duration = Duration::from_millis(2);
+    /// How often both clocks are read to find a pair of readings that nothing has interrupted.
+    const ATTEMPTS: usize = 8;
+
+    /// Nanoseconds per 2^32 ticks, or 0 before the calibration. It never changes afterwards.
+    static SCALE: AtomicU64 = AtomicU64::new(0);
+
+    pub(super) fn nanos() -> u64 {
+        ((u128::from(read_timestamp_counter()) * u128::from(SCALE.load(Relaxed))) >> 32) as u64
+    }
+
+    /// Measures the counter's rate, once per process. Returns false if the counter can't be used.
+    pub(super) fn calibrate() -> bool {
+        let is_reliable =
+            || std::fs::read_to_string(CLOCK_SOURCE).is_ok_and(|source| source.trim() == "tsc");
+        if SCALE.load(Relaxed) == 0 && is_reliable() {
+            let first = read_both();
+            std::thread::sleep(CALIBRATION);
+            let last = read_both();
+            let (ticks, nanos) = (last.0.saturating_sub(first.0), last.1 - first.1);
+            let scale = (u128::from(nanos) << 32).checked_div(ticks.into()).unwrap_or(0);
+            // Another node of this process may have been faster.
+            let _ = SCALE.compare_exchange(0, scale as u64, Relaxed, Relaxed);
+        }
+        SCALE.load(Relaxed) > 0
+    }
+
+    /// Returns the ticks and the system's nanoseconds at the same moment.
+    fn read_both() -> (u64, u64) {
+        let attempts = (0..ATTEMPTS).map(|_| {
+            let (before, nanos) = (read_timestamp_counter(), super::system_nanos());
+            (read_timestamp_counter().wrapping_sub(before), (before, nanos))
+        });
+        attempts.min().unwrap_or_default().1
+    }
 }
 
 /// A seed that clients can't guess.
@@ -57,6 +115,15 @@ fn wall_ms() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clock_for_commands_runs_at_the_rate_of_the_system() {
+        let clock = for_commands();
+        let (outer, began, inner) = (system_nanos(), clock(), system_nanos());
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        let (least, took, most) = (system_nanos() - inner, clock() - began, system_nanos() - outer);
+        assert!((least / 100 * 98..=most / 100 * 102).contains(&took), "{least} {took} {most}");
+    }
 
     #[test]
     fn clocks_run_and_seeds_differ() {

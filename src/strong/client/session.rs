@@ -279,6 +279,11 @@ impl Batch {
         self.blocks
     }
 
+    /// Whether the batch runs at the leader, because it may write.
+    pub const fn needs_leader(&self) -> bool {
+        matches!(self.class, Class::Write)
+    }
+
     /// Whether any of the unanswered requests can change a key.
     pub(crate) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))

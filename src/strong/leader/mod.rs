@@ -7,6 +7,7 @@
 //! | `reply_path` | how the replies to a batch get back to its client |
 //! | `blocked` | the commands that are blocked on a key |
 //! | `origins` | the responses that are owed to origin nodes |
+//! | `slow_commands` | the slow commands of other nodes, for this node's slow log |
 //! | `expiry` | the search for expired keys |
 //! | `moves`, `departing`, `arriving` | the slots that are moving from or to this shard |
 //! | `throttle` | when the next keys of a move may be sent, or deleted |
@@ -20,5 +21,6 @@ pub(crate) mod job;
 mod moves;
 pub(crate) mod origins;
 pub(crate) mod reply_path;
+pub(crate) mod slow_commands;
 pub(crate) mod state;
 mod throttle;

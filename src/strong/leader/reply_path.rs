@@ -12,6 +12,7 @@ use super::job::{Job, Source};
 use crate::{
     format::notes::Note,
     request_id::{OriginId, RequestId, Sender},
+    turn::Turn,
 };
 use base::{limits::Limits, record::NodeId};
 use data::{
@@ -133,6 +134,16 @@ impl ReplyPath {
         }
     }
 
+    /// Prepares the execution times of a batch for its client's node. A node of protocol 18 gets none.
+    #[inline]
+    pub(crate) fn prepare_timing(&self, replies: &mut Replies, turn: &Turn<'_>) {
+        match self {
+            Self::Client(_) => {}
+            Self::Follower { .. } | Self::Origin { .. } if turn.is_mixed => replies.timing.clear(),
+            Self::Follower { .. } | Self::Origin { .. } => replies.timing.ran_at = turn.now.mono,
+        }
+    }
+
     /// Appends the notes that close what [`ReplyPath::log_begin`] has opened.
     #[inline]
     pub(crate) fn log_end(&self, replies: &Replies, entry: &mut Vec<u8>) {
@@ -140,6 +151,9 @@ impl ReplyPath {
             Self::Client(_) | Self::Origin { last_write: None, .. } => {}
             Self::Follower { .. } => {
                 replies.failures.iter().for_each(|call| Note::Failed(*call).encode(entry));
+                if !replies.timing.is_empty() {
+                    Note::Timing(&replies.timing.encode()).encode(entry);
+                }
                 Note::End(replies.lookups).encode(entry);
             }
             Self::Origin { .. } => Note::End(replies.lookups).encode(entry),

@@ -37,7 +37,7 @@ enum Parameter {
 type Getter = fn(&Parameters<'_>) -> String;
 
 /// The parameters that describe the node, and are not fields of [`Settings`].
-static OTHERS: [(&str, Parameter); 17] = {
+static OTHERS: [(&str, Parameter); 16] = {
     use Parameter::{Fixed, Immutable, Password};
     [
         ("activedefrag", Fixed(|_| "no".into())),
@@ -51,7 +51,6 @@ static OTHERS: [(&str, Parameter); 17] = {
         ("daemonize", Immutable(|_| "no".into())),
         ("databases", Immutable(|_| StrongDb::COUNT.to_string())),
         ("io-threads", Immutable(|_| "1".into())),
-        ("latency-tracking", Fixed(|_| "no".into())),
         ("min-replicas-to-write", Fixed(|_| "0".into())),
         ("port", Fixed(|all| all.address.port().to_string())),
         ("replicaof", Immutable(|_| String::new())),

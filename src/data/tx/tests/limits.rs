@@ -28,13 +28,13 @@ fn is_refused(host: &mut Host, ask: &Ask, limit: &str) -> bool {
     ran.changes.is_empty() && before == (host.tables.digest(), host.tables.savepoint())
 }
 
-thread_local!(static MICROS: Cell<u64> = const { Cell::new(0) });
+thread_local!(static NANOS: Cell<u64> = const { Cell::new(0) });
 
 /// A host with a time limit of 100 ms, by a clock that advances a millisecond with each reading.
 fn with_clock() -> Host {
     let mut host = with_large();
     host.limits.time_max = Millis(100);
-    host.clock = Some(|| MICROS.replace(MICROS.get() + 1000));
+    host.clock = Some(|| NANOS.replace(NANOS.get() + 1_000_000));
     host
 }
 
@@ -170,7 +170,7 @@ fn a_script_past_the_time_limit_is_undone_and_then_refused_for_as_long() {
     assert!(is_refused(&mut host, &endless, limit));
     assert!(host.lead(&endless).text().contains("has just exceeded script-timeout"));
     assert_eq!(host.lead(&eval("return 1")).text(), ":1");
-    MICROS.set(MICROS.get() + 100_000);
+    NANOS.set(NANOS.get() + 100_000_000);
     assert!(is_refused(&mut host, &endless, limit));
 }
 
@@ -262,8 +262,8 @@ fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
         while !listing.step(&mut host.tables, &requests, &mut replies, limits) {}
         String::from_utf8_lossy(replies.bytes(0, 1)).into_owned()
     };
-    thread_local!(static NOW_US: Cell<u64> = const { Cell::new(0) });
-    let passed = Deadline::after(Some(|| NOW_US.replace(u64::MAX)), Millis(1));
+    thread_local!(static NOW: Cell<u64> = const { Cell::new(0) });
+    let passed = Deadline::after(Some(|| NOW.replace(u64::MAX)), Millis(1));
     let slow = format!("*{}b", "a".repeat(1000));
     assert!(list(&slow, (passed, usize::MAX)).contains("script-timeout"));
     assert_eq!(list(&slow, (Deadline::NEVER, usize::MAX)), "*0\r\n");

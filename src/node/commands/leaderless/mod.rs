@@ -47,7 +47,7 @@ pub(super) fn execute(call: &mut Call<'_>, request: Request<'_>) -> bool {
                 (None, Some(function)) => function(call, args, reply)?,
                 (None, None) => operations::start(call, Work::Command(called, args), reply),
             };
-            call.settle(args, done);
+            call.settle(done);
             Ok(())
         });
     }

@@ -7,7 +7,7 @@ use base::{
         reply::{ReplyWriter, error_code},
     },
     record::Db,
-    time::Instant,
+    time::{Clock, Instant, Stopwatch},
 };
 use data::{
     command::Spec,
@@ -28,18 +28,19 @@ pub(super) struct Counts {
     pub(super) with_keys: u32,
     /// Number of commands that were refused because the database is not strong.
     needing_strong: u32,
-    /// The commands of a transaction, each with its error code if it failed.
-    queued: Vec<(&'static Spec, Option<&'static str>)>,
+    /// The commands of a transaction, each with its error code if it failed, and its nanoseconds.
+    queued: Vec<(&'static Spec, Option<&'static str>, u64)>,
 }
 
 impl Work<'_> {
-    /// Runs the commands on `records`, and writes the reply. `wall_ms` is the time that TIME returns.
+    /// Runs the commands on `records`, and writes the reply. `wall_ms` is the time that TIME returns, and
+    /// `clock` times the commands of a transaction.
     #[inline]
     pub(super) fn run(
         self,
         executor: &mut RecordExecutor,
         records: &mut dyn Records,
-        wall_ms: u64,
+        (wall_ms, clock): (u64, Option<Clock>),
         reply: &mut ReplyWriter<'_>,
     ) -> Counts {
         let mut counts = Counts::default();
@@ -49,10 +50,11 @@ impl Work<'_> {
             }
             Self::Transaction(queued) => {
                 reply.array(queued.len());
+                let mut watch = Stopwatch::start(clock);
                 for args in queued.iter() {
                     let called = Spec::of(args).expect("only commands are queued");
                     let failed = counts.run_one(executor, records, wall_ms, (called, args), reply);
-                    counts.queued.push((called, failed));
+                    counts.queued.push((called, failed, watch.lap().unwrap_or(0)));
                 }
             }
         }
@@ -90,8 +92,7 @@ impl Counts {
         error_code(error.as_bytes(), Style::Plain)
     }
 
-    /// Adds the counts of a request that arrived at `since` to the node's statistics. Each command of a transaction
-    /// counts as a call that took as long as EXEC.
+    /// Adds the counts of a request that arrived at `since` to the node's statistics.
     #[inline(always)]
     pub(super) fn add_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
         // Most requests are one command that has worked, which is counted already.
@@ -102,9 +103,9 @@ impl Counts {
 
     fn add_all_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
         (0..self.needing_strong).for_each(|_| node.numbering.on_refusal(now));
-        let micros = now.as_micros().saturating_sub(since.as_micros());
-        for (called, failed) in self.queued {
-            node.monitoring.observer.count_queued(called, failed, micros);
+        for (called, failed, nanos) in self.queued {
+            node.monitoring.observer.count(called, failed);
+            node.monitoring.observer.time(called, &[nanos]);
         }
         // EXEC itself was counted in place of its first command with keys.
         if self.with_keys > 1 {

@@ -214,19 +214,11 @@ impl Replies {
 
     /// Keeps a note on the last request until its reply has finished waiting.
     #[inline]
-    pub(crate) fn remember(
-        &mut self,
-        make: impl FnOnce(Option<&mut Note>, &mut Vec<u8>) -> Option<Note>,
-    ) {
-        let wait = match self.last {
-            Answered { held: Held::Gate(wait), failed: None, .. } => Some(wait),
-            Answered { .. } => None,
-        };
-        let Some(mut note) = self.notes.write(wait, make) else { return };
+    pub(crate) fn remember(&mut self, mut note: Note) {
         note.failed = self.last.failed;
         match self.last.held {
             Held::No => self.notes.ended.push(note),
-            Held::Gate(wait) => self.notes.held.push_back((wait, note)),
+            Held::Gate(wait) => self.notes.hold(wait, note),
             Held::Open => {
                 if let Some(place) = self.places.back_mut() {
                     place.note = Some(note);
@@ -235,9 +227,9 @@ impl Replies {
         }
     }
 
-    /// Passes the notes of requests whose replies have finished waiting to `show`, and removes them.
-    pub(super) fn take_ended(&mut self, show: impl FnMut(&Note, &[u8])) {
-        self.notes.take_ended(self.places.iter().find_map(|place| place.note.as_ref()), show);
+    /// Removes and returns the note of a request whose reply has finished waiting.
+    pub(crate) fn poll_ended(&mut self) -> Option<Note> {
+        self.notes.ended.pop()
     }
 
     /// Writes a push message straight to the output.

@@ -135,13 +135,13 @@ fn mget_takes_back_what_it_has_written_when_the_rest_does_not_fit() {
 
 #[test]
 fn work_that_can_exceed_the_size_of_the_data_ends_at_the_time_limit() {
-    static NOW_US: AtomicU64 = AtomicU64::new(0);
+    static NANOS: AtomicU64 = AtomicU64::new(0);
     let (host, long) = (&mut Host::new(4, 1), "a".repeat(2000));
     for command in ["SET # v", "SADD s #", "HSET h # v", "ZADD z 1 #"] {
         tell(host, &command.replace('#', &long));
     }
     // Each reading of the clock takes a millisecond.
-    host.clock = Some(|| NOW_US.fetch_add(1000, Ordering::Relaxed));
+    host.clock = Some(|| NANOS.fetch_add(1_000_000, Ordering::Relaxed));
     host.limits.time_max = Millis(3);
     let (pattern, repeats) = (format!("*{}b", "a".repeat(1000)), " z".repeat(5000));
     let scans = ["KEYS", "SCAN 0 MATCH", "SSCAN s 0 MATCH", "HSCAN h 0 MATCH", "ZSCAN z 0 MATCH"];
