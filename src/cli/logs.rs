@@ -9,20 +9,23 @@ use std::{
     io::{self, IsTerminal as _, Write},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc},
+    thread,
+    time::Duration,
 };
 
 use clap::{Args, ValueEnum};
-use tracing::{error, level_filters::LevelFilter};
-use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing::{error, level_filters::LevelFilter, warn};
+use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{EnvFilter, Registry, fmt, prelude::*, reload};
 
 use super::failure::Failure;
 
-/// Maximum number of lines that are queued for a slow file. Further lines are dropped.
+/// Maximum number of lines that are queued for a slow file. Further lines are dropped. The audit trail has a queue of
+/// its own, so that other lines can't crowd it out.
 const LINES_MAX: usize = 16 * 1024;
-/// The same limit for the audit trail, which has a queue of its own. When that is full, the node waits.
-const AUDIT_LINES_MAX: usize = 16 * 1024;
+/// How long the end of the process waits for queued lines.
+const FLUSH_WAIT: Duration = Duration::from_secs(1);
 /// The mode of a new log file. Logs name users and clients, so others may not read it. Its group may, because log
 /// collectors need that.
 const FILE_MODE: u32 = 0o640;
@@ -149,17 +152,53 @@ impl Write for Sink {
     }
 }
 
+/// The output of the audit trail's queue. It reports the lines that the queue has dropped.
+struct AuditSink {
+    sink: Sink,
+    dropped: Arc<OnceLock<ErrorCounter>>,
+    reported: usize,
+}
+
+impl Write for AuditSink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.sink.write(bytes)
+    }
+
+    /// Called whenever the queue has become empty, so that the report has room in it.
+    fn flush(&mut self) -> io::Result<()> {
+        let dropped = self.dropped.get().map_or(0, ErrorCounter::dropped_lines);
+        let lines = dropped - std::mem::replace(&mut self.reported, dropped);
+        if lines > 0 {
+            warn!(target: data::audit::TARGET, lines, "lines dropped, because the log was read too slowly");
+        }
+        self.sink.flush()
+    }
+}
+
+/// Ends logging when it is dropped, after the queued lines are written.
+pub(super) struct LogGuard(Option<[WorkerGuard; 2]>);
+
+impl Drop for LogGuard {
+    fn drop(&mut self) {
+        // The guard of a full queue complains on stdout, which may be the same stuck pipe as the log.
+        let (guards, (running, ended)) = (self.0.take(), mpsc::channel::<()>());
+        let _ = thread::Builder::new().spawn(move || drop((guards, running)));
+        let _ = ended.recv_timeout(FLUSH_WAIT);
+    }
+}
+
 impl Logs {
-    /// Starts logging, which continues until the returned guards are dropped.
-    pub(super) fn start(flags: &LogFlags) -> Result<(Self, [WorkerGuard; 2]), Failure> {
+    /// Starts logging, which continues until the returned guard is dropped.
+    pub(super) fn start(flags: &LogFlags) -> Result<(Self, LogGuard), Failure> {
         let file = flags.log_file.as_deref().map(open).transpose().map_err(Failure::Refused)?;
         let is_coloured = file.is_none() && io::stderr().is_terminal();
         let sink = Sink(Arc::new(Mutex::new(file.unwrap_or_else(|| Box::new(io::stderr())))));
-        let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
-        let (writer, guard) = queue.finish(sink.clone());
-        let queue =
-            NonBlockingBuilder::default().lossy(false).buffered_lines_limit(AUDIT_LINES_MAX);
-        let (audit_writer, audit_guard) = queue.finish(sink.clone());
+        let queue = || NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
+        let (writer, guard) = queue().finish(sink.clone());
+        let dropped = Arc::new(OnceLock::new());
+        let audit = AuditSink { sink: sink.clone(), dropped: Arc::clone(&dropped), reported: 0 };
+        let (audit_writer, audit_guard) = queue().finish(audit);
+        dropped.get_or_init(|| audit_writer.error_counter());
         let audit_writer = audit_writer.with_filter(|event| event.target() == data::audit::TARGET);
         let lines = fmt::layer().with_writer(audit_writer.or_else(writer));
         let lines = match flags.log_format {
@@ -171,7 +210,7 @@ impl Logs {
         let mut logs =
             Self { filter, level: "", file: flags.log_file.clone().map(|path| (path, sink)) };
         logs.set_filter(&flags.log);
-        Ok((logs, [audit_guard, guard]))
+        Ok((logs, LogGuard(Some([audit_guard, guard]))))
     }
 
     /// Returns the log level, under the name that CONFIG GET shows.

@@ -7,6 +7,7 @@
 mod absences;
 mod addresses;
 mod admission;
+mod audit;
 mod backups;
 mod certificates;
 mod cli;
