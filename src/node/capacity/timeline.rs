@@ -6,6 +6,10 @@ use base::time::Instant;
 const MARKS_MAX: usize = 4096;
 /// Thinning shortens an idle time by at most its length divided by this.
 const ERROR_PART: u64 = 64;
+/// Number of ticks that may pass within a second, and that may be saved up for a burst. So the ticks in the cells of
+/// the sketch wrap around after three weeks at the earliest, however busy the keys are.
+const TICKS_PER_SECOND: u32 = 8;
+const SPARE_TICKS_MAX: u32 = 1 << 16;
 
 #[derive(Clone, Debug)]
 pub(super) struct Timeline {
@@ -13,6 +17,7 @@ pub(super) struct Timeline {
     since: Instant,
     /// In ascending order. A mark covers the ticks up to the next one.
     marks: Vec<Mark>,
+    spare_ticks: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -24,16 +29,20 @@ struct Mark {
 
 impl Timeline {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { since: now, marks: Vec::new() }
+        Self { since: now, marks: Vec::new(), spare_ticks: SPARE_TICKS_MAX }
     }
 
-    /// Returns whether a use at `now` is the first of its second. If so, it must get the new tick `tick`.
+    /// Returns whether a use at `now` must get the new tick `tick`. The first use of a second does, and a later one if
+    /// a tick `is_due` and can be spared.
     #[inline]
-    pub(super) fn begin_second(&mut self, now: Instant, tick: u64) -> bool {
+    pub(super) fn advance(&mut self, now: Instant, tick: u64, is_due: bool) -> bool {
         let second = self.second(now);
         if self.marks.last().is_some_and(|last| last.second >= second) {
-            return false;
+            let advances = is_due && self.spare_ticks > 0;
+            self.spare_ticks -= u32::from(advances);
+            return advances;
         }
+        self.spare_ticks = (self.spare_ticks + TICKS_PER_SECOND).min(SPARE_TICKS_MAX);
         if self.marks.len() >= MARKS_MAX {
             self.thin_out(second);
         }
@@ -78,8 +87,8 @@ mod tests {
         let at = |second| Instant::from_micros(second * 1_000_000);
         let mut timeline = Timeline::new(at(0));
         for second in 1..=SECONDS {
-            assert!(timeline.begin_second(at(second), second * 2));
-            assert!(!timeline.begin_second(at(second), second * 2 + 1));
+            assert!(timeline.advance(at(second), second * 2, false));
+            assert!(!timeline.advance(at(second), second * 2 + 1, false));
             assert!(timeline.marks.len() <= MARKS_MAX);
         }
         for second in 0..=SECONDS {

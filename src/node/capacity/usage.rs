@@ -1,8 +1,12 @@
-//! Tracks how recently and how often keys were used. This is a count-min sketch, so that records need no extra space.
+//! Tracks how recently and how often keys were used. This is a sketch, so that records need no extra space.
 //!
-//! A key has two cells in one cache line, which it shares with other keys. So its usage may be overestimated, but never
-//! underestimated. Time is counted in uses, and counts are halved as it passes, as in TinyLFU (Einziger, Friedman and
-//! Manes 2017). Under an LRU policy a [`Timeline`] translates that time into seconds.
+//! A key shares one cache line with other keys. So its usage may be overestimated, but never underestimated. Time is
+//! counted in uses.
+//!
+//! - Under LFU a key counts in two cells of its line, as in a count-min sketch. Counts are halved as time passes, as in
+//!   TinyLFU (Einziger, Friedman and Manes 2017).
+//! - Under LRU a key takes the oldest cell of its line, and marks it with a tag. A [`Timeline`] translates the cell's
+//!   time into seconds.
 //!
 //! The members tell each other which keys of the strong databases their clients use. So each of them can answer OBJECT
 //! FREQ and OBJECT IDLETIME, and a new leader knows what to evict.
@@ -35,7 +39,8 @@ const KEYS_PER_LINE: usize = LINE / 2;
 const TICKS_PER_ROUND: usize = 64;
 /// Counts are halved every 2^10 ticks.
 const PERIOD_BITS: u32 = 10;
-/// Number of low bits of a cell that hold its count. The bits above hold the tick of its last use.
+/// Number of low bits of a cell that hold its count, or its tag under LRU. The bits above hold the tick of its last
+/// use.
 const COUNT_BITS: u32 = 8;
 const COUNT_MAX: u32 = (1 << COUNT_BITS) - 1;
 const TICK_MAX: u32 = u32::MAX >> COUNT_BITS;
@@ -69,7 +74,7 @@ pub(crate) struct Usage {
 pub(super) struct Used {
     /// Ticks since the last use.
     pub(super) idle: u32,
-    /// Grows with the number of uses: see [`MANTISSA_BITS`].
+    /// Grows with the number of uses: see [`MANTISSA_BITS`]. It is 0 under LRU.
     pub(super) count: u32,
 }
 
@@ -98,12 +103,13 @@ impl KeyUsage for UsageView<'_> {
 }
 
 impl Usage {
-    /// Starts or ends the timeline, if the policy has changed.
+    /// Starts afresh if the policy has changed to or from LRU, because the cells change their meaning.
     #[inline]
     pub(crate) fn follow_policy(&mut self, now: Instant, order: Option<Order>) {
         let is_lru = matches!(order, Some(Order::Lru));
         if is_lru != self.timeline.is_some() {
             self.timeline = is_lru.then(|| Timeline::new(now));
+            self.parts.clear();
         }
     }
 
@@ -156,36 +162,50 @@ impl Usage {
 
     fn touch_hashed(&mut self, now: Instant, store: &Store, hash: u64) {
         let keys = Db::ALL.into_iter().map(|db| store.live(db)).sum::<u64>() as usize;
+        self.touch_among(now, keys, hash);
+    }
+
+    /// Records a use of one of this many keys.
+    #[inline]
+    fn touch_among(&mut self, now: Instant, keys: usize, hash: u64) {
         self.uses += 1;
-        let next = self.tick + 1;
-        let is_new_second = self.timeline.as_mut().is_some_and(|line| line.begin_second(now, next));
-        if is_new_second || self.uses > keys / TICKS_PER_ROUND {
+        let (next, is_due) = (self.tick + 1, self.uses > keys / TICKS_PER_ROUND);
+        if self.timeline.as_mut().map_or(is_due, |timeline| timeline.advance(now, next, is_due)) {
             (self.uses, self.tick) = (0, next);
         }
         let tick = self.tick as u32 & TICK_MAX;
         if self.parts.is_empty() {
             self.parts = vec![vec![[0; LINE]]; PARTS];
         }
-        let (part, line, cells) = place(hash);
+        let Place { part, line, cells, tag } = Place::of(hash);
         let part = &mut self.parts[part];
         while part.len() * PARTS * KEYS_PER_LINE < keys {
             part.extend_from_within(..);
         }
-        let line = line & (part.len() - 1);
-        let counts = cells.map(|cell| read(part[line][cell], tick).count);
+        let at = line & (part.len() - 1);
+        let line = &mut part[at];
+        if self.timeline.is_some() {
+            line[tagged_or_oldest(line, tag, tick)] = tick << COUNT_BITS | tag;
+            return;
+        }
+        let counts = cells.map(|cell| read(line[cell], tick).count);
         let least = counts[0].min(counts[1]);
         self.draw = self.draw.wrapping_add(GOLDEN_STEP);
         let rises = self.draw.leading_zeros() >= exponent(least);
         let own = (least + u32::from(rises)).min(COUNT_MAX);
         for (cell, count) in cells.into_iter().zip(counts) {
-            part[line][cell] = tick << COUNT_BITS | count.max(own);
+            line[cell] = tick << COUNT_BITS | count.max(own);
         }
     }
 
     pub(super) fn of(&self, key: &[u8]) -> Used {
-        let (part, line, cells) = place(xxh3_64(key));
+        let Place { part, line, cells, tag } = Place::of(xxh3_64(key));
         let line = self.parts.get(part).map_or(&[0; LINE], |part| &part[line & (part.len() - 1)]);
-        let [a, b] = cells.map(|cell| read(line[cell], self.tick as u32 & TICK_MAX));
+        let tick = self.tick as u32 & TICK_MAX;
+        if self.timeline.is_some() {
+            return Used { idle: age(line[tagged_or_oldest(line, tag, tick)], tick), count: 0 };
+        }
+        let [a, b] = cells.map(|cell| read(line[cell], tick));
         Used { idle: a.idle.max(b.idle), count: a.count.min(b.count) }
     }
 
@@ -195,11 +215,34 @@ impl Usage {
     }
 }
 
-/// Returns a key's position in the sketch: its part, its line (to be taken modulo the number of lines), and its two
-/// cells.
-fn place(hash: u64) -> (usize, usize, [usize; 2]) {
-    let [part, a, b, ..] = hash.to_le_bytes().map(usize::from);
-    (part % PARTS, (hash >> 32) as usize, [a % LINE, b % LINE])
+/// A key's position in the sketch.
+struct Place {
+    part: usize,
+    /// To be taken modulo the number of lines.
+    line: usize,
+    /// Two different cells, for LFU.
+    cells: [usize; 2],
+    /// Tells the key from most others in its line, for LRU.
+    tag: u32,
+}
+
+impl Place {
+    fn of(hash: u64) -> Self {
+        let [part, a, b, tag, ..] = hash.to_le_bytes().map(usize::from);
+        let cells = [a % LINE, (a + 1 + b % (LINE - 1)) % LINE];
+        Self { part: part % PARTS, line: (hash >> 32) as usize, cells, tag: tag as u32 }
+    }
+}
+
+/// Returns the cell with this tag, or else the oldest one. A key that has lost its cell is at least as old as that.
+fn tagged_or_oldest(line: &[u32; LINE], tag: u32, now: u32) -> usize {
+    let tagged = line.iter().position(|cell| cell & COUNT_MAX == tag);
+    tagged.or_else(|| (0..LINE).max_by_key(|at| age(line[*at], now))).unwrap_or(0)
+}
+
+/// Returns the ticks since a cell was written. An empty cell is older than all others.
+const fn age(cell: u32, now: u32) -> u32 {
+    if cell == 0 { TICK_MAX } else { now.wrapping_sub(cell >> COUNT_BITS) & TICK_MAX }
 }
 
 fn read(cell: u32, now: u32) -> Used {
@@ -237,6 +280,37 @@ fn frequency(count: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn at(second: u64) -> Instant {
+        Instant::from_micros(second * 1_000_000)
+    }
+
+    #[test]
+    fn few_idle_keys_seem_busy_when_nearly_all_keys_are_in_use() {
+        const KEYS: u32 = 64_000;
+        let mut usage = Usage::default();
+        usage.follow_policy(at(0), Some(Order::Lru));
+        let (idle, busy): (Vec<u32>, Vec<u32>) = (0..KEYS).partition(|key| key % 10 == 0);
+        for key in 0..KEYS {
+            usage.touch_among(at(10), key as usize, xxh3_64(&key.to_le_bytes()));
+        }
+        for key in &busy {
+            usage.touch_among(at(100), KEYS as usize, xxh3_64(&key.to_le_bytes()));
+        }
+        let view = UsageView { usage: &usage, order: Some(Order::Lru), now: at(101) };
+        let seconds = |key: &u32| view.estimate(Measure::IdleTime, &key.to_le_bytes());
+        assert!(busy.iter().all(|key| seconds(key) == Ok(1)));
+        let wrong = idle.iter().filter(|key| seconds(key) != Ok(91)).count();
+        assert!(wrong < idle.len() / 20, "{wrong}");
+    }
+
+    #[test]
+    fn a_busy_key_among_few_does_not_use_up_the_ticks() {
+        let mut usage = Usage::default();
+        usage.follow_policy(at(0), Some(Order::Lru));
+        (0..1_000_000).for_each(|n| usage.touch_among(at(n / 100_000), 2, 7));
+        assert!(usage.tick < 100_000, "{}", usage.tick);
+    }
 
     #[test]
     fn counts_rise_and_halve_like_the_uses_that_they_stand_for() {
