@@ -64,13 +64,16 @@ impl Histogram {
     }
 }
 
-// Only the buckets are sent.
+// Only the buckets are sent, up to the last one that is not empty. So an idle node sends one byte.
 net::encodings! {
     Histogram as Plain:
-        |histogram, out| histogram.counts.iter().fold(out, |out, count| out.u64(*count)),
+        |histogram, out| {
+            let used = histogram.counts.iter().rposition(|count| *count > 0).map_or(0, |at| at + 1);
+            histogram.counts[..used].iter().fold(out.u8(used as u8), |out, count| out.u64(*count))
+        },
         |fields| {
             let mut histogram = Histogram::default();
-            for count in &mut histogram.counts {
+            for count in histogram.counts.get_mut(..usize::from(fields.u8()?))? {
                 *count = fields.u64()?;
             }
             Some(histogram)

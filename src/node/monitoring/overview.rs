@@ -81,7 +81,14 @@ impl Overview {
     }
 
     fn keep(&mut self, now: Instant, nodes: Vec<Vitals>) {
-        for vitals in nodes {
+        let sampled_at = self.samples.back().map(|sample| sample.at);
+        for mut vitals in nodes {
+            // Two bulletins can arrive between two samples. A burst in the first must not be lost.
+            if let Some((at, earlier)) = self.nodes.get(&vitals.address)
+                && sampled_at < Some(*at)
+            {
+                vitals.per_second = vitals.per_second.midpoint(earlier.per_second);
+            }
             if self.nodes.len() < NODES_MAX || self.nodes.contains_key(&vitals.address) {
                 self.nodes.insert(vitals.address.clone(), (now, vitals));
             }
@@ -155,6 +162,18 @@ mod tests {
         assert_eq!(last(&overview), (90, None, None, 1));
         overview.sample(at(6), std::iter::empty());
         assert_eq!(last(&overview), (0, None, None, 0));
+    }
+
+    #[test]
+    fn a_burst_is_shown_although_the_next_bulletin_precedes_the_sample() {
+        let mut overview = Overview::default();
+        overview.on_member(at(1), Bulletin::sample(1, 1000, 200));
+        overview.on_member(at(3), Bulletin::sample(1, 0, 200));
+        overview.sample(at(3), std::iter::empty());
+        assert_eq!(last(&overview).0, 500);
+        overview.on_member(at(5), Bulletin::sample(1, 10, 200));
+        overview.sample(at(5), std::iter::empty());
+        assert_eq!(last(&overview).0, 10);
     }
 
     #[test]
