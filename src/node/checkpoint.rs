@@ -8,7 +8,7 @@
 use base::{
     record::Db,
     slot::Slot,
-    time::{Millis, Now},
+    time::{Instant, Millis, Now},
 };
 use data::store::{PageCursor, Store};
 use log::{Batch, Entry};
@@ -25,6 +25,9 @@ const GROWTH_AT_REST: u64 = 4;
 
 /// Minimum number of deleted bytes that triggers a checkpoint.
 const FREED_MIN: u64 = 8 * 1024 * 1024;
+
+/// The longest delay of the checkpoint after a mass deletion. Together with [`AGE_MAX`] it is less than a day.
+const DELAY_MAX: Millis = Millis(3 * 60 * 60 * 1000);
 
 /// The checkpoint in progress, and facts about the last one.
 #[derive(Clone, Debug, Default, Hash)]
@@ -47,6 +50,10 @@ pub(crate) struct Checkpoint {
     is_urgent: bool,
     /// The largest data size seen since the last checkpoint began. The files may still contain that much.
     peak_size: u64,
+    /// When half of the data was found deleted since the last checkpoint began, and the size of the files then.
+    shrunk: Option<(Instant, u64)>,
+    /// Whether routine checkpoints are delayed, so that the files keep the deleted data.
+    is_delayed: bool,
     /// Whether checkpoints are suspended because one would not fit on the disk.
     pub(crate) has_no_room: bool,
 }
@@ -114,17 +121,26 @@ impl Checkpoint {
     pub(crate) fn keep_fresh(&mut self, now: Now, rest: Millis) {
         let age = Millis(now.wall_ms.abs_diff(self.completed_at_ms));
         self.rests = self.completed > 0 && age < rest;
-        if age >= AGE_MAX {
+        if age >= AGE_MAX && !self.is_delayed {
             self.want();
         }
     }
 
     /// Starts a checkpoint if half of the data was deleted since the last one, for example by FLUSHALL. That frees disk
     /// space, and saves a restart from loading the deleted keys. `size` is the current size of the data.
-    pub(crate) fn follow_size(&mut self, size: u64) {
+    ///
+    /// This and the routine checkpoints wait for `delay`, but only until the files have doubled in size.
+    pub(crate) fn follow_size(&mut self, now: Instant, size: u64, logged: u64, delay: Millis) {
         self.peak_size = self.peak_size.max(size);
-        if self.peak_size - size >= size.max(FREED_MIN) {
-            self.want();
+        let files = self.files_size(logged);
+        if self.is_idle() && self.peak_size - size >= size.max(FREED_MIN) {
+            self.shrunk.get_or_insert((now, files));
+        }
+        if let Some((since, files_then)) = self.shrunk {
+            self.is_delayed = now < since + delay.min(DELAY_MAX) && files < 2 * files_then;
+            if !self.is_delayed {
+                self.want();
+            }
         }
     }
 
@@ -136,12 +152,19 @@ impl Checkpoint {
     /// Whether the log has grown enough for another checkpoint.
     pub(crate) fn is_due(&self, logged: u64, log_min: u64) -> bool {
         let growth = if self.rests { GROWTH_AT_REST } else { 1 };
-        self.is_idle() && self.log_size(logged) / growth >= self.last_size.max(log_min)
+        self.is_idle()
+            && self.log_size(logged) / growth >= self.last_size.max(log_min)
+            && !self.is_delayed
     }
 
     /// Bytes that a restart would replay after the checkpoint.
     pub(crate) const fn log_size(&self, logged: u64) -> u64 {
         self.log_before + logged - self.logged_at
+    }
+
+    /// Bytes of the last complete checkpoint and the log after it.
+    pub(crate) const fn files_size(&self, logged: u64) -> u64 {
+        self.last_size + self.log_size(logged)
     }
 
     /// Bytes of the last complete checkpoint.
@@ -179,6 +202,7 @@ impl Checkpoint {
         if rotates {
             self.stage = Stage::Rotating(batch);
             (self.log_before, self.logged_at, self.size) = (0, logged_before, 0);
+            (self.shrunk, self.is_delayed) = (None, false);
         }
         rotates
     }
@@ -313,7 +337,6 @@ fn write_slice(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::time::Instant;
 
     #[test]
     fn soon_after_a_checkpoint_the_log_may_grow_more_but_not_without_end() {
@@ -321,6 +344,23 @@ mod tests {
         for (wall_ms, due_at) in [(999, 400), (1000, 100)] {
             checkpoint.keep_fresh(Now { mono: Instant::ZERO, wall_ms }, Millis(1000));
             assert!(!checkpoint.is_due(due_at - 1, 10) && checkpoint.is_due(due_at, 10));
+        }
+    }
+
+    #[test]
+    fn the_delay_after_a_mass_deletion_holds_routine_checkpoints_and_is_limited() {
+        let (start, size, day) = (Instant::ZERO, FREED_MIN, Millis(86_400_000));
+        for (after, logged, delay) in
+            [(DELAY_MAX, size, day), (Millis(1), 3 * size, day), (Millis(1), size, Millis(0))]
+        {
+            let mut checkpoint = Checkpoint::default();
+            checkpoint.recover(size, 0);
+            checkpoint.follow_size(start, 0, size, day);
+            checkpoint.keep_fresh(Now { mono: start, wall_ms: AGE_MAX.0 }, Millis(0));
+            assert!(checkpoint.is_idle() && !checkpoint.is_due(size, 0));
+            checkpoint.follow_size(start + after, 0, logged, delay);
+            assert!(checkpoint.on_batch(Batch(1), logged));
+            assert!(!checkpoint.is_delayed);
         }
     }
 

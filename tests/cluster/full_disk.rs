@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    common::{Client, Nodes, Process, wait_until},
+    common::{Client, Nodes, Process, quorate, wait_until},
     directory::files,
 };
 
@@ -179,6 +179,28 @@ fn history_is_given_up_before_anybody_is_warned() {
     wait_until("no history", || kept() == 0);
     assert_eq!(client.ask("SET more 1"), "OK");
     assert!(!nodes.process(0).logged().contains("WARN"), "{}", nodes.process(0).logged());
+}
+
+#[test]
+fn a_flush_can_be_undone_although_the_data_is_too_large_for_the_history() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let Some(disk) = Mounted::new(nodes.directory(0)) else { return };
+    disk.enlarge();
+    nodes.start_all();
+    let mut client = nodes.client(0);
+    (0..1000).for_each(|key| assert_eq!(client.ask(set(key).trim_end()), "OK"));
+    assert_eq!(client.ask("SAVE"), "OK");
+    let status = quorate(&["status", &nodes.ports[0].to_string()]).stdout;
+    assert!(status.contains("the next checkpoint ends it"), "{status}");
+    let saved = files(&disk.0, "checkpoint-");
+    // Each sleep is followed by a measurement, at which the node would start a checkpoint.
+    for request in ["FLUSHALL", "DEBUG SLEEP 0.3", "DEBUG SLEEP 0.3", "SET k v"] {
+        assert_eq!(client.ask(request), "OK");
+    }
+    assert!(client.info("persistence").contains("rdb_bgsave_in_progress:0"));
+    assert_eq!(files(&disk.0, "checkpoint-"), saved);
+    assert_eq!(client.ask("CONFIG SET keep-history 0"), "OK");
+    wait_until("the checkpoint", || !saved[0].exists());
 }
 
 #[test]

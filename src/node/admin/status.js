@@ -283,9 +283,10 @@ function timeCard({ dominant, phases } = {}) {
 
 function historyCard(history) {
   if (!history) return card("History goes back", NONE, "none is kept");
-  const { since_ms, span_ms, bytes: size, archive_lag_ms: lag } = history;
+  const { since_ms, span_ms, bytes: size, archive_lag_ms: lag, warning } = history;
   const archive = lag != null && (lag < 1000 ? "archived" : `archive ${time(lag)} behind`);
-  return card("History goes back", time(span_ms), joined([`to ${moment(since_ms)}`, size && bytes(size), archive]));
+  const details = [`to ${moment(since_ms)}`, size && bytes(size), archive, warning];
+  return card("History goes back", time(span_ms), joined(details));
 }
 
 function showNode(status) {

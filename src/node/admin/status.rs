@@ -97,7 +97,8 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
     line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
     if let Some(history) = node.monitoring.stats.load.measured.and_then(|all| all.history) {
-        line(format_args!("history    {}", history.describe(now.wall_ms)));
+        let files = node.checkpoint.files_size(node.replica.group_commit.logged());
+        line(format_args!("history    {}", history.describe(now.wall_ms, files)));
     }
     line(format_args!(
         "requests   {requests} in progress with {size} bytes, {} waiting for a leader",

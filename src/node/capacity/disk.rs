@@ -92,8 +92,15 @@ impl Disk {
         }
     }
 
-    /// Compares the free space with what the data need.
-    pub(crate) fn measure(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
+    /// Compares the free space with what the data need. `delay` is how long the history needs the current files after a
+    /// mass deletion. A disk that is low does not grant it.
+    pub(crate) fn measure(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        checkpoint: &mut Checkpoint,
+        delay: Millis,
+    ) {
         self.logged = replica.group_commit.logged();
         if checkpoint.is_idle() {
             self.seen = self.space.bytes.map(|(free, _)| (free, self.logged));
@@ -101,7 +108,8 @@ impl Disk {
         self.is_tight = self.space.fullness >= Fullness::Full
             || self.free() < room_kept(&replica.store) + AMPLE;
         self.plan_checkpoint(now, replica, checkpoint);
-        checkpoint.follow_size(entries_size(&replica.store));
+        let delay = if self.is_low(&replica.store) { Millis(0) } else { delay };
+        checkpoint.follow_size(now.mono, entries_size(&replica.store), self.logged, delay);
     }
 
     /// Called at the end of a turn. If space is tight, accounts for what the log has used. Overwrites fill the disk
@@ -133,7 +141,7 @@ impl Disk {
         let (size, entries) = (checkpoint_estimate(store), entries_size(store));
         let (free, save_at) = (self.free(), &mut self.save_at);
         checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
-        let files = checkpoint.last_size() + checkpoint.log_size(replica.group_commit.logged());
+        let files = checkpoint.files_size(replica.group_commit.logged());
         // A checkpoint would soon not fit any more.
         let is_last_chance = free < 2 * size && files > size + size / 4;
         // Writes are being refused, and the files contain much deleted data.

@@ -15,21 +15,44 @@ pub struct History {
     pub since_ms: u64,
     /// The size of the files that only the history needs.
     pub bytes: u64,
+    /// The size that the disk allows for those files at present.
+    pub bytes_max: u64,
+    /// The value of `keep-history`.
+    pub keep: Millis,
 }
 
 impl History {
+    /// Returns how long the checkpoint after a mass deletion should wait, if the current files have `files` bytes. Once
+    /// they are replaced, large files would be removed at once or after a few more writes.
+    pub(crate) const fn delay(self, files: u64) -> Millis {
+        if files > self.bytes_max / 2 { self.keep } else { Millis(0) }
+    }
+
+    /// Returns a warning if the current files, which have `files` bytes, can't be kept once they are replaced.
+    fn warning(self, files: u64) -> Option<String> {
+        (self.keep.0 > 0 && files > self.bytes_max).then(|| {
+            format!(
+                "the next checkpoint ends it, because it needs {} and may take only {}; enlarge the disk",
+                size(files),
+                size(self.bytes_max)
+            )
+        })
+    }
+
     /// Returns the text of the line in STATUS.
-    pub(crate) fn describe(self, now_ms: u64) -> String {
+    pub(crate) fn describe(self, now_ms: u64, files: u64) -> String {
         let span = span(now_ms.saturating_sub(self.since_ms));
-        format!("goes back {span}, with {} in old files", size(self.bytes))
+        let warning = self.warning(files).map(|text| format!("; {text}")).unwrap_or_default();
+        format!("goes back {span}, with {} in old files{warning}", size(self.bytes))
     }
 
     /// Returns the object in `/status.json`.
-    pub(crate) fn json(self, now_ms: u64, archive: Option<ArchiveState>) -> Value {
+    pub(crate) fn json(self, now_ms: u64, files: u64, archive: Option<ArchiveState>) -> Value {
         json!({
             "since_ms": self.since_ms,
             "span_ms": now_ms.saturating_sub(self.since_ms),
             "bytes": self.bytes,
+            "warning": self.warning(files),
             "archive_lag_ms": archive.map(|archive| archive.lag.0),
         })
     }
@@ -80,12 +103,22 @@ fn span(ms: u64) -> String {
 mod tests {
     use super::*;
 
+    const HISTORY: History =
+        History { since_ms: 1000, bytes: 3 << 20, bytes_max: 4 << 20, keep: Millis(9) };
+
+    #[test]
+    fn files_that_do_not_fit_are_announced_unless_history_is_off() {
+        assert_eq!(HISTORY.warning(4 << 20), None);
+        assert!(HISTORY.describe(0, 5 << 20).contains("needs 5.0 MiB and may take only 4.0 MiB"));
+        assert_eq!(History { keep: Millis(0), ..HISTORY }.warning(5 << 20), None);
+        assert_eq!([2 << 20, 3 << 20].map(|files| HISTORY.delay(files)), [Millis(0), Millis(9)]);
+    }
+
     #[test]
     fn the_range_is_never_overstated() {
-        let history = History { since_ms: 1000, bytes: 3 << 20 };
         for (now_ms, span) in [(0, "0 s"), (120_999, "119 s"), (90_120_999, "25 h 1 min")] {
             let expected = format!("goes back {span}, with 3.0 MiB in old files");
-            assert_eq!(history.describe(now_ms), expected);
+            assert_eq!(HISTORY.describe(now_ms, 0), expected);
         }
     }
 

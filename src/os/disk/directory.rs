@@ -43,7 +43,7 @@ enum WhenFull {
     Fail,
     /// It removes history, and fails when none is left.
     GiveUpHistory,
-    /// It removes history, and waits for space when none is left.
+    /// It uses the ballast, then removes history, and waits for space when none is left.
     Wait(Arc<FreeSpace>),
 }
 
@@ -116,9 +116,17 @@ impl Directory {
     }
 
     fn retry_if_full<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut ballast = match &self.when_full {
+            WhenFull::Wait(free_space) => Some(&**free_space),
+            WhenFull::Fail | WhenFull::GiveUpHistory => None,
+        };
         let mut making_room = || {
             loop {
-                let outcome = operation();
+                let mut outcome = operation();
+                // The ballast lets the log go on while the checkpoint thread removes history, which can take seconds.
+                if is_full(&outcome) && ballast.take().is_some_and(FreeSpace::release_ballast) {
+                    outcome = operation();
+                }
                 if !is_full(&outcome) || !self.give_up_history() {
                     return outcome;
                 }

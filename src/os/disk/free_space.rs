@@ -125,6 +125,13 @@ impl FreeSpace {
         outcome
     }
 
+    /// Frees the space of the ballast file. Returns whether there was one.
+    pub(super) fn release_ballast(&self) -> bool {
+        let mut ballast = None;
+        self.change(|state| ballast = state.ballast.take());
+        ballast.is_some()
+    }
+
     /// Stops all writes from waiting for space, because the node is shutting down.
     pub(super) fn stop_waiting(&self) {
         self.lock().is_stopping = true;

@@ -194,6 +194,9 @@ impl DiskThreads {
         measured.history = self.retention.history();
         let history = measured.history.map_or(0, |history| history.bytes);
         measured.space = self.free_space.measure(history);
+        if let Some((history, space)) = measured.history.as_mut().zip(measured.space.bytes) {
+            history.bytes_max = retention::bytes_max(space, room);
+        }
         self.retention.room.store(room, Ordering::Relaxed);
         let space = measured.space.bytes.map(|(free, total)| (free - history, total));
         if self.retention.wants_trim(space) {

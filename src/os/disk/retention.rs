@@ -19,6 +19,7 @@ use super::{
     free_space::{comfortable, free_and_total},
     log_thread::lock,
 };
+use base::time::Millis;
 use log::{
     DiskError,
     kept::{Kept, Policy},
@@ -63,13 +64,13 @@ impl Retention {
         }
     }
 
-    /// Returns the history of the data directory, or `None` if it could not be trimmed.
+    /// Returns the history of the data directory, or `None` if it could not be trimmed. The caller measures the disk,
+    /// and sets [`History::bytes_max`] by [`bytes_max`].
     pub(super) fn history(&self) -> Option<History> {
         let (_, kept) = (*lock(&self.last))?;
-        kept.map(|Kept { bytes, since_ms }| History {
-            since_ms: since_ms.unwrap_or(self.created_ms),
-            bytes,
-        })
+        let Kept { bytes, since_ms } = kept?;
+        let (since_ms, keep) = (since_ms.unwrap_or(self.created_ms), self.keep_ms.load(Relaxed));
+        Some(History { since_ms, bytes, bytes_max: u64::MAX, keep: Millis(keep) })
     }
 
     /// Whether [`Retention::trim`] should be called. `space` has the bytes that are really free, and the disk's size.
@@ -114,6 +115,12 @@ impl Retention {
         });
         (Trimmed { at: Instant::now(), keep_ms }, kept)
     }
+}
+
+/// Returns how large the history may be after the next checkpoint. `space` has the free bytes, including those of the
+/// history, and the disk's size.
+pub(super) fn bytes_max(space: (u64, u64), room: u64) -> u64 {
+    if shortfall(space, room) > 0 { 0 } else { space.1 / DISK_PART }
 }
 
 /// Returns how many more bytes should be free.

@@ -110,6 +110,14 @@ fn a_generation_is_kept_until_its_successor_is_old_enough() {
 }
 
 #[test]
+fn a_long_idle_time_does_not_count_against_the_generation_that_it_ends() {
+    let (mut writer, policy) = (three_checkpoints(), Policy { keep_ms: 500, ..ALL });
+    assert_eq!(trim(&mut writer.disk, policy, 90_000).since_ms, Some(3000));
+    writer.save(90_000, 0);
+    assert_eq!(trim(&mut writer.disk, policy, 90_499).since_ms, Some(3000));
+}
+
+#[test]
 fn space_is_made_from_the_oldest_end_and_never_from_current_files() {
     let disk = &mut three_checkpoints().disk;
     let bytes = trim(disk, ALL, 3000).bytes;
