@@ -19,7 +19,7 @@ use crate::{
 use base::{
     members::Votes,
     record::NodeId,
-    time::{Clock, Instant, Millis, Now},
+    time::{Clock, Millis, Now},
 };
 use data::tx::Holdups;
 use strong::{Engine, RequestWatcher, Sender};
@@ -129,7 +129,7 @@ impl Node {
         let is_awaited = turns.measure(now.mono) && self.strong.raft().leads().is_some();
         if self.shards.is_some() {
             for timing in self.strong.timings_for_origins() {
-                let busy = turns.after(timing.ran_at) + turns.before(timing.ran_at, Instant::ZERO);
+                let busy = turns.around_relayed(timing.ran_at);
                 let (busy_us, disk_us) = (micros(busy), micros(disks.of_commit()));
                 timing.holdups = Some(Holdups { busy_us, disk_us });
             }

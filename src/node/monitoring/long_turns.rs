@@ -12,6 +12,8 @@ use base::{
 const LONG: u64 = 1_000_000;
 /// A turn that begins this soon after the measured part of another one is taken to have followed it without a pause.
 const GAP_MAX: Millis = Millis(1);
+/// How long before a relayed batch has run a turn may have ended, and still count as having delayed it.
+const RELAYED_GAP_MAX: Millis = Millis(20);
 /// Maximum number of turns that are kept.
 const TURNS_MAX: usize = 256;
 /// How long the longest turn is remembered.
@@ -109,6 +111,14 @@ impl LongTurns {
             .map_or(0, |turn| turn.nanos)
     }
 
+    /// Returns the most that long turns may have delayed a relayed batch which ran at `ran_at`. Its arrival is unknown,
+    /// so the longest turn shortly before counts too. The origin node limits this by the wait that it has measured.
+    pub(crate) fn around_relayed(&self, ran_at: Instant) -> u64 {
+        let recent = self.ended_after(ran_at.before(RELAYED_GAP_MAX));
+        let earlier = recent.filter(|turn| turn.end <= ran_at).map(|turn| turn.nanos);
+        earlier.max().unwrap_or(0) + self.after(ran_at)
+    }
+
     /// Returns by how many nanoseconds this node's own turns may have stretched a write of its disk that began in the
     /// turn at `since`: the first turn has delayed its start, and the last one the news of its end.
     pub(super) fn around_write(&self, since: Instant, now: Instant) -> u64 {
@@ -145,6 +155,7 @@ mod tests {
         assert_eq!(turns.before(at(140), at(50)), 40 * MS);
         assert_eq!(turns.before(at(140), at(100)), 0, "the client got a reply in that turn");
         assert_eq!(turns.before(at(145), at(50)), 0, "the node has rested since");
+        assert_eq!(turns.around_relayed(at(150)), 100 * MS);
         assert_eq!(turns.around_write(at(100), at(230)), 50 * MS);
         assert_eq!(turns.longest(at(300)).map(|turn| turn.of), Some(BusyNode::Leader(NodeId(1))));
         assert!(turns.longest(at(61_000)).is_none());
