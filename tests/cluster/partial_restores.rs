@@ -87,6 +87,7 @@ fn matching_keys_go_into_a_spare_database_and_nothing_else_changes() {
         (&["--into-db", "9", "--only-db", "0=8"], "different destinations"),
         (&["--match", "jobs:*"], "matches --match"),
         (&["--match", "job:*", "--only-db", "3"], "matches --match"),
+        (&["--match", "job:id", "--exclude", "job:*"], "matches --match"),
     ] {
         expect_refusal(&restore(flags), 2, &[why]);
     }
@@ -94,7 +95,11 @@ fn matching_keys_go_into_a_spare_database_and_nothing_else_changes() {
     let spare = ask(&nodes, 9, "DBSIZE; GET job:id; LLEN job:wait; LLEN job:log; GET mail");
     assert_eq!(spare, ["4", "2", "2", "600", "1"]);
     assert_eq!(ask(&nodes, 0, "DBSIZE; GET job:id; LLEN job:wait"), ["2", "1", "1"]);
+    assert_eq!(restore(&["--exclude", "*"]).code, Some(0));
     assert_eq!(ask(&nodes, 3, "DBSIZE"), ["0"]);
+    let others = ["--exclude", "job:*", "--exclude", "b*", "--into-db", "8"];
+    assert_eq!(restore(&others).code, Some(0));
+    assert_eq!(ask(&nodes, 8, "DBSIZE; EXISTS mail page other"), ["3", "3"]);
 
     let (rdb, data) = (path(&nodes, "dump.rdb"), path(&nodes, "new"));
     let converted =

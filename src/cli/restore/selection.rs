@@ -41,6 +41,12 @@ pub(super) struct Selection {
     #[arg(long = "match", value_name = "PATTERN", conflicts_with_all = ["data", "only_users"])]
     patterns: Vec<OsString>,
 
+    /// Leave out the keys that match this pattern
+    ///
+    /// The flag can be repeated, and wins over --match. It needs --to or --rdb.
+    #[arg(long = "exclude", value_name = "PATTERN", conflicts_with_all = ["data", "only_users"])]
+    excluded: Vec<OsString>,
+
     /// Write the keys into this database instead of their own
     ///
     /// They must all come from one database. It needs --to or --rdb.
@@ -88,8 +94,13 @@ enum Item<'a> {
 impl Selection {
     /// Returns whether the patterns select a key.
     pub(super) fn has(&self, key: &[u8]) -> bool {
-        self.patterns.is_empty()
-            || self.patterns.iter().any(|pattern| glob::matches(pattern.as_encoded_bytes(), key))
+        let matches = |pattern: &OsString| glob::matches(pattern.as_encoded_bytes(), key);
+        (self.patterns.is_empty() || self.patterns.iter().any(matches))
+            && !self.excluded.iter().any(matches)
+    }
+
+    const fn has_patterns(&self) -> bool {
+        !self.patterns.is_empty() || !self.excluded.is_empty()
     }
 
     /// Returns the code of the backup's function libraries, unless the flags leave them out.
@@ -108,8 +119,8 @@ impl Selection {
         if !self.only_db.is_empty() || routes.iter().any(|route| route.from != route.to) {
             job += &format!(" {routes:?}");
         }
-        if !self.patterns.is_empty() {
-            job += &format!(" {:?}", self.patterns);
+        if self.has_patterns() {
+            job += &format!(" {:?} {:?}", self.patterns, self.excluded);
         }
         job
     }
@@ -125,7 +136,7 @@ impl Selection {
         if !self.only_db.is_empty() {
             routes = self.listed_routes(&backup.contents, &filled(&routes), into)?;
         }
-        if !self.patterns.is_empty() {
+        if self.has_patterns() {
             self.count_matches(backup, &mut routes)?;
         }
         let Some(to) = into.filter(|_| self.only_db.is_empty()) else { return Ok(routes) };
@@ -184,8 +195,8 @@ impl Selection {
         Ok(routes)
     }
 
-    /// Sets the number of keys of each route to those that match. Fails if none does, which is most likely a typing
-    /// error.
+    /// Sets the number of keys of each route to those that the patterns select. Fails if `--match` selects none, which
+    /// is most likely a typing error.
     fn count_matches(&self, backup: &BackupFile, routes: &mut [Route]) -> Result<(), Failure> {
         routes.iter_mut().for_each(|route| route.keys = 0);
         let mut count = |item: Item<'_>| {
@@ -199,7 +210,7 @@ impl Selection {
         };
         let mut progress = Progress::new("matching");
         self.each_item(backup, &mut count, &mut |at| progress.bytes(at, backup.input.size))?;
-        if routes.iter().all(|route| route.keys == 0) {
+        if !self.patterns.is_empty() && routes.iter().all(|route| route.keys == 0) {
             return Err(Failure::refused(
                 "no key in the chosen databases of the backup matches --match",
             ));

@@ -306,6 +306,18 @@ impl Requests {
         self.list[at].may_write
     }
 
+    /// Whether a request, or a command of a transaction, is FLUSHALL, FLUSHDB or SWAPDB.
+    #[inline]
+    #[must_use]
+    pub fn has_flush(&self) -> bool {
+        let is_flush = |called: &Spec| matches!(called.name, "flushall" | "flushdb" | "swapdb");
+        let has_flush = |at| {
+            is_flush(self.called(at))
+                || self.commands(at).any(|args| Spec::of(args).is_ok_and(is_flush))
+        };
+        self.context.author.is_some() && (0..self.len()).any(has_flush)
+    }
+
     /// The commands of a request that is a transaction.
     pub fn commands(&self, at: usize) -> impl ExactSizeIterator<Item = Args<'_>> {
         let first = self.list[at].first as usize + 1;
