@@ -10,7 +10,7 @@ const KEYS_PAGE: &str = include_str!("../../docs/develop/keys-with-shards.md");
 const KEYS: usize = 300;
 
 /// Whether a line matches what the page shows. `…` matches anything, and columns may have any width.
-fn is_shown(line: &str, shown: &str) -> bool {
+pub(super) fn is_shown(line: &str, shown: &str) -> bool {
     fn fits(line: &str, shown: &str) -> bool {
         let Some((head, tail)) = shown.split_once('…') else { return line == shown };
         line.strip_prefix(head).is_some_and(|rest| {
