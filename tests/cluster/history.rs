@@ -109,6 +109,10 @@ fn a_stopped_node_has_each_earlier_state_unless_a_file_is_damaged() {
     expect_refusal(&backup("2001-01-01T00:00:00Z"), 2, &["its history reaches from 2"]);
     expect_refusal(&backup("2999-01-01T00:00:00Z"), 2, &["in the future"]);
     expect_refusal(&backup("2026-01-01T00:00:00"), 2, &["no zone"]);
+    for [since, until] in [["5", "4"], ["1s ago", "1h ago"]] {
+        let swapped = quorate(&["history", &dir, "--since", since, "--until", until]);
+        expect_refusal(&swapped, 2, &["swap them"]);
+    }
     let files = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
     let oldest = files.filter(|file| file.to_string_lossy().contains("/old-log-")).min().unwrap();
     let mut bytes = fs::read(&oldest).unwrap();
@@ -150,6 +154,10 @@ fn the_node_hands_out_only_its_history_and_only_to_those_who_may_read_everything
     expect_refusal(&quorate(&args), 1, &["NOPERM", "+history"]);
     assert_eq!(client.ask("ACL SETUSER reader +history"), "OK");
     assert!(run(&args).stdout.contains("No flush"));
+    assert_eq!([client.ask("SET k v"), client.ask("FLUSHALL")], ["OK", "OK"]);
+    let said = run(&args).stdout;
+    assert!(said.contains("lack your login") && !said.contains("secret"), "{said}");
+    assert!(!run(&args[..3]).stdout.contains("lack your login"));
 }
 
 #[test]

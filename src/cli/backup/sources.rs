@@ -156,6 +156,11 @@ impl Source {
         }
     }
 
+    /// Whether this is a node that is reached with a login or with TLS.
+    pub(crate) fn is_protected(&self) -> bool {
+        matches!(self, Self::Node(node) if node.1.is_protected())
+    }
+
     /// Lists the files as they are now.
     pub(crate) fn open(&self) -> Result<(HistoryFiles, Timeline), String> {
         let mut files = match self {

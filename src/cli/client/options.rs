@@ -72,6 +72,11 @@ impl ConnectOptions {
         Ok(Self { login, tls_by_default: wanted, tls, ..self.clone() })
     }
 
+    /// Whether connections log in or use TLS.
+    pub(crate) const fn is_protected(&self) -> bool {
+        self.login.is_some() || self.tls.is_some()
+    }
+
     /// Sets the credentials for later logins.
     pub(crate) fn set_credentials(&mut self, user: Option<String>, password: String) {
         self.login = Some(Credentials { user, password });

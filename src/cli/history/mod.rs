@@ -100,6 +100,12 @@ fn coordinates(stamp: Stamp, point: Point) -> (u64, u64) {
 
 impl History {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if let (Some(Point::Position(since)), Some(Point::Position(until)))
+        | (Some(Point::Time(since)), Some(Point::Time(until))) = (self.since, self.until)
+            && since > until
+        {
+            return Err(Failure::refused("--since is later than --until; swap them"));
+        }
         let groups = sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login)?;
         let is_position = |point: &Option<Point>| matches!(point, Some(Point::Position(_)));
         if groups.len() > 1 && [self.since, self.until].iter().any(is_position) {
@@ -127,6 +133,9 @@ impl History {
             print(format_args!("{}\n", report.json(&undo)));
         } else {
             print(format_args!("{}", report.text(&undo, self.pattern.is_some())));
+            if !undo.is_empty() && groups.iter().any(|group| group.sources[0].is_protected()) {
+                print(format_args!("These commands lack your login and TLS settings; add them.\n"));
+            }
         }
         if !damage.is_empty() {
             let damage = damage.join("\n  ");

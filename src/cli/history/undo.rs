@@ -142,9 +142,10 @@ fn are_of_one_request(one: &Event, other: &Event) -> bool {
     is_same && times.is_some_and(|(one, other)| one.abs_diff(other) <= SPREAD_MS)
 }
 
-/// Returns the pattern that matches only this key. An argument can't hold a zero byte, so `?` stands for that.
+/// Returns the pattern that matches only this key. An argument can't hold a zero byte, so `?` stands for that. A
+/// leading hyphen is escaped, so that the pattern is not taken for a flag.
 fn literal(key: &[u8]) -> Vec<u8> {
-    let mut pattern = Vec::new();
+    let mut pattern = Vec::from_iter(key.starts_with(b"-").then_some(b'\\'));
     for byte in key {
         pattern.extend(b"*?[]\\".contains(byte).then_some(b'\\'));
         pattern.push(if *byte == 0 { b'?' } else { *byte });
@@ -185,5 +186,7 @@ mod tests {
         assert_eq!(quoted(b"it's\x1b[2J"), r"$'it\x27s\x1b\x5b2J'");
         assert!(glob::matches(&literal(b"[a]*\\"), b"[a]*\\"));
         assert!(!glob::matches(&literal(b"a*"), b"ab"));
+        assert_eq!(quoted(&literal(b"-1-2")), r"'\-1-2'");
+        assert!(glob::matches(&literal(b"-1-2"), b"-1-2"));
     }
 }
