@@ -13,7 +13,7 @@ const NODES_CHECKED: usize = 2;
 impl World<'_> {
     pub(super) fn check_histories(&mut self) -> Result<(), Failure> {
         let may_be_damaged = self.case.faults.iter().any(|fault| {
-            matches!(fault.class(), FaultClass::BitRot | FaultClass::MisdirectedWrite)
+            matches!(fault.kind.class(), FaultClass::BitRot | FaultClass::MisdirectedWrite)
         });
         let mut members = Vec::from_iter(self.members().map(|(id, _)| id));
         let mut chance = Chance::new(self.case.seed, "recovery", 0);

@@ -22,9 +22,6 @@ use crate::chance::Chance;
 
 const ORACLE: &str = "recovery";
 
-/// Number of entries before which a node's state is recovered. The first is named by its time, the others by position.
-const SAMPLES: usize = 3;
-
 /// Checks the history on the disk of node `id`. `may_be_damaged` means that a fault has damaged some disk.
 pub fn check(
     id: usize,
@@ -47,15 +44,29 @@ pub fn check(
         Some(_) if may_be_damaged => {}
         Some(damage) => return Err(failure(format!("is damaged for no reason: {damage}"))),
     }
+    let points = samples(&entries, log, chance);
     let history = History { timeline, walked, entries, log, may_be_damaged };
-    for sample in 0..SAMPLES.min(history.entries.len()) {
-        let Stamp { index, time_ms, .. } = chance.pick(&history.entries);
-        let point = time_ms.filter(|_| sample == 0).map_or(Point::Position(index), Point::Time);
+    for point in points {
         history
             .check_point(disk, point)
             .map_err(|why| failure(format!("before {point:?} {why}")))?;
     }
     Ok(())
+}
+
+/// Returns a position and a time just after entries whose keys are known, and a position at or just before
+/// any entry, which may be among pieces or in a gap.
+fn samples(entries: &[Stamp], log: &RaftLog, chance: &mut Chance) -> Vec<Point> {
+    let is_known = |entry: &Stamp| log.keys_after(entry.position()).is_some();
+    let known = Vec::from_iter(entries.iter().copied().filter(is_known));
+    if known.is_empty() {
+        return Vec::new();
+    }
+    vec![
+        Point::Position(chance.pick(&known).index + 1),
+        Point::Time(chance.pick(&known).time_ms.unwrap_or(0) + 1),
+        Point::Position(chance.pick(entries).index.saturating_sub(chance.below(3))),
+    ]
 }
 
 fn check_entries(entries: &[Stamp], walked: &Walked, log: &RaftLog) -> Result<(), String> {

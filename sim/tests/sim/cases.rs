@@ -160,6 +160,9 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::OverlooksDeadlines, "expired fields"),
         (Mutant::SnapshotOmitsLibraries, "log"),
         (Mutant::StreamsUncommitted, "replica"),
+        (Mutant::RecoversOpenEntries, "recovery"),
+        (Mutant::RecoversFromNewest, "recovery"),
+        (Mutant::EntryTimeGoesBack, "recovery"),
     ] {
         let path = regressions::folder().join(format!("{}.json", mutant.name()));
         let case = regressions::read(&path).expect("a case");

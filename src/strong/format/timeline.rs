@@ -17,7 +17,9 @@ use super::{
 };
 use base::probe::{Mutant, planted};
 use data::store::strong::Change;
-use log::{Disk, DiskError, Entry, Fault, Home, Listing, Origin, Progress, ReadError, Seq};
+use log::{
+    Disk, DiskError, Entry, Fault, Home, Listing, Origin, Progress, ReadError, Seq, header::Kind,
+};
 use raft::Position;
 
 /// A point in the history. The state *before* it lacks the entry at that position, or the first entry with that time or
@@ -93,14 +95,25 @@ struct Start {
     head: Result<Stamp, String>,
 }
 
-/// A callback that is shown each state of a run, and the committed entry that will be applied next, if one is known.
-/// That entry comes with its changes if it has data.
-type Step<'a> = dyn FnMut(&Replay, Option<(Position, Option<&[u8]>)>) -> ControlFlow<()> + 'a;
+/// A committed entry that will be applied next, with its changes if it has data.
+type Due<'a> = (Position, Option<&'a [u8]>);
+
+/// A callback that is shown each state of a run, and the next entry if one is known to be committed.
+type Step<'a> = dyn FnMut(&Replay, Option<Due<'_>>) -> ControlFlow<()> + 'a;
 
 struct Run<'a, 'b> {
     replay: Replay,
     visit: &'a mut dyn FnMut(Change<'_>),
     step: &'a mut Step<'b>,
+}
+
+/// The search for a point among the entries of a run.
+struct Search {
+    before: Point,
+    /// The entry at which the run was stopped.
+    next: Option<Stamp>,
+    /// Whether an entry with data, but without a time, was passed.
+    has_untimed: bool,
 }
 
 /// Why a run has ended.
@@ -163,7 +176,9 @@ impl Timeline {
                 }
             });
             let head = match read {
-                Ok(()) => Ok(head.unwrap_or_default()),
+                // The oldest files may be from before the first snapshot, or be a restored backup.
+                Ok(()) if starts.is_empty() => Ok(head.unwrap_or_default()),
+                Ok(()) => head.ok_or_else(|| incomplete(origin)),
                 Err(ReadError::Found(finding, _)) => Err(finding.to_string()),
                 Err(ReadError::Gone(_)) => continue,
                 Err(ReadError::Disk(error)) => return Err(HistoryError::Disk(error)),
@@ -232,7 +247,8 @@ impl Timeline {
                 visited = at;
                 visit(CommittedEntry { stamp: Stamp::new(at, Stamp::time_of(changes)), changes })
             };
-            let (replay, end) = self.run(disk, start, &mut |_| {}, step, progress)?;
+            let (replay, end) =
+                self.run(disk, start, Run::new(None, &mut |_| {}, step), progress)?;
             next = self.start_after(start, &replay, &end);
             if let End::Broken(_, Some(found)) = end
                 && !damage.contains(&found)
@@ -243,8 +259,8 @@ impl Timeline {
         Ok(Walked { spans: spans.all, damage })
     }
 
-    /// Passes to `visit` the changes that build the state before a point: the keys of a snapshot, and then the committed
-    /// changes. No key is left out because it has expired since.
+    /// Passes to `visit` the changes that build the state before a point: the keys of a snapshot, and then the
+    /// committed changes. No key is left out because it has expired since.
     ///
     /// A log does not show that nothing was committed after its last entry, because its node may have been cut off. So
     /// a later time is accepted only up to `complete_until_ms`: the caller knows that this log has every entry that was
@@ -260,30 +276,31 @@ impl Timeline {
         visit: &mut dyn FnMut(Change<'_>),
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Recovered, HistoryError> {
-        let Some(start) = self.start_before(before) else {
-            return Err(self.refusal(disk, 0, progress));
+        let Some(mut start) = self.start_before(before) else {
+            return Err(self.refusal(disk, self.starts.first(), progress));
         };
-        let (mut next, mut has_untimed) = (None, false);
-        let step: &mut Step<'_> = &mut |replay, due| {
-            let stamp = due.map(|(at, changes)| match before {
-                Point::Position(index) if at.index.0 < index => Stamp::new(at, None),
-                _ => Stamp::new(at, changes.and_then(Stamp::time_of)),
-            });
-            let is_reached = match (before, stamp) {
-                (Point::Position(index), _) => replay.stamp().index.saturating_add(1) >= index,
-                (Point::Time(_), Some(stamp)) if stamp.time_ms.is_some() => !before.is_after(stamp),
-                (Point::Time(_), _) => {
-                    has_untimed |= matches!(due, Some((_, Some(_))));
-                    false
-                }
+        let (mut search, mut replay) = (Search { before, next: None, has_untimed: false }, None);
+        let (strong, end) = loop {
+            let step: &mut Step<'_> = &mut |replay, due| search.step(replay, due);
+            let (strong, end) = self.run(disk, start, Run::new(replay, visit, step), progress)?;
+            // Only the entries after a checkpoint without a time can show whether it is before the point.
+            let may_be_before = |next: &usize| {
+                matches!(before, Point::Time(_))
+                    && self.starts[*next].stamp().is_some_and(|head| head.time_ms.is_none())
             };
-            next = stamp.filter(|_| is_reached);
-            if is_reached { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            match self.start_after(start, &strong, &end).filter(may_be_before) {
+                Some(next) if !matches!(end, End::Broken(_, Some(_))) => {
+                    (start, replay) = (next, Some(strong));
+                }
+                _ => break (strong, end),
+            }
         };
-        let (strong, end) = self.run(disk, start, visit, step, progress)?;
         let is_reached = match (end, before) {
-            (End::Stopped, _) => true,
             (End::Broken(_, Some(damage)), _) => return Err(HistoryError::Damaged(damage)),
+            _ if strong.has_gap() => {
+                return Err(HistoryError::Damaged(incomplete(self.starts[start].origin)));
+            }
+            (End::Stopped, _) => true,
             (End::Exhausted, Point::Time(time_ms)) => {
                 time_ms <= complete_until_ms && self.has_all_before(time_ms, start, &strong)
             }
@@ -292,12 +309,12 @@ impl Timeline {
         let last = strong.stamp();
         if is_reached && strong.is_exact(self.slots()) {
             if before.is_after(last) || planted(Mutant::RecoversFromNewest) {
-                return Ok(Recovered { strong, last, next });
-            } else if has_untimed && last.time_ms.is_none() {
+                return Ok(Recovered { strong, last, next: search.next });
+            } else if search.has_untimed && last.time_ms.is_none() {
                 return Err(HistoryError::Untimed);
             }
         }
-        Err(self.refusal(disk, start, progress))
+        Err(self.refusal(disk, self.starts.get(start + 1), progress))
     }
 
     /// Returns the newest start that is known to be before a point. Failing that, it returns the oldest start if that
@@ -334,17 +351,15 @@ impl Timeline {
             && self.starts[start..].iter().all(|start| start.stamp().is_some_and(is_applied))
     }
 
-    /// Returns the error for a point that was not reached from `start`.
+    /// Returns the error for a point that was not reached. `next` is the first start that is not known to be before it.
     fn refusal<D: Disk>(
         &self,
         disk: &mut D,
-        start: usize,
+        next: Option<&Start>,
         progress: &mut dyn FnMut(Progress),
     ) -> HistoryError {
-        // The point may be after a checkpoint whose position is unknown.
-        let mut later = self.starts.iter().skip(start).take(2);
-        if let Some(damage) = later.find_map(|start| start.head.clone().err()) {
-            return HistoryError::Damaged(damage);
+        if let Some(Start { head: Err(damage), .. }) = next {
+            return HistoryError::Damaged(damage.clone());
         }
         let walked = self.walk(disk, None, &mut |_| ControlFlow::Continue(()), progress);
         walked.map_or_else(|error| error, |walked| HistoryError::Outside(walked.spans))
@@ -354,13 +369,11 @@ impl Timeline {
         &self,
         disk: &mut D,
         start: usize,
-        visit: &mut dyn FnMut(Change<'_>),
-        step: &mut Step<'_>,
+        mut run: Run<'_, '_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<(Replay, End), HistoryError> {
         let (origin, later) = (self.starts[start].origin, &self.starts[start + 1..]);
-        // Even the only member is not replayed across a gap: it has gone on without the changes that a repair lost.
-        let (mut run, mut end) = (Run { replay: Replay::new(false), visit, step }, End::Exhausted);
+        let mut end = End::Exhausted;
         let mut take = |frame: Seq, entry: Entry<'_>| {
             let Entry::Strong(part) = entry else { return ControlFlow::Continue(()) };
             let has_way_on = later.first().is_some_and(|next| next.origin.first() <= frame);
@@ -390,6 +403,11 @@ impl Timeline {
     }
 }
 
+/// Describes a checkpoint whose frames are intact, but lack a part of the snapshot.
+fn incomplete(origin: Origin) -> String {
+    format!("{}: a repair has dropped a part of it", Kind::Checkpoint.name(origin.first()))
+}
+
 impl Start {
     fn stamp(&self) -> Option<Stamp> {
         self.head.as_ref().ok().copied()
@@ -402,7 +420,37 @@ impl End {
     }
 }
 
-impl Run<'_, '_> {
+impl Search {
+    /// Stops a run at the point. See [`Step`].
+    fn step(&mut self, replay: &Replay, due: Option<Due<'_>>) -> ControlFlow<()> {
+        let stamp = || due.map(|(at, changes)| Stamp::new(at, changes.and_then(Stamp::time_of)));
+        let is_reached = match self.before {
+            Point::Position(index) => replay.stamp().index.saturating_add(1) >= index,
+            Point::Time(before_ms) => {
+                let time_ms = stamp().and_then(|stamp| stamp.time_ms);
+                self.has_untimed |= time_ms.is_none() && matches!(due, Some((_, Some(_))));
+                time_ms >= Some(before_ms)
+            }
+        };
+        if !is_reached {
+            return ControlFlow::Continue(());
+        }
+        self.next = stamp();
+        ControlFlow::Break(())
+    }
+}
+
+impl<'a, 'b> Run<'a, 'b> {
+    /// `earlier` is the replay whose changes `visit` has already got. The checkpoint's snapshot will replace them.
+    fn new(
+        earlier: Option<Replay>,
+        visit: &'a mut dyn FnMut(Change<'_>),
+        step: &'a mut Step<'b>,
+    ) -> Self {
+        // Even the only member is not replayed across a gap: it has gone on without the changes that a repair lost.
+        Self { replay: earlier.unwrap_or_else(|| Replay::new(false)), visit, step }
+    }
+
     fn take(&mut self, part: &[u8]) -> Result<ControlFlow<()>, MalformedPart> {
         let part = Part::decode(part).ok_or(MalformedPart::UNREADABLE)?;
         // A snapshot is shown with the record that follows it, since the numbering of the databases comes in between.

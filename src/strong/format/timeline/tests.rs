@@ -3,7 +3,7 @@ use base::{
     record::{Db, Record as Key, Version},
 };
 use data::store::strong::{StrongDb, Tables};
-use log::{Appender, CheckpointWriter, Mode, header::Kind, kept};
+use log::{Appender, CheckpointWriter, Mode, kept};
 use memory_disk::MemoryDisk;
 use raft::{Index, Payload, Promise, Record, Snapshot, Term};
 
@@ -226,6 +226,16 @@ fn a_time_among_entries_of_the_last_release_is_refused() {
     assert_eq!(directory.before(Point::Time(45), 0), Err(HistoryError::Untimed));
     directory.expect(Point::Position(5), "abc");
     directory.expect(Point::Time(60), "abcd");
+}
+
+#[test]
+fn a_time_is_found_after_a_snapshot_without_a_time() {
+    let mut directory = Directory::new();
+    directory.checkpoint(at(2, 9), "k", 0, &[]);
+    directory.log(&[data(at(2, 9), 2, "l", 100), data(at(2, 10), 2, "m", 110)]);
+    directory.log(&[Record::Commit(at(2, 11))]);
+    directory.expect(Point::Time(110), "kl");
+    assert!(directory.before(Point::Time(100), 0).is_err());
 }
 
 #[test]
