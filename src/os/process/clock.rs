@@ -31,8 +31,7 @@ impl Clock {
     }
 }
 
-/// Returns the clock that a node reads within a turn, after each command. That is the processor's time stamp counter if
-/// it is reliable, since the system's clock takes several times as many instructions.
+/// Returns the clock that a node reads within a turn, after each command. It shows the system's monotonic time.
 pub(crate) fn for_commands() -> base::time::Clock {
     #[cfg(target_arch = "x86_64")]
     if counter::calibrate() {
@@ -46,9 +45,13 @@ fn system_nanos() -> u64 {
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 
+/// Reads the system's clock about once a millisecond, and in between the processor's time stamp counter, which takes a
+/// fraction of the instructions. So a counter that jumps or changes its rate, as it may when a virtual machine is
+/// moved, can neither stop a script early nor let it run on.
 #[cfg(target_arch = "x86_64")]
 mod counter {
     use std::{
+        cell::Cell,
         sync::atomic::{AtomicU64, Ordering::Relaxed},
         time::Duration,
     };
@@ -61,12 +64,36 @@ mod counter {
     const CALIBRATION: Duration = Duration::from_millis(2);
     /// How often both clocks are read to find a pair of readings that nothing has interrupted.
     const ATTEMPTS: usize = 8;
+    /// For how many ticks after a reading of the system's clock the counter is trusted.
+    const TICKS_MAX: u64 = 1 << 22;
 
     /// Nanoseconds per 2^32 ticks, or 0 before the calibration. It never changes afterwards.
     static SCALE: AtomicU64 = AtomicU64::new(0);
 
+    thread_local! {
+        /// The ticks and the nanoseconds at this thread's last reading of the system's clock.
+        static ANCHOR: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
+    }
+
     pub(super) fn nanos() -> u64 {
-        ((u128::from(read_timestamp_counter()) * u128::from(SCALE.load(Relaxed))) >> 32) as u64
+        estimate(ANCHOR.get(), read_timestamp_counter(), SCALE.load(Relaxed))
+            .unwrap_or_else(renew_anchor)
+    }
+
+    /// Returns the nanoseconds at `ticks`, or `None` if that is before the anchor or too long after it.
+    #[inline(always)]
+    fn estimate(anchor: (u64, u64), ticks: u64, scale: u64) -> Option<u64> {
+        let passed = ticks.wrapping_sub(anchor.0);
+        (passed < TICKS_MAX).then(|| anchor.1 + (passed.wrapping_mul(scale) >> 32))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn renew_anchor() -> u64 {
+        // In this order, an interruption between the readings can't put the estimates ahead of the system's clock.
+        let nanos = super::system_nanos();
+        ANCHOR.set((read_timestamp_counter(), nanos));
+        nanos
     }
 
     /// Measures the counter's rate, once per process. Returns false if the counter can't be used.
@@ -79,6 +106,8 @@ mod counter {
             let last = read_both();
             let (ticks, nanos) = (last.0.saturating_sub(first.0), last.1 - first.1);
             let scale = (u128::from(nanos) << 32).checked_div(ticks.into()).unwrap_or(0);
+            // Estimates run a thousandth slow, so that the next reading of the system's clock does not step back.
+            let scale = scale - scale / 1000;
             // Another node of this process may have been faster.
             let _ = SCALE.compare_exchange(0, scale as u64, Relaxed, Relaxed);
         }
@@ -92,6 +121,31 @@ mod counter {
             (read_timestamp_counter().wrapping_sub(before), (before, nanos))
         });
         attempts.min().unwrap_or_default().1
+    }
+
+    #[cfg(test)]
+    mod tests {
+        use super::*;
+
+        #[test]
+        fn a_counter_that_has_jumped_is_not_believed() {
+            let (anchor, half_a_nanosecond) = ((1 << 40, 7000), 1 << 31);
+            let at = |ticks| estimate(anchor, ticks, half_a_nanosecond);
+            assert_eq!(at(anchor.0 + 600), Some(7300));
+            assert_eq!([0, anchor.0 - 1, anchor.0 + TICKS_MAX].map(at), [None; 3]);
+        }
+
+        #[test]
+        fn the_calibration_finds_the_rate_of_a_usable_counter() {
+            let is_usable = calibrate();
+            let first = read_both();
+            std::thread::sleep(10 * CALIBRATION);
+            let last = read_both();
+            let ticks = u128::from(last.0.wrapping_sub(first.0));
+            let counted = (ticks * u128::from(SCALE.load(Relaxed))) >> 32;
+            let percent = counted * 100 / u128::from(last.1 - first.1);
+            assert_eq!((90..110).contains(&percent), is_usable, "{percent} %");
+        }
     }
 }
 
