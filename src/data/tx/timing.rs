@@ -22,6 +22,8 @@ const QUEUED: u16 = 1 << 15;
 const MANTISSA_BITS: u32 = 10;
 const MANTISSA_MAX: u64 = (1 << MANTISSA_BITS) - 1;
 const NANOS_MAX: u64 = MANTISSA_MAX << 31;
+/// For how many commands of transactions a client's session keeps room between batches.
+const QUEUED_KEPT_MAX: usize = 1024;
 
 /// Execution times in nanoseconds, by the index of the reply. There are none if the node that ran the requests has no
 /// clock, or runs the previous release.
@@ -137,6 +139,7 @@ impl Timing {
     pub fn clear(&mut self) {
         self.requests.clear();
         self.queued.clear();
+        self.queued.shrink_to(QUEUED_KEPT_MAX);
         self.holdups = None;
     }
 
@@ -207,6 +210,14 @@ mod tests {
             assert_eq!(timing.encode().len(), 2);
         }
         assert_eq!(pack(u64::MAX), !QUEUED);
+    }
+
+    #[test]
+    fn the_room_for_a_large_transaction_is_not_kept() {
+        let mut timing = Timing::default();
+        (0..100_000).for_each(|nanos| timing.push_queued(nanos));
+        timing.clear();
+        assert!(timing.queued.capacity() < 2 * QUEUED_KEPT_MAX);
     }
 
     #[test]
