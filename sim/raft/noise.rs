@@ -83,7 +83,7 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
         &[DataLoss::None, DataLoss::None, DataLoss::None, DataLoss::Tail, DataLoss::Accepted],
     );
     let (number, round) = (rng.below(3), Round(rng.below(2)));
-    let body = match rng.below(9) {
+    let body = match rng.below(10) {
         0 | 1 => Body::Ack(Ack {
             durable: index(rng),
             rejected: flag(rng).then(|| (index(rng), index(rng))),
@@ -107,8 +107,9 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
             is_disaster: flag(rng),
             last: position(rng),
         }),
-        6 => Body::ReadIndex { incarnation: 1, number, index: index(rng) },
+        6 => Body::ReadIndex { incarnation: 1, number, index: index(rng), is_committed: flag(rng) },
         7 => Body::Stand,
+        8 => Body::Durable { index: index(rng) },
         _ => Body::Vote(Vote {
             is_pre_vote: flag(rng),
             is_granted: true,

@@ -206,8 +206,8 @@ impl<'a> Simulation<'a> {
                 let (delay, next) = (1 + self.rng.below(self.client_ms), self.pick_member());
                 self.schedule(delay, next, Scheduled::Client);
                 if self.world.hosts[at.index()].is_up {
-                    let write =
-                        pick(&mut self.rng, &[Event::Write, Event::Write, Event::WriteInPieces]);
+                    let writes = [Event::Write, Event::Forward(next), Event::WriteInPieces];
+                    let write = pick(&mut self.rng, &writes);
                     let event = pick(&mut self.rng, &[Event::Read, write]);
                     self.world.apply(at, event, &mut self.rng)?;
                 }

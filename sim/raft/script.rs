@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `stand:0` `timeout:0` `beat:0` `write:0` `read:0` `revert:0` | an [`Event`] at member 0 |
 //! | `crash:0` `tail:0` `wipe:0` `accept:0` | member 0 restarts; `accept` wipes its disk and accepts a disaster |
+//! | `forward:01` | member 0 appends a write, and member 1 waits for its commit |
 //! | `doubt:0` | member 0 is marked as if it had lost its disk, and keeps running |
 //! | `members:012` | the first leader proposes the next configuration on the way to these voters |
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
@@ -88,6 +89,9 @@ impl Script {
             ("timeout", _) => Event::Timeout,
             ("wipe", _) => Event::Wipe(DataLoss::Lost),
             ("write", _) => Event::Write,
+            ("forward", &[leader, from]) => {
+                return self.world.apply(leader, Event::Forward(from), &mut self.rng);
+            }
             ("members", _) => {
                 let event = Event::Members(named.iter().map(|id| 1 << id.0).sum());
                 let mut leaders = self
@@ -220,6 +224,7 @@ fn describe(packet: &Packet) -> String {
         Body::Campaign(campaign) => {
             format!("{}vote for log {}?", pre(campaign.is_pre_vote), campaign.last)
         }
+        Body::Durable { index } => format!("durable up to {}", index.0),
         Body::Outdated => "outdated".to_owned(),
         Body::ReadIndex { number, index, .. } => {
             format!("read index {} for question {number}", index.0)

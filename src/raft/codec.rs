@@ -83,9 +83,11 @@ impl Message {
             Body::Campaign(Campaign { is_pre_vote, is_disaster, last }) => {
                 put_position(out.u8(4).flag(*is_pre_vote).flag(*is_disaster), *last)
             }
+            Body::Durable { index } => out.u8(9).u64(index.0),
             Body::Outdated => out.u8(5),
-            Body::ReadIndex { incarnation, number, index } => {
-                out.u8(6).u64(*incarnation).u64(*number).u64(index.0)
+            Body::ReadIndex { incarnation, number, index, is_committed } => {
+                let kind = if *is_committed { 6 } else { 10 };
+                out.u8(kind).u64(*incarnation).u64(*number).u64(index.0)
             }
             Body::Stand => out.u8(7),
             Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, data_loss }) => out
@@ -122,10 +124,11 @@ impl Message {
                 last: position(fields)?,
             }),
             5 => Body::Outdated,
-            6 => Body::ReadIndex {
+            kind @ (6 | 10) => Body::ReadIndex {
                 incarnation: fields.u64()?,
                 number: fields.u64()?,
                 index: index(fields)?,
+                is_committed: kind == 6,
             },
             7 => Body::Stand,
             8 => Body::Vote(Vote {
@@ -134,6 +137,7 @@ impl Message {
                 is_up_to_date: fields.flag()?,
                 data_loss: data_loss(fields)?,
             }),
+            9 => Body::Durable { index: index(fields)? },
             _ => return None,
         };
         fields.is_empty().then_some(Self { term, incarnation, body })

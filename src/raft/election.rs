@@ -28,6 +28,7 @@ impl Raft {
     pub(crate) fn follow(&mut self, now: Instant, term: Term, rng: &mut Rng) {
         if term > self.local.promise.term {
             self.local.promise = Promise { term, vote: None, ..self.local.promise };
+            self.read_requests.on_new_term();
         }
         (self.role, self.pre_vote) = (Role::Follower(Follower::default()), None);
         self.wait(now, self.local.config.silence, rng);

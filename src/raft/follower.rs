@@ -24,6 +24,8 @@ pub(crate) struct Follower {
     commit: Index,
     shared: Index,
     round: Round,
+    /// The highest index of the leader's [`Body::Durable`] messages.
+    announced: Index,
     /// The last index that was acknowledged.
     acked: Index,
     owes_ack: bool,
@@ -119,6 +121,20 @@ impl Follower {
         local.log.commit_to(self.commit.min(verified));
     }
 
+    /// Handles [`Body::Durable`].
+    pub(crate) fn on_announced(&mut self, index: Index) {
+        self.announced = self.announced.max(index);
+    }
+
+    /// Commits the entries that are on both this member's disk and the leader's, without waiting for the leader to
+    /// count them (L16).
+    fn commit_announced(&self, local: &mut Local) {
+        let own = if planted(Mutant::CommitsFromMemory) { self.matched } else { local.log.durable() };
+        if !local.is_recovering() {
+            local.log.commit_to(self.announced.min(self.matched).min(own));
+        }
+    }
+
     /// Records that the log was replaced by a snapshot that ends at this index.
     pub(crate) const fn on_installed(&mut self, index: Index) {
         (self.matched, self.rejected, self.owes_ack, self.recovery_entry) =
@@ -126,6 +142,7 @@ impl Follower {
     }
 
     pub(crate) fn end_turn(&mut self, local: &mut Local) {
+        self.commit_announced(local);
         if local.is_recovering()
             && self
                 .recovery_entry

@@ -35,6 +35,8 @@ pub(crate) struct Leader {
     is_disaster_recovery: bool,
     /// The index of the `Payload::Name` entry for this member, if it is recovering.
     recovery_entry: Option<Index>,
+    /// The highest index of a [`Body::Durable`] message. A follower may have committed that, and answered clients.
+    announced: Index,
     /// The last confirmation round that has started. `confirmed` is the last one that a quorum has answered.
     round: Round,
     confirmed: Round,
@@ -90,6 +92,7 @@ impl Leader {
             first,
             is_disaster_recovery,
             recovery_entry: None,
+            announced: Index(0),
             round: Round(0),
             confirmed: Round(0),
             wants_round: false,
@@ -112,6 +115,12 @@ impl Leader {
     /// Whether this leader has committed an entry of its term, and so knows all that earlier leaders have committed.
     pub(crate) fn has_committed(&self, local: &Local) -> bool {
         local.log.commit() >= self.first
+    }
+
+    /// Returns an index above which no member has committed an entry in this term (L16).
+    pub(crate) fn read_index(&self, local: &Local) -> Index {
+        let commit = local.log.commit();
+        if planted(Mutant::ReadIndexBelowAnnounced) { commit } else { commit.max(self.announced) }
     }
 
     pub(crate) const fn is_transferring(&self) -> bool {
@@ -287,10 +296,10 @@ impl Leader {
             let is_urgent =
                 peer.poll_probe() || is_heartbeat || is_overdue || asked.contains(peer.id);
             let entries = peer.take_entries(&local.log, local.config.window);
-            let lacks_commit = peer.is_replicating() && peer.commit_sent < commit;
+            let lacks_commit = peer.is_replicating() && peer.known_commit() < commit;
             if is_urgent
                 || !entries.is_empty()
-                || (lacks_commit && (is_late || peer.commit_sent < peer.awaited_commit))
+                || (lacks_commit && (is_late || peer.known_commit() < peer.awaited_commit))
             {
                 peer.commit_sent = commit;
                 peer.asked = if is_urgent { self.round } else { peer.asked };
@@ -304,7 +313,38 @@ impl Leader {
         if is_owing {
             self.broadcast_at.get_or_insert(Timer(now + BROADCAST_DELAY));
         }
+        self.announce_durable(local);
         self.run_transfer(now, local);
+    }
+
+    /// Tells the followers that wait for a commit how much of the log is on this leader's disk, if their own disks
+    /// would complete a quorum. That saves them the round trip of their acknowledgement and the commit index (L16).
+    fn announce_durable(&mut self, local: &mut Local) {
+        let log = &local.log;
+        let own = if planted(Mutant::AnnouncesMemory) { log.last().index } else { log.durable() };
+        // Copies are counted only for entries of this term (L3), and all earlier ones must be committed.
+        if own <= log.commit()
+            || !local.is_upgraded
+            || !self.has_committed(local)
+            || !local.is_configuration_committed()
+            || local.is_recovering()
+        {
+            return;
+        }
+        for peer in &mut self.peers {
+            let index = own.min(peer.awaited_commit);
+            let intact = Votes::from_iter([local.me, peer.id]);
+            if index > peer.announced.max(local.log.commit())
+                && peer.is_replicating()
+                && peer.data_loss == DataLoss::None
+                && local.connected.contains(peer.id)
+                && (local.voters.is_quorum(Tally { intact, recovering: Votes::default() })
+                    || planted(Mutant::AnnouncesWithoutQuorum))
+            {
+                (peer.announced, self.announced) = (index, self.announced.max(index));
+                local.send(peer.id, Body::Durable { index });
+            }
+        }
     }
 
     fn follow_configuration(&mut self, now: Instant, local: &Local) {
@@ -344,13 +384,18 @@ impl Leader {
         index
     }
 
-    /// Answers the read index requests for which the leadership is confirmed. A read index is the commit index of a
-    /// leader that has committed in its term, and was confirmed after the request arrived. The requesting follower
-    /// counts towards the quorum for its own request (L5).
+    /// Answers the read index requests for which the leadership is confirmed. This leader must have committed in its
+    /// term, and be confirmed after the request arrived. The requesting follower counts towards the quorum for its own
+    /// request (L5).
     fn answer_pending_reads(&mut self, local: &mut Local) {
         if self.pending_reads.is_empty()
             || !(self.has_committed(local) || planted(Mutant::ReadIndexBeforeCommit))
         {
+            return;
+        }
+        let index = self.read_index(local);
+        let is_committed = index == local.log.commit();
+        if !is_committed && !local.is_upgraded {
             return;
         }
         let mut pending_reads = std::mem::take(&mut self.pending_reads);
@@ -360,7 +405,10 @@ impl Leader {
             let is_confirmed =
                 self.is_quorum(local, tally) || planted(Mutant::ReadIndexUnconfirmed);
             if is_confirmed {
-                local.send(id, Body::ReadIndex { incarnation, number, index: local.log.commit() });
+                local.send(id, Body::ReadIndex { incarnation, number, index, is_committed });
+                if let Some(peer) = self.peer_mut(id).filter(|_| !is_committed) {
+                    peer.awaited_commit = peer.awaited_commit.max(index);
+                }
             }
             self.wants_round |= !is_confirmed && round > self.round;
             !is_confirmed

@@ -56,6 +56,8 @@ pub(crate) struct Local {
     pub(crate) promise: Promise,
     pub(crate) log: Log,
     pub(crate) fitness: Fitness,
+    /// See [`crate::Raft::set_upgraded`].
+    pub(crate) is_upgraded: bool,
     /// The members to which the application has a connection.
     pub(crate) connected: Votes,
     /// The configuration by which quorums are counted: the newest among `known` and those in the log.
@@ -83,6 +85,7 @@ impl Local {
                 configuration: Arc::clone(&configuration),
             }),
             fitness: Fitness::Fit,
+            is_upgraded: false,
             connected: Votes::default(),
             voters: Voters::of(Arc::clone(&configuration)),
             known: configuration,

@@ -23,6 +23,11 @@ pub enum Body {
         data_loss: DataLoss,
     },
     Campaign(Campaign),
+    /// The leader has its log up to `index` on disk, and is a quorum together with the receiver. So what the receiver
+    /// has of those entries on its own disk is committed (L16). Added in protocol 19.
+    Durable {
+        index: Index,
+    },
     /// The reply to a message of an earlier term. It tells the sender the current term.
     Outdated,
     /// Answers the read index requests (`Ask`) of this incarnation up to this number.
@@ -30,6 +35,8 @@ pub enum Body {
         incarnation: u64,
         number: u64,
         index: Index,
+        /// False if the leader only knows that a follower may have committed `index` (L16). Needs protocol 19.
+        is_committed: bool,
     },
     /// Leadership transfer (TimeoutNow in the thesis): the receiver starts an election at once, without a pre-vote.
     Stand,

@@ -26,10 +26,12 @@ pub(crate) struct Progress {
     pub(crate) last_received: Timer,
     /// The last round in which the follower was asked to answer at once.
     pub(crate) asked: Round,
-    /// The commit index that was last sent to the follower. Until that reaches `awaited_commit`, a new one is sent
-    /// without delay.
+    /// The commit index that was last sent to the follower.
     pub(crate) commit_sent: Index,
+    /// The follower waits for the commit of this index, and is told without delay what brings that closer.
     pub(crate) awaited_commit: Index,
+    /// The index of the last [`crate::Body::Durable`] message to the follower.
+    pub(crate) announced: Index,
     /// The index of the `Payload::Name` entry for the follower's incarnation, and when it was appended. Reset to `None`
     /// if a snapshot may hide that entry from the follower.
     pub(crate) recovery_entry: Option<(Index, Timer)>,
@@ -67,6 +69,7 @@ impl Progress {
             asked: Round(0),
             commit_sent: Index(0),
             awaited_commit: last.next(),
+            announced: Index(0),
             recovery_entry: None,
             pinned: None,
             next: last.next(),
@@ -78,6 +81,11 @@ impl Progress {
 
     pub(crate) fn is_replicating(&self) -> bool {
         self.flow == Flow::Replicating
+    }
+
+    /// Returns the index up to which the follower has been told of the commit, or has found it out itself (L16).
+    pub(crate) fn known_commit(&self) -> Index {
+        self.commit_sent.max(self.announced.min(self.matched))
     }
 
     pub(crate) fn needs_snapshot(&self) -> bool {
@@ -140,7 +148,8 @@ impl Progress {
 
     /// Goes back to probing, because what was sent may be lost.
     pub(crate) fn probe(&mut self) {
-        (self.flow, self.commit_sent) = (Flow::Probing { is_sent: false }, Index(0));
+        self.flow = Flow::Probing { is_sent: false };
+        (self.commit_sent, self.announced) = (Index(0), Index(0));
         (self.from_disk, self.from_disk_after) = (Vec::new(), Index(0));
     }
 

@@ -68,6 +68,12 @@ impl Raft {
         follower.leader_commit().max(self.commit())
     }
 
+    /// In a leader: whether a follower may have committed entries beyond this member's commit index (L16).
+    #[must_use]
+    pub fn may_trail_followers(&self) -> bool {
+        self.as_leader().is_some_and(|leader| leader.read_index(&self.local) > self.commit())
+    }
+
     #[must_use]
     pub fn last(&self) -> Position {
         self.local.log.last()

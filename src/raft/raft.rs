@@ -121,6 +121,11 @@ impl Raft {
         self.is_damaged = true;
     }
 
+    /// Sets whether all members understand the messages of protocol 19. Until then none of those is sent.
+    pub const fn set_upgraded(&mut self, is_upgraded: bool) {
+        self.local.is_upgraded = is_upgraded;
+    }
+
     pub const fn set_fitness(&mut self, fitness: Fitness) {
         self.local.fitness = fitness;
     }
@@ -230,8 +235,14 @@ impl Raft {
                 leader.on_read_request(from, incarnation, number, data_loss)
             }
             (Body::Campaign(campaign), _) => self.on_campaign(now, from, campaign, rng),
-            (Body::ReadIndex { incarnation, number, index }, Role::Follower(follower)) => {
-                follower.on_commit(&mut self.local, index);
+            (Body::Durable { index }, Role::Follower(follower)) => follower.on_announced(index),
+            (
+                Body::ReadIndex { incarnation, number, index, is_committed },
+                Role::Follower(follower),
+            ) => {
+                if is_committed {
+                    follower.on_commit(&mut self.local, index);
+                }
                 if incarnation == self.local.incarnation {
                     self.read_requests.on_answer(Question(number), index);
                 }
@@ -244,6 +255,7 @@ impl Raft {
             (
                 Body::Ack(_)
                 | Body::Ask { .. }
+                | Body::Durable { .. }
                 | Body::Outdated
                 | Body::ReadIndex { .. }
                 | Body::Stand,
@@ -388,8 +400,8 @@ impl Raft {
         self.read_requests.want()
     }
 
-    /// In a leader: records that a follower waits for the commit of all current entries, so that it is sent the commit
-    /// index without delay.
+    /// In a leader: records that a follower waits for the commit of all current entries, so that it learns of that
+    /// commit without delay.
     pub fn notify(&mut self, member: NodeId) {
         let last = self.local.log.last().index;
         self.as_leader_mut()

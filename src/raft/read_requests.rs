@@ -1,7 +1,7 @@
 //! A follower's requests for a read index, which the code calls questions (L5).
 //!
 //! A read may run when the log is committed up to an index that a leader gave after the read arrived. All reads of a
-//! turn share one request. An answer also covers the earlier requests, and stays valid when the leader changes.
+//! turn share one request. An answer also covers the earlier requests.
 
 use std::collections::VecDeque;
 
@@ -35,6 +35,13 @@ impl ReadRequests {
     /// Schedules a new request if one is unanswered, because it or its answer may have been lost.
     pub(crate) fn repeat(&mut self) {
         self.is_wanted |= self.answered < self.asked;
+    }
+
+    /// Drops the answers that still wait for their commit, so that the next leader is asked. Its log may end before
+    /// their index (L16).
+    pub(crate) fn on_new_term(&mut self) {
+        self.answers.clear();
+        self.answered = self.readable;
     }
 
     /// Returns the request to send now, if any.

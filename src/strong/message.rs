@@ -131,6 +131,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
             raft::Body::Ask { .. } => "Ask",
             raft::Body::Campaign(campaign) if campaign.is_pre_vote => "PreCampaign",
             raft::Body::Campaign(_) => "Campaign",
+            raft::Body::Durable { .. } => "Durable",
             raft::Body::Outdated => "Outdated",
             raft::Body::ReadIndex { .. } => "ReadIndex",
             raft::Body::Stand => "Stand",

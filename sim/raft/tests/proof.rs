@@ -61,6 +61,26 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "a read misses",
     ),
     (
+        Mutant::AnnouncesMemory,
+        "3/3 stand:0 only:01 stall:0 forward:01 only: crash:0 only:02 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Mutant::AnnouncesWithoutQuorum,
+        "5/5 stand:0 only:01,234 forward:01 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Mutant::CommitsFromMemory,
+        "3/3 stand:0 only:01 stall:1 forward:01 only:12 crash:1 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Mutant::ReadIndexBelowAnnounced,
+        "3/3 stand:0 only:01 hold:10 forward:01 only:02 read:2",
+        "a read misses",
+    ),
+    (
         Mutant::RecoveringCounts,
         "3/3 stand:0 only:01 write:0 only:12 wipe:1 crash:1 stand:2",
         "lacks a committed",
@@ -111,6 +131,25 @@ fn each_planted_bug_has_a_script() {
     for mutant in &Mutant::ALL[Mutant::IN_KILL_TABLE.len()..Mutant::HalfARequest as usize] {
         assert!(PLANTED_BUG_SCRIPTS.iter().any(|(shown, ..)| shown == mutant), "{mutant:?}");
     }
+}
+
+#[test]
+fn a_follower_asks_the_next_leader_if_its_read_index_is_never_committed() {
+    let steps = "3/3 stand:0 only: forward:01 forward:01 forward:01 only:02 read:2 only:12 stand:1 all settle";
+    let sent = Script::run(steps).expect("the read is answered").transcript;
+    assert!(sent.contains("n0 -> n2  read index 4"), "{sent}");
+    assert!(sent.contains("n1 -> n2  read index 2"), "{sent}");
+}
+
+#[test]
+fn a_recovering_follower_leaves_the_commit_to_the_leader() {
+    let last_state = |steps: &str| {
+        let script = format!("3/3 stand:0 only:01 hold:10 {steps}");
+        let transcript = Script::run(&script).expect("no finding").transcript;
+        transcript.lines().last().expect("a state").to_owned()
+    };
+    assert!(last_state("forward:01").contains("commit 2"));
+    assert!(!last_state("doubt:1 forward:01").contains("commit 2"));
 }
 
 /// A script after which n2 is still saving a snapshot up to entry 2, while the leader has advanced to entry 5.

@@ -7,8 +7,8 @@ pub(super) const GROUPS: [&str; 6] =
 /// Returns the group of a message kind, as an index into [`GROUPS`]. Unknown kinds belong to `links`.
 pub(super) fn group(kind: &str) -> usize {
     match kind {
-        "Ack" | "Append" | "AppendAck" | "Begin" | "Flush" | "Logged" | "Part" | "Record"
-        | "Watermark" => 0,
+        "Ack" | "Append" | "AppendAck" | "Begin" | "Durable" | "Flush" | "Logged" | "Part"
+        | "Record" | "Watermark" => 0,
         "Busy" | "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand"
         | "Suggest" | "Transfer" | "Vote" => 1,
         "Answer" | "Answers" | "Ask" | "Clients" | "Forward" | "FullAnswers" | "Gone"

@@ -122,6 +122,14 @@ named! {
         ReadIndexBeforeCommit => "read_index_before_commit",
         /// L5: a leader gives a read index without confirming its leadership.
         ReadIndexUnconfirmed => "read_index_unconfirmed",
+        /// L16: a leader announces entries that its own disk lacks.
+        AnnouncesMemory => "announces_memory",
+        /// L16: a leader announces its entries to a follower with which it is not a quorum.
+        AnnouncesWithoutQuorum => "announces_without_quorum",
+        /// L16: a follower commits announced entries that its own disk lacks.
+        CommitsFromMemory => "commits_from_memory",
+        /// L16: a read waits only for the leader's commit index, although a follower may have committed more.
+        ReadIndexBelowAnnounced => "read_index_below_announced",
         /// L10: the answers of a recovering member count for quorums.
         RecoveringCounts => "marked_counts",
         /// L10: a leader accepts a late acknowledgement from an earlier incarnation.

@@ -8,12 +8,14 @@
 //! the keys. The first reply is then the shard state at the time of the snapshot, which tells for which of those slots
 //! the snapshot is valid.
 
-use super::session::{Attempt, Confirmation, Outcome, Session};
+use super::{
+    reads::confirm_committed,
+    session::{Attempt, Confirmation, Outcome, Session},
+};
 use crate::{format::parts::SnapshotWriter, records, replication::raft_log::RaftLog};
 use base::{
     buffer::OutBuf,
     proto::{Style, reply::ReplyWriter},
-    record::Version,
     shards::{ShardState, Slots},
 };
 use data::{
@@ -51,9 +53,8 @@ pub(crate) fn export(
     if session.export.is_some() || (session.is_confirmed && log.has_all_keys()) {
         log.propose(tables);
         answer(session, running, log, tables);
-    } else if let Some(term) = log.raft.leads().filter(|_| log.is_serving()) {
-        let round = log.raft.confirm();
-        session.attempt = Attempt::Confirming(Confirmation { term, round, saw: Version::NONE });
+    } else if log.raft.leads().is_some() && log.is_serving() {
+        confirm_committed(session, log, tables);
     } else if log.is_serving() && log.has_all_keys() {
         session.attempt = Attempt::Asked(log.raft.ask());
     }

@@ -30,7 +30,7 @@ pub(crate) fn read<'s>(
     let batch = session.batches.front_mut().expect("it has an attempt");
     if batch.class == Class::Keys && turn.tables.sharded().is_none() {
         let listing = Listing::new(turn.tables.begin_snapshot(), turn.now.wall_ms);
-        session.attempt = Attempt::Listing(Box::new(listing), None);
+        session.attempt = Attempt::Listing(Box::new(listing));
         return &session.replies;
     }
     let options = Options {
@@ -77,27 +77,25 @@ pub(crate) fn read_committed(
     });
 }
 
-/// Starts KEYS on a leader's committed keys. With `confirms`, the reply waits until a majority has confirmed the
-/// leader.
-pub(crate) fn list_committed(
-    session: &mut Session,
-    turn: &mut Turn<'_>,
-    log: &mut RaftLog,
-    confirms: bool,
-) {
+/// Makes a batch wait until a leader's committed keys include every write that has been acknowledged by now: a majority
+/// must confirm the leader (L4), and the leader must commit what its followers have committed (L16).
+pub(crate) fn confirm_committed(session: &mut Session, log: &mut RaftLog, tables: &Tables) {
+    let saw = if log.raft.may_trail_followers() { tables.version() } else { Version::NONE };
+    let (term, round) = (log.raft.term(), log.raft.confirm());
+    session.attempt = Attempt::Confirming(Confirmation { term, round, saw });
+}
+
+/// Starts KEYS on a leader's committed keys.
+pub(crate) fn list_committed(session: &mut Session, turn: &mut Turn<'_>, log: &mut RaftLog) {
     log.propose(turn.tables);
-    let term = log.raft.term();
-    let confirmation =
-        confirms.then(|| Confirmation { term, round: log.raft.confirm(), saw: Version::NONE });
     let snapshot = log.with_committed(turn.tables, Tables::begin_snapshot);
     let listing = Listing::new(snapshot, turn.now.wall_ms);
-    session.attempt = Attempt::Listing(Box::new(listing), confirmation);
+    session.attempt = Attempt::Listing(Box::new(listing));
 }
 
 /// Runs one step of KEYS.
 pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
-    let (Attempt::Listing(listing, confirmation), Some(batch)) =
-        (&mut session.attempt, session.batches.front())
+    let (Attempt::Listing(listing), Some(batch)) = (&mut session.attempt, session.batches.front())
     else {
         return;
     };
@@ -109,8 +107,7 @@ pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
     }
     if is_done {
         turn.tables.end_snapshot(listing.snapshot);
-        session.attempt =
-            confirmation.map_or(Attempt::Over(Outcome::Answered), Attempt::Confirming);
+        session.attempt = Attempt::Over(Outcome::Answered);
     }
 }
 

@@ -136,8 +136,8 @@ pub(crate) enum Attempt {
     Asked(Question),
     /// A leader has run the batch without changes, and waits until it may release the replies (L3, L4).
     Confirming(Confirmation),
-    /// KEYS is iterating over a snapshot. On a leader, the reply then waits for the confirmation.
-    Listing(Box<Listing>, Option<Confirmation>),
+    /// KEYS is iterating over a snapshot.
+    Listing(Box<Listing>),
     /// The batch's changes are in the proposal that starts at this entry, which may never be committed.
     Logged(Position),
     /// The command is blocked on a key at this node, which is the leader.
@@ -193,7 +193,7 @@ pub(crate) struct Session {
     pub(crate) spread: Option<Replication>,
     /// Whether the first batch has timed out waiting for a majority, and may be answered from this node's local data.
     pub(crate) has_waited: bool,
-    /// Whether the first batch, of [`Class::Export`], has received the leader's confirmation.
+    /// Whether the first batch, of [`Class::Export`] or [`Class::Keys`], has received the leader's confirmation.
     pub(crate) is_confirmed: bool,
     /// The snapshot that SNAPSHOT is iterating over.
     pub(crate) export: Option<SnapshotWriter>,
@@ -468,7 +468,7 @@ impl Session {
         }
     }
 
-    /// Releases the replies now that the leader is confirmed. An export has none yet, and can start.
+    /// Releases the replies now that the leader is confirmed. An export or KEYS has none yet, and can start.
     pub(super) fn on_confirmed(&mut self) {
         if self.replies.is_empty() {
             self.attempt = Attempt::Waiting;

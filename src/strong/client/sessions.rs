@@ -96,7 +96,7 @@ impl Sessions {
         self.size -= if session.counts() { session.size } else { 0 };
         self.blocked.remove(&client);
         match session.attempt {
-            Attempt::Listing(listing, _) => tables.end_snapshot(listing.snapshot),
+            Attempt::Listing(listing) => tables.end_snapshot(listing.snapshot),
             Attempt::Sent { term, number } => {
                 self.sent.remove(&number);
                 self.abandoned.extend(session.block.map(|_| (term, number)));

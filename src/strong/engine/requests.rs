@@ -7,7 +7,7 @@ use super::state::Engine;
 use crate::{
     client::{
         export::export,
-        reads::{count_subscribers, list_committed, read, read_committed},
+        reads::{confirm_committed, count_subscribers, list_committed, read, read_committed},
         session::{Attempt, Batch, Class, Confirmation, Moment, Outcome, Session, Unblock},
         submission::Submission,
     },
@@ -304,7 +304,12 @@ impl Engine {
                     && (is_local || is_serving)
                     && turn.tables.sharded().is_none() =>
             {
-                return list_committed(session, turn, log, !is_local);
+                if is_local || session.is_confirmed {
+                    list_committed(session, turn, log);
+                } else {
+                    confirm_committed(session, log, turn.tables);
+                }
+                return;
             }
             _ if is_listing && leads && has_all_keys && session.has_waited => {
                 read_committed(session, turn, log, lua, budget);

@@ -633,8 +633,8 @@ impl Engine {
         self.log.raft.leader_commit().0.saturating_sub(self.applied().index.0)
     }
 
-    /// Returns an index that no acknowledged write comes after. `None` unless this node is a leader that has committed
-    /// in its term.
+    /// Returns an index that no write comes after which this node has acknowledged. `None` unless this node is a leader
+    /// that has committed in its term.
     pub fn acknowledged(&self) -> Option<Index> {
         (self.log.raft.leads() == Some(self.applied().term)).then(|| self.log.raft.commit())
     }

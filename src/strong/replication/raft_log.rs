@@ -194,6 +194,7 @@ impl RaftLog {
     pub(crate) fn on_turn(&mut self, turn: &Turn<'_>) {
         self.now = turn.now.mono;
         self.splits_entries = !turn.is_mixed;
+        self.raft.set_upgraded(!turn.is_mixed);
         self.propagates_until.take_if(|until| *until <= self.now);
         let durable = self.raft.durable();
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
