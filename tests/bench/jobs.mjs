@@ -1,16 +1,19 @@
-// The BullMQ side of `jobs`. Each line of input is an order, and gets a line with a count of jobs and seconds:
-//   add PORT SECONDS      adds jobs one by one, from many callers, for so long
-//   complete PORT COUNT   lets a worker complete so many
+// The BullMQ side of `jobs` and `network`. Each line of input is an order, and gets a line of numbers:
+//   add HOST PORT SECONDS           adds jobs one by one, from many callers, for so long; gives a count and seconds
+//   complete HOST PORT COUNT        lets a worker complete so many; gives the same
+//   run HOST PORT SECONDS CALLERS   each caller adds a job and awaits its completion; gives milliseconds for each job
+//   run-waitaof ...                 the same, and each caller confirms with WAITAOF that its job was added
 // One process takes all orders, so that its code is compiled before anything is measured.
 
 import { createInterface } from 'node:readline';
 import { Queue, Worker } from 'bullmq';
+import { Redis } from 'ioredis';
 
 const CONCURRENCY = 50;
 const DATA = { to: 'ann@example.com', subject: 'Your order', order: 123456, text: 'x'.repeat(64) };
 
 /** @typedef {{ host: string, port: number }} Address */
-/** @typedef {[count: number, milliseconds: number]} Done */
+/** @typedef {[count: number, seconds: number]} Done */
 
 /** @type {(connection: Address, seconds: number) => Promise<Done>} */
 async function add(connection, seconds) {
@@ -26,7 +29,7 @@ async function add(connection, seconds) {
   await Promise.all(Array.from({ length: CONCURRENCY }, caller));
   const took = performance.now() - began;
   await queue.close();
-  return [count, took];
+  return [count, took / 1000];
 }
 
 /** @type {(connection: Address, count: number) => Promise<Done>} */
@@ -42,12 +45,68 @@ async function complete(connection, count) {
   });
   const took = performance.now() - began;
   await worker.close();
-  return [count, took];
+  return [count, took / 1000];
 }
 
+/**
+ * Waits until the primary and a replica have synced the writes of a connection. `load.c` explains the timeout.
+ * @type {(link: Redis, timeout: number) => Promise<void>}
+ */
+async function waitAof(link, timeout) {
+  for (let synced = [0]; synced.includes(0); ) {
+    synced = /** @type {number[]} */ (await link.call('WAITAOF', 1, 1, timeout));
+  }
+}
+
+/**
+ * Measures as `load.c` does. There is one queue, and for each caller a connection and a worker.
+ * @type {(connection: Address, seconds: number, callers: number, waits: boolean) => Promise<number[]>}
+ */
+async function run(connection, seconds, callers, waits) {
+  // Jobs that are under way at the end stay behind, so each run has its own queue.
+  const name = `run-${Date.now()}`;
+  const links = Array.from({ length: callers }, () => new Redis(connection));
+  const queues = links.map((link) => new Queue(name, { connection: link }));
+  const workers = links.map(() => new Worker(name, async () => 'sent', { connection }));
+  /** @type {((value: unknown) => void)[]} */
+  const onCompleted = [];
+  /** @type {number[]} */
+  const latencies = [];
+  let [started, finished, end] = [0, 0, 0];
+  await new Promise((resolve, reject) => {
+    for (const worker of workers) {
+      worker.on('error', reject).on('failed', (_, error) => reject(error));
+      worker.on('completed', (job) => onCompleted[job.data.caller](undefined));
+    }
+    const call = async (/** @type {Queue} */ queue, /** @type {number} */ caller) => {
+      for (let began = Infinity; finished < callers; ) {
+        const completed = new Promise((done) => (onCompleted[caller] = done));
+        await queue.add('mail', { ...DATA, caller }, { removeOnComplete: true });
+        if (waits) await waitAof(links[caller], caller === 0 ? 1 : 0);
+        await completed;
+        const time = performance.now();
+        if (began < end) latencies.push(time - began);
+        if (began < end && time >= end && ++finished === callers) resolve(undefined);
+        if (began === Infinity && ++started === callers) end = time + seconds * 1000;
+        began = time;
+      }
+    };
+    queues.forEach((queue, caller) => call(queue, caller).catch(reject));
+  });
+  await Promise.all([...workers, ...queues].map((one) => one.close()));
+  links.forEach((link) => link.disconnect());
+  return latencies;
+}
+
+/** @type {Record<string, (connection: Address, amount: number, callers: number) => Promise<number[]>>} */
+const ORDERS = {
+  add,
+  complete,
+  run: (connection, seconds, callers) => run(connection, seconds, callers, false),
+  'run-waitaof': (connection, seconds, callers) => run(connection, seconds, callers, true),
+};
+
 for await (const line of createInterface({ input: process.stdin })) {
-  const [order, port, amount] = line.split(' ');
-  const run = order === 'add' ? add : complete;
-  const [count, milliseconds] = await run({ host: '127.0.0.1', port: Number(port) }, Number(amount));
-  console.log(`${count} ${milliseconds / 1000}`);
+  const [order, host, port, amount, callers] = line.split(' ');
+  console.log((await ORDERS[order]({ host, port: Number(port) }, Number(amount), Number(callers))).join(' '));
 }

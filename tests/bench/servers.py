@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 KINDS = ("quorate", "redis", "redis-aof", "valkey", "valkey-aof", "pogocache", "etcd")
+LOOPBACK = "127.0.0.1"
 START_SECONDS = 300
 CORES = sorted(os.sched_getaffinity(0))
 
@@ -24,10 +25,18 @@ class Program:
     path: str
     # The consistency level, if it overrides that of the workload.
     level: str | None = None
+    # The value of quorate's --read-lease.
+    read_lease: str | None = None
 
     @property
     def logs(self) -> bool:
         return self.kind in ("quorate", "redis-aof", "valkey-aof", "etcd")
+
+
+@dataclass(frozen=True)
+class Host:
+    namespace: str
+    address: str
 
 
 @dataclass(frozen=True)
@@ -36,21 +45,23 @@ class Settings:
     fsync: str = "everysec"
     # A folder with `secret`, or with `cert.pem` and `key.pem`.
     tls: Path | None = None
+    # The network namespace of each node, unless all listen on loopback.
+    hosts: tuple[Host, ...] = ()
 
 
 def free_ports(count: int) -> list[int]:
-    held = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    held = [socket.create_server((LOOPBACK, 0)) for _ in range(count)]
     ports = [one.getsockname()[1] for one in held]
     for one in held:
         one.close()
     return ports
 
 
-def ask(port: int, *words: str) -> str:
+def ask(port: int, *words: str, address: str = LOOPBACK) -> str:
     """The reply to one request, if it is short; empty if the server does not answer."""
     request = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
     try:
-        with socket.create_connection(("127.0.0.1", port), 30) as link:
+        with socket.create_connection((address, port), 30) as link:
             link.sendall(request.encode())
             return link.recv(1 << 16).decode()
     except OSError:
@@ -65,6 +76,7 @@ class Server:
         self.folder = Path(tempfile.mkdtemp(prefix="quorate-bench-"))
         ports = free_ports(2 * settings.nodes)
         self.ports, self.second_ports = ports[::2], ports[1::2]
+        self.addresses = dict(zip(self.ports, [host.address for host in settings.hosts] or [LOOPBACK] * settings.nodes))
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def __enter__(self) -> Server:
@@ -88,7 +100,8 @@ class Server:
         with open(self.folder / "log", "ab") as log:
             for node in range(self.settings.nodes):
                 (self.folder / str(node)).mkdir(exist_ok=True)
-                command = [*pin, self.program.path, *map(str, self.arguments(node))]
+                enter = ["ip", "netns", "exec", self.settings.hosts[node].namespace] if self.settings.hosts else []
+                command = [*enter, *pin, self.program.path, *map(str, self.arguments(node))]
                 self.processes.append(subprocess.Popen(command, cwd=self.folder / str(node), stdout=log, stderr=log))
         while not self.serves():
             if time.monotonic() > began + START_SECONDS or any(one.poll() is not None for one in self.processes):
@@ -104,10 +117,16 @@ class Server:
         return self.start()
 
     def arguments(self, node: int) -> list[object]:
-        port, tls = self.ports[node], self.settings.tls
+        port, tls, hosts = self.ports[node], self.settings.tls, self.settings.hosts
+        address = self.addresses[port]
         if self.program.kind == "quorate":
-            peers = ",".join(f"localhost:{other}" for other in self.ports if other != port)
+            names = self.addresses if hosts else dict.fromkeys(self.ports, "localhost")
+            peers = ",".join(f"{name}:{other}" for other, name in names.items() if other != port)
             words: list[object] = [port, "--data", "data", "--fsync", self.settings.fsync]
+            if self.program.read_lease:
+                words += ["--read-lease", self.program.read_lease]
+            if hosts:
+                words += ["--listen", address, "--advertise", address, "--trust-network"]
             if peers:
                 return words + ["--peers", peers] + (["--secret-file", tls / "secret"] if tls else [])
             if tls:
@@ -116,31 +135,37 @@ class Server:
         if self.program.kind == "pogocache":
             return ["-p", port, "--threads", 1, "--maxconns", 10_100]
         if self.program.kind == "etcd":
-            own, urls = f"http://127.0.0.1:{port}", [f"http://127.0.0.1:{peer}" for peer in self.second_ports]
+            own = f"http://{address}:{port}"
+            urls = [f"http://{host}:{peer}" for host, peer in zip(self.addresses.values(), self.second_ports)]
             return [f"--name=n{node}", f"--listen-client-urls={own}", f"--advertise-client-urls={own}",
                     f"--listen-peer-urls={urls[node]}", f"--initial-advertise-peer-urls={urls[node]}",
                     "--initial-cluster=" + ",".join(f"n{n}={url}" for n, url in enumerate(urls)), "--log-level=error"]
-        words = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", 0]
+        words = ["--port", port, "--bind", address, "--save", "", "--repl-diskless-sync-delay", 0]
         words += ["--maxclients", 10_100]
+        if hosts:
+            words += ["--protected-mode", "no"]
         if self.program.logs:
             words += ["--appendonly", "yes", "--appendfsync", self.settings.fsync]
         if tls:
             words += ["--tls-port", self.second_ports[node], "--tls-auth-clients", "no"]
             words += ["--tls-cert-file", tls / "cert.pem", "--tls-key-file", tls / "key.pem"]
-        return words + (["--replicaof", "127.0.0.1", self.ports[0]] if node else [])
+        return words + (["--replicaof", self.addresses[self.ports[0]], self.ports[0]] if node else [])
+
+    def ask(self, port: int, *words: str) -> str:
+        return ask(port, *words, address=self.addresses[port])
 
     def serves(self) -> bool:
         if self.program.kind == "etcd":
             return self.etcd_leader() is not None
-        if not all(ask(port, "GET", "ready").startswith("$") for port in self.ports):
+        if not all(self.ask(port, "GET", "ready").startswith("$") for port in self.ports):
             return False
         if self.program.kind == "quorate":
             return self.leader() is not None
-        return all("master_link_status:up" in ask(port, "INFO", "replication") for port in self.ports[1:])
+        return all("master_link_status:up" in self.ask(port, "INFO", "replication") for port in self.ports[1:])
 
     def etcd_metric(self, port: int, name: str) -> float:
         try:
-            with socket.create_connection(("127.0.0.1", port), 5) as link:
+            with socket.create_connection((self.addresses[port], port), 5) as link:
                 link.sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
                 found = re.search(rf"^{name} (\S+)", link.makefile().read(), re.MULTILINE)
         except OSError:
@@ -152,7 +177,7 @@ class Server:
 
     def leader(self) -> int | None:
         """The port of the quorate node that leads the strong databases."""
-        return next((port for port in self.ports if re.search(r"slots_led:[1-9]", ask(port, "INFO"))), None)
+        return next((port for port in self.ports if re.search(r"slots_led:[1-9]", self.ask(port, "INFO"))), None)
 
     def cpu_seconds(self) -> float:
         """Returns the CPU time of all threads, and of child processes that have ended."""
@@ -168,6 +193,6 @@ class Server:
         """Waits for the end of checkpoints and rewrites, which would slow the next server down."""
         if self.program.logs and self.program.kind != "etcd":
             for port in self.ports:
-                while "in_progress:1" in ask(port, "INFO", "persistence"):
+                while "in_progress:1" in self.ask(port, "INFO", "persistence"):
                     time.sleep(0.02)
             os.sync()
