@@ -22,6 +22,8 @@ use data::{
 const SCANNED_MAX: u64 = 2048;
 /// Maximum number of records that KEYS or RANDOMKEY visits per turn. This many take less than a millisecond.
 const SEARCHED_PER_TURN: usize = 4096;
+/// Number of random records that RANDOMKEY tries before it searches.
+const DRAWS_MAX: usize = 32;
 /// Maximum size of a reply to KEYS, in bytes.
 pub const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
 
@@ -52,8 +54,9 @@ impl Scan<'_> {
         let most = self.count.min(SCANNED_MAX);
         let (mut found, mut seen) = (Vec::new(), 0);
         let layout = |slot| store.layout(db, Slot(slot));
-        let ScanCursor(next) = ScanCursor(self.cursor).advance(end, layout, |slot, page| {
-            let rest = store.page(db, Slot(slot), page, |record| {
+        let slots = (layout, |from| store.occupied_slot(db, from));
+        let ScanCursor(next) = ScanCursor(self.cursor).advance(end, slots, |slot, page| {
+            store.page(db, Slot(slot), page, |record| {
                 seen += 1;
                 let fits = self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
                 let fits =
@@ -62,8 +65,7 @@ impl Scan<'_> {
                     found.push(record.key.to_vec());
                 }
                 seen < most
-            });
-            (rest, seen < most)
+            })
         });
         (next, found)
     }
@@ -103,7 +105,8 @@ impl Iteration {
         match store.page(self.db, slot, self.page, look) {
             Some(rest) => self.page = rest,
             None => {
-                self.done += 1;
+                let next = store.occupied_slot(self.db, slot.0 + 1);
+                self.done += next.unwrap_or(store.slots()) - slot.0;
                 self.page = PageCursor::default();
                 return true;
             }
@@ -195,7 +198,22 @@ impl KeySearch {
     }
 }
 
-/// A RANDOMKEY in progress. It starts at a random slot, and picks a key from the first slot that has any.
+/// Returns one of the keys that exist and that `user` may see, each with the same probability. If such keys are rare
+/// among the records, it may find none, and a [`RandomSearch`] must decide.
+pub fn draw_key<'s>(
+    (store, db): (&'s Store, Db),
+    user: Option<&User>,
+    wall_ms: u64,
+    rng: &mut Rng,
+) -> Option<&'s [u8]> {
+    let drawn = (0..DRAWS_MAX).map_while(|_| store.draw(db, rng.bits()));
+    let mut keys =
+        drawn.filter(|record| record.visible(wall_ms).is_some()).map(|record| record.key);
+    keys.find(|key| user.is_none_or(|user| user.sees(db.number(), key)))
+}
+
+/// A RANDOMKEY for which [`draw_key`] has found nothing. It starts at a random slot, and picks a key from the first
+/// slot that has any.
 #[derive(Clone, Debug, Hash)]
 pub struct RandomSearch {
     iteration: Iteration,
@@ -386,10 +404,10 @@ mod tests {
             let mut place = None;
             let _ = ScanCursor(cursor).advance(
                 4,
-                |slot| store.layout(DB, Slot(slot)),
+                (|slot| store.layout(DB, Slot(slot)), |_| None),
                 |slot, page| {
                     place = Some((slot, page));
-                    (None, false)
+                    None
                 },
             );
             place.expect("a slot is read")

@@ -1,8 +1,8 @@
 //! Cursors into hash tables that change while they are read.
 //!
-//! A cursor is a bucket index. Records stay in their buckets until the table is rehashed, which happens when it grows
-//! or clears the markers that removals have left. A cursor then restarts that table: some records are repeated, but
-//! none that was present the whole time is missed.
+//! A cursor is a bucket index. Records stay in their buckets until the table is rehashed, which happens when it grows,
+//! shrinks or clears the markers that removals have left. A cursor then restarts that table: some records are repeated,
+//! but none that was present the whole time is missed.
 
 use super::{
     arena::Arena,
@@ -88,23 +88,22 @@ impl ScanCursor {
         (self.0 >> (PLACE_BITS + SIZE_BITS)) as u32
     }
 
-    /// Reads slot after slot from this cursor on, and returns the next cursor. `read` reads one slot from the given
-    /// position. It returns where it stopped (`None` at the end of the slot), and whether it wants more.
+    /// Reads slot after slot from this cursor on, and returns the next cursor, which is 0 once slot `end` is reached.
+    /// `occupied` returns the first slot from a given one on that has records. `read` reads one slot from the given
+    /// position. It returns where it stopped, or `None` at the end of the slot.
     #[must_use]
     pub fn advance(
         self,
-        slots: u32,
-        layout: impl FnOnce(u32) -> u64,
-        mut read: impl FnMut(u32, PageCursor) -> (Option<PageCursor>, bool),
+        end: u32,
+        (layout, occupied): (impl FnOnce(u32) -> u64, impl Fn(u32) -> Option<u32>),
+        mut read: impl FnMut(u32, PageCursor) -> Option<PageCursor>,
     ) -> Self {
-        let first = self.slot();
-        let mut page = self.place(layout(first));
-        for slot in first..slots {
-            match read(slot, std::mem::take(&mut page)) {
-                (Some(rest), _) => return Self(cursor(slot, rest, slots)),
-                (None, false) if slot + 1 < slots => return Self(cursor(slot + 1, page, slots)),
-                (None, _) => {}
+        let (mut slot, mut page) = (self.slot(), self.place(layout(self.slot())));
+        while slot < end {
+            if let Some(rest) = read(slot, std::mem::take(&mut page)) {
+                return Self(cursor(slot, rest, end));
             }
+            slot = occupied(slot + 1).unwrap_or(end);
         }
         Self(0)
     }

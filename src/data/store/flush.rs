@@ -3,7 +3,7 @@
 //! The few records that are newer than the flush move to a new arena. The old arena, and tables in which every record
 //! is dead, are only set aside, and are freed later.
 
-use super::{Counts, Database, Store, digest_item};
+use super::{Counts, Database, Occupancy, Store, digest_item};
 use base::record::{Db, Version};
 
 impl Store {
@@ -13,10 +13,12 @@ impl Store {
         if version <= self.flushed(db) {
             return false;
         }
-        let Database { slots, arena, counts, flushed, .. } = &mut self.databases[db.index()];
+        let Database { slots, occupancy, arena, counts, flushed, .. } =
+            &mut self.databases[db.index()];
         (*flushed, *counts) = (version, Counts::default());
         let (mut old, mut dead) = (std::mem::take(arena), Vec::new());
-        for index in slots.iter_mut().filter(|index| index.table.len() > 0) {
+        for slot in std::mem::replace(occupancy, Occupancy::new(self.slots)).slots() {
+            let index = &mut slots[slot as usize];
             index.digest = 0;
             if index.newest <= version {
                 dead.push(index.table.take());
@@ -31,7 +33,9 @@ impl Store {
                 counts.add(&held.record());
                 index.digest = index.digest.wrapping_add(digest_item(held, self.digest_seed));
                 index.table.set(bucket, arena.adopt(&mut old, handle));
+                occupancy.add(slot, 1);
             }
+            index.table.shrink_if_sparse();
         }
         self.garbage.add(dead, old);
         true

@@ -26,6 +26,7 @@ mod flush;
 mod garbage;
 mod key;
 mod large;
+mod occupancy;
 mod page;
 pub mod sequence;
 pub mod strong;
@@ -36,6 +37,7 @@ use arena::{Arena, Handle};
 pub use cursor::{PageCursor, ScanCursor};
 use garbage::Garbage;
 pub use key::{Key, PREFETCH_MAX};
+use occupancy::Occupancy;
 use strong::StrongDb;
 pub use sweep::{Found, Search};
 use table::Table;
@@ -61,6 +63,7 @@ pub struct Store {
 #[derive(Clone, Debug)]
 struct Database {
     slots: Vec<SlotIndex>,
+    occupancy: Occupancy,
     arena: Arena,
     /// For each slot, a lower bound on the hybrid logical clock values of the tombstones of deleted keys, and of the
     /// records that a sweep (`find_dead`) has found to be expired for at least `Search::kept_ms`. A sweep recomputes
@@ -177,6 +180,7 @@ impl Store {
         let empty = SlotIndex { table, digest: 0, newest: Version::NONE };
         let database = || Database {
             slots: vec![empty.clone(); slots as usize],
+            occupancy: Occupancy::new(slots),
             arena: Arena::default(),
             oldest: vec![u64::MAX; slots as usize],
             oldest_of_all: u64::MAX,
@@ -394,6 +398,7 @@ impl Store {
         } else {
             let handle = database.arena.insert(record);
             database.slots[slot].table.insert(key.hash, handle);
+            database.occupancy.add(key.slot.0, 1);
             handle
         };
         let encoded = database.arena.get(handle);
@@ -420,6 +425,8 @@ impl Store {
         let (index, held) = (&mut database.slots[key.slot.index()], database.arena.get(handle));
         index.digest = index.digest.wrapping_sub(digest_item(held, self.digest_seed));
         index.table.remove(bucket);
+        index.table.shrink_if_sparse();
+        database.occupancy.remove(key.slot.0, &index.table);
         database.counts.drop(&held.record());
         database.free(handle, self.table_seed);
         true
@@ -466,6 +473,8 @@ impl Store {
                 assert_eq!(index.digest, digest, "digest of slot {number}");
             }
             assert_eq!(database.arena.len() as u64, counts.live + counts.tombstones, "none leaks");
+            let tables = database.slots.iter().map(|index| &index.table);
+            assert_eq!(database.occupancy, Occupancy::of(tables));
             assert_eq!(database.counts, counts, "counts of database {}", db.number());
         }
     }

@@ -1,6 +1,7 @@
-//! Reads one slot's table a page at a time, while the table may change between pages.
+//! Reads records without knowing their keys: at random, or a page of a slot at a time, while its table may change
+//! between pages.
 
-use super::{Store, cursor::PageCursor};
+use super::{Database, Store, cursor::PageCursor};
 use base::{
     record::{Db, Encoded, Record},
     slot::Slot,
@@ -11,6 +12,18 @@ impl Store {
     /// same, records stay in their buckets.
     pub fn layout(&self, db: Db, slot: Slot) -> u64 {
         self.database(db).slots.get(slot.index()).map_or(0, |index| index.table.layout())
+    }
+
+    /// Returns the first slot from `from` on that has a record, which may be a tombstone.
+    pub fn occupied_slot(&self, db: Db, from: u32) -> Option<u32> {
+        self.database(db).occupancy.next(from)
+    }
+
+    /// Maps 64 random bits to a record, which may be a tombstone. Each record is equally likely.
+    pub fn draw(&self, db: Db, bits: u64) -> Option<Record<'_>> {
+        let Database { slots, occupancy, arena, .. } = self.database(db);
+        let (_, handle) = occupancy.draw(bits, |slot| &slots[slot as usize].table)?;
+        Some(arena.get(handle).record())
     }
 
     /// Calls `visit` for each record of `slot` from `cursor` on, until it returns false or the slot ends. Returns the

@@ -9,6 +9,7 @@
 
 use prefetch_index::prefetch_index;
 use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::arena::Handle;
 
@@ -17,6 +18,10 @@ const EMPTY: u64 = 0;
 const REMOVED: u64 = 1;
 const HANDLE_MASK: u64 = (1 << Handle::BITS) - 1;
 const BUCKETS_MIN: usize = 4;
+/// A table of more than one [`GROUP`] shrinks when it has more than this many buckets for each record.
+const SPARSE: usize = 16;
+/// Number of random buckets that [`Table::draw`] tries. In the sparsest table, all are empty once in ten million draws.
+const DRAWS_MAX: u64 = 1024;
 /// Every [`fingerprint`] is below this number.
 const FINGERPRINTS: u64 = 1 << (u64::BITS - Handle::BITS);
 /// See [`Table::group`].
@@ -67,6 +72,13 @@ impl Table {
 
     pub(super) fn handles(&self) -> impl Iterator<Item = Handle> {
         (0..self.buckets()).filter_map(|bucket| self.get(bucket))
+    }
+
+    /// Maps 64 random bits to a record. Each record is equally likely.
+    pub(super) fn draw(&self, bits: u64) -> Option<Handle> {
+        let mask = self.buckets().checked_sub(1)?;
+        let random = |tried: u64| xxh3_64_with_seed(&tried.to_le_bytes(), bits) as usize & mask;
+        (0..DRAWS_MAX).map(random).chain(0..=mask).find_map(|bucket| self.get(bucket))
     }
 
     /// Returns the buckets and records among the [`GROUP`] buckets from `first` on. Uses no branch to test whether a
@@ -129,7 +141,9 @@ impl Table {
     /// Adds the record of a key that is not in the table, and returns its bucket.
     pub(super) fn insert(&mut self, hash: u64, handle: Handle) -> usize {
         if self.used as usize >= self.buckets() / 4 * 3 {
-            self.rebuild();
+            // Double the size, unless clearing the `REMOVED` markers frees as much space.
+            let grows = 2 * self.len >= self.used;
+            self.rebuild((self.buckets() << u32::from(grows)).max(BUCKETS_MIN));
         }
         self.len += 1;
         self.place(fingerprint(hash) << Handle::BITS | handle.0)
@@ -147,6 +161,14 @@ impl Table {
         self.len -= 1;
         if self.len == 0 {
             self.take();
+        }
+    }
+
+    /// Shrinks a table that has lost most of its records, so that reading it takes time in proportion to those left.
+    #[inline]
+    pub(super) fn shrink_if_sparse(&mut self) {
+        if self.buckets() > GROUP.max(SPARSE * self.len()) {
+            self.rebuild((2 * self.len()).next_power_of_two().max(BUCKETS_MIN));
         }
     }
 
@@ -181,10 +203,9 @@ impl Table {
         std::mem::replace(self, Self::new(self.moves))
     }
 
-    /// Rehashes the table. Doubles its size, unless clearing the `REMOVED` markers frees as much space.
-    fn rebuild(&mut self) {
-        let grows = 2 * self.len >= self.used;
-        let size = (self.buckets() << u32::from(grows)).max(BUCKETS_MIN);
+    /// Rehashes the table into `size` buckets.
+    fn rebuild(&mut self, size: usize) {
+        let grows = size > self.buckets();
         let old = std::mem::replace(&mut self.buckets, vec![EMPTY; size].into());
         (self.used, self.moves) = (0, self.moves.wrapping_add(u32::from(!grows)));
         old.iter().filter(|word| **word > REMOVED).for_each(|word| _ = self.place(*word));

@@ -1,5 +1,5 @@
-//! KEYS outside a script or transaction. It reads a snapshot, so it shows the keys at one moment and can take as many
-//! turns as it needs.
+//! KEYS in a large database, outside a script or transaction. It reads a snapshot, so it shows the keys at one moment
+//! and can take as many turns as it needs.
 
 use super::{replies::Replies, requests::Requests};
 use crate::{
@@ -7,11 +7,11 @@ use crate::{
         CommandError,
         time_limit::{OVERDUE, TimeLimit},
     },
-    store::strong::{SnapshotId, Tables},
+    store::strong::{SnapshotId, StrongDb, Tables},
 };
 use base::{buffer::OutBuf, proto::reply::ReplyWriter, time::Deadline};
 
-/// Number of bytes of records that one turn looks at, which takes less than a millisecond.
+/// The budget of one turn, which is enough for a few thousand keys and takes less than a millisecond.
 const SLICE_SIZE: usize = 256 * 1024;
 
 #[derive(Clone, Debug)]
@@ -30,26 +30,27 @@ impl std::hash::Hash for Listing {
 }
 
 impl Listing {
-    /// The caller is responsible for ending the snapshot `snapshot`.
+    /// Starts a snapshot of `db`, which the caller is responsible for ending.
     #[must_use]
-    pub const fn new(snapshot: SnapshotId, wall_ms: u64) -> Self {
+    pub fn begin(tables: &mut Tables, db: StrongDb, wall_ms: u64) -> Self {
+        let snapshot = tables.begin_snapshot();
+        tables.narrow_snapshot_to(snapshot, db);
         Self { snapshot, wall_ms, len: 0, found: OutBuf::new() }
     }
 
-    /// Does one slice of the work for the first of `requests`. Returns whether its reply was added. The request fails
-    /// if the slice passes `deadline`, or if the reply grows beyond `reply_size_max` bytes.
+    /// Does one slice of the work for request `at`. Returns whether its reply was added. The request fails if the slice
+    /// passes `deadline`, or if the reply grows beyond `reply_size_max` bytes.
     pub fn step(
         &mut self,
         tables: &mut Tables,
-        requests: &Requests,
+        (requests, at): (&Requests, usize),
         replies: &mut Replies,
         (deadline, reply_size_max): (Deadline, usize),
     ) -> bool {
         let mut limit = TimeLimit::new(deadline);
-        let (context, pattern) = (&requests.context, requests.args(0).get(1).unwrap_or_default());
+        let (context, pattern) = (&requests.context, requests.args(at).get(1).unwrap_or_default());
         let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
-            let is_shown = db == context.db
-                && record.visible(self.wall_ms).is_some()
+            let is_shown = record.visible(self.wall_ms).is_some()
                 && limit.matches(pattern, record.key)
                 && context.user.as_ref().is_none_or(|user| user.sees(db.number(), record.key));
             if is_shown {

@@ -41,7 +41,6 @@ mod script;
 mod timing;
 mod waiters;
 
-pub(crate) use access::SLOTS_PER_KEY;
 pub use access::{
     Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Rights,
     Tx,

@@ -1,6 +1,6 @@
 //! Runs the first batch of a session on this node's tables, without making changes.
 
-use super::session::{Attempt, Class, Confirmation, Outcome, Session};
+use super::session::{Attempt, Batch, Class, Confirmation, Outcome, Session};
 use crate::{
     replication::raft_log::RaftLog,
     turn::{Budget, Turn},
@@ -18,6 +18,16 @@ use data::{
 };
 use raft::{Round, Term};
 
+/// Listing a key takes about as long as writing this many bytes of a reply.
+const KEY_COST: usize = 64;
+
+/// Whether the next request of a batch is a KEYS that must run in slices. In a small database it runs like any read.
+pub(crate) fn needs_listing(batch: &Batch, tables: &Tables, limits: &Limits) -> bool {
+    batch.class == Class::Keys
+        && tables.sharded().is_none()
+        && tables.counts(batch.requests.context.db).keys as usize > limits.reply_slice() / KEY_COST
+}
+
 /// Runs the batch in `mode`. If this node `leads` a term, the replies then wait for the commit of what they have read.
 pub(crate) fn read<'s>(
     session: &'s mut Session,
@@ -28,8 +38,8 @@ pub(crate) fn read<'s>(
     limits: &Limits,
 ) -> &'s Replies {
     let batch = session.batches.front_mut().expect("it has an attempt");
-    if batch.class == Class::Keys && turn.tables.sharded().is_none() {
-        let listing = Listing::new(turn.tables.begin_snapshot(), turn.now.wall_ms);
+    if needs_listing(batch, turn.tables, limits) {
+        let listing = Listing::begin(turn.tables, batch.requests.context.db, turn.now.wall_ms);
         session.attempt = Attempt::Listing(Box::new(listing));
         return &session.replies;
     }
@@ -61,6 +71,26 @@ pub(crate) fn read<'s>(
     &session.replies
 }
 
+/// Computes the replies to the next `count` requests of a forwarded batch, which the leader has left out of the log.
+pub(crate) fn repeat_reads<'a>(
+    Batch { requests, first, .. }: &'a Batch,
+    count: u32,
+    tx: &mut Tx<'a>,
+    lua: &mut lua::Engine,
+    replies: &mut Replies,
+) {
+    let mut next = first + replies.len();
+    let end = requests.len().min(next + count as usize);
+    // A run ends early when it has done enough work for a turn, but the next change must not come before these reads.
+    while next < end {
+        requests.run_range(next..end, tx, lua, replies, |_, _, _| true);
+        let before = std::mem::replace(&mut next, first + replies.len());
+        if next == before {
+            break;
+        }
+    }
+}
+
 /// Runs the batch on a leader's committed keys, so that it does not wait for writes that lack a majority.
 pub(crate) fn read_committed(
     session: &mut Session,
@@ -88,8 +118,9 @@ pub(crate) fn confirm_committed(session: &mut Session, log: &mut RaftLog, tables
 /// Starts KEYS on a leader's committed keys.
 pub(crate) fn list_committed(session: &mut Session, turn: &mut Turn<'_>, log: &mut RaftLog) {
     log.propose(turn.tables);
-    let snapshot = log.with_committed(turn.tables, Tables::begin_snapshot);
-    let listing = Listing::new(snapshot, turn.now.wall_ms);
+    let db = session.batches.front().expect("it has an attempt").requests.context.db;
+    let wall_ms = turn.now.wall_ms;
+    let listing = log.with_committed(turn.tables, |tables| Listing::begin(tables, db, wall_ms));
     session.attempt = Attempt::Listing(Box::new(listing));
 }
 
@@ -101,7 +132,8 @@ pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
     };
     let limits = (Deadline::after(turn.clock, turn.limits.time_max), turn.limits.reply_size_max);
     let mut watch = Stopwatch::start(turn.clock);
-    let is_done = listing.step(turn.tables, &batch.requests, &mut session.replies, limits);
+    let request = (&batch.requests, batch.first);
+    let is_done = listing.step(turn.tables, request, &mut session.replies, limits);
     if let Some(nanos) = watch.lap() {
         session.replies.timing.add(0, nanos);
     }

@@ -7,7 +7,10 @@ use super::state::Engine;
 use crate::{
     client::{
         export::export,
-        reads::{confirm_committed, count_subscribers, list_committed, read, read_committed},
+        reads::{
+            confirm_committed, count_subscribers, list_committed, needs_listing, read,
+            read_committed, repeat_reads,
+        },
         session::{Attempt, Batch, Class, Confirmation, Moment, Outcome, Session, Unblock},
         submission::Submission,
     },
@@ -38,6 +41,9 @@ use data::{
 };
 use net::LinkId;
 use raft::Round;
+
+/// A leader reuses the buffer of a follower's replies if they had at most this many bytes.
+const SPARE_REPLIES_SIZE_MAX: usize = 64 * 1024;
 
 /// This node's clients.
 impl Engine {
@@ -302,7 +308,8 @@ impl Engine {
                 if leads
                     && has_all_keys
                     && (is_local || is_serving)
-                    && turn.tables.sharded().is_none() =>
+                    && (session.batches.front())
+                        .is_some_and(|batch| needs_listing(batch, turn.tables, &log.limits)) =>
             {
                 if is_local || session.is_confirmed {
                     list_committed(session, turn, log);
@@ -373,15 +380,15 @@ impl Engine {
     /// way. Returns what the batch waits for if it blocks.
     fn run_batch(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
         let mode = self.log.leader_mode()?;
-        let mut path = ReplyPath::of(job);
+        let mut path = ReplyPath::of(job, turn.is_mixed);
         let is_relayed = matches!(path, ReplyPath::Origin { .. });
-        let (requests, _) = job.requests(&self.sessions)?;
+        let (leader, (requests, _)) = (self.leader.as_mut()?, job.requests(&self.sessions)?);
         if is_relayed {
-            self.leader.as_mut()?.origins.record_use(requests);
+            leader.origins.record_use(requests);
         }
         self.log.reserve(requests.size());
         let begin = path.log_begin(turn.now.wall_ms, &mut self.log.entry);
-        let mut replies = job.reply_buffer(&mut self.sessions);
+        let mut replies = job.reply_buffer(&mut self.sessions, &mut leader.spare_replies);
         let mut saw = Version::NONE;
 
         // Each pass runs requests until one of them unblocks a client, which is then served before the next request.
@@ -460,7 +467,7 @@ impl Engine {
 
     /// Holds the replies until the next entry is committed. If the batch has logged nothing, `only_saw` is the newest
     /// version that it has seen: the replies then wait for the commit of that, and for a confirmation (L3, L4).
-    fn return_replies(&mut self, path: ReplyPath, replies: Replies, only_saw: Option<Version>) {
+    fn return_replies(&mut self, path: ReplyPath, mut replies: Replies, only_saw: Option<Version>) {
         let Some(leader) = &mut self.leader else { return };
         let at = self.log.next_position();
         match path {
@@ -482,6 +489,10 @@ impl Engine {
                     Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);
                     encode_replies(&replies, &mut message);
                     leader.inbox.reply_after(at.index, member, message);
+                }
+                if replies.size() <= SPARE_REPLIES_SIZE_MAX {
+                    replies.clear();
+                    leader.spare_replies = replies;
                 }
             }
             ReplyPath::Origin { origin, number, last_write, logged } => {
@@ -570,7 +581,7 @@ impl Engine {
                     replies.push(reply);
                     self.events.on_changed(client, before, version);
                 }
-                Note::Read if next < batch.requests.len() => {
+                Note::Reads(count) if next < batch.requests.len() => {
                     // The leader has finished the request, so no clock limits it here.
                     let options = Options {
                         limits: turn.limits,
@@ -584,7 +595,7 @@ impl Engine {
                     };
                     let changes = &mut Vec::new();
                     let tx = &mut Tx::new(tables, changes, turn.rng, options);
-                    batch.requests.run(next, tx, &mut self.lua, replies, |_, _, _| false);
+                    repeat_reads(batch, count, tx, &mut self.lua, replies);
                 }
                 Note::Timing(times) => replies.timing.decode(times),
                 Note::Failed(call) => replies.failures.push(call),

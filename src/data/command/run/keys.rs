@@ -1,5 +1,7 @@
 //! Commands on keys of any type.
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::{
     databases::numbered,
     words::{Done, count, key},
@@ -15,14 +17,15 @@ use crate::{
     },
     store::{
         Key, PageCursor, RECORD_COST, ScanCursor,
-        strong::{Kind, StrongDb, Watch, stored_size},
+        strong::{Kind, StrongDb, Tables, Watch, stored_size},
     },
-    tx::{SLOTS_PER_KEY, Tx},
+    tx::Tx,
 };
 use base::{
     buffer::OutBuf,
     proto::{Args, reply::ReplyWriter},
     record::Record,
+    shards::SlotSet,
 };
 
 type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
@@ -32,6 +35,10 @@ const SAME: &str = "ERR source and destination objects are the same";
 const SCANNED_MAX: u64 = 2048;
 /// Maximum number of records that RANDOMKEY examines to find one that has not expired and that its user may see.
 const TRIED_MAX: usize = 1 << 20;
+/// RANDOMKEY gives up drawing after one draw for this many keys, which is a fraction of the time of reading them all.
+const KEYS_PER_DRAW: usize = 64;
+/// Number of draws that RANDOMKEY makes in addition, however few keys there are.
+const DRAWS_MIN: usize = 4;
 
 pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     count(parse::keys(args)?.iter().filter(|key| tx.delete(tx.key(key))).count(), reply)
@@ -93,7 +100,11 @@ fn rename_if<'a>(
 ) -> Result<bool, CommandError<'a>> {
     let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
     tx.meet(from).ok_or(Fixed("ERR no such key"))?;
-    Ok(from.bytes != to.bytes && copy_to(tx, from, (tx.db, to), replaces) && tx.delete(from))
+    let is_done = from.bytes != to.bytes && may_copy(tx, from, (tx.db, to), replaces);
+    if is_done {
+        tx.rename(from, (tx.db, to));
+    }
+    Ok(is_done)
 }
 
 pub(crate) fn copy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -111,7 +122,11 @@ pub(crate) fn copy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if (tx.db, from.bytes) == (db, to.bytes) {
         return Err(Fixed(SAME));
     }
-    count(copy_to(tx, from, (db, to), replaces), reply)
+    let is_done = may_copy(tx, from, (db, to), replaces);
+    if is_done {
+        tx.copy(from, (db, to));
+    }
+    count(is_done, reply)
 }
 
 pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -119,21 +134,22 @@ pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     if db == tx.db {
         return Err(Fixed(SAME));
     }
-    count(copy_to(tx, key, (db, key), false) && tx.delete(key), reply)
+    let is_done = may_copy(tx, key, (db, key), false);
+    if is_done {
+        tx.rename(key, (db, key));
+    }
+    count(is_done, reply)
 }
 
-/// Copies `from` to the key `to` in `db`. An existing key is overwritten only if `replaces` is set. Returns whether the
-/// copy was made.
-fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replaces: bool) -> bool {
+/// Whether `from` exists, and may be copied to the key `to` in `db`. An existing key may be overwritten only if
+/// `replaces` is set.
+fn may_copy(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replaces: bool) -> bool {
     if tx.meet(from).is_none() {
         return false;
     }
     let own = std::mem::replace(&mut tx.db, db);
     let is_free = replaces || tx.meet(to).is_none();
     tx.select(own);
-    if is_free {
-        tx.copy(from, (db, to));
-    }
     is_free
 }
 
@@ -195,13 +211,19 @@ fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
     }
 }
 
+/// Iterates over the slots from `from` on that have keys.
+fn occupied_slots(tables: &Tables, db: StrongDb, from: u32) -> impl Iterator<Item = u32> {
+    let next = move |slot: &u32| tables.occupied_slot(db, slot + 1);
+    std::iter::successors(tables.occupied_slot(db, from), next)
+}
+
 pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
-    let (keys, slots) = (tx.tables().counts(db).keys as usize, tx.tables().slots() as usize);
-    tx.charge(keys + slots / SLOTS_PER_KEY, 0);
+    let keys = tx.tables().counts(db).keys as usize;
+    tx.charge(keys, 0);
     let (mut limit, size_max) = (TimeLimit::of(tx, true), tx.limits.reply_size_max);
     let (has_slot, tables, mut found, mut count) = (shown_slots(tx), tx.tables(), OutBuf::new(), 0);
-    for slot in (0..tables.slots()).filter(|slot| has_slot(*slot)) {
+    for slot in occupied_slots(tables, db, 0).filter(|slot| has_slot(*slot)) {
         tables.page(db, slot, PageCursor::default(), |record| {
             if is_shown(&record) && limit.matches(pattern, record.key) {
                 ReplyWriter::new(&mut found, reply.style()).key(record.key);
@@ -221,21 +243,21 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
+    let (has_slot, slots, cursor) = (shown_slots(tx), tx.tables().slots(), ScanCursor(cursor));
     // If the request was routed here by its cursor, the scan stops at the first slot of another shard, so that the next
     // cursor leads to that shard.
-    let (has_slot, follows_cursor) =
-        (shown_slots(tx), tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
+    let own = tx.shown_slots().filter(|_| tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
+    let mut ends = own.iter().flat_map(SlotSet::ranges).map(|range| range.end);
+    let end = ends.find(|end| *end > cursor.slot()).unwrap_or(slots).min(slots);
     let mut limit = TimeLimit::of(tx, pattern.is_some());
-    let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
-    let next = ScanCursor(cursor).advance(
-        tables.slots(),
-        |slot| tables.slot(db, slot).1,
-        |slot, page| {
-            slots += 1;
+    let (tables, mut found, mut seen) = (tx.tables(), Vec::new(), 0);
+    let layout = |slot| tables.slot(db, slot).1;
+    let next =
+        cursor.advance(end, (layout, |from| tables.occupied_slot(db, from)), |slot, page| {
             if !has_slot(slot) {
-                return (None, true);
+                return None;
             }
-            let rest = tables.page(db, slot, page, |record| {
+            tables.page(db, slot, page, |record| {
                 seen += 1;
                 if kind.is_none_or(|kind| {
                     kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes())
@@ -245,11 +267,10 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
                     found.push(record.key.to_vec());
                 }
                 seen < most
-            });
-            (rest, seen < most && (!follows_cursor || has_slot(slot + 1)))
-        },
-    );
-    tx.charge(seen as usize + slots / SLOTS_PER_KEY, 0);
+            })
+        });
+    let next = if next.0 == 0 && end < slots { ScanCursor::at(end) } else { next };
+    tx.charge(seen as usize, 0);
     limit.finish(tx)?;
     reply.array(2);
     reply.bulk(next.0.to_string().as_bytes());
@@ -258,31 +279,42 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     Ok(())
 }
 
-/// Replies with a random key of the first slot that has any, searching from a random slot.
+/// Replies with one of the keys that the user is shown, each with the same probability. It draws from all keys until it
+/// gets such a key, and searches for one if they are rare.
 pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (is_shown, db, first, place) =
-        (viewer(tx), tx.db, tx.rng.bits() as u32, tx.rng.bits() as usize);
-    let (has_slot, tables, mut chosen, mut tried, mut slots) =
-        (shown_slots(tx), tx.tables(), None, 0, 0);
-    let all = (0..tables.slots()).map(|ahead| (first % tables.slots() + ahead) % tables.slots());
-    for slot in all.filter(|slot| has_slot(*slot)) {
-        slots += 1;
-        let mut left = place % tables.slot(db, slot).0.max(1) + 1;
-        tables.page(db, slot, PageCursor::default(), |record| {
+    let (is_shown, has_slot, db) = (viewer(tx), shown_slots(tx), tx.db);
+    let keys = tx.tables().counts(db).keys as usize;
+    for _ in 0..DRAWS_MIN + keys.min(TRIED_MAX) / KEYS_PER_DRAW {
+        tx.charge(1, 0);
+        let bits = tx.rng.bits();
+        let Some((slot, record)) = tx.tables().draw(db, bits) else { break };
+        if has_slot(slot) && is_shown(&record) {
+            reply.key(record.key);
+            return Ok(());
+        }
+    }
+    // The search may end early, so it starts at a random slot. The key with the lowest random hash wins.
+    let (seed, tables) = (tx.rng.bits(), tx.tables());
+    let (first, mut chosen, mut tried) = (seed as u32 % tables.slots(), None, 0);
+    let before = occupied_slots(tables, db, 0).take_while(|slot| *slot < first);
+    for slot in occupied_slots(tables, db, first).chain(before).filter(|slot| has_slot(*slot)) {
+        let rest = tables.page(db, slot, PageCursor::default(), |record| {
             tried += 1;
             if is_shown(&record) {
-                left -= 1;
-                chosen.get_or_insert_with(Vec::new).splice(.., record.key.iter().copied());
+                let hash = xxh3_64_with_seed(record.key, seed);
+                if chosen.as_ref().is_none_or(|(lowest, _)| hash < *lowest) {
+                    chosen = Some((hash, record.key.to_vec()));
+                }
             }
-            left > 0 && tried < TRIED_MAX
+            tried < TRIED_MAX
         });
-        if chosen.is_some() || tried >= TRIED_MAX {
+        if rest.is_some() {
             break;
         }
     }
-    tx.charge(tried + slots / SLOTS_PER_KEY, 0);
+    tx.charge(tried, 0);
     match chosen {
-        Some(key) => reply.key(&key),
+        Some((_, key)) => reply.key(&key),
         None => reply.null(),
     }
     Ok(())

@@ -17,6 +17,7 @@ use crate::store::{
     garbage::Garbage,
     key::Key,
     large::Large,
+    occupancy::Occupancy,
     sequence::{Pack, Sequence, Tree},
     table::{Ordered, Table},
 };
@@ -30,6 +31,7 @@ use prefetch_index::prefetch_index;
 pub(super) struct Database {
     /// One table for each slot. Empty until the first key is stored, because most databases are never used.
     slots: Vec<Table>,
+    pub(super) occupancy: Occupancy,
     arena: Arena,
     /// The trees of large collections. Each belongs to exactly one record.
     pub(super) trees: Slab<Tree>,
@@ -328,14 +330,19 @@ impl Database {
             // another node does not match.
             let moves = (seed as u32).wrapping_add(self.refills.wrapping_mul(REFILL_STRIDE));
             self.slots = vec![Table::new(moves); slots as usize];
+            self.occupancy = Occupancy::new(slots);
             self.expiry = ExpiryBounds::new(slots);
         }
+        self.occupancy.add(key.slot.0, 1);
         Found { bucket: self.slots[key.slot.index()].insert(key.hash, handle), handle }
     }
 
     pub(super) fn remove(&mut self, key: Key<'_>, found: Found, seed: u64) {
         self.counts.change(&self.arena.get(found.handle).record(), -1);
-        self.slots[key.slot.index()].remove(found.bucket);
+        let table = &mut self.slots[key.slot.index()];
+        table.remove(found.bucket);
+        table.shrink_if_sparse();
+        self.occupancy.remove(key.slot.0, table);
         self.free(found.handle, seed);
     }
 
@@ -368,6 +375,12 @@ impl Database {
         visit: impl FnMut(Encoded<'_>) -> bool,
     ) -> Option<PageCursor> {
         cursor.visit(self.table(slot)?, &self.arena, visit)
+    }
+
+    /// Maps 64 random bits to a record and its slot.
+    pub(super) fn draw(&self, bits: u64) -> Option<(u32, Encoded<'_>)> {
+        let (slot, handle) = self.occupancy.draw(bits, |slot| &self.slots[slot as usize])?;
+        Some((slot, self.arena.get(handle)))
     }
 
     /// Returns the next records of a slot in the order of [`Table::ordered`], and where to continue.
@@ -417,12 +430,14 @@ impl Database {
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Encoded<'_>> {
-        self.slots.iter().flat_map(Table::handles).map(|handle| self.arena.get(handle))
+        let tables = self.occupancy.slots().map(|slot| &self.slots[slot as usize]);
+        tables.flat_map(Table::handles).map(|handle| self.arena.get(handle))
     }
 
     /// # Panics
     /// If the counts don't match the tables, or a record has leaked.
     pub(super) fn check(&self) {
+        assert_eq!(self.occupancy, Occupancy::of(self.slots.iter()));
         let mut counts = Counts::default();
         self.records().for_each(|current| counts.change(&current.record(), 1));
         assert_eq!((self.counts, self.arena.len() as u64), (counts, counts.keys));

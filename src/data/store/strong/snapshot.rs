@@ -21,13 +21,13 @@ use super::{
     following::Following,
     large::{LargeChange, PendingLargeChanges},
     libraries::{Libraries, Library},
+    saved::SavedRecords,
     undo::VersionedShardState,
     unfold::Unfolding,
     whole::{SharedKey, SharedValue, WholeKey},
 };
 use crate::store::{key::Key, large::Large, sequence::Pruned, table::fingerprint};
 use base::{
-    buffer::OutBuf,
     probe::{Mutant, planted},
     record::{Record, Version},
     shards::Slots,
@@ -37,6 +37,8 @@ use base::{
 const TREES_MAX: usize = 16;
 /// The cost of looking at a group of buckets, in the budget of a slice.
 const GROUP_COST: usize = 16;
+/// The cost of listing a key besides the size of its name, in the same budget.
+const LISTED_COST: usize = 48;
 /// The bytes that a name in `Snapshot::ignored` takes besides its own.
 const NAME_COST: usize = 48;
 
@@ -52,6 +54,8 @@ pub(super) struct Snapshot {
     pub(super) slab_keys: [usize; StrongDb::COUNT],
     /// The statistics of each database when the snapshot started.
     pub(super) counts: [Counts; StrongDb::COUNT],
+    /// The index after that of the last database whose keys the snapshot contains.
+    db_end: usize,
     /// The slots whose keys the snapshot contains.
     slots: Slots,
     /// The shard state, until it is emitted, which happens before all keys.
@@ -68,8 +72,8 @@ pub(super) struct Snapshot {
     /// or a slot move. What such a key held at the start has been saved. `ignored_size` is the memory of the names.
     ignored: [BTreeSet<Box<[u8]>>; StrongDb::COUNT],
     ignored_size: usize,
-    /// The small records that were saved before a change, encoded as `Put` changes.
-    handed: OutBuf,
+    /// The small records that were saved before a change.
+    saved: SavedRecords,
     /// The large records that were saved before a change, shared rather than copied. `kept_size` is the sum of their
     /// sizes.
     kept: VecDeque<(StrongDb, Large)>,
@@ -92,6 +96,7 @@ impl Snapshot {
             version,
             slab_keys,
             counts: slab_keys.map(|slab_key| databases[slab_key].counts),
+            db_end: StrongDb::COUNT,
             slots: 0..u32::MAX,
             shard_state,
             following,
@@ -100,7 +105,7 @@ impl Snapshot {
             at: (0, 0, 0),
             ignored: Default::default(),
             ignored_size: 0,
-            handed: OutBuf::new(),
+            saved: SavedRecords::default(),
             kept: VecDeque::new(),
             kept_size: 0,
             trees: VecDeque::new(),
@@ -116,19 +121,25 @@ impl Snapshot {
         self.shard_state.take()
     }
 
+    /// Restricts the snapshot to the keys of `db`. Must be called before anything is read or changed.
+    pub(super) const fn narrow_to(&mut self, db: StrongDb) {
+        (self.at.0, self.db_end) = (db.index(), db.index() + 1);
+    }
+
     pub(super) fn omit_libraries(&mut self) {
         (self.libraries, self.stamp) = (VecDeque::new(), None);
     }
 
     pub(super) const fn memory(&self) -> usize {
-        self.handed.capacity() + self.kept_size + self.ignored_size
+        self.saved.memory() + self.kept_size + self.ignored_size
     }
 
     /// Returns the database of a key that the reader has yet to reach, or `None` for any other key.
     fn ahead(&self, slab_key: usize, key: Key<'_>) -> Option<StrongDb> {
         let db = StrongDb::all().find(|db| self.slab_keys[db.index()] == slab_key)?;
         let position = (db.index(), key.slot.0, fingerprint(key.hash()));
-        (self.slots.contains(&key.slot.0) && position >= self.at).then_some(db)
+        let is_contained = db.index() < self.db_end && self.slots.contains(&key.slot.0);
+        (is_contained && position >= self.at).then_some(db)
     }
 
     /// Whether a record has been in the tables since the snapshot started.
@@ -149,7 +160,7 @@ impl Snapshot {
             && self.is_original(db, &current.record())
             && !self.share(db, database, found)
         {
-            Change::encode_put(db, current.bytes(), self.handed.tail());
+            self.saved.push(db, current.bytes());
         }
     }
 
@@ -195,27 +206,10 @@ impl Snapshot {
         true
     }
 
-    /// Passes the small records that writers have replaced to `show`, which returns the cost of each, until `budget` is
-    /// used up. Returns their cost.
-    fn read_handed(
-        &mut self,
-        budget: usize,
-        mut show: impl FnMut(StrongDb, Record<'_>) -> usize,
-    ) -> usize {
-        let (mut taken, mut size) = (0, 0);
-        for change in Change::all(self.handed.pending()) {
-            let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
-            size += 2 + record.encoded_size();
-            taken += show(db, record);
-        }
-        self.handed.consume(size);
-        taken
-    }
-
     /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
     /// size.
     fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
-        let mut taken = self.read_handed(budget, |db, record| {
+        let mut taken = self.saved.take(budget, |db, record| {
             show(Change::Put { db, record });
             2 + record.encoded_size()
         });
@@ -233,13 +227,12 @@ impl Snapshot {
         taken
     }
 
-    /// Passes records to `show` until `budget` is used up. A record costs its size in bytes, and each slot costs a
-    /// little too. Returns whether all records have been emitted. If `has_edits` is false, a large collection is
-    /// emitted as an empty one.
+    /// Passes records to `show` until `budget` is used up. A record costs its size in bytes, and each occupied slot
+    /// costs a little too. Returns whether all records have been emitted.
     pub(super) fn read(
         &mut self,
         (databases, pruned): (&Slab<Database>, &mut Pruned),
-        (mut budget, has_edits): (usize, bool),
+        mut budget: usize,
         mut show: impl FnMut(Change<'_>),
     ) -> bool {
         if let Some((version, shard_state)) = self.shard_state.take() {
@@ -256,7 +249,7 @@ impl Snapshot {
             && let Some(first) = self.trees.front_mut()
         {
             taken += first.step(budget - taken, &mut self.aside, &mut show);
-            if let Some(done) = self.trees.pop_front_if(|first| first.is_done() || !has_edits) {
+            if let Some(done) = self.trees.pop_front_if(|first| first.is_done()) {
                 pruned.add(done.tree);
             }
         }
@@ -276,6 +269,37 @@ impl Snapshot {
         self.is_read()
     }
 
+    /// Like [`Snapshot::read`], but emits only records, whose values cost nothing.
+    pub(super) fn list(
+        &mut self,
+        (databases, pruned): (&Slab<Database>, &mut Pruned),
+        budget: usize,
+        mut show: impl FnMut(StrongDb, Record<'_>),
+    ) -> bool {
+        let mut show = |db, record: Record<'_>| {
+            show(db, record);
+            LISTED_COST + record.key.len()
+        };
+        let mut taken = self.saved.take(budget, &mut show);
+        while taken < budget
+            && let Some(SharedKey(shared)) = self.take_shared()
+        {
+            match shared {
+                SharedValue::String(db, large) => taken += show(db, large.record()),
+                SharedValue::Tree(unfolding) => {
+                    let (db, record) = unfolding.record();
+                    taken += show(db, record);
+                    pruned.add(unfolding.tree);
+                }
+            }
+        }
+        let left = budget.saturating_sub(taken).max(budget.div_ceil(2));
+        self.scan(databases, left, |_, db, database, found| {
+            Some(show(db, database.encoded(found).record()))
+        });
+        self.is_read()
+    }
+
     /// Passes small keys to `show`, which returns the cost of each, until `budget` is used up. Returns how much of it
     /// was used. Stops at a large key, which [`Snapshot::take_shared`] then returns.
     pub(super) fn read_keys(
@@ -284,7 +308,7 @@ impl Snapshot {
         budget: usize,
         mut show: impl FnMut(WholeKey<'_>) -> usize,
     ) -> usize {
-        let taken = self.read_handed(budget, |db, record| show(WholeKey::inline(db, record)));
+        let taken = self.saved.take(budget, |db, record| show(WholeKey::inline(db, record)));
         let left = budget.saturating_sub(taken);
         let scanned = self.scan(databases, left, |snapshot, db, database, found| {
             let is_small = !snapshot.share(db, database, found);
@@ -304,8 +328,8 @@ impl Snapshot {
 
     /// Whether all keys have been emitted.
     pub(super) fn is_read(&self) -> bool {
-        self.at.0 == StrongDb::COUNT
-            && self.handed.is_empty()
+        self.at.0 == self.db_end
+            && self.saved.is_empty()
             && self.kept.is_empty()
             && self.trees.is_empty()
     }
@@ -322,6 +346,7 @@ impl Snapshot {
         while taken < budget
             && !is_stopped
             && self.trees.len() < TREES_MAX
+            && self.at.0 < self.db_end
             && let Some(db) = StrongDb::new(self.at.0 as u8)
         {
             let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
@@ -347,10 +372,10 @@ impl Snapshot {
             }
             self.at = match next {
                 Some(next) => (self.at.0, slot, next),
-                None if database.table(slot + 1).is_some() && slot + 1 < self.slots.end => {
-                    (self.at.0, slot + 1, 0)
-                }
-                None => (self.at.0 + 1, self.slots.start, 0),
+                None => match database.occupancy.next(slot + 1) {
+                    Some(slot) if slot < self.slots.end => (self.at.0, slot, 0),
+                    _ => (self.at.0 + 1, self.slots.start, 0),
+                },
             };
         }
         taken

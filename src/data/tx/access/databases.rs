@@ -1,7 +1,7 @@
 //! What concerns more than single keys: flushing and swapping databases, the libraries of functions, and the
 //! following state.
 
-use super::{Mode, SLOTS_PER_KEY, Tx};
+use super::{Mode, Tx};
 use crate::audit::{Flush, FlushKind};
 use crate::store::{
     PageCursor,
@@ -12,6 +12,8 @@ use base::{record::Version, shards::SlotSet};
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
 const DELETED_PER_SLOT: u64 = 4;
+/// Number of slots whose tables can be set up in the time of one key lookup.
+const SLOTS_PER_KEY: usize = 32;
 /// Approximate size in bytes of the change that deletes a key.
 const DELETION_SIZE: usize = 32;
 
@@ -56,13 +58,14 @@ impl Tx<'_> {
         if counts.keys == 0 {
             return;
         }
-        self.charge(slots as usize / SLOTS_PER_KEY, 0);
         // A slot move in progress must be able to tell a flush from other deletions.
         if counts.bytes > u64::from(slots) * DELETED_PER_SLOT || self.scope.is_sharded {
+            self.charge(slots as usize / SLOTS_PER_KEY, 0);
             self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });
         }
         let keys: Vec<_> = self.tables.records_of(db).map(|record| record.key.to_vec()).collect();
+        self.charge(keys.len(), 0);
         let own = std::mem::replace(&mut self.db, db);
         keys.iter().for_each(|key| self.remove(self.key(key)));
         self.db = own;

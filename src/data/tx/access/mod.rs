@@ -45,8 +45,6 @@ pub use records::{Performed, Records};
 /// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
 /// system call that it would need in a pipeline.
 const SHARED_SIZE_MIN: usize = 48 * 1024;
-/// Number of slots that can be scanned in the time of one key lookup.
-pub(crate) const SLOTS_PER_KEY: usize = 32;
 /// The work limit of one turn: processing this many keys, or `TURN_BYTES` bytes, takes a few milliseconds. A request of
 /// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
@@ -371,6 +369,23 @@ impl<'a> Tx<'a> {
             return Ok(());
         }
         let found = self.look_up(key);
+        self.reply_at(found, show)
+    }
+
+    /// Like [`Tx::read_as_reply`], for a key that this command has already looked up.
+    pub(crate) fn peek_as_reply(
+        &mut self,
+        key: Key<'_>,
+        show: impl FnOnce(Option<&[u8]>),
+    ) -> Result<(), CommandError<'static>> {
+        self.reply_at(self.tables.find(self.db, key), show)
+    }
+
+    fn reply_at(
+        &mut self,
+        found: Option<Found>,
+        show: impl FnOnce(Option<&[u8]>),
+    ) -> Result<(), CommandError<'static>> {
         let is_large =
             self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
         self.shared = found
@@ -380,6 +395,27 @@ impl<'a> Tx<'a> {
             show(self.string(found, false)?.map(|held| held.value));
         }
         Ok(())
+    }
+
+    /// Looks up a string like [`Tx::read`], and returns the number of elements that `estimate` finds in it. The result
+    /// is cached until the key changes.
+    pub(crate) fn read_count(
+        &mut self,
+        key: Key<'_>,
+        estimate: fn(&[u8]) -> Result<i64, CommandError<'static>>,
+    ) -> Result<i64, CommandError<'static>> {
+        let Some(found) = self.look_up(key) else { return Ok(0) };
+        let Record { version, value: Some(value), is_collection: false, .. } =
+            self.tables.record(self.db, found)
+        else {
+            return Err(WRONG_TYPE);
+        };
+        if let Some(count) = self.tables.cached_count(key, version) {
+            return Ok(count);
+        }
+        let count = estimate(value)?;
+        self.tables.cache_count(key, version, count);
+        Ok(count)
     }
 
     pub(super) const fn slots(&self) -> u32 {

@@ -70,10 +70,10 @@ fn run_all(host: &mut Host, lines: &[&str]) -> Replies {
 
 #[test]
 fn a_request_past_a_limit_leaves_nothing() {
-    let caught = "for n = 1, 40 do pcall(redis.pcall, 'COPY', 'large', n) end return 1";
+    let caught = "for n = 1, 40 do pcall(redis.pcall, 'BITOP', 'NOT', n, 'large') end return 1";
     for (ask, limit) in [
         (
-            repeated("COPY large other REPLACE", 40),
+            repeated("BITOP NOT large large", 40),
             "write at most 30000000 bytes (twice client-query-buffer-limit)",
         ),
         (eval(caught), "write at most 30000000 bytes (twice client-query-buffer-limit)"),
@@ -87,6 +87,22 @@ fn a_request_past_a_limit_leaves_nothing() {
         "an atomic request can return at most 20000000 bytes (max-reply-size)",
     );
     assert_caught(Mutant::HalfARequest, || is_refused(&mut with_large(), &ask, limit));
+}
+
+#[test]
+fn a_large_string_is_logged_again_only_for_the_last_release() {
+    for is_mixed in [false, true] {
+        let mut host = with_large();
+        let mut follower = host.tables.clone();
+        host.limits.is_mixed = is_mixed;
+        for line in ["RENAME large a", "COPY a b", "RENAMENX b c", "RENAME c a", "MOVE a 3"] {
+            let changes = host.lead(&one(line)).changes;
+            assert_eq!(changes.len() > 100, is_mixed, "{line}");
+            assert!(follower.apply_all(&changes, |_, _| {}));
+            assert_eq!(follower.digest(), host.tables.digest());
+        }
+        assert_eq!((follower.has_copied_strings(), follower.keys_and_bytes().0), (!is_mixed, 1));
+    }
 }
 
 #[test]
@@ -234,12 +250,13 @@ fn the_flush_of_a_few_keys_keeps_no_tables_for_undo() {
 #[test]
 fn keys_in_slices_shows_each_key_of_one_moment_once() {
     let mut host = Host::new(1, 1);
-    host.lead(&eval("for n = 1, 3000 do redis.call('SET', n, ('x'):rep(300)) end"));
+    host.lead(&eval("for n = 1, 15000 do redis.call('SET', n, 'x') end"));
     let (requests, mut replies) = (pipeline(&host, &["KEYS *"]), Replies::default());
-    let (mut listing, mut slices) = (Listing::new(host.tables.begin_snapshot(), host.wall_ms), 1);
-    while !listing.step(&mut host.tables, &requests, &mut replies, (Deadline::NEVER, usize::MAX)) {
+    let mut listing = Listing::begin(&mut host.tables, host.context.db, host.wall_ms);
+    let (limits, mut slices) = ((Deadline::NEVER, usize::MAX), 1);
+    while !listing.step(&mut host.tables, (&requests, 0), &mut replies, limits) {
         let script =
-            format!("for n = {slices}, 3000, 9 do redis.pcall('RENAME', n, 'new' .. n) end");
+            format!("for n = {slices}, 15000, 9 do redis.pcall('RENAME', n, 'new' .. n) end");
         host.lead(&eval(&script));
         slices += 1;
     }
@@ -247,8 +264,8 @@ fn keys_in_slices_shows_each_key_of_one_moment_once() {
     let mut keys: Vec<u32> =
         reply.lines().skip(2).step_by(2).map(|key| key.parse().unwrap()).collect();
     keys.sort_unstable();
-    assert!(slices > 2 && reply.starts_with("*3000\r\n") && keys.into_iter().eq(1..=3000));
-    assert_eq!(host.lead(&one("DBSIZE")).text(), ":3000");
+    assert!(slices > 2 && reply.starts_with("*15000\r\n") && keys.into_iter().eq(1..=15_000));
+    assert_eq!(host.lead(&one("DBSIZE")).text(), ":15000");
 }
 
 #[test]
@@ -258,8 +275,8 @@ fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
     let mut list = |pattern: &str, limits| {
         let (requests, mut replies) =
             (pipeline(&host, &[&format!("KEYS {pattern}")]), Replies::default());
-        let mut listing = Listing::new(host.tables.begin_snapshot(), host.wall_ms);
-        while !listing.step(&mut host.tables, &requests, &mut replies, limits) {}
+        let mut listing = Listing::begin(&mut host.tables, host.context.db, host.wall_ms);
+        while !listing.step(&mut host.tables, (&requests, 0), &mut replies, limits) {}
         String::from_utf8_lossy(replies.bytes(0, 1)).into_owned()
     };
     thread_local!(static NOW: Cell<u64> = const { Cell::new(0) });

@@ -28,7 +28,7 @@ use data::{
     },
     store::RECORD_COST,
 };
-use leaderless::keyspace::{KeySearch, RandomSearch, Scan};
+use leaderless::keyspace::{KeySearch, RandomSearch, Scan, draw_key};
 use log::Entry;
 use strong::records::{NO_TEXT, write_page};
 
@@ -90,7 +90,12 @@ fn random_key<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Sta
         }));
     }
     let (db, viewer) = (call.connection().db(), viewer(call));
-    let search = RandomSearch::new(&call.node.replica.store, db, &mut call.node.rng);
+    let (store, rng) = (&call.node.replica.store, &mut call.node.rng);
+    if let Some(key) = draw_key((store, db), viewer.as_deref(), call.now.wall_ms, rng) {
+        reply.key(key);
+        return Ok(after_log(call));
+    }
+    let search = RandomSearch::new(store, db, rng);
     Ok(run_in_background(call, Job::Random(Box::new(search.only_for(viewer)))))
 }
 

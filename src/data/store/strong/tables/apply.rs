@@ -11,10 +11,11 @@ use crate::store::{
     large::Large,
     sequence::Steps,
     strong::{
-        change::{Change, StrongDb},
+        change::{Change, Copied, StrongDb},
         collection::{CollectionHeader, has_deadline, stored_size, tree_of},
         database::{Counts, Database, EXPIRED_COST, Found},
         deletions::Deletions,
+        estimates::Estimates,
         following::Following,
         large::LargeChange,
         libraries::{Libraries, Library},
@@ -50,7 +51,11 @@ impl Tables {
             else {
                 return false;
             };
-            let mut hashed = self.prefetch(some.iter().filter_map(Change::key)).into_iter();
+            let hashed = self.prefetch(some.iter().filter_map(Change::key));
+            if self.has_had_collections {
+                self.prefetch_edits(&some, &hashed);
+            }
+            let mut hashed = hashed.iter().copied();
             for change in some {
                 match change {
                     Change::Note(note) => on_note(self, note),
@@ -67,16 +72,16 @@ impl Tables {
         let key = key.or_else(|| change.key().map(|(_, key)| self.key(key)));
         match (change, key) {
             (Change::Put { db, record }, Some(key)) => drop(self.put(db, key, &record)),
-            (Change::Delete { db, version, .. }, Some(key)) => {
-                self.remove(db, key);
-                self.deletions.note((db.number(), key), version, self.slots);
-                self.version = version;
-            }
+            (Change::Delete { db, version, .. }, Some(key)) => self.delete(db, key, version),
             (Change::Edit { db, version, base, expires_at_ms, steps, .. }, Some(key)) => {
                 self.apply_edit((db, key), (base, (version, expires_at_ms)), steps)
             }
-            (Change::Copy { db, version, from, .. }, Some(key)) => {
-                self.apply_copy((db, key), version, from)
+            (Change::Copy { db, version, from: (other, source, copied), .. }, Some(key)) => {
+                if let Copied::Collection(base) = copied {
+                    self.copy_collection((db, key), version, (other, source, base));
+                } else {
+                    self.copy_string((db, key), version, (other, self.key(source), copied));
+                }
             }
             (Change::Deadline { db, version, base, at_ms, .. }, Some(key)) => {
                 self.apply_deadline((db, key), (base, version), at_ms)
@@ -171,6 +176,7 @@ impl Tables {
         (self.deletions, self.keeps_undo, self.shard_state) =
             (Deletions::after(version), keeps_undo, None);
         self.quiet_edits = QuietEdits::default();
+        self.estimates = Estimates::default();
         self.following = Following::default();
         self.libraries = Libraries::default();
         self.libraries.changed = version;
@@ -260,6 +266,12 @@ impl Tables {
         (self.version, self.keys_and_bytes) = (self.version.max(version), (keys + 1, bytes + size));
     }
 
+    fn delete(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
+        self.remove(db, key);
+        self.deletions.note((db.number(), key), version, self.slots);
+        self.version = version;
+    }
+
     fn remove(&mut self, db: StrongDb, key: Key<'_>) {
         let slab_key = self.bindings[db.index()].slab_key;
         let Some(found) = self.databases[slab_key].find(key) else { return };
@@ -268,6 +280,61 @@ impl Tables {
         }
         self.save(db, key, Some(found), 0);
         self.databases[slab_key].remove(key, found, self.seed);
+    }
+
+    /// Applies the `Change::Copy` of a string. If a repair has lost the source, the destination is deleted, because its
+    /// value is outdated.
+    fn copy_string(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        version: Version,
+        (other, source, copied): (StrongDb, Key<'_>, Copied),
+    ) {
+        self.has_copied_strings = true;
+        let Some((found, current)) = self.find_record(other, source) else {
+            return self.delete(db, key, version);
+        };
+        if current.is_collection {
+            return self.skip(version);
+        }
+        let copy = Record { key: key.bytes, version, ..current };
+        let is_large = copy.encoded_size() > CELL_SIZE_MAX;
+        if is_large && copied == Copied::MovedString && self.is_large(other, found) {
+            return self.move_large((other, source, found), (db, key), version);
+        }
+        let copy = Large::new(&copy, 0);
+        if copied == Copied::MovedString {
+            self.remove(other, source);
+        }
+        if is_large {
+            self.put_large(db, key, self.find(db, key), &copy);
+        } else {
+            self.put(db, key, &copy.record());
+        }
+    }
+
+    /// Gives the allocation of a large string to another key. Undo does not keep the old record, since a shared
+    /// allocation could not be changed. It moves the allocation back instead.
+    fn move_large(
+        &mut self,
+        (other, source, found): (StrongDb, Key<'_>, Found),
+        (db, key): (StrongDb, Key<'_>),
+        version: Version,
+    ) {
+        if self.keeps_undo {
+            let bucket = self.database(other).bucket(source, found);
+            self.undo.record_bucket(other, source.bytes, bucket);
+        }
+        self.count_out(other, source, found);
+        let database = &mut self.databases[self.bindings[other.index()].slab_key];
+        let mut large = database.large(found).expect("a large record").clone();
+        database.remove(source, found, self.seed);
+        let old_version = large.record().version;
+        large.rename(key.bytes, version);
+        self.put_large(db, key, self.find(db, key), &large);
+        if self.keeps_undo {
+            self.undo.record_rename((db, key.bytes), (other, source.bytes), old_version);
+        }
     }
 
     /// Overwrites a part of a string. `end` maps the old expiry time to the new one.
@@ -451,6 +518,9 @@ impl Tables {
                     let key = self.key(record.record().key);
                     self.put_large(db, key, self.find(db, key), &record);
                 }
+                UndoEntry::Rename((db, key), (other, source), version) => {
+                    self.move_large_back((db, self.key(&key)), (other, self.key(&source)), version);
+                }
                 UndoEntry::RestoreLibrary(name, (old, versions)) => {
                     self.libraries.replace(&name, old);
                     (self.libraries.stamp, self.libraries.changed) = versions;
@@ -468,7 +538,23 @@ impl Tables {
         }
         self.deletions.undo(savepoint.version);
         self.quiet_edits.undo(savepoint.version);
+        self.estimates.undo(savepoint.version);
         (self.version, self.keeps_undo) = (savepoint.version, keeps_undo);
+    }
+
+    /// Undoes [`Tables::move_large`]. The destination keeps its bucket and gets an empty string, which the next undo step
+    /// replaces or removes.
+    fn move_large_back(
+        &mut self,
+        (db, key): (StrongDb, Key<'_>),
+        (other, source): (StrongDb, Key<'_>),
+        version: Version,
+    ) {
+        let large = self.find(db, key).and_then(|found| self.database(db).large(found));
+        let mut large = large.expect("it was moved there").clone();
+        self.put(db, key, &Record { value: Some(&[]), ..large.record() });
+        large.rename(source.bytes, version);
+        self.put_large(other, source, self.find(other, source), &large);
     }
 
     /// Drops the undo of the changes before `until`, which will never be rolled back.
@@ -532,29 +618,23 @@ impl Tables {
         size: usize,
         show: impl FnMut(Change<'_>),
     ) -> bool {
-        self.snapshots[snapshot.0].read(
-            (&self.databases, &mut self.garbage.pruned),
-            (size, true),
-            show,
-        )
+        self.snapshots[snapshot.0].read((&self.databases, &mut self.garbage.pruned), size, show)
     }
 
-    /// Like `read_snapshot`, but emits only records. The record of a large collection has no elements.
+    /// Restricts a snapshot to the keys of one database. Nothing may have changed since the snapshot started.
+    pub(crate) fn narrow_snapshot_to(&mut self, snapshot: SnapshotId, db: StrongDb) {
+        self.snapshots[snapshot.0].narrow_to(db);
+    }
+
+    /// Like `read_snapshot`, for a reader of the keys' names. It emits only records, and their values don't count
+    /// towards `size`. The record of a large collection has no elements.
     pub fn list_snapshot(
         &mut self,
         snapshot: SnapshotId,
         size: usize,
-        mut show: impl FnMut(StrongDb, Record<'_>),
+        show: impl FnMut(StrongDb, Record<'_>),
     ) -> bool {
-        self.snapshots[snapshot.0].read(
-            (&self.databases, &mut self.garbage.pruned),
-            (size, false),
-            |change| {
-                if let Change::Put { db, record } = change {
-                    show(db, record);
-                }
-            },
-        )
+        self.snapshots[snapshot.0].list((&self.databases, &mut self.garbage.pruned), size, show)
     }
 
     /// Returns the statistics of each database at the start of a snapshot.

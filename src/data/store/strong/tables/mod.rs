@@ -11,6 +11,7 @@ use super::{
     collection::{Collection, tree_of},
     database::{Counts, Database, Found},
     deletions::Deletions,
+    estimates::Estimates,
     following::Following,
     large::PendingLargeChanges,
     libraries::Libraries,
@@ -51,6 +52,7 @@ pub struct Tables {
     keys_and_bytes: (u64, u64),
     deletions: Deletions,
     quiet_edits: QuietEdits,
+    estimates: Estimates,
     undo: Undo,
     /// Whether changes record undo so that they can be rolled back, which a leader needs.
     keeps_undo: bool,
@@ -63,6 +65,7 @@ pub struct Tables {
     has_had_collections: bool,
     has_had_deadlines: bool,
     has_had_large_values: bool,
+    has_copied_strings: bool,
     /// The shard state. `None` until a shard is added to the cluster.
     shard_state: Option<VersionedShardState>,
     has_had_shard_state: bool,
@@ -110,6 +113,7 @@ impl Tables {
             keys_and_bytes,
             deletions,
             quiet_edits: QuietEdits::default(),
+            estimates: Estimates::default(),
             undo,
             keeps_undo: false,
             snapshots,
@@ -119,6 +123,7 @@ impl Tables {
             has_had_collections: false,
             has_had_deadlines: false,
             has_had_large_values: false,
+            has_copied_strings: false,
             shard_state: None,
             has_had_shard_state: false,
             libraries: Libraries::default(),
@@ -204,6 +209,21 @@ impl Tables {
         self.has_had_large_values = true;
     }
 
+    /// Whether a [`Change::Copy`] has copied or moved a string since these tables were created.
+    #[must_use]
+    pub const fn has_copied_strings(&self) -> bool {
+        self.has_copied_strings
+    }
+
+    /// Returns the count of the HyperLogLog that a key has at this version, if it is cached.
+    pub(crate) fn cached_count(&self, key: Key<'_>, version: Version) -> Option<i64> {
+        self.estimates.get(key, version)
+    }
+
+    pub(crate) fn cache_count(&mut self, key: Key<'_>, version: Version, count: i64) {
+        self.estimates.insert(key, version, count);
+    }
+
     /// Whether any key has held a collection since these tables were created.
     #[must_use]
     pub const fn has_had_collections(&self) -> bool {
@@ -286,6 +306,11 @@ impl Tables {
     #[inline(always)]
     pub(crate) fn record_of(&self, db: StrongDb, key: Key<'_>) -> Option<Record<'_>> {
         self.database(db).find_encoded(key).map(|(_, current)| current.record())
+    }
+
+    /// Whether the record at `found` has an allocation of its own.
+    pub(crate) fn is_large(&self, db: StrongDb, found: Found) -> bool {
+        self.database(db).large(found).is_some()
     }
 
     /// Returns a value without copying it, if it is large. Later changes don't affect the returned value.
@@ -394,6 +419,17 @@ impl Tables {
     #[must_use]
     pub fn slot(&self, db: StrongDb, slot: u32) -> (usize, u64) {
         self.database(db).table(slot).map_or((0, 0), |table: &Table| (table.len(), table.layout()))
+    }
+
+    /// Returns the first slot from `from` on that has a key.
+    #[must_use]
+    pub fn occupied_slot(&self, db: StrongDb, from: u32) -> Option<u32> {
+        self.database(db).occupancy.next(from)
+    }
+
+    /// Maps 64 random bits to a record, which may have expired, and its slot. Each record is equally likely.
+    pub(crate) fn draw(&self, db: StrongDb, bits: u64) -> Option<(u32, Record<'_>)> {
+        self.database(db).draw(bits).map(|(slot, current)| (slot, current.record()))
     }
 
     /// Calls `visit` for each record of a slot from `cursor` on, while it returns true. Returns where to continue, or
