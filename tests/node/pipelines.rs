@@ -1,7 +1,10 @@
 //! Requests that arrive while earlier ones of their connection are under way (L8).
 
-use base::time::Millis;
+use base::{limits::Limits, time::Millis};
+use data::store::strong::StrongDb;
 use harness::cluster::{Cluster, Setup};
+
+use crate::stage::Stage;
 
 /// The replies to two reads at a follower. Between them a write is acknowledged, while the read index of the first one
 /// is on its way.
@@ -26,4 +29,36 @@ fn reads_around_a_write() -> String {
 #[test]
 fn a_later_read_has_a_read_index_of_its_own() {
     assert_eq!(reads_around_a_write(), "old\nnew\n");
+}
+
+#[test]
+fn each_keys_of_a_pipeline_gets_its_own_reply_in_one_step_and_in_slices() {
+    // With the smaller limit, KEYS runs in slices from 17 keys on.
+    for output_pause in [Limits::DEFAULT.output_pause, 8 * 1024] {
+        let mut stage = Stage::with(1, 3, Limits { output_pause, ..Limits::DEFAULT });
+        let (leader, [follower, _]) = (stage.leader(0), stage.followers(0));
+        let pairs = Vec::from_iter((10..50).map(|n| format!("k{n} v"))).join(" ");
+        assert_eq!(stage.ask(leader, &format!("MSET {pairs}")), "+OK");
+        for node in [leader, follower] {
+            let client = stage.send(node, "KEYS k11;KEYS k22;KEYS none;KEYS k33");
+            stage.run(500);
+            assert_eq!(stage.heard(client), "k11 k22 k33");
+        }
+    }
+}
+
+#[test]
+fn a_stream_read_without_block_does_not_wait_for_the_commit_of_the_one_before() {
+    let mut stage = Stage::new(1, 3);
+    let leader = stage.leader(0);
+    let client = stage.send(leader, "XGROUP CREATE s g 0 MKSTREAM;XADD s 1 f v;XADD s 2 f v");
+    assert_eq!(stage.heard(client), "+OK 1-0 2-0");
+    stage.followers(0).into_iter().for_each(|follower| stage.cluster.stall(follower, leader));
+    let read = "XREADGROUP GROUP g c COUNT 1 STREAMS s >";
+    stage.send_more(client, &format!("{read};{read};SET after 1"));
+    stage.run(20);
+    let tables = &stage.cluster.node(leader).expect("it is up").store().strong;
+    assert!(tables.get(StrongDb::FIRST, b"after").is_some());
+    stage.cluster.heal();
+    assert_eq!(stage.heard(client), "s 1-0 f v s 2-0 f v +OK");
 }

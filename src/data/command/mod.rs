@@ -47,7 +47,9 @@ pub use self::{
     run::databases::Selected,
     spec::Spec,
     types::{
-        dump::convert::value_of, hyperloglog::hyperloglog_registers, streams::has_new_stream_option,
+        dump::convert::value_of,
+        hyperloglog::hyperloglog_registers,
+        streams::{has_new_stream_option, may_block},
     },
 };
 

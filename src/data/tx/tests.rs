@@ -3,9 +3,11 @@
 mod drawing;
 mod following;
 mod functions;
+mod growth;
 mod host;
 mod libraries;
 mod limits;
+mod pipelines;
 mod replay;
 mod seeing;
 mod waiting;

@@ -20,7 +20,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::{Subscribe, spec::Scope},
+    command::{Subscribe, may_block, spec::Scope},
     tx::{Excerpt, Extent, Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
@@ -261,14 +261,14 @@ impl Batch {
             || (!request.scripts.is_empty() && self.requests.scripts_size() >= BATCH_SIZE_MAX);
         if is_full
             || self.blocks
-            || request.called.blocks
+            || may_block(request.called, request.args)
             || (self.after, request.after) != (After::Nothing, After::Nothing)
             || !self.requests.context.is(request.context)
         {
             return None;
         }
         match (self.class, class) {
-            (Class::Export | Class::Keys, _) => None,
+            (Class::Export, _) => None,
             (Class::Read, Class::Write) | (Class::Write, Class::Read) => Some(Class::Write),
             (own, _) => (own == class).then_some(own),
         }
@@ -346,7 +346,7 @@ impl Session {
 
     fn begin_batch(&mut self, request: &Submission<'_>) {
         let (context, after, blocks) =
-            (request.context.clone(), request.after, request.called.blocks);
+            (request.context.clone(), request.after, may_block(request.called, request.args));
         self.batches.push_back(match self.spare.take() {
             Some(mut spare) => {
                 spare.requests.context = context;

@@ -65,7 +65,14 @@ impl<'a> Members<'a> {
     pub(in crate::command::types) fn pairs(
         self,
     ) -> impl ExactSizeIterator<Item = Pair<'a>> + Clone {
-        self.elements.iter().map(move |element| split(self.head, element))
+        self.pairs_in(0..usize::MAX)
+    }
+
+    pub(in crate::command::types) fn pairs_in(
+        self,
+        ranks: Range<usize>,
+    ) -> impl ExactSizeIterator<Item = Pair<'a>> + Clone {
+        self.elements.range(ranks).map(move |element| split(self.head, element))
     }
 
     pub(in crate::command::types) fn at(self, rank: usize) -> Pair<'a> {

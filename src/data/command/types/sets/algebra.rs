@@ -3,7 +3,7 @@
 //! An intersection iterates over the smallest set and a difference over the first one, and both look those members up
 //! in the other sets. A difference with many small sets sorts their members instead. A union sorts all members.
 
-use std::collections::BTreeSet;
+use std::{cell::Cell, collections::BTreeSet};
 
 use crate::{
     command::{
@@ -22,6 +22,21 @@ pub(super) const INTERSECTION: u8 = 0;
 pub(super) const UNION: u8 = 1;
 pub(super) const DIFFERENCE: u8 = 2;
 
+/// Counts the members that an operation reads or looks up, and their bytes.
+#[derive(Debug, Default)]
+struct Work(Cell<(usize, usize)>);
+
+impl Work {
+    fn add(&self, member: &[u8], times: usize) {
+        self.0.update(|(members, bytes)| (members + times, bytes + times * member.len()));
+    }
+
+    fn charge(&self, tx: &mut Tx<'_>) {
+        let (members, bytes) = self.0.get();
+        tx.charge(members, bytes);
+    }
+}
+
 /// SINTER, SUNION and SDIFF.
 pub(super) fn show<'a, const HOW: u8>(
     tx: &mut Tx<'_>,
@@ -30,15 +45,18 @@ pub(super) fn show<'a, const HOW: u8>(
 ) -> Done<'a> {
     let (keys, seed) = (args.from(1), tx.rng.bits());
     look_up(tx, keys)?;
-    let sets = operands::<HOW>(tx, keys);
-    let mut all = Vec::from_iter(result::<HOW>(&sets));
+    let (sets, work) = (operands::<HOW>(tx, keys), Work::default());
+    let mut all = Vec::from_iter(result::<HOW>(&sets, &work));
     if HOW == UNION {
         all = members::distinct(seed, all.into_iter());
     }
-    tx.reply_room().take_all(all.iter().map(|member| member.len()))?;
-    reply.set(all.len());
-    all.into_iter().for_each(|member| reply.bulk(member));
-    Ok(())
+    let fits = tx.reply_room().take_all(all.iter().map(|member| member.len()));
+    if fits.is_ok() {
+        reply.set(all.len());
+        all.into_iter().for_each(|member| reply.bulk(member));
+    }
+    work.charge(tx);
+    fits
 }
 
 /// SINTERSTORE, SUNIONSTORE and SDIFFSTORE.
@@ -49,10 +67,11 @@ pub(super) fn store<'a, const HOW: u8>(
 ) -> Done<'a> {
     let (target, keys, seed) = (key(tx, args, 1)?, args.from(2), tx.rng.bits());
     look_up(tx, keys)?;
-    let sets = operands::<HOW>(tx, keys);
-    let pairs = result::<HOW>(&sets).map(|member| (member, &[][..]));
+    let (sets, work) = (operands::<HOW>(tx, keys), Work::default());
+    let pairs = result::<HOW>(&sets, &work).map(|member| (member, &[][..]));
     let (head, mut edit) = members::build(seed, Set, pairs);
     let len = edit.steps().iter().count();
+    work.charge(tx);
     tx.put_collection(target, (head, None), &mut edit);
     count(len, reply)
 }
@@ -71,14 +90,15 @@ pub(super) fn sintercard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
     look_up(tx, keys)?;
-    count(result::<INTERSECTION>(&operands::<INTERSECTION>(tx, keys)).take(limit).count(), reply)
+    let (sets, work) = (operands::<INTERSECTION>(tx, keys), Work::default());
+    let common = result::<INTERSECTION>(&sets, &work).take(limit).count();
+    work.charge(tx);
+    count(common, reply)
 }
 
 fn look_up<'a>(tx: &mut Tx<'_>, keys: Args<'a>) -> Done<'a> {
     for key in keys.iter() {
-        let all = Members::of(tx.read_collection(tx.key(checked_key(key)?), Set)?, Set).elements;
-        let (len, size) = (all.len(), all.size());
-        tx.charge(len, size);
+        tx.read_collection(tx.key(checked_key(key)?), Set)?;
     }
     Ok(())
 }
@@ -98,7 +118,7 @@ fn operands<'t, const HOW: u8>(tx: &'t Tx<'_>, keys: Args<'_>) -> Vec<Members<'t
 }
 
 /// Iterates over the members of the result. For a union they may repeat.
-fn result<'t, const HOW: u8>(sets: &[Members<'t>]) -> impl Iterator<Item = &'t [u8]> {
+fn result<'t, const HOW: u8>(sets: &[Members<'t>], work: &Work) -> impl Iterator<Item = &'t [u8]> {
     let members = |set: &Members<'t>| set.pairs().map(|(member, _)| member);
     let (sources, mut others) =
         sets.split_at(if HOW == UNION { sets.len() } else { sets.len().min(1) });
@@ -107,9 +127,11 @@ fn result<'t, const HOW: u8>(sets: &[Members<'t>]) -> impl Iterator<Item = &'t [
         && has_few_to_subtract(sets.iter().map(|set| (set.len(), set.elements.size())))
     {
         subtracted.extend(std::mem::take(&mut others).iter().flat_map(members));
+        subtracted.iter().for_each(|member| work.add(member, 1));
         subtracted.sort_unstable();
     }
     sources.iter().flat_map(members).filter(move |member| {
+        work.add(member, 1 + others.len());
         subtracted.binary_search(member).is_err()
             && others.iter().all(|set| set.value(member).is_some() == (HOW == INTERSECTION))
     })

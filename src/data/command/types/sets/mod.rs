@@ -80,6 +80,14 @@ pub(crate) fn members(set: Collection<'_>) -> impl ExactSizeIterator<Item = &[u8
     Members::from(set).pairs().map(|(member, _)| member)
 }
 
+/// Like [`members`], for those that have these ranks.
+pub(crate) fn members_in(
+    set: Collection<'_>,
+    ranks: std::ops::Range<usize>,
+) -> impl Iterator<Item = &[u8]> {
+    Members::from(set).pairs_in(ranks).map(|(member, _)| member)
+}
+
 pub(crate) fn contains(set: Collection<'_>, member: &[u8]) -> bool {
     Members::from(set).value(member).is_some()
 }

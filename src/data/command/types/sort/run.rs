@@ -86,19 +86,19 @@ fn load<'a>(
         true => window.clone(),
     };
     let mut elements = Values::default();
-    copy(current, needed.clone(), &mut elements);
-    tx.charge(needed.end, 0);
+    let count = needed.len();
+    copy(current, needed, &mut elements);
+    tx.charge(count, 0);
     Ok((elements, window))
 }
 
-fn copy(current: Collection<'_>, some: Range<usize>, out: &mut Values) {
-    let (skipped, taken, push) = (some.start, some.len(), |element| out.push(Some(element)));
+fn copy(current: Collection<'_>, ranks: Range<usize>, out: &mut Values) {
+    let push = |element| out.push(Some(element));
     match current.head.kind {
-        Kind::List => current.elements.range(some).for_each(push),
-        Kind::Set => sets::members(current).skip(skipped).take(taken).for_each(push),
+        Kind::List => current.elements.range(ranks).for_each(push),
+        Kind::Set => sets::members_in(current, ranks).for_each(push),
         Kind::SortedSet => {
-            let members = sorted_sets::members(current).map(|(member, _)| member);
-            members.skip(skipped).take(taken).for_each(push);
+            sorted_sets::members_in(current, ranks).map(|(member, _)| member).for_each(push);
         }
         Kind::Hash | Kind::Stream => unreachable!("the type was checked"),
     }

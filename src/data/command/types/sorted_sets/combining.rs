@@ -108,20 +108,30 @@ pub(super) fn combine<'a>(
     let has_repeats = operation != Operation::Difference
         && sources.len() > 2
         && !sources.iter().all(|source| met.insert(source.key.bytes));
-    sources.iter().for_each(|source| tx.charge(source.len, source.size));
+    let is_read_whole = operation == Operation::Union
+        || (operation == Operation::Difference
+            && sets::has_few_to_subtract(sources.iter().map(|source| (source.len, source.size))));
+    if is_read_whole {
+        sources.iter().for_each(|source| tx.charge(source.len, source.size));
+    } else if output != Output::Count {
+        request.charge_lookups(tx, request.sources[0].len);
+    }
     let (mut limit, seed) = (TimeLimit::of(tx, has_repeats), target.map(|_| tx.rng.bits()));
     let inputs = request.inputs(tx);
     if output == Output::Count {
-        let common = intersect(&inputs, request.aggregate, &mut limit);
-        let common = common.take(request.limit.unwrap_or(usize::MAX)).count();
+        let mut tried = 0;
+        let each = intersect(&inputs, request.aggregate, &mut limit).inspect(|_| tried += 1);
+        let common = each.flatten().take(request.limit.unwrap_or(usize::MAX)).count();
+        request.charge_lookups(tx, tried);
         limit.finish(tx)?;
         return count(common, reply);
     }
-    let sizes = request.sources.iter().map(|source| (source.len, source.size));
     let mut members = match operation {
-        Operation::Difference if sets::has_few_to_subtract(sizes) => subtract_sorted(&inputs),
+        Operation::Difference if is_read_whole => subtract_sorted(&inputs),
         Operation::Difference => subtract(&inputs),
-        Operation::Intersection => intersect(&inputs, request.aggregate, &mut limit).collect(),
+        Operation::Intersection => {
+            intersect(&inputs, request.aggregate, &mut limit).flatten().collect()
+        }
         Operation::Union => unite(&inputs, request.aggregate, &mut limit),
     };
     if limit.has_passed() {
@@ -182,6 +192,12 @@ impl<'a> Request<'a> {
             rest = rest.from(1 + used);
         }
         Ok(request)
+    }
+
+    /// Charges for looking up `tried` members of the first source in the others.
+    fn charge_lookups(&self, tx: &mut Tx<'_>, tried: usize) {
+        let (first, lookups) = (self.sources[0], tried.saturating_mul(self.sources.len()));
+        tx.charge(lookups, lookups.saturating_mul(first.size / first.len.max(1)));
     }
 
     fn inputs<'t>(&self, tx: &'t Tx<'_>) -> Vec<Input<'t>> {
@@ -296,12 +312,13 @@ fn merge_equal(all: &mut Vec<Scored<'_>>, aggregate: Aggregate) {
     });
 }
 
+/// Yields each member of the first input with its aggregated score, or `None` in its place if another input lacks it.
 fn intersect<'t>(
     inputs: &[Input<'t>],
     aggregate: Aggregate,
     limit: &mut TimeLimit,
-) -> impl Iterator<Item = Scored<'t>> {
-    inputs[0].unweighted().filter_map(move |(member, own)| {
+) -> impl Iterator<Item = Option<Scored<'t>>> {
+    inputs[0].unweighted().map(move |(member, own)| {
         let next = |so_far, input: &Input<'_>| {
             limit
                 .allows(if input.is_first { 1 } else { MEMBER_STEPS + member.len() })

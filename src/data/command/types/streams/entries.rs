@@ -129,6 +129,26 @@ impl<'a> Entry<'a> {
         })
     }
 
+    /// Iterates over the values of the entry's fields.
+    #[inline(always)]
+    pub(super) fn values(mut self) -> impl Iterator<Item = &'a [u8]> {
+        (0..self.len).map(move |_| {
+            if self.names.is_none() {
+                self.values.word();
+            }
+            self.values.word()
+        })
+    }
+
+    /// Whether two entries of one stream have the same field names in the same order.
+    #[inline(always)]
+    pub(super) fn is_alike(self, other: Self) -> bool {
+        match (self.names, other.names) {
+            (Some(own), Some(other)) if std::ptr::eq(own.0, other.0) => true,
+            _ => self.fields().map(|(name, _)| name).eq(other.fields().map(|(name, _)| name)),
+        }
+    }
+
     #[inline]
     pub(super) fn write(self, reply: Reply<'_, '_>) {
         reply.array(2);

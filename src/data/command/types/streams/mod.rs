@@ -47,6 +47,7 @@ pub(crate) use delivering::wakes_group;
 pub(crate) use id::Id;
 pub(super) use propagation::{Propagation, has_whole_groups, propagate};
 pub(crate) use reading::wakes_reader;
+pub use request::may_block;
 pub(crate) use whole::{
     Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, entry_sizes, whole,
 };

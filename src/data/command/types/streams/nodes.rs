@@ -25,7 +25,9 @@ pub(super) fn in_whole_nodes(stream: Stream<'_>, count_max: usize) -> usize {
     let mut entries = stream.all.range(weighed).map(|element| shapes.entry(element));
     let Some(mut node) = entries.next().map(Node::new) else { return whole };
     for entry in entries {
-        if node.takes(entry.fields().map(|(name, value)| name.len() + value.len()).sum()) {
+        // `Entry::size` is a little too high, but needs no decoding.
+        let exact_size = || entry.fields().map(|(name, value)| name.len() + value.len()).sum();
+        if node.takes(entry.size()) || node.takes(exact_size()) {
             node.add(entry);
         } else {
             whole += std::mem::replace(&mut node, Node::new(entry)).len;
@@ -56,14 +58,13 @@ impl<'a> Node<'a> {
 
     /// Adds the size of an entry as Redis encodes it: flags, the difference between its ID and the first one, its field
     /// names unless they equal those of the first entry, its values, and a count of all these items.
+    #[inline(always)]
     fn add(&mut self, entry: Entry<'a>) {
         let (first, len) = (self.first, entry.len as i64);
-        let is_alike = entry.len == first.len
-            && entry.fields().zip(first.fields()).all(|(own, other)| own.0 == other.0);
         let distances = [(entry.id.ms, first.id.ms), (entry.id.seq, first.id.seq)]
             .map(|(own, other)| number_size(own.wrapping_sub(other) as i64));
-        let values: usize = entry.fields().map(|(_, value)| word_size(value)).sum();
-        let rest = if is_alike {
+        let values: usize = entry.values().map(word_size).sum();
+        let rest = if entry.is_alike(first) {
             number_size(len + 3)
         } else {
             let names: usize = entry.fields().map(|(name, _)| word_size(name)).sum();
@@ -86,6 +87,7 @@ const fn number_size(number: i64) -> usize {
 }
 
 /// Returns the size of a string in a listpack. The result is exact for strings that are too short to fill a node.
+#[inline(always)]
 fn word_size(word: &[u8]) -> usize {
     match word.len() {
         len @ 0..64 => integer(word).map_or(len + 2, number_size),

@@ -54,8 +54,6 @@ pub(super) fn xpending<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
 }
 
 fn sum_up<'a>(tx: &mut Tx<'_>, (key, group): (Key<'_>, Group), reply: Reply<'_, '_>) -> Done<'a> {
-    let consumers = Stream::again(tx, key).consumers(group).len();
-    tx.charge(consumers, 0);
     let stream = Stream::again(tx, key);
     let mut all = stream.pending_in(group, None, ALL_IDS);
     reply.array(4);
@@ -68,15 +66,16 @@ fn sum_up<'a>(tx: &mut Tx<'_>, (key, group): (Key<'_>, Group), reply: Reply<'_, 
     };
     first.id.write(reply);
     all.next_back().unwrap_or(first).id.write(reply);
-    let counted =
-        stream.consumers(group).map(|(name, each)| (name, stream.pending_count(group, Some(each))));
-    let owners: Vec<_> = counted.filter(|(_, pending)| *pending > 0).collect();
+    drop(all);
+    let mut owners = Vec::from_iter(stream.owners(group));
+    owners.sort_unstable();
     reply.array(owners.len());
-    for (name, pending) in owners {
+    for (name, pending) in &owners {
         reply.array(2);
-        reply.bulk(&name);
-        reply.bulk(itoa::Buffer::new().format(pending).as_bytes());
+        reply.bulk(name);
+        reply.bulk(itoa::Buffer::new().format(*pending).as_bytes());
     }
+    tx.charge(owners.len(), 0);
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use super::words::{name, not_negative};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        spec::Access,
+        spec::{Access, Spec},
         types::words::{Checked, Reply, is, word},
     },
     tx::Tx,
@@ -93,6 +93,14 @@ pub(super) fn find_keys(args: Args<'_>) -> Vec<(usize, Access)> {
     let first = first.map(|(_, at)| at).filter(|at| (args.len() - at).is_multiple_of(2));
     let places = first.map_or(0..0, |at| at..at + (args.len() - at) / 2);
     places.map(|at| (at, Access::Read)).collect()
+}
+
+/// Whether a request of any command may block on a key. XREAD and XREADGROUP do so only with BLOCK.
+#[inline]
+#[must_use]
+pub fn may_block(called: &Spec, args: Args<'_>) -> bool {
+    let has_block = || options(args).any(|(keyword, _)| keyword == Keyword::Block);
+    called.blocks && (!called.name.starts_with("xread") || has_block())
 }
 
 /// Whether the request has the option CLAIM or the ID `+`.

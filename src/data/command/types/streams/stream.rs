@@ -12,16 +12,58 @@ use super::{
 };
 use crate::{
     command::types::words::Checked,
-    store::{Key, sequence::Sequence, strong::Kind},
+    store::{
+        Key,
+        sequence::{Elements, Sequence},
+        strong::Kind,
+    },
     tx::Tx,
 };
 
 pub(super) const ALL_IDS: RangeInclusive<Id> = Id::MIN..=Id::MAX;
+/// Stepping over this many elements takes about half as long as a search from the root.
+const NEAR: usize = 8;
 
 /// A read-only view of a stream. A missing key has no elements, and reads like a new stream.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Stream<'a> {
     pub(super) all: Sequence<'a>,
+}
+
+/// A position that only moves forward, which is cheap if it does not move far.
+#[derive(Debug)]
+struct Position<'a> {
+    all: Sequence<'a>,
+    /// The element at the position, and those after it.
+    element: Option<&'a [u8]>,
+    rest: Elements<'a>,
+}
+
+impl<'a> Position<'a> {
+    /// Returns the position of the first element that is not less than `key`.
+    fn of(all: Sequence<'a>, key: &[u8]) -> Self {
+        let mut rest = all.seek(key);
+        Self { all, element: rest.next(), rest }
+    }
+
+    fn rank(&self) -> usize {
+        self.rest.rank() - usize::from(self.element.is_some())
+    }
+
+    fn advance_to(&mut self, key: &[u8]) {
+        for _ in 0..NEAR {
+            if self.element.is_none_or(|element| element >= key) {
+                return;
+            }
+            self.element = self.rest.next();
+        }
+        *self = Self::of(self.all, key);
+    }
+
+    /// Returns a reader of the bytes after `start`, if the element has that prefix.
+    fn behind(&self, start: &[u8]) -> Option<Reader<'a>> {
+        self.element?.strip_prefix(start).map(Reader)
+    }
 }
 
 /// The stream and its entries.
@@ -172,6 +214,21 @@ impl<'a> Stream<'a> {
     ) -> impl ExactSizeIterator<Item = (Vec<u8>, Consumer)> + use<'a> {
         let all = self.values(&group.part(GroupPart::Consumers));
         all.map(|mut fields| (fields.name(), Consumer::read(fields)))
+    }
+
+    /// Iterates over the consumers that have pending entries, as their names and the numbers of those entries.
+    pub(super) fn owners(self, group: Group) -> impl Iterator<Item = (&'a [u8], usize)> + use<'a> {
+        let (owned_start, names_start) =
+            (group.part(GroupPart::Owned), group.part(GroupPart::Names));
+        let (mut owned, mut names) =
+            (Position::of(self.all, &owned_start), Position::of(self.all, &names_start));
+        std::iter::from_fn(move || {
+            let (owner, first) = (owned.behind(&owned_start)?.number(), owned.rank());
+            owned.advance_to(&group.owned_by(owner + 1));
+            let key = group.part(GroupPart::Names).number(owner);
+            names.advance_to(&key);
+            Some((names.behind(&key).unwrap_or_default().word(), owned.rank() - first))
+        })
     }
 
     pub(super) fn owner_name(self, group: Group, pending: Pending) -> &'a [u8] {
