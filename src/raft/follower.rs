@@ -129,7 +129,8 @@ impl Follower {
     /// Commits the entries that are on both this member's disk and the leader's, without waiting for the leader to
     /// count them (L16).
     fn commit_announced(&self, local: &mut Local) {
-        let own = if planted(Mutant::CommitsFromMemory) { self.matched } else { local.log.durable() };
+        let own =
+            if planted(Mutant::CommitsFromMemory) { self.matched } else { local.log.durable() };
         if !local.is_recovering() {
             local.log.commit_to(self.announced.min(self.matched).min(own));
         }

@@ -11,7 +11,7 @@ use super::{
     timing::Timing,
 };
 use crate::{
-    command::{Spec, Subscribe, spec::Run},
+    command::{Spec, Subscribe, spec::Run, types::prefetch::is_by_member},
     lua::Engine,
     store::strong::{Kind, Prefetched},
 };
@@ -55,9 +55,22 @@ pub(super) enum Failure {
 impl Requests {
     /// Executes the requests from `first` on, and adds a reply for each. After each request, `goes_on` is called with
     /// its index and returns whether to continue.
+    #[inline]
     pub fn run<'a>(
         &'a self,
         first: usize,
+        tx: &mut Tx<'a>,
+        lua: &mut Engine,
+        replies: &mut Replies,
+        goes_on: impl FnMut(&mut Tx<'a>, &Replies, usize) -> bool,
+    ) -> Stop {
+        self.run_range(first..self.len(), tx, lua, replies, goes_on)
+    }
+
+    /// Like [`Requests::run`], but neither executes nor prefetches the requests from `end` on.
+    pub fn run_range<'a>(
+        &'a self,
+        std::ops::Range { start: first, end }: std::ops::Range<usize>,
         tx: &mut Tx<'a>,
         lua: &mut Engine,
         replies: &mut Replies,
@@ -76,10 +89,14 @@ impl Requests {
         let (keys, mut at) = (&mut Prefetched::new(), first);
         let mut watch = Stopwatch::start(tx.clock);
         let stop = 'requests: loop {
-            if at >= self.len() {
+            if at >= end {
                 break Stop::Done;
             }
-            tx.prefetch((at..self.len()).map(|at| self.likely_key(at)), keys);
+            tx.prefetch((at..end).map(|at| self.likely_key(at)), keys);
+            if keys.len() > 1 {
+                let all = (at..).zip(keys.iter()).filter(|(at, _)| is_by_member(self.called(*at)));
+                tx.prefetch_members(all.map(|(at, key)| (self.called(at), self.args(at), *key)));
+            }
             for key in keys.iter() {
                 tx.hint = Some(*key);
                 tx.may_share = may_share;
@@ -93,7 +110,7 @@ impl Requests {
                     break 'requests Stop::Done;
                 }
                 at += 1;
-                if tx.has_ready() && at < self.len() {
+                if tx.has_ready() && at < end {
                     break 'requests Stop::Ready;
                 }
             }

@@ -4,7 +4,7 @@
 //! ```text
 //!   begin   member u16, incarnation u64, number u64, the leader's time in Unix milliseconds u64
 //!   reply   the bytes of the next reply
-//!   read    nothing: the follower runs the next request itself, at this point among the changes (L8)
+//!   reads   a count u32, left out if it is 1: the follower runs that many requests itself, at this point (L8)
 //!   failed  a command of a script: see [`FailedCall::encode`]
 //!   timing  the execution time of each request: see [`data::tx::Timing`]
 //!   served  nothing: the changes since the last note are those of unblocked commands
@@ -43,7 +43,7 @@ pub(crate) enum Note<'a> {
     Failed(FailedCall),
     Import(Import),
     Subscriptions { member: NodeId, incarnation: u64, number: u64 },
-    Read,
+    Reads(u32),
     Reply(&'a [u8]),
     Served,
     Timing(&'a [u8]),
@@ -65,8 +65,8 @@ impl<'a> Note<'a> {
         match *self {
             Self::Begin { id, wall_ms } => {
                 let (member, incarnation, number) = id.to_fields();
-                Body::of(&mut bytes).node(member).u64(incarnation).u64(number).u64(wall_ms);
-                Change::encode_note(1, &[&bytes], changes);
+                let words = [incarnation, number, wall_ms].map(u64::to_le_bytes);
+                Change::encode_note(1, &[&member.0.to_le_bytes(), words.as_flattened()], changes);
             }
             Self::Digest(digest) => {
                 digest.encode(Body::of(&mut bytes));
@@ -86,12 +86,12 @@ impl<'a> Note<'a> {
             }
             Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
             Self::Timing(times) => Change::encode_note(TIMING, &[times], changes),
-            Self::Read => Change::encode_note(3, &[], changes),
+            Self::Reads(1) => Change::encode_note(3, &[], changes),
+            Self::Reads(count) => Change::encode_note(3, &[&count.to_le_bytes()], changes),
             Self::Served => Change::encode_note(SERVED, &[], changes),
             Self::Time { ms } => Change::encode_note(TIME, &[&ms.to_le_bytes()], changes),
             Self::End(Lookups { hits, misses }) => {
-                Body::of(&mut bytes).u32(hits).u32(misses);
-                Change::encode_note(4, &[&bytes], changes);
+                Change::encode_note(4, &[&hits.to_le_bytes(), &misses.to_le_bytes()], changes);
             }
         }
     }
@@ -110,7 +110,7 @@ impl<'a> Note<'a> {
                 number: fields.u64()?,
             },
             2 => Self::Reply(fields.rest()?),
-            3 => Self::Read,
+            3 => Self::Reads(fields.u32().unwrap_or(1)),
             TIMING => Self::Timing(fields.rest()?),
             SERVED => Self::Served,
             TIME => Self::Time { ms: fields.u64()? },

@@ -67,12 +67,13 @@ impl Job {
         }
     }
 
-    /// Returns an empty buffer for the replies. A client of the leader lends that of its session, which is reused.
+    /// Returns an empty buffer for the replies. A client of the leader lends that of its session, and a batch of
+    /// another node takes `spare`.
     #[inline]
-    pub(crate) fn reply_buffer(&self, sessions: &mut Sessions) -> Replies {
+    pub(crate) fn reply_buffer(&self, sessions: &mut Sessions, spare: &mut Replies) -> Replies {
         match self.source {
             Source::Client(client) => std::mem::take(&mut sessions.open(client).replies),
-            Source::Remote { .. } => Replies::default(),
+            Source::Remote { .. } => std::mem::take(spare),
         }
     }
 

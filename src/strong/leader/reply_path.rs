@@ -39,6 +39,8 @@ pub(crate) enum ReplyPath {
         is_behind: bool,
         /// Whether the batch is a blocking command.
         blocks: bool,
+        /// The last note on reads. `None` while a member has protocol 18, which needs a note for each read.
+        reads: Option<ReadsNote>,
     },
     Origin {
         origin: OriginId,
@@ -50,14 +52,36 @@ pub(crate) enum ReplyPath {
     },
 }
 
+/// A [`Note::Reads`] in the entry that is being built.
+#[derive(Debug, Default)]
+pub(crate) struct ReadsNote {
+    bytes: Range<usize>,
+    count: u32,
+}
+
+impl ReadsNote {
+    /// Counts one more read in this note if it is still the end of the entry, and otherwise in a new one.
+    #[inline]
+    fn add(&mut self, entry: &mut Vec<u8>) {
+        if self.bytes.end != entry.len() {
+            (self.bytes.start, self.count) = (entry.len(), 0);
+        }
+        self.count += 1;
+        entry.truncate(self.bytes.start);
+        Note::Reads(self.count).encode(entry);
+        self.bytes.end = entry.len();
+    }
+}
+
 impl ReplyPath {
     #[inline]
-    pub(crate) fn of(job: &Job) -> Self {
+    pub(crate) fn of(job: &Job, is_mixed: bool) -> Self {
         match job.source {
             Source::Client(client) => Self::Client(client),
             Source::Remote { id, is_behind, ref requests } => match id.sender {
                 Sender::Follower { member, .. } => {
-                    Self::Follower { id, member, is_behind, blocks: job.block.is_some() }
+                    let reads = (!is_mixed).then(ReadsNote::default);
+                    Self::Follower { id, member, is_behind, blocks: job.block.is_some(), reads }
                 }
                 Sender::Origin(origin) => Self::Origin {
                     origin,
@@ -104,14 +128,18 @@ impl ReplyPath {
     ) -> bool {
         match self {
             Self::Client(_) => {}
-            Self::Follower { blocks, .. } => {
+            Self::Follower { blocks, reads, .. } => {
                 let reply = replies.bytes(at, at + 1);
                 let is_costly = tx.take_is_unrepeatable() || *blocks || tx.has_done_enough();
                 let size_max =
                     if is_costly { FOLLOWER_COSTLY_READ_SIZE_MAX } else { FOLLOWER_READ_SIZE_MAX };
                 let is_recomputed = (reply.len() > size_max && !requests.may_write(at))
                     || replies.apart().last().is_some_and(|(last, _)| *last == at);
-                if is_recomputed { Note::Read } else { Note::Reply(reply) }.encode(tx.entry());
+                match reads {
+                    _ if !is_recomputed => Note::Reply(reply).encode(tx.entry()),
+                    Some(reads) => reads.add(tx.entry()),
+                    None => Note::Reads(1).encode(tx.entry()),
+                }
             }
             Self::Origin { last_write, logged, .. } if Some(at) <= *last_write => {
                 let reply = replies.bytes(at, at + 1);

@@ -24,7 +24,10 @@ use base::{
     record::NodeId,
     time::Millis,
 };
-use data::{store::strong::Tables, tx::Wait};
+use data::{
+    store::strong::Tables,
+    tx::{Replies, Wait},
+};
 use raft::Term;
 
 #[derive(Clone, Debug, Hash)]
@@ -36,6 +39,8 @@ pub(crate) struct Leader {
     pub(crate) expiry: Expiry,
     pub(crate) moves: Moves,
     pub(crate) notices: Notices,
+    /// An empty buffer for the replies to the next batch of another node.
+    pub(crate) spare_replies: Replies,
     /// The cursor of the initial import, once this leader has appended an entry of it.
     pub(crate) importer: Option<Importer>,
 }
@@ -51,6 +56,7 @@ impl Leader {
             expiry: Expiry::default(),
             moves: Moves::new(slots),
             notices: Notices::default(),
+            spare_replies: Replies::default(),
             importer: None,
         }
     }

@@ -1,6 +1,7 @@
-//! Three engines with links and disks in memory. A turn takes one millisecond, and so do a message and a write.
+//! Three engines with links and disks in memory. A turn takes one millisecond, and by default so do a message and a
+//! write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use base::{
     limits::{Limits, RequestLimits, Timing},
@@ -8,7 +9,7 @@ use base::{
     proto::{Stored, Style},
     record::{NodeId, Version},
     rng::Rng,
-    time::{Millis, Now},
+    time::{Instant, Millis, Now},
 };
 use data::{
     command::Spec,
@@ -44,16 +45,32 @@ pub(crate) struct Cluster {
     now: Now,
     rng: Rng,
     isolated: Option<usize>,
+    /// How many milliseconds a message takes in addition to the turn.
+    pub(crate) delay: u64,
+    /// How many milliseconds a write takes in addition to the turn.
+    pub(crate) sync_time: u64,
+    /// The frames on their way, oldest first.
+    in_transit: VecDeque<Frames>,
     /// The replies that each client of each member has got.
     replies: BTreeMap<(usize, LinkId), String>,
     /// The last response to each batch of [`ORIGIN`].
     responses: BTreeMap<u64, Response>,
 }
 
+struct Frames {
+    due: Instant,
+    from: usize,
+    to: NodeId,
+    is_answer: bool,
+    bytes: Vec<u8>,
+}
+
 struct Member {
     engine: Engine,
     store: Store,
     disk: Vec<u8>,
+    /// When the write in progress completes.
+    written_at: Instant,
 }
 
 impl Member {
@@ -61,7 +78,7 @@ impl Member {
         let all = Vec::from_iter((0..SIZE).map(|at| format!("127.0.0.1:{}", 7000 + at)));
         let members = Members::form(&all[at], &all).expect("a valid test cluster");
         let engine = Engine::new(&members, Limits::DEFAULT, Timing::DEFAULT);
-        Self { engine, store: Store::new(SLOTS, 1, 1), disk: Vec::new() }
+        Self { engine, store: Store::new(SLOTS, 1, 1), disk: Vec::new(), written_at: Instant::ZERO }
     }
 }
 
@@ -73,6 +90,9 @@ impl Cluster {
             now: Now::default(),
             rng: Rng::new(1),
             isolated: None,
+            delay: 0,
+            sync_time: 0,
+            in_transit: VecDeque::new(),
             replies: BTreeMap::new(),
             responses: BTreeMap::new(),
         };
@@ -168,6 +188,22 @@ impl Cluster {
         self.replies.get(&(at, LinkId(client))).map_or("", |text| text.trim_end())
     }
 
+    /// Lets the cluster come to rest, and then returns how many milliseconds the reply to a request takes.
+    pub(crate) fn time(&mut self, at: usize, request: &str) -> u64 {
+        const CLIENT: u32 = 99;
+        self.run(500);
+        self.replies.remove(&(at, LinkId(CLIENT)));
+        self.submit(at, CLIENT, request);
+        let is_answered = |_: &u64| {
+            self.run(1);
+            !self.replies(at, CLIENT).is_empty()
+        };
+        let took = (1..1000).find(is_answered).expect("a reply within a second");
+        let reply = self.replies(at, CLIENT);
+        assert!(reply.starts_with(['+', '$', ':', '*']), "{reply}");
+        took
+    }
+
     pub(crate) fn response(&mut self, number: u64) -> Option<Response> {
         self.responses.remove(&number)
     }
@@ -214,6 +250,7 @@ impl Cluster {
                 self.dial(at);
                 self.end_turn(at);
                 self.send_frames(at);
+                self.deliver_frames();
             }
         }
     }
@@ -233,15 +270,19 @@ impl Cluster {
     }
 
     fn end_turn(&mut self, at: usize) {
-        let Member { engine, store, .. } = &mut self.members[at];
-        engine.handle_written(self.now.mono, &mut self.rng);
+        let Member { engine, store, written_at, .. } = &mut self.members[at];
+        let is_idle = *written_at <= self.now.mono;
+        if is_idle {
+            engine.handle_written(self.now.mono, &mut self.rng);
+        }
         if engine.imports() {
             engine.import_next(store, Version::NONE, &mut self.rng);
         }
         self.with(at, Engine::end_turn);
-        let Member { engine, disk, .. } = &mut self.members[at];
-        if engine.has_unwritten() {
+        let Member { engine, disk, written_at, .. } = &mut self.members[at];
+        if is_idle && engine.has_unwritten() {
             engine.poll_write(usize::MAX, disk);
+            *written_at = self.now.mono + Millis(1 + self.sync_time);
         }
         while let Some((client, _, replies, outcome)) = engine.poll_finished() {
             self.replies.entry((at, client)).or_default().push_str(&match outcome {
@@ -257,13 +298,20 @@ impl Cluster {
     }
 
     fn send_frames(&mut self, from: usize) {
-        let mut sent = Vec::new();
-        self.members[from]
-            .engine
-            .poll_frames(|to, is_answer, frames| sent.push((to, is_answer, frames.clone())));
-        sent.retain(|(to, ..)| self.is_up(from, to.index()));
-        for (to, is_answer, frames) in sent {
-            let (sender, mut rest) = ((NodeId(from as u16), is_answer), &frames[..]);
+        let due = self.now.mono + Millis(self.delay);
+        self.members[from].engine.poll_frames(|to, is_answer, bytes| {
+            self.in_transit.push_back(Frames { due, from, to, is_answer, bytes: bytes.clone() });
+        });
+    }
+
+    fn deliver_frames(&mut self) {
+        while let Some(Frames { from, to, is_answer, bytes, .. }) =
+            self.in_transit.pop_front_if(|frames| frames.due <= self.now.mono)
+        {
+            if !self.is_up(from, to.index()) {
+                continue;
+            }
+            let (sender, mut rest) = ((NodeId(from as u16), is_answer), &bytes[..]);
             while let FrameStep::Complete { frame: Frame::Strong { is_last, part }, consumed } =
                 Frame::next(rest, usize::MAX)
             {

@@ -24,6 +24,65 @@ fn a_batch_has_the_same_replies_wherever_its_client_is() {
 }
 
 #[test]
+fn a_follower_repeats_each_run_of_reads_between_the_right_writes() {
+    let mut cluster = Cluster::new();
+    let follower = cluster.follower();
+    let (old, new) = ("o".repeat(40), "n".repeat(40));
+    let reads = "GET k;".repeat(20);
+    cluster.submit(
+        follower,
+        1,
+        &format!("SET k {old};{reads}GET none;GET k;SET k {new};{reads}DEL k"),
+    );
+    cluster.run(50);
+    let (old, new) = (format!("$40 {old} "), format!("$40 {new} "));
+    let expected = format!("+OK {}$-1 {old}+OK {}:1", old.repeat(20), new.repeat(20));
+    assert_eq!(cluster.replies(follower, 1), expected);
+}
+
+#[test]
+fn a_request_takes_one_round_trip_at_any_of_three_members_and_their_disks_work_in_parallel() {
+    // The turns add a few milliseconds, which is less than either of these.
+    const DELAY: u64 = 20;
+    const SYNC_TIME: u64 = 10;
+    let mut cluster = Cluster::new();
+    (cluster.delay, cluster.sync_time) = (DELAY, SYNC_TIME);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let script = "EVAL return(redis.call('GET',KEYS[1])) 1 k";
+    for (at, request, syncs) in [
+        (leader, "SET k v", 1),
+        (leader, "GET k", 0),
+        (leader, script, 0),
+        (follower, "SET k v", 1),
+        (follower, "GET k", 0),
+        (follower, script, 1),
+        (follower, "GET k;INCR n;GET k", 1),
+    ] {
+        let (took, least) = (cluster.time(at, request), 2 * DELAY + syncs * SYNC_TIME);
+        assert!((least..least + SYNC_TIME).contains(&took), "{request} at {at}: {took} ms");
+    }
+}
+
+#[test]
+fn every_member_shows_a_write_that_only_a_follower_knows_to_be_committed() {
+    let mut cluster = Cluster::new();
+    (cluster.delay, cluster.sync_time) = (20, 10);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let other = (follower + 1) % 3;
+    cluster.isolate(Some(other));
+    cluster.time(follower, "SET k v");
+    // The follower's acknowledgement is lost, and the leader is confirmed by a member that lacks the write.
+    cluster.isolate(Some(follower));
+    assert!(cluster.engine(leader).raft().commit() < cluster.engine(follower).raft().commit());
+    cluster.submit(leader, 1, "KEYS *");
+    cluster.submit(leader, 2, "GET k");
+    cluster.submit(other, 1, "GET k");
+    cluster.run(300);
+    assert_eq!(cluster.replies(leader, 1), "*1 $1 k");
+    assert_eq!([cluster.replies(leader, 2), cluster.replies(other, 1)], ["$1 v"; 2]);
+}
+
+#[test]
 fn blocked_clients_are_served_oldest_first_wherever_they_are() {
     let mut cluster = Cluster::new();
     let (leader, follower) = (cluster.leader(), cluster.follower());
