@@ -273,10 +273,10 @@ fn equal_slow_commands_are_grouped() {
     let nodes = Nodes::start_with(1, &["--slowlog-log-slower-than", "0"]);
     let mut client = nodes.client(0);
     (0..15).for_each(|n| assert_eq!(client.ask(&format!("SET k{n} 1")), "OK"));
-    assert_eq!(client.ask("GET k0"), "1");
+    assert_eq!(client.ask("GETDEL k0"), "1");
     let status = status(nodes.ports[0]);
     let groups = status["slow_groups"].as_array().expect("a list");
-    let counts = ["SET", "GET"].map(|command| {
+    let counts = ["SET", "GETDEL"].map(|command| {
         let equal = groups.iter().filter(|group| group["command"] == command);
         Vec::from_iter(equal.filter_map(|group| group["count"].as_u64()))
     });

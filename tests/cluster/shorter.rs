@@ -54,7 +54,7 @@ fn a_single_node_reports_a_possible_loss() {
     nodes.restart(0);
     let process = nodes.process(0);
     wait_until("word of it", || process.logged().contains("acknowledged writes"));
-    assert!(process.printed().contains("with losses"), "{}", process.printed());
+    wait_until("the losses in its first lines", || process.printed().contains("with losses"));
     nodes.client(0).wait_for("SET more 1", "OK");
 }
 
@@ -74,7 +74,7 @@ fn after_an_orderly_stop_a_single_node_reports_no_loss() {
     nodes.restart(0);
     let process = nodes.process(0);
     wait_until("word of it", || process.logged().contains("the end of the log is missing"));
-    assert!(process.printed().contains("with losses"), "{}", process.printed());
+    wait_until("the losses in its first lines", || process.printed().contains("with losses"));
 }
 
 /// A majority acknowledges writes. One of its nodes loses them, and the other one is down.
