@@ -20,6 +20,8 @@ use crate::{
 use base::{proto::Args, rng::Rng};
 
 pub(super) const HASH_SIZE: usize = 4;
+/// Maximum size of a member whose place is prefetched. A longer one takes longer to hash than to look up.
+pub(super) const PREFETCHED_SIZE_MAX: usize = 256;
 /// Maximum number of elements that one scan call examines, regardless of COUNT. That many take about a millisecond.
 const SCANNED_MAX: usize = 16 * 1024;
 

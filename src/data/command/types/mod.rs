@@ -12,6 +12,7 @@ pub(crate) mod geo;
 pub(crate) mod hashes;
 pub(crate) mod hyperloglog;
 pub(crate) mod lists;
+pub(crate) mod prefetch;
 pub(crate) mod propagation;
 pub(crate) mod sets;
 pub(crate) mod sort;
@@ -20,6 +21,7 @@ pub(crate) mod streams;
 
 mod hashed;
 mod members;
+mod rewrite;
 mod words;
 
 use super::spec::Spec;

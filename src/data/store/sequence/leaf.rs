@@ -1,11 +1,12 @@
-//! A leaf of a tree: a pack of elements with spare capacity. Clones share its memory until one of them changes.
+//! A leaf of a tree: a pack of elements with spare capacity on both sides, so that a change moves at most half of the
+//! elements, and none at the ends of a list. Clones share its memory until one of them changes.
 
 use std::{iter::repeat_n, ops::Range, sync::Arc};
 
 use prefetch_index::prefetch_index;
 
 use super::{
-    pack::{self, ELEMENT_COST, Pack},
+    pack::{self, ELEMENT_COST, Pack, Side},
     search::{Guess, Probe},
 };
 
@@ -20,14 +21,18 @@ const BULKY_SIZE: usize = LEAF_SIZE / 4;
 /// A leaf does not shrink below this capacity in bytes, and a leaf that is expected to fill up starts with it.
 const ROOM_MIN: usize = LEAF_SIZE / 4;
 const CACHE_LINE: usize = 64;
-/// Number of cache lines that are prefetched on each side of a guessed position.
-const LINES_AROUND: usize = 6;
+/// Number of bytes that are prefetched on each side of a position that was guessed from a prefix.
+pub(super) const SEARCHED_AROUND: usize = 8 * CACHE_LINE;
+/// The same for a position that was guessed from a rank, which is more accurate.
+pub(super) const COUNTED_AROUND: usize = 3 * CACHE_LINE;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
     room: Arc<[u8]>,
-    /// Size of the pack, which is at the start of `room`.
-    size: usize,
+    /// The offset of the pack in `room`.
+    start: u32,
+    /// The size of the pack.
+    size: u32,
 }
 
 impl Leaf {
@@ -36,7 +41,9 @@ impl Leaf {
     fn with_room(size: usize) -> Self {
         let whole = size + OVERHEAD;
         let step = if size > LEAF_SIZE { 1 } else { whole.next_power_of_two() / 8 };
-        Self { room: repeat_n(0, whole.next_multiple_of(step) - OVERHEAD).collect(), size: 0 }
+        let room = whole.next_multiple_of(step) - OVERHEAD;
+        assert!(u32::try_from(room).is_ok(), "an element is smaller than a log entry");
+        Self { room: repeat_n(0, room).collect(), start: 0, size: 0 }
     }
 
     /// Returns a leaf with the given range of elements from each pack, and spare capacity for `more` bytes.
@@ -44,15 +51,21 @@ impl Leaf {
         let size = |(pack, some): &(Pack<'_>, Range<usize>)| {
             pack.span(some.clone()).len() + ELEMENT_COST * some.len()
         };
-        let size = parts.iter().map(size).sum();
-        let mut leaf = Self { size, ..Self::with_room(size + more) };
+        let size: usize = parts.iter().map(size).sum();
+        let mut leaf = Self { size: size as u32, ..Self::with_room(size + more) };
         pack::join(parts, leaf.bytes_mut());
         leaf
     }
 
     #[inline(always)]
     pub(super) const fn size(&self) -> usize {
-        self.size
+        self.size as usize
+    }
+
+    /// Returns the part of `room` that holds the pack.
+    #[inline(always)]
+    const fn used(&self) -> Range<usize> {
+        self.start as usize..self.start as usize + self.size()
     }
 
     /// Returns the size of the leaf's allocation in bytes.
@@ -63,7 +76,7 @@ impl Leaf {
 
     #[inline(always)]
     pub(super) fn bytes(&self) -> &[u8] {
-        &self.room[..self.size]
+        &self.room[self.used()]
     }
 
     #[inline(always)]
@@ -73,20 +86,48 @@ impl Leaf {
 
     /// Returns the leaf's shared memory, and the byte range of element `at` within it.
     pub(super) fn share(&self, at: usize) -> (Arc<[u8]>, Range<usize>) {
-        (Arc::clone(&self.room), self.pack().span(at..at + 1))
+        let (start, span) = (self.used().start, self.pack().span(at..at + 1));
+        (Arc::clone(&self.room), start + span.start..start + span.end)
+    }
+
+    /// Prefetches the first and the last cache line: every access needs the number of elements, and a change also the
+    /// reference count.
+    #[inline(always)]
+    pub(super) fn prefetch_ends(&self) {
+        prefetch_index(&self.room, self.used().end.saturating_sub(1));
+        prefetch_index(&self.room, 0);
+    }
+
+    /// Prefetches the offsets at a guessed position among the leaf's `len` elements, and `around` bytes on each side of
+    /// it. If `moves` is set, also prefetches what an insertion or a removal moves.
+    #[inline(always)]
+    pub(super) fn prefetch(&self, (guess, len): (Guess, usize), around: usize, moves: bool) {
+        let lines = |some: Range<usize>| {
+            some.step_by(CACHE_LINE).for_each(|at| prefetch_index(&self.room, at));
+        };
+        let Range { start, end } = self.used();
+        let table = end - ELEMENT_COST * len;
+        let (noted, at) = (table + guess.among(end - table), start + guess.among(table - start));
+        let offsets = [noted.saturating_sub(CACHE_LINE / 2), noted + CACHE_LINE / 2];
+        offsets.into_iter().for_each(|at| prefetch_index(&self.room, at));
+        let near = at.saturating_sub(around)..table.min(at + around + CACHE_LINE);
+        if !moves || self.size() > LEAF_SIZE {
+            lines(near);
+        } else if at - start < table - at {
+            lines(start..near.end);
+            lines(noted..end);
+        } else {
+            lines(near.start..end);
+        }
     }
 
     /// Returns how many of the leaf's `len` elements are less than `probe`.
     #[inline(always)]
     pub(super) fn rank_of(&self, probe: Probe<'_>, (guess, len): (Guess, usize)) -> usize {
-        let starts = self.size - ELEMENT_COST * len;
-        // Also prefetch the first cache line: a change needs the reference count, which is there.
-        let lines = [self.size, starts + guess.among(ELEMENT_COST * len), 0];
-        lines.into_iter().for_each(|at| prefetch_index(&self.room, at));
-        let first = guess.among(starts).saturating_sub(LINES_AROUND * CACHE_LINE);
-        (0..=2 * LINES_AROUND).for_each(|at| prefetch_index(&self.room, first + at * CACHE_LINE));
+        self.prefetch_ends();
+        self.prefetch((guess, len), SEARCHED_AROUND, false);
         // For hashes, the guess is off by about half the square root of the number of elements.
-        let (pack, width) = (self.pack(), (len / 8).max(8).next_power_of_two() - 1);
+        let (pack, width) = (self.pack(), (len / 16) | 3);
         guess.count(
             len,
             width,
@@ -100,7 +141,7 @@ impl Leaf {
         if self.room.len() < pack.len() {
             *self = Self::with_room(pack.len());
         }
-        self.size = pack.len();
+        (self.start, self.size) = (0, pack.len() as u32);
         self.bytes_mut().copy_from_slice(pack);
     }
 
@@ -108,17 +149,62 @@ impl Leaf {
     /// at the front or back of the whole tree.
     #[inline]
     pub(super) fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> bool {
-        let size = self.size + element.len() + ELEMENT_COST;
-        if size > LEAF_SIZE && self.size > 0 {
+        if self.size() + element.len() + ELEMENT_COST > LEAF_SIZE && self.size > 0 {
             return false;
         }
-        if size > self.room.len() {
-            // At an end of the tree the leaf is likely to fill up, but elsewhere it may never.
-            self.move_to(if is_at_an_end { size.max(LEAF_SIZE.min(2 * self.size)) } else { size });
+        let mut side = Side::shorter(&(at..at), self.pack().len());
+        if !self.has_room(side, element.len()) {
+            side = self.make_room(side, element.len(), is_at_an_end);
         }
-        self.size = size;
-        pack::insert(self.bytes_mut(), at, element);
+        self.put(at, element, side);
         true
+    }
+
+    /// Whether an element of `size` bytes can be inserted by moving `side`.
+    #[inline(always)]
+    fn has_room(&self, side: Side, size: usize) -> bool {
+        let (used, front) = (self.used(), side.distance(size));
+        front <= used.start && used.end + size - front + ELEMENT_COST <= self.room.len()
+    }
+
+    /// Makes room for an element of `size` bytes, which does not fit on `side`. Returns the side on which it then does.
+    #[inline(never)]
+    fn make_room(&mut self, side: Side, size: usize, is_at_an_end: bool) -> Side {
+        let other = if side == Side::Front { Side::Back } else { Side::Front };
+        if !is_at_an_end && self.has_room(other, size) {
+            return other;
+        }
+        let (cost, used) = (size + ELEMENT_COST, self.used());
+        // The spare capacity is handed out for whole elements of this size: at an end of the tree all to that end, and
+        // elsewhere half to each side.
+        let start_in = |room: usize| {
+            let count = (room - used.len()) / cost;
+            size * match (side, is_at_an_end) {
+                (Side::Back, false) => count / 2,
+                (Side::Back, true) => 0,
+                (Side::Front, false) => count.div_ceil(2),
+                (Side::Front, true) => count,
+            }
+        };
+        let needed = used.len() + cost;
+        if needed <= self.room.len() {
+            let start = start_in(self.room.len());
+            Arc::make_mut(&mut self.room).copy_within(used, start);
+            self.start = start as u32;
+        } else {
+            // At an end of the tree the leaf is likely to fill up, but elsewhere it may never.
+            let wanted = if is_at_an_end { LEAF_SIZE.min(2 * used.len()) } else { 0 };
+            self.move_to(needed.max(wanted), start_in);
+        }
+        side
+    }
+
+    /// Inserts an element for which `side` has room.
+    #[inline(always)]
+    fn put(&mut self, at: usize, element: &[u8], side: Side) {
+        self.start -= side.distance(element.len()) as u32;
+        self.size += (element.len() + ELEMENT_COST) as u32;
+        pack::insert(self.bytes_mut(), at, element, side);
     }
 
     /// Inserts into a leaf that is too full by splitting it, and returns the new leaves that follow it. At an end of
@@ -129,8 +215,7 @@ impl Leaf {
         let (len, half) = (pack.len(), pack.len() / 2);
         let part = |some, more| Self::joined(&[(pack, some)], more);
         let with_it = |mut leaf: Self, at| {
-            leaf.size += cost;
-            pack::insert(leaf.bytes_mut(), at, element);
+            leaf.put(at, element, Side::Back);
             leaf
         };
         let mut leaves = if is_at_an_end || len == 1 || cost > BULKY_SIZE {
@@ -163,40 +248,44 @@ impl Leaf {
     /// Removes a range of elements. Returns the number of bytes by which the pack has shrunk.
     #[inline]
     pub(super) fn remove(&mut self, some: Range<usize>) -> usize {
-        if self.size > LEAF_SIZE && some.len() == self.pack().len() {
+        if self.size() > LEAF_SIZE && some.len() == self.pack().len() {
             // Removing a large element in place would first copy it if it is shared.
-            return std::mem::take(self).size;
+            return std::mem::take(self).size();
         }
-        let lost = pack::remove(self.bytes_mut(), some);
-        self.size -= lost;
-        if self.room.len() > 2 * self.size.max(ROOM_MIN) {
-            self.move_to(self.size);
+        let left = pack::remove(self.bytes_mut(), some);
+        let lost = self.size() - left.len();
+        (self.start, self.size) = (self.start + left.start as u32, left.len() as u32);
+        if self.room.len() > 2 * self.size().max(ROOM_MIN) {
+            self.move_to(self.size(), |_| 0);
         }
         lost
     }
 
     #[inline(always)]
     fn is_large_and_shared(&self) -> bool {
-        self.size > LEAF_SIZE && Arc::strong_count(&self.room) > 1
+        self.size() > LEAF_SIZE && Arc::strong_count(&self.room) > 1
     }
 
     #[inline(always)]
     fn bytes_mut(&mut self) -> &mut [u8] {
-        &mut Arc::make_mut(&mut self.room)[..self.size]
+        let used = self.used();
+        &mut Arc::make_mut(&mut self.room)[used]
     }
 
     /// Returns a clone without excess capacity.
     fn fitted(&self) -> Self {
         let mut copy = self.clone();
-        if self.size + self.size / 8 < self.room.len() {
-            copy.move_to(self.size);
+        if self.size() + self.size() / 8 < self.room.len() {
+            copy.move_to(self.size(), |_| 0);
         }
         copy
     }
 
+    /// Moves the pack to new memory of at least `room` bytes. `start_in` maps the actual size to the pack's offset.
     #[cold]
-    fn move_to(&mut self, room: usize) {
+    fn move_to(&mut self, room: usize, start_in: impl FnOnce(usize) -> usize) {
         let old = std::mem::replace(self, Self::with_room(room));
-        self.load(old.bytes());
+        (self.start, self.size) = (start_in(self.room.len()) as u32, old.size);
+        self.bytes_mut().copy_from_slice(old.bytes());
     }
 }

@@ -10,6 +10,7 @@
 //! | `leaf` | a pack with spare capacity, which is copied on write |
 //! | `tree` | any number of elements, in leaves |
 //! | `search` | finding a position among sorted elements |
+//! | `prefetch` | loading the paths to several places into the CPU cache at once |
 //! | `edit` | changes of a sequence, and their encoding |
 //! | `diff` | the net effect of an edit |
 //! | `view` | reading a pack or a tree |
@@ -18,6 +19,7 @@ mod diff;
 mod edit;
 mod leaf;
 mod pack;
+mod prefetch;
 mod search;
 mod tree;
 mod view;
@@ -26,6 +28,7 @@ pub use diff::{Diff, Piece};
 pub use edit::{Edit, Effect, Step, Steps, split_varint, write_varint};
 pub(super) use edit::{INVERTED_MAX, write_push_head};
 pub use pack::Pack;
+pub(crate) use prefetch::Prefetch;
 pub use tree::{Pruned, Tree};
 pub use view::{Elements, Sequence};
 

@@ -92,40 +92,74 @@ impl<'a> Pack<'a> {
     }
 }
 
-/// Inserts an element at rank `at`. `bytes` must be a pack followed by exactly the space that the element needs. Every
-/// start offset must stay below 64 KiB.
+/// Which elements move when others are inserted or removed: those before them, or those after them. The table of
+/// offsets always grows and shrinks at the back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Front,
+    Back,
+}
+
+impl Side {
+    /// Returns the side of `some` that has fewer of the `len` elements.
+    #[inline(always)]
+    pub(super) const fn shorter(some: &Range<usize>, len: usize) -> Self {
+        if some.start < len - some.end { Self::Front } else { Self::Back }
+    }
+
+    /// Returns how far the start of a pack moves when it gains or loses elements of `size` bytes.
+    #[inline(always)]
+    pub(super) const fn distance(self, size: usize) -> usize {
+        match self {
+            Self::Front => size,
+            Self::Back => 0,
+        }
+    }
+}
+
+/// Inserts an element at rank `at`. `bytes` must have the size of the new pack, and hold the old one at the
+/// [distance](Side::distance) of `side`. Every start offset must stay below 64 KiB.
 #[inline]
-pub(super) fn insert(bytes: &mut [u8], at: usize, element: &[u8]) {
+pub(super) fn insert(bytes: &mut [u8], at: usize, element: &[u8], side: Side) {
     let (old, size) = (bytes.len() - element.len() - ELEMENT_COST, element.len());
-    let (len, start) = (Pack::of(&bytes[..old]).len(), Pack::of(&bytes[..old]).start(at));
+    let from = side.distance(size);
+    let pack = Pack::of(&bytes[from..][..old]);
+    let (len, start) = (pack.len(), pack.start(at));
     // Where the new entry goes in the table of start offsets, which has no entry for the first element.
     let noted = old - ELEMENT_COST * (len - at.saturating_sub(1));
-    bytes.copy_within(noted..old, noted + size + ELEMENT_COST);
-    bytes.copy_within(start..noted, start + size);
+    bytes.copy_within(from + noted..from + old, noted + size + ELEMENT_COST);
+    match side {
+        Side::Front => bytes.copy_within(size..size + start, 0),
+        Side::Back => bytes.copy_within(start..noted, start + size),
+    }
     bytes[start..][..size].copy_from_slice(element);
     let (starts, _) = bytes[noted + size..].as_chunks_mut();
     starts[0] = (start as u16).to_le_bytes();
     shift(&mut starts[usize::from(at > 0)..], size as u16, len + 1);
 }
 
-/// Removes a range of elements. Returns how many bytes at the end of `bytes` are unused afterwards.
+/// Removes a range of elements by moving its shorter side. Returns the part of `bytes` that holds the pack afterwards.
 #[inline]
-pub(super) fn remove(bytes: &mut [u8], some: Range<usize>) -> usize {
+pub(super) fn remove(bytes: &mut [u8], some: Range<usize>) -> Range<usize> {
     let (old, pack) = (bytes.len(), Pack::of(bytes));
     let (len, span, data) = (pack.len(), pack.span(some.clone()), pack.data.len());
     if some.len() == len {
-        return old;
+        return 0..0;
     }
     // The first element has no start offset. So if the range starts at 0, the offset of the new first element is
     // dropped instead.
     let noted = data + ELEMENT_COST * some.start.saturating_sub(1);
-    let after = noted + ELEMENT_COST * some.len();
-    bytes.copy_within(span.end..noted, span.start);
-    bytes.copy_within(after..old, noted - span.len());
-    let lost = span.len() + ELEMENT_COST * some.len();
-    let (starts, _) = bytes[noted - span.len()..old - lost].as_chunks_mut();
+    let (after, side) = (noted + ELEMENT_COST * some.len(), Side::shorter(&some, len));
+    match side {
+        Side::Front => bytes.copy_within(..span.start, span.len()),
+        Side::Back => bytes.copy_within(span.end..noted, span.start),
+    }
+    let from = side.distance(span.len());
+    let (noted, end) = (from + noted - span.len(), from + old - span.len() - (after - noted));
+    bytes.copy_within(after..old, noted);
+    let (starts, _) = bytes[noted..end].as_chunks_mut();
     shift(starts, (span.len() as u16).wrapping_neg(), len - some.len());
-    lost
+    from..end
 }
 
 /// Adds `by` to the offsets in `starts`, and writes the number of elements into its last entry.

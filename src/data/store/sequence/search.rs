@@ -39,16 +39,27 @@ impl<'a> Probe<'a> {
         if prefix == self.prefix { element() < self.bytes } else { prefix < self.prefix }
     }
 
-    /// Guesses the probe's position, assuming that prefixes are spread evenly over the range `all`.
     #[inline(always)]
     pub(super) fn guess(self, all: &Range<u64>) -> Guess {
-        let step = all.end.wrapping_sub(all.start) / Guess::WHOLE as u64 + 1;
-        Guess((self.prefix.wrapping_sub(all.start) / step).min(Guess::WHOLE as u64) as usize)
+        Guess::of_prefix(self.prefix, all)
     }
 }
 
 impl Guess {
     const WHOLE: usize = 256;
+
+    /// Guesses the position of a prefix, assuming that prefixes are spread evenly over the range `all`.
+    #[inline(always)]
+    pub(super) fn of_prefix(prefix: u64, all: &Range<u64>) -> Self {
+        let step = all.end.wrapping_sub(all.start) / Self::WHOLE as u64 + 1;
+        Self((prefix.wrapping_sub(all.start) / step).min(Self::WHOLE as u64) as usize)
+    }
+
+    /// Guesses the position of a rank below `len`, assuming that all elements have the same size.
+    #[inline(always)]
+    pub(super) const fn of_rank(rank: usize, len: usize) -> Self {
+        Self(rank * Self::WHOLE / len)
+    }
 
     /// Scales the guess to an index among `count` elements or bytes.
     #[inline(always)]
@@ -56,19 +67,24 @@ impl Guess {
         self.0 * count / Self::WHOLE
     }
 
-    /// Returns how many of `len` sorted elements satisfy `is_less`. Tries the `width` elements around the guess first.
+    /// Returns how many of `len` sorted elements satisfy `is_less`. Tries the `width` elements around the guess first,
+    /// and then moves away from it in doubling steps, so that a near miss stays in the prefetched memory.
     #[inline(always)]
-    pub(super) fn count(self, len: usize, width: usize, is_less: impl Fn(usize) -> bool) -> usize {
-        let start = self.among(len).saturating_sub(width / 2).min(len.saturating_sub(width));
-        let end = len.min(start + width);
-        let some = if start > 0 && !is_less(start - 1) {
-            0..start - 1
-        } else if end < len && is_less(end) {
-            end + 1..len
-        } else {
-            start..end
-        };
-        bisect(some, is_less)
+    pub(super) fn count(
+        self,
+        len: usize,
+        mut width: usize,
+        is_less: impl Fn(usize) -> bool,
+    ) -> usize {
+        let first = self.among(len).saturating_sub(width / 2);
+        let (mut start, mut end) = (first, len.min(first + width));
+        while start > 0 && !is_less(start - 1) {
+            (start, end, width) = ((start - 1).saturating_sub(width), start - 1, 2 * width);
+        }
+        while start >= first && end < len && is_less(end) {
+            (start, end, width) = (end + 1, len.min(end + 1 + width), 2 * width);
+        }
+        bisect(start..end, is_less)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{ops::Range, sync::Arc};
 use super::{
     leaf::{LEAF_SIZE, Leaf},
     pack::{ELEMENT_COST, Pack},
-    search::{Probe, prefix},
+    search::{Guess, Probe, prefix},
 };
 
 const CHILDREN_MAX: usize = 32;
@@ -24,13 +24,13 @@ const FREED_MIN: usize = 512;
 
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
-    root: Node,
+    pub(super) root: Node,
     len: usize,
 }
 
 /// All leaves have the same depth. Only the root can be empty.
 #[derive(Clone, Debug)]
-enum Node {
+pub(super) enum Node {
     /// The children, and the total size in bytes of all leaves below them. Storing the size lets a subtree be removed
     /// without visiting it.
     Branch(Arc<Vec<Child>>, usize),
@@ -38,12 +38,12 @@ enum Node {
 }
 
 #[derive(Clone, Debug)]
-struct Child {
+pub(super) struct Child {
     /// Number of elements in this child and in all children before it.
-    end: usize,
+    pub(super) end: usize,
     /// The prefix of the child's first element.
-    prefix: u64,
-    node: Node,
+    pub(super) prefix: u64,
+    pub(super) node: Node,
 }
 
 /// Nodes that were removed from their trees and are waiting to be freed.
@@ -122,16 +122,14 @@ impl Tree {
                     return ((leaf.pack(), ranks.start), own);
                 }
             };
-            let later = &children[1..];
-            let at = guess.count(
-                later.len(),
-                GUESSED_CHILDREN,
+            let at = child_among(
+                children,
+                (guess, &mut prefixes),
                 #[inline(always)]
-                |at| probe.is_above(later[at].prefix, || later[at].node.first()),
+                |child| probe.is_above(child.prefix, || child.node.first()),
             );
             node = &children[at].node;
             ranks = ranks.start + start(children, at)..ranks.start + children[at].end;
-            prefixes = children[at].prefix..later.get(at).map_or(prefixes.end, |next| next.prefix);
         }
     }
 
@@ -386,7 +384,7 @@ impl Child {
 /// Returns the index of the child that contains `rank`. Lists are used at their ends, so the first and last child are
 /// tried first. Otherwise the search starts where the rank would be if all children were equally long.
 #[inline(always)]
-fn child_with(children: &[Child], rank: usize) -> usize {
+pub(super) fn child_with(children: &[Child], rank: usize) -> usize {
     match children {
         [] => 0,
         [first, ..] if rank < first.end => 0,
@@ -404,9 +402,28 @@ fn child_with(children: &[Child], rank: usize) -> usize {
     }
 }
 
+/// Returns the index of the last child that satisfies `is_less`, or else 0. Narrows `prefixes` from those of the branch
+/// to those of that child.
+#[inline(always)]
+pub(super) fn child_among(
+    children: &[Child],
+    (guess, prefixes): (Guess, &mut Range<u64>),
+    is_less: impl Fn(&Child) -> bool,
+) -> usize {
+    let later = &children[1..];
+    let at = guess.count(
+        later.len(),
+        GUESSED_CHILDREN,
+        #[inline(always)]
+        |at| is_less(&later[at]),
+    );
+    *prefixes = children[at].prefix..later.get(at).map_or(prefixes.end, |next| next.prefix);
+    at
+}
+
 /// Returns the rank of the first element of child `at`.
 #[inline(always)]
-fn start(children: &[Child], at: usize) -> usize {
+pub(super) fn start(children: &[Child], at: usize) -> usize {
     at.checked_sub(1).map_or(0, |before| children[before].end)
 }
 

@@ -5,15 +5,16 @@ use std::num::NonZeroU64;
 use super::{Expired, Place, TURN_KEYS, Tx, WRONG_TYPE};
 use crate::{
     command::{
-        CommandError,
-        types::{hashes, propagation::Edited},
+        CommandError, Spec,
+        types::{hashes, prefetch, propagation::Edited},
     },
     messages::Events,
     store::{
         Key,
         sequence::{Edit, Steps},
         strong::{
-            Base, Change, Collection, CollectionHeader, EditTarget, Found, Kind, StrongDb, Tables,
+            Base, Change, Collection, CollectionHeader, Copied, EditTarget, Found, Kind, StrongDb,
+            Tables,
         },
     },
     tx::{
@@ -25,7 +26,7 @@ use crate::{
 use base::{
     buffer::Shared,
     probe::{Mutant, planted},
-    proto::reply::ReplyWriter,
+    proto::{Args, reply::ReplyWriter},
     record::Version,
 };
 
@@ -89,6 +90,15 @@ impl<'a> Tx<'a> {
     pub(crate) fn peek_string(&self, key: Key<'_>) -> Option<&[u8]> {
         let record = self.tables.record_of(self.db, key).filter(|record| !record.is_collection)?;
         record.visible(self.due_ms)
+    }
+
+    /// Prefetches the places of the members that some requests are about to look up. Each comes with its likely key.
+    #[inline]
+    pub(crate) fn prefetch_members<'r>(
+        &self,
+        requests: impl Iterator<Item = (&'r Spec, Args<'r>, Key<'r>)>,
+    ) {
+        prefetch::members(self.tables, self.db, requests);
     }
 
     /// Fills the list that `reply` has just started with elements of a collection that this command has looked up. The
@@ -206,6 +216,16 @@ impl Tx<'_> {
         }
     }
 
+    /// Logs an edit without steps for a command that writes what the collection already holds. As in Redis, that counts
+    /// as a change for WATCH, tracking and keyspace events.
+    pub(crate) fn edit_in_vain(&mut self, key: Key<'_>) {
+        if !self.leads() {
+            self.needs_leader = true;
+        } else if let Some(held) = self.tables.edited(self.db, key) {
+            self.edit_at((key, held), held.stamp.1, Steps::default());
+        }
+    }
+
     /// Like [`Tx::edit`], for the consumer groups or the counters of an existing stream. As in Redis, such an edit
     /// wakes no blocked client and aborts no transaction that watches the key.
     pub(crate) fn edit_quietly(&mut self, key: Key<'_>, edit: &mut Edit) {
@@ -247,23 +267,41 @@ impl Tx<'_> {
 
     /// Copies the value and the expiry time of the existing key `from` to the key `to`, which may be in another
     /// database.
-    pub(crate) fn copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>)) {
-        let Some(held) = self.tables.record_of(self.db, from) else { return };
-        let (source, end, is_collection) =
-            ((self.db, from.bytes, Base::of(held.version)), held.expires_at_ms, held.is_collection);
-        let shared =
-            self.tables.find(self.db, from).and_then(|found| self.tables.share(self.db, found));
-        let copied = Tables::portable_value(&held).filter(|_| shared.is_none()).map(<[u8]>::to_vec);
-        let own = std::mem::replace(&mut self.db, db);
-        match shared.as_ref().map(Shared::bytes).or(copied.as_deref()) {
-            Some(value) => {
-                self.put_record((to, self.tables.find(db, to)), (value, is_collection), end)
-            }
-            None => {
-                self.notify_if_new(to);
-                let copy = |db, version| Change::Copy { db, version, key: to.bytes, from: source };
-                self.change(Some(to), copy);
-            }
+    pub(crate) fn copy(&mut self, from: Key<'_>, to: (StrongDb, Key<'_>)) {
+        self.log_copy(from, to, false);
+    }
+
+    /// Like [`Tx::copy`], and deletes `from`, which must be another key than `to`.
+    pub(crate) fn rename(&mut self, from: Key<'_>, to: (StrongDb, Key<'_>)) {
+        self.log_copy(from, to, true);
+        self.remove(from);
+    }
+
+    /// Logs a small value anew, and a large one as a [`Change::Copy`]. `is_move` means that the deletion of `from`
+    /// follows.
+    pub(super) fn log_copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>), is_move: bool) {
+        let Some((found, held)) = self.tables.find_record(self.db, from) else { return };
+        let (own, end, is_collection) = (self.db, held.expires_at_ms, held.is_collection);
+        let is_whole = is_collection || self.limits.is_mixed || !self.tables.is_large(own, found);
+        if let Some(value) = Tables::portable_value(&held).filter(|_| is_whole) {
+            let shared = self.tables.share(own, found);
+            let owned = if shared.is_none() { value.to_vec() } else { Vec::new() };
+            let value = shared.as_ref().map_or(&owned[..], Shared::bytes);
+            self.db = db;
+            self.put_record((to, self.tables.find(db, to)), (value, is_collection), end);
+        } else {
+            let copied = if is_collection {
+                Copied::Collection(Base::of(held.version))
+            } else if is_move {
+                Copied::MovedString
+            } else {
+                self.work.1 += held.encoded_size();
+                Copied::String
+            };
+            let from = (own, from.bytes, copied);
+            self.db = db;
+            self.notify_if_new(to);
+            self.change(Some(to), |db, version| Change::Copy { db, version, key: to.bytes, from });
         }
         self.db = own;
     }

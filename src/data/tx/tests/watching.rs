@@ -73,6 +73,17 @@ fn other_changes_do_not() {
     assert!(survives(1, "z", "FLUSHDB"));
 }
 
+#[test]
+fn setting_a_field_to_its_value_stops_the_transaction_but_adding_a_member_again_does_not() {
+    for (line, expected) in [("HSET k f v", false), ("SADD k m", true)] {
+        let mut host = Host::new(1, 1);
+        host.tell(line);
+        let watched = host.watch(b"k");
+        assert_eq!(host.tell(line), ":0");
+        assert_eq!(takes_effect(&mut host, watched), expected, "{line}");
+    }
+}
+
 /// Whether a transaction takes effect if it watches a stream while the requests `between`, separated by `;`, run.
 fn survives_in_stream(between: &str) -> bool {
     let mut host = Host::new(1, 1);

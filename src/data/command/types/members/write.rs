@@ -75,7 +75,11 @@ pub(in crate::command::types) fn put<'a, 'p>(
     if head.seed.is_none() && added > 0 && !is_few(kind, len + added, are_integers) {
         return Ok(rewrite(tx, (key, kind), pairs));
     }
-    tx.edit(key, head, edit);
+    if kind == Kind::Hash && edit.is_empty() {
+        tx.edit_in_vain(key);
+    } else {
+        tx.edit(key, head, edit);
+    }
     Ok(added)
 }
 
@@ -92,8 +96,8 @@ fn put_among_expiring(tx: &mut Tx<'_>, key: Key<'_>, pairs: &[Pair<'_>]) -> usiz
     added
 }
 
-/// Adds the edit step for one member. `added` is the number of members that the edit has inserted so far. Returns
-/// whether the member is new.
+/// Adds the edit step for one member, unless it has this value already. `added` is the number of members that the edit
+/// has inserted so far. Returns whether the member is new.
 #[inline(always)]
 fn step(
     head: CollectionHeader,
@@ -104,7 +108,7 @@ fn step(
     let parts = [&*prefix(head, entry.hash, entry.member), entry.member, entry.value];
     match position.value {
         None => edit.insert(position.rank + added, &parts),
-        Some(_) if head.kind == Kind::Set => {}
+        Some(value) if value == entry.value => {}
         // A small hash appends its new fields, so the ranks of existing fields don't shift.
         Some(_) => edit.replace(position.rank + head.seed.map_or(0, |_| added), &parts),
     }

@@ -7,12 +7,12 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         parse::checked_value,
-        types::words::{Checked, Done, Reply, count, float, is, key},
+        types::words::{Checked, Done, Reply, count, is, key},
     },
     store::{Key, sequence::Edit},
     tx::Tx,
 };
-use base::proto::{Args, integer};
+use base::proto::Args;
 
 pub(crate) const NOT_A_FLOAT: CommandError<'static> = Fixed("ERR value is not a valid float");
 
@@ -84,8 +84,8 @@ pub(super) fn zadd<'a, const INCREMENTS: bool>(
     options.check(rest.len())?;
     let mut members = SmallVec::<[_; 4]>::new();
     for (text, member) in rest.pairs() {
-        let score = integer(text).map(|whole| whole as f64).or_else(|| float(text));
-        members.push((checked_value(member, tx.limits.value_size_max)?, score.ok_or(NOT_A_FLOAT)?));
+        let member = checked_value(member, tx.limits.value_size_max)?;
+        members.push((member, score::parse(text).ok_or(NOT_A_FLOAT)?));
     }
     add(tx, key(tx, args, 1)?, options, &mut members, reply)
 }

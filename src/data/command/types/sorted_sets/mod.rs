@@ -23,6 +23,7 @@ mod edits;
 mod adding;
 mod combining;
 mod popping;
+mod prefetch;
 mod propagation;
 mod ranges;
 mod reading;
@@ -31,6 +32,7 @@ pub(crate) use edits::build;
 pub(super) use {
     adding::{NOT_A_FLOAT, Options, add},
     edits::{build_distinct, store},
+    prefetch::prefetch,
     propagation::propagate,
     view::SortedSet,
 };

@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 
 use smallvec::SmallVec;
 
-use crate::command::types::words::Reply;
-use base::proto::Style;
+use crate::command::types::words::{Reply, float};
+use base::proto::{Style, integer};
 
 pub(super) const SCORE_SIZE: usize = 8;
 const SIGN: u64 = 1 << 63;
@@ -29,6 +29,12 @@ pub(super) const fn encode(score: f64) -> Score {
 pub(super) const fn decode(score: Score) -> f64 {
     let bits = u64::from_be_bytes(score);
     f64::from_bits(if bits & SIGN == 0 { !bits } else { bits & !SIGN })
+}
+
+/// Parses the score that a request gives a member.
+#[inline]
+pub(super) fn parse(text: &[u8]) -> Option<f64> {
+    integer(text).map(|whole| whole as f64).or_else(|| float(text))
 }
 
 /// Calls `show` with the shortest text that parses back to `score`.
@@ -93,7 +99,7 @@ fn text(score: f64) -> Text {
         return Text::from_slice(scientific);
     };
     let (mantissa, power) = (&scientific[..at], &scientific[at + 1..]);
-    let exponent = base::proto::integer(power).unwrap_or_default();
+    let exponent = integer(power).unwrap_or_default();
     let digits: Text = mantissa.iter().copied().filter(u8::is_ascii_digit).collect();
     // The power of ten of the last digit.
     let last = exponent + 1 - digits.len() as i64;

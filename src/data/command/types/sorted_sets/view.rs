@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use smallvec::SmallVec;
+
 use super::score::{self, SCORE_SIZE, Score};
 use crate::{
     command::{
@@ -198,7 +200,9 @@ impl<'a> SortedSet<'a> {
     /// How many elements of the sequence are less than the one that has these parts.
     #[inline]
     pub(super) fn rank_of_parts<const N: usize>(self, parts: [&[u8]; N]) -> usize {
-        self.all.rank_of(&parts.concat())
+        let mut probe = SmallVec::<[u8; 128]>::new();
+        parts.into_iter().for_each(|part| probe.extend_from_slice(part));
+        self.all.rank_of(&probe)
     }
 
     /// Returns the bytes that precede the score in an element, which are none in a small set.

@@ -7,9 +7,9 @@ use smallvec::SmallVec;
 use super::Tables;
 use crate::store::{
     key::Key,
-    sequence::{INVERTED_MAX, Pack, Sequence, Step, Steps, Tree},
+    sequence::{INVERTED_MAX, Pack, Prefetch, Sequence, Step, Steps, Tree},
     strong::{
-        change::{Base, StrongDb},
+        change::{Base, Change, StrongDb},
         collection::{CollectionHeader, Kind, PACKED_SIZE_MAX, Storage, tree_of},
         database::Found,
     },
@@ -84,6 +84,37 @@ impl Tables {
             Storage::Tree { number, .. } => (Some(number), database.trees[number].len()),
         };
         Some(EditTarget { found, head, tree, stamp: (current.version, current.expires_at_ms), len })
+    }
+
+    /// Returns the header and the tree of a collection that is large enough to be prefetched.
+    #[inline]
+    pub(crate) fn large_tree(
+        &self,
+        db: StrongDb,
+        key: Key<'_>,
+    ) -> Option<(CollectionHeader, &Tree)> {
+        let database = Some(self.database(db)).filter(|database| !database.trees.is_empty())?;
+        match CollectionHeader::of(&database.find_encoded(key)?.1.record())? {
+            (head, Storage::Tree { number, .. }) => {
+                Some((head, &database.trees[number])).filter(|(_, tree)| Prefetch::suits(tree))
+            }
+            (_, Storage::Packed(_)) => None,
+        }
+    }
+
+    /// Prefetches the places of the edits among `changes`. `keys` are the keys of the changes that have one.
+    pub(super) fn prefetch_edits(&self, changes: &[Change<'_>], keys: &[Key<'_>]) {
+        let (mut prefetch, mut last, mut edited) = (Prefetch::default(), None, None);
+        for (change, key) in changes.iter().filter(|change| change.key().is_some()).zip(keys) {
+            let Change::Edit { db, steps, .. } = *change else { continue };
+            if last.replace((db, key.hash())) != Some((db, key.hash())) {
+                edited = self.large_tree(db, *key).map(|(_, tree)| (tree, tree.len()));
+            }
+            if let Some((tree, len)) = &mut edited {
+                prefetch.add_edit(tree, len, steps);
+            }
+        }
+        prefetch.load();
     }
 
     /// Applies an edit from the log. An edit that was made for a different state of its key is counted as skipped, and
@@ -187,9 +218,9 @@ impl Tables {
         self.version = self.version.max(stamp.0);
     }
 
-    /// Applies a `Change::Copy`: gives a key the tree of another key. The two share its nodes until one of them
-    /// changes.
-    pub(super) fn apply_copy(
+    /// Applies the `Change::Copy` of a collection: gives a key the tree of another key. The two share its nodes until
+    /// one of them changes.
+    pub(super) fn copy_collection(
         &mut self,
         to: (StrongDb, Key<'_>),
         version: Version,
