@@ -76,7 +76,7 @@ pub enum Format {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
-    /// Hashes with expiring fields, libraries of functions, or a following state.
+    /// Hashes with expiring fields, libraries of functions, a following state, or changes that copy or move a string.
     FieldExpiryOrLibraries {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,

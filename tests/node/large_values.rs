@@ -82,6 +82,20 @@ fn large_values_move_with_their_slot_also_if_they_are_written_meanwhile() {
     assert!(has(&mut stage, 1, "before") && has(&mut stage, 1, "during"));
 }
 
+#[test]
+fn a_large_string_may_be_renamed_and_copied_while_its_slot_moves() {
+    let mut stage = Stage::with(2, 1, LIMITS);
+    write(&mut stage, 0, "old");
+    stage.add(1);
+    stage.until_copied(1, 2);
+    [(0, 1), (1, 0)].into_iter().for_each(|(from, to)| stage.cluster.stall(from, to));
+    assert_eq!(stage.ask(0, "RENAME K2old K2new;COPY K2new K2copy"), "+OK :1");
+    stage.cluster.heal();
+    stage.until_owned(1, 2);
+    assert_eq!(stage.ask(1, "EXISTS K2old"), ":0");
+    assert!(["GET K2new", "GET K2copy"].iter().all(|line| stage.ask(1, line) == text("old")));
+}
+
 /// Requests wait while their slot is released, so it must not be released before a large value has arrived.
 #[test]
 fn a_slot_is_served_while_a_large_value_is_on_its_way() {

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use base::record::Record;
-use data::store::strong::{Base, Change, StrongDb, Tables};
+use data::store::strong::{Base, Change, Copied, StrongDb, Tables};
 
 /// The version and the number of elements of each collection in one database, by key.
 type Summaries = HashMap<Box<[u8]>, (Base, usize)>;
@@ -46,12 +46,16 @@ impl MismatchCounter {
                 let summary = self.of(db).get_mut(key).filter(|(current, _)| *current == base)?;
                 summary.0 = Base::of(version);
             }
-            Change::Copy { db, version, key, from: (other, source, base) } => {
+            Change::Copy { db, version, key, from: (other, source, Copied::Collection(base)) } => {
                 let (_, len) =
                     *self.of(other).get(source).filter(|(current, _)| *current == base)?;
                 self.of(db).insert(key.into(), (Base::of(version), len));
             }
             // These changes apply only to strings.
+            Change::Copy { db, key, from: (other, source, _), .. } => {
+                (!self.of(other).contains_key(source)).then_some(())?;
+                self.of(db).remove(key);
+            }
             Change::Expire { db, key, .. } | Change::Splice { db, key, .. } => {
                 return (!self.of(db).contains_key(key)).then_some(());
             }
@@ -122,8 +126,11 @@ mod tests {
                 7 => put(b"string", false),
                 8..12 => put(&[Kind::List as u8], true),
                 12..18 => {
-                    Change::Copy { db, version, key, from: (other, source, base(other, source)) }
+                    let copied = Copied::Collection(base(other, source));
+                    Change::Copy { db, version, key, from: (other, source, copied) }
                 }
+                18 => Change::Copy { db, version, key, from: (other, source, Copied::String) },
+                19 => Change::Copy { db, version, key, from: (other, source, Copied::MovedString) },
                 _ => Change::Edit { db, version, key, base: base(db, key), expires_at_ms, steps },
             };
             tables.apply_at(change, None);

@@ -4,10 +4,11 @@
 //! of the key. Each file has the entries of its keys in order, and is then replayed in the same way. A change to the
 //! strong databases is stored there as an [`Entry::Strong`], and a change to whole databases goes to every file.
 //!
-//! Copying a large collection (`Change::Copy`) needs the state of another key, so that change goes to every file too.
+//! Copying a large value (`Change::Copy`) needs the state of another key, so that change goes to every file too.
 //! The changes of all keys linked by such copies are then gathered from the files and replayed separately. In that
 //! replay a [group](super::key_groups) of keys is partitioned like one key. A single key or group can't be split, and
-//! is held in memory whatever its size.
+//! is held in memory whatever its size. But that applies only to the sources of the copies. A *sink*, a key that only
+//! receives them, is passed on to a replay without groups, so a temporary key may be renamed to any number of others.
 
 use std::{
     collections::VecDeque,
@@ -65,6 +66,9 @@ pub(super) enum StrongFormat {
 }
 
 impl StrongFormat {
+    /// The format in which no record is left out.
+    const ALL_KEYS: Self = Self::OldTable { next_slot: 0, slots: 0 };
+
     /// Returns whether the old table's record for this key is kept, provided that the Raft log lacks the key.
     fn keeps_old(self, key: &[u8]) -> bool {
         match self {
@@ -94,6 +98,8 @@ pub(crate) struct Replayer<'a> {
     groups: Rc<KeyGroups>,
     /// The keys that copies have linked since the spill.
     links: KeyGroups,
+    /// The replay of the sinks of `groups`, until the spill.
+    sinks: Option<Box<Self>>,
     /// The group of the first change. `is_mixed` is set once a change of another group has been seen.
     first_group: Option<u64>,
     is_mixed: bool,
@@ -118,6 +124,7 @@ impl<'a> Replayer<'a> {
             bound: 0,
             groups: Rc::new(KeyGroups::new(seed)),
             links: KeyGroups::new(seed),
+            sinks: None,
             first_group: None,
             is_mixed: false,
             mismatches: 0,
@@ -173,7 +180,16 @@ impl<'a> Replayer<'a> {
             return Ok(());
         }
         if self.parts.is_empty() {
-            self.tables.apply_at(change, None);
+            match change.key() {
+                Some((db, key)) if self.groups.is_sink(key) => {
+                    self.change_sink((db, key), change)?
+                }
+                Some(_) => self.tables.apply_at(change, None),
+                None => {
+                    self.tables.apply_at(change, None);
+                    self.sinks.iter_mut().try_for_each(|sinks| sinks.change(change))?;
+                }
+            }
             while self.tables.has_garbage() {
                 self.tables.free_garbage();
             }
@@ -199,6 +215,27 @@ impl<'a> Replayer<'a> {
             Some((_, key)) => self.part_of(key).push(Entry::Strong(&encoded)),
             None => self.parts.iter_mut().try_for_each(|part| part.push(Entry::Strong(&encoded))),
         }
+    }
+
+    /// Passes a change of a sink on to the replay of the sinks. A copy from another name is passed on as its result.
+    fn change_sink(&mut self, (db, key): (StrongDb, &[u8]), change: Change<'_>) -> io::Result<()> {
+        let Self { folder, memory_max, tables, sinks, .. } = self;
+        let sinks = sinks.get_or_insert_with(|| Box::new(Self::new(folder, *memory_max)));
+        let deletion = match change {
+            Change::Copy { version, from: (_, source, _), .. } if source != key => {
+                Change::Delete { db, version, key }
+            }
+            _ => return sinks.change(change),
+        };
+        let skipped = tables.skipped();
+        tables.apply_at(change, None);
+        match tables.get(db, key) {
+            Some(record) => unfold(tables, (db, record), |change| sinks.change(change))?,
+            None if tables.skipped() == skipped => sinks.change(deletion)?,
+            None => {}
+        }
+        tables.apply_at(deletion, None);
+        Ok(())
     }
 
     /// Passes to `visit` the data that a node would hold after starting from the directory, except the keys that
@@ -253,7 +290,7 @@ impl<'a> Replayer<'a> {
 
     /// Passes the final state of each key of a backup to `visit`, tombstones included.
     pub(crate) fn each_key(self, visit: &mut VisitKey<'_>) -> io::Result<()> {
-        self.drain(StrongFormat::OldTable { next_slot: 0, slots: 0 }, 0.0, 1.0, visit).map(drop)
+        self.drain(StrongFormat::ALL_KEYS, 0.0, 1.0, visit).map(drop)
     }
 
     fn part_of(&mut self, key: &[u8]) -> &mut Writer<File> {
@@ -271,6 +308,16 @@ impl<'a> Replayer<'a> {
         records(&store).try_for_each(|record| self.take(Entry::Record(record)))?;
         let tables = std::mem::replace(&mut self.tables, Tables::new(1, self.seed));
         self.mismatches += tables.skipped();
+        if let Some(sinks) = self.sinks.take() {
+            let skipped =
+                sinks.drain(StrongFormat::ALL_KEYS, 0.0, 0.0, &mut |state, _| match state {
+                    FinalState::Strong(tables, db, record) => {
+                        unfold(tables, (db, record), |change| self.change(change))
+                    }
+                    FinalState::Record(record) => self.take(Entry::Record(record)),
+                })?;
+            self.mismatches += skipped;
+        }
         tables.records().try_for_each(|key| unfold(&tables, key, |change| self.change(change)))
     }
 
@@ -285,6 +332,9 @@ impl<'a> Replayer<'a> {
     ) -> io::Result<u64> {
         let Self { folder, memory_max, store, tables, parts, flushed, groups, links, .. } = self;
         let mut mismatches = self.mismatches + tables.skipped();
+        if let Some(sinks) = self.sinks {
+            mismatches += sinks.drain(strong, done, 0.0, visit)?;
+        }
         tables
             .records()
             .try_for_each(|(db, record)| visit(FinalState::Strong(&tables, db, record), done))?;
@@ -416,7 +466,7 @@ mod tests {
     use base::{record::NodeId, rng::Rng};
     use data::store::{
         sequence::Edit,
-        strong::{Base, Kind},
+        strong::{Base, Copied, Kind},
     };
     use node::backup::{BackupReader, Piece};
 
@@ -566,7 +616,8 @@ mod tests {
                         fill(Base::of(version))
                     }
                     (6..20, Some(base)) => {
-                        Change::Copy { db: other, version, key: target, from: (db, key, base) }
+                        let from = (db, &key[..], Copied::Collection(base));
+                        Change::Copy { db: other, version, key: target, from }
                     }
                     (_, Some(base)) => fill(base),
                     (_, None) => Change::Put { db, record: list },
@@ -591,6 +642,52 @@ mod tests {
                 mismatches
             );
             assert_eq!((restored.digest(), restored.skipped()), (tables.digest(), 0));
+        }
+    }
+
+    /// Three temporary keys are written again and again, and are copied or renamed to many others.
+    #[test]
+    fn the_destinations_of_copies_are_not_held_in_memory_together() {
+        let folder = tempfile::tempdir().unwrap();
+        for memory_max in [MEMORY_MAX, 30_000, 4000] {
+            let (mut rng, mut tables) = (Rng::new(memory_max), Tables::new(1, 0));
+            let mut replayer = Replayer::new(folder.path(), memory_max);
+            for step in 1..1500_u64 {
+                let [db, other] = [(); 2].map(|()| StrongDb::new(rng.below(2) as u8).unwrap());
+                let number = rng.below(120) as u8;
+                let (key, source) = (&[b'k', number][..], &[number % 3][..]);
+                let (version, value) = (put(b"", step).version, &step.to_le_bytes().repeat(300));
+                let copy = |source, copied| Change::Copy {
+                    db,
+                    version,
+                    key,
+                    from: (other, source, copied),
+                };
+                let change = match rng.below(100) {
+                    0 if db != other => Change::Swap { db, version, other },
+                    1..5 if db != other => copy(key, Copied::MovedString),
+                    5..15 => Change::Splice { db, version, key, offset: 1, bytes: b"x" },
+                    15..35 => copy(source, Copied::String),
+                    35..55 => copy(source, Copied::MovedString),
+                    _ => Change::Put {
+                        db,
+                        record: Record { value: Some(value), ..put(source, step) },
+                    },
+                };
+                tables.apply_at(change, None);
+                replayer.change(change).unwrap();
+            }
+            let mut left = tables.keys_and_bytes().0;
+            let mut check = |state: FinalState<'_>, _| {
+                let FinalState::Strong(held, db, record) = state else { panic!("not strong") };
+                assert_eq!(tables.get(db, record.key), Some(record));
+                // One name may be in both databases.
+                assert!(held.keys_and_bytes().1 <= memory_max.max(5000));
+                left -= 1;
+                Ok(())
+            };
+            replayer.each_key(&mut check).unwrap();
+            assert_eq!(left, 0);
         }
     }
 

@@ -213,8 +213,11 @@ impl Node {
     fn supersede(&mut self) {
         let tables = &self.replica.store.strong;
         let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
-        let is_newest =
-            tables.has_had_deadlines() || tables.has_had_libraries() || tables.has_followed();
+        let is_newest = tables.has_had_deadlines()
+            || tables.has_had_libraries()
+            || tables.has_followed()
+            || tables.has_copied_strings()
+            || self.strong.raft().has_stored_lease();
         self.peers.need_keepalive |= has_pieces || is_newest;
         let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
             (has_shards, _) if is_newest => Format::FieldExpiryOrLibraries { has_shards },

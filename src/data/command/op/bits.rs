@@ -1,5 +1,7 @@
 //! Byte ranges and single bits of string values. Bit 0 is the highest bit of the first byte.
 
+use std::array::from_fn;
+
 use super::options::Unit;
 
 /// Returns the bytes from `start` up to and including `end`. Negative positions count from the end.
@@ -16,7 +18,6 @@ pub(super) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) ->
         None => places.checked_sub(1).map(|last| (0, last)),
     };
     let Some((first, last)) = span else { return 0 };
-    let ones = |bytes: &[u8]| bytes.iter().map(|byte| i64::from(byte.count_ones())).sum::<i64>();
     match unit {
         Unit::Byte => value.get(first..=last).map_or(0, ones),
         Unit::Bit => {
@@ -34,6 +35,43 @@ pub(super) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) ->
             }
         }
     }
+}
+
+/// As many bits as a vector register has on every processor.
+type Vector = [u64; 2];
+
+/// Counts the bits that are set. A portable build can't use the processor's instruction for that, so this is the method
+/// of Harley and Seal: sixteen vectors are added column by column, and only the carries out of those sums are counted.
+fn ones(bytes: &[u8]) -> i64 {
+    let count = |words: &[u64]| words.iter().map(|word| i64::from(word.count_ones())).sum::<i64>();
+    let (words, last_bytes) = bytes.as_chunks::<8>();
+    let (blocks, last_words) = words.as_chunks::<32>();
+    // Bit n of the sum of each column is in `sums[n]`.
+    let (mut sums, mut sixteens) = ([Vector::default(); 4], 0);
+    for block in blocks {
+        let ones: [Vector; 16] =
+            from_fn(|at| from_fn(|half| u64::from_ne_bytes(block[2 * at + half])));
+        let twos: [Vector; 8] = add_pairs(&mut sums[0], &ones);
+        let fours: [Vector; 4] = add_pairs(&mut sums[1], &twos);
+        let eights: [Vector; 2] = add_pairs(&mut sums[2], &fours);
+        sixteens += count(add_pairs::<1>(&mut sums[3], &eights).as_flattened());
+    }
+    let last = last_words.iter().map(|word| u64::from_ne_bytes(*word).count_ones());
+    let last: u32 = last.chain(last_bytes.iter().map(|byte| byte.count_ones())).sum();
+    sums.iter().rev().fold(sixteens, |higher, sum| 2 * higher + count(sum)) + i64::from(last)
+}
+
+/// Adds `N` pairs of vectors to `sum`, each column modulo 2, and returns the carries of each pair.
+#[inline(always)]
+fn add_pairs<const N: usize>(sum: &mut Vector, vectors: &[Vector]) -> [Vector; N] {
+    from_fn(|pair| {
+        from_fn(|half| {
+            let (first, second) = (vectors[2 * pair][half], vectors[2 * pair + 1][half]);
+            let carry = (first & second) | ((first ^ second) & sum[half]);
+            sum[half] ^= first ^ second;
+            carry
+        })
+    })
 }
 
 pub(super) fn bit(value: &[u8], offset: u64) -> bool {
@@ -54,4 +92,22 @@ fn span(start: i64, end: i64, places: usize) -> Option<(usize, usize)> {
     let at = |place: i64| if place < 0 { places.saturating_add(place).max(0) } else { place };
     let (first, last) = (at(start), at(end).min(places - 1));
     (first <= last).then_some((first as usize, last as usize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::rng::Rng;
+
+    #[test]
+    fn the_bits_of_blocks_words_and_bytes_are_all_counted() {
+        let mut rng = Rng::new(1);
+        for bytes in [Vec::from_iter((0..1500).map(|_| rng.bits() as u8)), vec![0xff; 1500]] {
+            let mut expected = 0;
+            for (len, byte) in bytes.iter().enumerate() {
+                assert_eq!(ones(&bytes[..len]), expected, "{len} bytes");
+                expected += i64::from(byte.count_ones());
+            }
+        }
+    }
 }

@@ -3,7 +3,6 @@
 use super::words::{Done, count, key};
 use crate::{
     command::{op::End, parse::expiry::expire_options},
-    store::Key,
     tx::Tx,
 };
 use base::proto::{Args, reply::ReplyWriter};
@@ -18,8 +17,10 @@ pub(crate) fn expire<'a, const SCALE: i64, const ABSOLUTE: bool>(
     let (expiry, when) = expire_options(names[usize::from(SCALE == 1)], args, SCALE, ABSOLUTE)?;
     let (key, end) = (key(tx, args, 1)?, expiry.end(None, tx.times()));
     let is_met = tx.meet(key).is_some_and(|(_, held)| when.is_met(held.expires_at_ms, end));
-    if is_met {
-        apply_end(tx, key, end);
+    match end {
+        _ if !is_met => {}
+        End::Open(at_ms) => tx.set_expiry(key, at_ms),
+        End::Over => drop(tx.delete(key)),
     }
     count(is_met, reply)
 }
@@ -35,12 +36,4 @@ pub(crate) fn persist<'a>(
         tx.set_expiry(key, None);
     }
     count(expires, reply)
-}
-
-/// Sets the expiry of an existing key, or deletes the key if the expiry is in the past.
-pub(super) fn apply_end(tx: &mut Tx<'_>, key: Key<'_>, end: End) {
-    match end {
-        End::Open(at_ms) => tx.set_expiry(key, at_ms),
-        End::Over => drop(tx.delete(key)),
-    }
 }

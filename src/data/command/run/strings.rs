@@ -1,7 +1,6 @@
 //! Commands on strings.
 
 use super::{
-    expiry::apply_end,
     keys::read,
     words::{Done, count, key, value, value_or_null},
 };
@@ -98,7 +97,7 @@ fn set_if<'a>(
 
 pub(crate) fn getdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    value_or_null(tx.read(key)?.map(|held| held.value), reply);
+    tx.read_as_reply(key, |value| value_or_null(value, reply))?;
     tx.delete(key);
     Ok(())
 }
@@ -114,14 +113,20 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         Err(_) => return read(tx, args, Action::Refused(Refusal::NotAnInteger), reply),
     };
     let (key, times) = (key(tx, args, 1)?, tx.times());
-    let Some(held) = tx.get_to_put(key, true).0? else {
+    let Some(held) = tx.read_part(key)? else {
         reply.null();
         return Ok(());
     };
     let end = expiry.end(Some(held), times);
-    reply.bulk(held.value);
-    if end != End::Open(held.expires_at_ms) {
-        apply_end(tx, key, end);
+    // The expiry changes first, because a value that the reply shares would have to be copied for that.
+    if let End::Open(at_ms) = end
+        && at_ms != held.expires_at_ms
+    {
+        tx.set_expiry(key, at_ms);
+    }
+    tx.peek_as_reply(key, |value| value_or_null(value, reply))?;
+    if end == End::Over {
+        tx.delete(key);
     }
     Ok(())
 }

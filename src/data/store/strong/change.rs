@@ -15,6 +15,8 @@
 //!                 10 deadline  database u8, version u128, key, base u64, Unix milliseconds u64 or 0 for none
 //!                 11 library  0 u8, version u128, stamp u128, size u32, name, size u32, the library or nothing
 //!                 12 following  0 u8, version u128, size u16, stream, size u16, position or source
+//!                 13 copy string  database u8, version u128, key, database u8, key
+//!                 14 move string  the same fields
 //! ```
 //! Integers are little-endian. A key is preceded by its size in 16 bits.
 
@@ -43,6 +45,8 @@ const SHARD_STATE: u8 = 9;
 const DEADLINE: u8 = 10;
 const LIBRARY: u8 = 11;
 const FOLLOWING: u8 = 12;
+const COPY_STRING: u8 = 13;
+const MOVE_STRING: u8 = 14;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,15 +89,26 @@ impl Base {
     }
 }
 
+/// What a [`Change::Copy`] finds at its source. Protocol 18 has only `Collection`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Copied {
+    /// A collection at this version.
+    Collection(Base),
+    /// A string that is removed from the source, so that the destination can take over its memory. The `Delete` of the
+    /// source still follows, which is how WATCH and all readers of [`Change::key`] learn of the removal.
+    MovedString,
+    String,
+}
+
 /// One change. In the log, every change except a note has a higher version than all changes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// Gives `key` the elements and the expiry of another collection. `from` is the source's database, key and version.
+    /// Gives `key` the value and the expiry of another key. `from` is the source's database, key and content.
     Copy {
         db: StrongDb,
         version: Version,
         key: &'a [u8],
-        from: (StrongDb, &'a [u8], Base),
+        from: (StrongDb, &'a [u8], Copied),
     },
     /// Sets or clears the [deadline](super::CollectionHeader::deadline) of a hash.
     Deadline {
@@ -175,8 +190,13 @@ impl<'a> Change<'a> {
         let head =
             |out, kind, db: StrongDb, version| Body::of(out).u8(kind).u8(db.0).version(version);
         match *self {
-            Self::Copy { db, version, key, from: (other, source, base) } => {
-                head(out, COPY, db, version).sized(key).u64(base.0).u8(other.0).sized(source)
+            Self::Copy { db, version, key, from: (other, source, copied) } => {
+                let body = match copied {
+                    Copied::Collection(base) => head(out, COPY, db, version).sized(key).u64(base.0),
+                    Copied::MovedString => head(out, MOVE_STRING, db, version).sized(key),
+                    Copied::String => head(out, COPY_STRING, db, version).sized(key),
+                };
+                body.u8(other.0).sized(source)
             }
             Self::Edit { db, version, key, base, expires_at_ms, steps } => {
                 head(out, EDIT, db, version)
@@ -295,15 +315,7 @@ impl<'a> Change<'a> {
                     steps,
                 }
             }
-            COPY => {
-                let (key, base) = (fields.sized()?, Base(fields.u64()?));
-                Self::Copy {
-                    db,
-                    version,
-                    key,
-                    from: (StrongDb::new(fields.u8()?)?, fields.sized()?, base),
-                }
-            }
+            COPY | COPY_STRING | MOVE_STRING => Self::copy(kind, db, version, &mut fields)?,
             DEADLINE => {
                 let (key, base) = (fields.sized()?, Base(fields.u64()?));
                 Self::Deadline { db, version, key, base, at_ms: NonZeroU64::new(fields.u64()?) }
@@ -319,6 +331,18 @@ impl<'a> Change<'a> {
             _ => return None,
         };
         Some((change, fields.rest()?))
+    }
+
+    /// Decodes the rest of a `Copy` change of this kind.
+    fn copy(kind: u8, db: StrongDb, version: Version, fields: &mut Fields<'a>) -> Option<Self> {
+        let key = fields.sized()?;
+        let copied = match kind {
+            COPY_STRING => Copied::String,
+            MOVE_STRING => Copied::MovedString,
+            _ => Copied::Collection(Base(fields.u64()?)),
+        };
+        let from = (StrongDb::new(fields.u8()?)?, fields.sized()?, copied);
+        Some(Self::Copy { db, version, key, from })
     }
 
     /// Decodes the rest of a `Following` change.

@@ -1,7 +1,7 @@
 //! Tests that small changes to large values and elements don't copy them, by checking that their addresses stay the
 //! same.
 
-use super::{Base, Change, CollectionHeader, Kind, StrongDb, Tables};
+use super::{Base, Change, CollectionHeader, Copied, Kind, StrongDb, Tables};
 use crate::store::sequence::Edit;
 use base::record::{Db, Record, Version};
 
@@ -46,6 +46,50 @@ fn a_change_of_expiry_and_its_undo_leave_the_value_in_its_place() {
         }
         tables.undo_to(savepoint);
         assert_eq!((address(&tables), tables.digest()), (place, digest));
+        tables.check();
+    }
+}
+
+fn rename(tables: &mut Tables, source: &[u8], key: &[u8]) {
+    let from = (DB, source, Copied::MovedString);
+    tables.apply_at(Change::Copy { db: DB, version: next(tables), key, from }, None);
+    tables.apply_at(Change::Delete { db: DB, version: next(tables), key: source }, None);
+}
+
+#[test]
+fn a_rename_and_its_undo_leave_the_value_in_its_place() {
+    for expires_at_ms in [None, Some(5)] {
+        let mut tables = with_string(expires_at_ms);
+        let (savepoint, place, digest) = (tables.savepoint(), address(&tables), tables.digest());
+        for pair in [KEY, b"", &[b'k'; 300], b"short"].windows(2) {
+            rename(&mut tables, pair[0], pair[1]);
+            let record = tables.get(DB, pair[1]).unwrap();
+            assert_eq!(
+                (record.value.unwrap().as_ptr(), record.expires_at_ms),
+                (place, expires_at_ms)
+            );
+        }
+        assert!(tables.overhead() < 2000 && tables.keys_and_bytes().0 == 1);
+        tables.undo_to(savepoint);
+        assert_eq!((address(&tables), tables.digest()), (place, digest));
+        tables.check();
+    }
+}
+
+/// The size of the key decides whether the record of a short value is large.
+#[test]
+fn a_string_takes_keys_of_any_size() {
+    for value in [vec![7; 10], vec![7; SIZE]] {
+        let mut tables = with_string(None);
+        put(&mut tables, Version::from_bits(2), Some(5), &value);
+        let (savepoint, digest) = (tables.savepoint(), tables.digest());
+        for pair in [KEY, &[b'k'; 3000], &vec![b'k'; 65_535], b"k"].windows(2) {
+            rename(&mut tables, pair[0], pair[1]);
+            assert!(tables.get(DB, pair[1]).unwrap().value.unwrap() == value);
+            tables.check();
+        }
+        tables.undo_to(savepoint);
+        assert_eq!(tables.digest(), digest);
         tables.check();
     }
 }

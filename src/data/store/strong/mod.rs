@@ -11,6 +11,7 @@
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
+//! | `estimates` | the latest results of PFCOUNT |
 //! | `expiry` | where in the tables keys are about to expire |
 //! | `following` | the source that the shard follows, and its positions |
 //! | `libraries` | the libraries of FUNCTION LOAD |
@@ -25,19 +26,21 @@ mod change;
 mod collection;
 mod database;
 mod deletions;
+mod estimates;
 mod expiry;
 mod following;
 mod large;
 mod libraries;
 mod patch;
 mod quiet;
+mod saved;
 mod snapshot;
 mod tables;
 mod undo;
 mod unfold;
 mod whole;
 
-pub use change::{Base, Change, StrongDb};
+pub use change::{Base, Change, Copied, StrongDb};
 pub(crate) use collection::deadline_of;
 pub use collection::{
     Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, stored_size,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Change, StrongDb, Tables, Watch};
+use super::{Change, Copied, StrongDb, Tables, Watch};
 use base::{
     record::{Db, Record, Version},
     rng::Rng,
@@ -32,8 +32,32 @@ fn any_key(rng: &mut Rng) -> Vec<u8> {
     format!("key{}", rng.below(60)).into_bytes()
 }
 
+/// Copies or moves a random string of the model to another key, and returns the encoded changes.
+fn any_copy(rng: &mut Rng, model: &mut Model, last: Version) -> Option<Vec<u8>> {
+    let (source, held) = model.iter().nth(rng.below(model.len() as u64 + 1) as usize)?;
+    let (source, held) = (source.clone(), held.clone());
+    let (db, key) = Some((any_db(rng), any_key(rng))).filter(|place| *place != source)?;
+    let [version, next] = [1, 2].map(|step| Version::from_bits(last.to_bits() + step));
+    let copied = [Copied::MovedString, Copied::String][rng.below(2) as usize];
+    let (copy, mut encoded) =
+        (Change::Copy { db, version, key: &key, from: (source.0, &source.1, copied) }, Vec::new());
+    copy.encode(&mut encoded);
+    assert_eq!(Change::all(&encoded).collect::<Vec<_>>(), [Some(copy)]);
+    if copied == Copied::MovedString {
+        Change::Delete { db: source.0, version: next, key: &source.1 }.encode(&mut encoded);
+        model.remove(&source);
+    }
+    model.insert((db, key), (held.0, held.1, version));
+    Some(encoded)
+}
+
 /// Makes a random change to the model, and returns it encoded.
 fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
+    let copy = if rng.below(6) == 0 { any_copy(rng, model, last) } else { None };
+    copy.unwrap_or_else(|| any_single_change(rng, model, last))
+}
+
+fn any_single_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
     let (db, key, version) =
         (any_db(rng), &any_key(rng)[..], Version::from_bits(last.to_bits() + 1));
     let bytes =

@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 use super::{change::StrongDb, libraries::Library, patch::Patch};
 use crate::store::{large::Large, sequence::Tree};
 use base::{
-    buffer::OutBuf,
+    buffer::{KEPT_FOR_PEER, OutBuf},
     record::{
         Version,
         fields::{Body, Fields},
@@ -25,11 +25,12 @@ const MOVE_BACK: u8 = 5;
 const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
 const RESTORE_SHARD_STATE: u8 = 8;
+const RENAME: u8 = 9;
 const RESTORE_LIBRARY: u8 = 11;
 const RESTORE_FOLLOWING: u8 = 12;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
-const SHRUNK_SIZE_MIN: usize = 1024 * 1024;
+const SHRUNK_SIZE_MIN: usize = KEPT_FOR_PEER;
 const SPARSE_PART: usize = 16;
 
 #[derive(Clone, Debug, Default)]
@@ -87,6 +88,8 @@ pub(super) enum UndoEntry {
     Rearrange(OldBindings),
     /// Removes a key that did not exist before.
     Remove(StrongDb, Vec<u8>),
+    /// Moves a large string from the first key back to the second, where it had this version.
+    Rename((StrongDb, Vec<u8>), (StrongDb, Vec<u8>), Version),
     /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
     /// Restores a part of the following state: the stream and the value of a `Change::Following`.
@@ -157,6 +160,18 @@ impl Undo {
         let before = self.steps.len();
         Body::of(self.steps.tail()).u64(layout).u32(bucket as u32).rest(key);
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
+    }
+
+    /// Records that `key` has got the large string that `source` had at `version`.
+    pub(super) fn record_rename(
+        &mut self,
+        (db, key): (StrongDb, &[u8]),
+        (other, source): (StrongDb, &[u8]),
+        version: Version,
+    ) {
+        let before = self.steps.len();
+        Body::of(self.steps.tail()).sized(key).u8(other.number()).sized(source).version(version);
+        self.end_step(self.steps.len() - before, db, RENAME);
     }
 
     pub(super) fn record_following(&mut self, stream: &[u8], old: &[u8]) {
@@ -233,6 +248,12 @@ impl Undo {
                 let mut fields = Fields::of(&bytes);
                 let to = (fields.u64()?, fields.u32()? as usize);
                 UndoEntry::MoveBack(db, fields.rest()?.to_vec(), to)
+            }
+            RENAME => {
+                let mut fields = Fields::of(&bytes);
+                let key = (db, fields.sized()?.to_vec());
+                let source = (StrongDb::new(fields.u8()?)?, fields.sized()?.to_vec());
+                UndoEntry::Rename(key, source, fields.version()?)
             }
             REMOVE => UndoEntry::Remove(db, bytes),
             _ => UndoEntry::Rearrange(self.old_bindings.pop_back()?.1),

@@ -61,6 +61,8 @@ fn a_small_edit_of_a_large_collection_is_a_small_command() {
             XGROUP CREATECONSUMER x g c; XCLAIM x g c 0 3-0 4-0 TIME 1000 RETRYCOUNT 1 FORCE JUSTID; EXEC
         XACKDEL x g IDS 1 4 -> MULTI; XACK x g 4-0; XDEL x 4-0; EXEC
         XGROUP DESTROY x g -> XGROUP DESTROY x g
+        RENAME big bigger -> RENAME big bigger
+        COPY bigger big -> COPY bigger big DB 0 REPLACE
         RENAME z y -> RENAME z y
         MOVE y 3 -> MULTI; SELECT 3; DEL y; SELECT 0; MOVE y 3; EXEC";
     let (host, translator) = (&mut host(1000), &mut Translator::default());
@@ -69,6 +71,7 @@ fn a_small_edit_of_a_large_collection_is_a_small_command() {
             run(host, &form.replace('#', &n.to_string()));
         }
     }
+    run(host, "SETRANGE big 5000 x");
     assert_eq!(commands(host, translator, "SET k v PX 5"), "SELECT 0; SET k v PXAT 1005");
     for (line, expected) in CASES.lines().filter_map(|case| case.trim().split_once(" -> ")) {
         assert_eq!(commands(host, translator, line), expected);

@@ -5,7 +5,7 @@ use super::Tx;
 use crate::{
     store::{
         PageCursor,
-        strong::{Change, StrongDb},
+        strong::{Change, Copied, StrongDb},
     },
     tx::removal::Removal,
 };
@@ -57,10 +57,10 @@ impl Tx<'_> {
         let found = self.tables.find(db, key);
         self.db = db;
         match change {
-            Change::Copy { from: (other, source, _), .. } => {
+            Change::Copy { from: (other, source, copied), .. } => {
                 self.db = other;
                 self.tables.get(other, source)?;
-                self.copy(self.tables.key(source), (db, key));
+                self.log_copy(self.tables.key(source), (db, key), copied == Copied::MovedString);
             }
             Change::Deadline { at_ms, .. } => {
                 self.tables.edited(db, key)?;

@@ -5,9 +5,11 @@ use std::{collections::BTreeMap, ops::Range};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        types::words::{Checked, Done, Reply, count, is, key, number, word},
+        types::{
+            rewrite::store,
+            words::{Checked, Done, Reply, count, is, key, number, word},
+        },
     },
-    store::Key,
     tx::Tx,
 };
 use base::proto::Args;
@@ -68,7 +70,11 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         operator.apply_first(&mut result, first);
     }
     result.iter_mut().zip(repeated).for_each(|(byte, repeated)| *byte &= !repeated);
-    store(tx, target, &result);
+    if result.is_empty() {
+        tx.delete(target);
+    } else {
+        store(tx, target, &result, None);
+    }
     count(size, reply)
 }
 
@@ -77,35 +83,6 @@ fn add_common(common: &mut Vec<u8>, one: &[u8], other: &[u8]) {
     common.resize(common.len().max(one.len().min(other.len())), 0);
     let bytes = common.iter_mut().zip(one.iter().zip(other));
     bytes.for_each(|(byte, (one, other))| *byte |= one & other);
-}
-
-/// Stores `new` under `key`. If the key holds a string that has no expiry and is not longer than `new`, only the part
-/// that differs is logged, provided it is at most half of `new`.
-fn store(tx: &mut Tx<'_>, key: Key<'_>, new: &[u8]) {
-    if new.is_empty() {
-        tx.delete(key);
-        return;
-    }
-    let current = tx.get(key).ok().flatten().filter(|current| current.expires_at_ms.is_none());
-    let changed =
-        current.and_then(|current| Some((current.value.len(), difference(current.value, new)?)));
-    match changed.filter(|(_, part)| part.len() <= new.len() / 2) {
-        Some((size, part)) => tx.splice((key, size), part.start, &new[part]),
-        None => tx.put(key, new, None),
-    }
-}
-
-/// Returns the range of `new` that must be written over `old` to make them equal, or `None` if `old` is longer. The
-/// range is never empty, so that the write triggers WATCH.
-fn difference(old: &[u8], new: &[u8]) -> Option<Range<usize>> {
-    let blocks = || old.chunks(BLOCK_SIZE).zip(new.chunks(BLOCK_SIZE));
-    let is_same = |(old, new): &(&[u8], &[u8])| old == new;
-    let start = (blocks().take_while(is_same).count() * BLOCK_SIZE).min(new.len() - 1);
-    let end = match new.len().checked_sub(old.len())? {
-        0 => (blocks().len() - blocks().rev().take_while(is_same).count()) * BLOCK_SIZE,
-        _ => new.len(),
-    };
-    Some(start..end.clamp(start + 1, new.len()))
 }
 
 impl Operator {
@@ -206,7 +183,7 @@ fn find(value: &[u8], bits: Range<usize>, wants_one: bool) -> Option<usize> {
     let (at, wanted) = match (head ^ other) & (u8::MAX >> (bits.start % 8)) {
         0 => {
             let blocks = rest.as_chunks().0.iter();
-            let skipped = blocks.take_while(|block| **block == [other; BLOCK_SIZE]).count();
+            let skipped = blocks.take_while(|block| is_all(block, other)).count();
             let mut bytes = rest.iter().enumerate().skip(skipped * BLOCK_SIZE);
             let (at, byte) = bytes.find(|(_, byte)| **byte != other)?;
             (first + 1 + at, byte ^ other)
@@ -214,4 +191,10 @@ fn find(value: &[u8], bits: Range<usize>, wants_one: bool) -> Option<usize> {
         wanted => (first, wanted),
     };
     Some(at * 8 + wanted.leading_zeros() as usize).filter(|found| *found < bits.end)
+}
+
+/// Whether all bytes of a block are `byte`. It reads all of them, which takes a few vector instructions and no call.
+#[inline(always)]
+fn is_all(block: &[u8; BLOCK_SIZE], byte: u8) -> bool {
+    block.iter().fold(0, |differing, other| differing | (other ^ byte)) == 0
 }

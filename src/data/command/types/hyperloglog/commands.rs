@@ -6,12 +6,16 @@ use smallvec::SmallVec;
 
 use super::{
     estimate::{self, REGISTERS},
-    sketch::{DENSE_SIZE, Registers, Run, STALE, STALE_AT, Sketch},
+    registers::Registers,
+    sketch::{DENSE_SIZE, Run, STALE, STALE_AT, Sketch},
 };
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        types::words::{Checked, Done, Reply, checked_key, count, is, key, word},
+        types::{
+            rewrite::store,
+            words::{Checked, Done, Reply, checked_key, count, is, key, word},
+        },
     },
     store::Key,
     tx::Tx,
@@ -37,10 +41,7 @@ pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         tx.charge(0, size);
         bytes
     } else if wanted.len() > PATCHES_MAX {
-        let registers = &mut [0; REGISTERS];
-        wanted.iter().for_each(|(index, value)| registers[*index] = *value);
-        sketch.merge_into(registers)?;
-        Some(sketch.dense_with(registers))
+        Some(sketch.dense_raised(&wanted)?)
     } else {
         patch(tx, key, &wanted)?;
         return count(true, reply);
@@ -68,30 +69,25 @@ pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let estimate = if args.len() == 2 {
         tx.charge(0, REGISTERS);
         let key = key(tx, args, 1)?;
-        tx.read_part(key)?.map_or(Ok(0), |current| Sketch::of(current.value)?.count())?
+        tx.read_count(key, |bytes| Sketch::of(bytes)?.count())?
     } else {
-        let (registers, mut histogram) = (&mut [0; REGISTERS], [0; 64]);
+        let registers = &mut Registers::new();
         merge(tx, args.from(1), registers)?;
-        registers.iter().for_each(|value| histogram[usize::from(*value)] += 1);
-        estimate::count(&histogram)
+        estimate::count(&registers.histogram())
     };
     reply.integer(estimate);
     Ok(())
 }
 
 pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (target, registers) = (key(tx, args, 1)?, &mut [0; REGISTERS]);
+    let (target, registers) = (key(tx, args, 1)?, &mut Registers::new());
     let is_dense = merge(tx, args.from(1), registers)?;
     let current = tx.get_part(target)?;
     let sketch = current.map_or(Ok(Sketch::EMPTY), |current| Sketch::of(current.value))?;
-    let bytes = if is_dense {
-        sketch.dense_with(registers)
-    } else {
-        let runs = registers.chunk_by(u8::eq).map(|same| Run { value: same[0], len: same.len() });
-        sketch.with_runs(&Vec::from_iter(runs))
-    };
+    let bytes =
+        if is_dense { sketch.dense_with(registers) } else { sketch.smallest_with(registers) };
     let end = current.and_then(|current| current.expires_at_ms);
-    tx.put(target, &bytes, end);
+    store(tx, target, &bytes, end);
     reply.ok();
     Ok(())
 }
@@ -131,7 +127,7 @@ pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         });
         reply.bulk(Vec::from_iter(shown).join(" ").as_bytes());
     } else if is(what, "getreg") || is(what, "todense") {
-        let registers = &mut [0; REGISTERS];
+        let registers = &mut Registers::new();
         sketch.merge_into(registers)?;
         if !is_dense {
             let bytes = sketch.dense_with(registers);
@@ -141,7 +137,7 @@ pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
             return count(!is_dense, reply);
         }
         reply.array(REGISTERS);
-        registers.iter().for_each(|value| reply.integer((*value).into()));
+        registers.iter().for_each(|value| reply.integer(value.into()));
     } else {
         return Err(CommandError::Word("ERR Unknown PFDEBUG subcommand '", what, "'"));
     }
@@ -155,7 +151,7 @@ pub(super) fn pfselftest<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>)
         Vec::from_iter((0..LEN).map(|number| estimate::observe(&number.to_le_bytes())));
     wanted.sort_unstable();
     let (sparse, registers) =
-        (Sketch::EMPTY.raised(&wanted)?.unwrap_or_default(), &mut [0; REGISTERS]);
+        (Sketch::EMPTY.raised(&wanted)?.unwrap_or_default(), &mut Registers::new());
     let sparse = Sketch::of(&sparse)?;
     sparse.merge_into(registers)?;
     let estimate = Sketch::of(&sparse.dense_with(registers))?.count()?;

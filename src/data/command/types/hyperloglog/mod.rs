@@ -8,10 +8,12 @@
 //!                                 01nnnnnn nnnnnnnn    n + 1 zeros
 //!                                 1vvvvvnn             n + 1 times the value v + 1
 //! ```
-//! PFCOUNT uses a cached count but never writes one, so that it is a read and a follower can answer it.
+//! PFCOUNT uses a cached count but never writes one, so that it is a read and a follower can answer it. Each node
+//! caches counts outside the values instead.
 
 mod commands;
 mod estimate;
+mod registers;
 mod sketch;
 
 use crate::command::spec::{Spec, rows};
@@ -20,9 +22,9 @@ use crate::command::spec::{Spec, rows};
 #[must_use]
 pub fn hyperloglog_registers(string: &[u8]) -> Option<Vec<u8>> {
     let sketch = sketch::Sketch::of(string).ok()?;
-    let mut registers = [0; estimate::REGISTERS];
+    let mut registers = registers::Registers::new();
     sketch.merge_into(&mut registers).ok()?;
-    Some(registers.to_vec())
+    Some(registers.iter().collect())
 }
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { HyperLogLog

@@ -1,7 +1,10 @@
 //! Reads and writes the dense and the sparse encoding. Clients can write arbitrary bytes into a string, so its contents
 //! are never trusted.
 
-use super::estimate::{self, Histogram, REGISTERS};
+use super::{
+    estimate::{self, Histogram, REGISTERS},
+    registers::{self, PACKED_SIZE, Registers},
+};
 use crate::command::{error::CommandError::Fixed, types::words::Checked};
 
 const MAGIC: &[u8] = b"HYLL";
@@ -12,14 +15,12 @@ const SPARSE: u8 = 1;
 /// The offset and the mask of the bit that marks the cached count as stale.
 pub(super) const STALE_AT: usize = 15;
 pub(super) const STALE: u8 = 0x80;
-pub(super) const DENSE_SIZE: usize = HEADER_SIZE + REGISTERS * 6 / 8;
+pub(super) const DENSE_SIZE: usize = HEADER_SIZE + PACKED_SIZE;
 /// A sparse string that would be longer than this is converted to dense, as with Redis' default setting.
 const SPARSE_SIZE_MAX: usize = 3000;
 const SPARSE_VALUE_MAX: u8 = 32;
 const NOT_A_SKETCH: &str = "WRONGTYPE Key is not a valid HyperLogLog string value.";
 const CORRUPT: &str = "INVALIDOBJ Corrupted HLL object detected";
-
-pub(super) type Registers = [u8; REGISTERS];
 
 /// A HyperLogLog string with a valid header and, if it is dense, the right size.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,42 @@ pub(super) struct Sketch<'a>(&'a [u8]);
 pub(super) struct Run {
     pub(super) value: u8,
     pub(super) len: usize,
+}
+
+/// The runs of a sparse encoding, one for each opcode.
+#[derive(Clone, Debug)]
+pub(super) struct Runs<'a>(&'a [u8]);
+
+/// The value and the length of the run for each opcode of one byte. Zeros and other values alternate at random, so a
+/// branch on the kind of opcode would be mispredicted often.
+const SHORT_RUNS: [(u8, u8); 256] = {
+    let (mut runs, mut at) = ([(0, 0); 256], 0);
+    while at < runs.len() {
+        let opcode = at as u8;
+        runs[at] = if opcode < 0x80 {
+            (0, opcode + 1)
+        } else {
+            ((opcode >> 2 & 0x1f) + 1, opcode % 4 + 1)
+        };
+        at += 1;
+    }
+    runs
+};
+
+impl Iterator for Runs<'_> {
+    type Item = Run;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Run> {
+        let first = *self.0.split_off_first()?;
+        if first >> 6 == 1 {
+            // A truncated run is made longer than any sketch, so that `Sketch::runs` refuses it.
+            let low = self.0.split_off_first().map_or(REGISTERS, |low| usize::from(*low));
+            return Some(Run { value: 0, len: (usize::from(first & 0x3f) << 8) + low + 1 });
+        }
+        let (value, len) = SHORT_RUNS[usize::from(first)];
+        Some(Run { value, len: len.into() })
+    }
 }
 
 impl<'a> Sketch<'a> {
@@ -61,7 +98,7 @@ impl<'a> Sketch<'a> {
         }
         let mut histogram: Histogram = [0; 64];
         if self.is_dense() {
-            self.fours().flatten().for_each(|value| histogram[usize::from(value)] += 1);
+            histogram = registers::histogram(registers::words(&self.0[HEADER_SIZE..]));
         } else {
             self.runs()?.for_each(|run| histogram[usize::from(run.value)] += run.len as u32);
         }
@@ -71,17 +108,13 @@ impl<'a> Sketch<'a> {
     /// Raises each of `registers` to the value that it has in this sketch, if that is higher.
     pub(super) fn merge_into(self, registers: &mut Registers) -> Checked<'static, ()> {
         if self.is_dense() {
-            for (four, own) in registers.as_chunks_mut::<4>().0.iter_mut().zip(self.fours()) {
-                *four = std::array::from_fn(|at| four[at].max(own[at]));
-            }
+            registers.merge(&self.0[HEADER_SIZE..]);
             return Ok(());
         }
         let mut at = 0;
         for Run { value, len } in self.runs()? {
             if value > 0 {
-                registers[at..at + len]
-                    .iter_mut()
-                    .for_each(|current| *current = value.max(*current));
+                (at..at + len).for_each(|index| registers.raise((index, value)));
             }
             at += len;
         }
@@ -98,67 +131,76 @@ impl<'a> Sketch<'a> {
 
     /// For a sparse sketch, returns its bytes with the `wanted` registers raised, or `None` if none changes. `wanted`
     /// has pairs of index and value, and must be sorted. The result is dense if it does not fit the sparse encoding.
-    pub(super) fn raised(self, mut wanted: &[(usize, u8)]) -> Checked<'static, Option<Vec<u8>>> {
-        let (mut runs, mut at, mut is_raised) = (Vec::with_capacity(self.0.len()), 0, false);
-        for Run { value, len } in self.runs()? {
+    pub(super) fn raised(self, wanted: &[(usize, u8)]) -> Checked<'static, Option<Vec<u8>>> {
+        let (mut rest, mut at) =
+            self.runs()?.skip_before(wanted.first().map_or(0, |first| first.0));
+        let before = &self.0[HEADER_SIZE..self.0.len() - rest.0.len()];
+        let (mut runs, mut left, mut is_raised) = (Vec::new(), wanted, false);
+        // The runs after the last wanted register are encoded anew as far as they may join the one before them.
+        let mut following = None;
+        while let Some(Run { value, len }) = rest.clone().next()
+            && (!left.is_empty() || *following.get_or_insert(value) == value)
+        {
+            rest.next();
             let end = at + len;
-            while let [(index, new), rest @ ..] = wanted
+            while let [(index, new), later @ ..] = left
                 && *index < end
             {
-                let is_highest = rest.first().is_none_or(|(next, _)| next != index);
+                let is_highest = later.first().is_none_or(|(next, _)| next != index);
                 if is_highest && *new > value {
                     runs.extend([Run { value, len: index - at }, Run { value: *new, len: 1 }]);
                     (at, is_raised) = (index + 1, true);
                 }
-                wanted = rest;
+                left = later;
             }
             runs.push(Run { value, len: end - at });
             at = end;
         }
-        Ok(is_raised.then(|| self.with_runs(&runs)))
+        if !is_raised {
+            return Ok(None);
+        }
+        let sparse = self.sparse_with(before, &runs, rest.0);
+        sparse.map_or_else(|| self.dense_raised(wanted), Ok).map(Some)
     }
 
-    /// Encodes `runs` with this sketch's header and a stale count. The result is sparse if possible.
-    pub(super) fn with_runs(self, runs: &[Run]) -> Vec<u8> {
-        self.sparse_with(runs).unwrap_or_else(|| {
-            let (mut registers, mut at) = ([0; REGISTERS], 0);
-            for Run { value, len } in runs {
-                registers[at..at + len].fill(*value);
-                at += len;
-            }
-            self.dense_with(&registers)
-        })
+    /// Returns the dense encoding of this sketch with the `wanted` registers raised.
+    pub(super) fn dense_raised(self, wanted: &[(usize, u8)]) -> Checked<'static, Vec<u8>> {
+        let registers = &mut Registers::new();
+        self.merge_into(registers)?;
+        wanted.iter().for_each(|seen| registers.raise(*seen));
+        Ok(self.dense_with(registers))
+    }
+
+    /// Encodes `registers` with this sketch's header and a stale count. The result is sparse if possible.
+    pub(super) fn smallest_with(self, registers: &Registers) -> Vec<u8> {
+        let (mut runs, mut at) = (Vec::new(), 0);
+        registers.for_each_set(|index, value| {
+            runs.extend([Run { value: 0, len: index - at }, Run { value, len: 1 }]);
+            at = index + 1;
+        });
+        runs.push(Run { value: 0, len: REGISTERS - at });
+        self.sparse_with(&[], &runs, &[]).unwrap_or_else(|| self.dense_with(registers))
     }
 
     /// Encodes `registers` densely, with this sketch's header and a stale count.
     pub(super) fn dense_with(self, registers: &Registers) -> Vec<u8> {
         let mut bytes = self.header(DENSE, DENSE_SIZE);
-        registers.as_chunks().0.iter().for_each(|four| bytes.extend(pack(*four)));
+        registers.pack(&mut bytes);
         bytes
     }
 
     /// Returns the runs of a sparse sketch. Fails unless they cover each register exactly once.
-    pub(super) fn runs(self) -> Checked<'static, impl Iterator<Item = Run>> {
-        let mut rest = &self.0[HEADER_SIZE..];
-        let runs = std::iter::from_fn(move || {
-            let first = *rest.split_off_first()?;
-            let (value, more) = match first >> 6 {
-                0 => (0, usize::from(first)),
-                1 => {
-                    // A truncated run is made longer than any sketch, so that the check below fails.
-                    let low = rest.split_off_first().map_or(REGISTERS, |low| usize::from(*low));
-                    (0, (usize::from(first & 0x3f) << 8) + low)
-                }
-                _ => ((first >> 2 & 0x1f) + 1, usize::from(first & 3)),
-            };
-            Some(Run { value, len: more + 1 })
-        });
+    pub(super) fn runs(self) -> Checked<'static, Runs<'a>> {
+        let runs = Runs(&self.0[HEADER_SIZE..]);
         let covered: usize = runs.clone().take(REGISTERS + 1).map(|run| run.len).sum();
         if covered == REGISTERS { Ok(runs) } else { Err(Fixed(CORRUPT)) }
     }
 
-    fn sparse_with(self, runs: &[Run]) -> Option<Vec<u8>> {
-        let mut bytes = self.header(SPARSE, HEADER_SIZE + 2 * runs.len());
+    /// Encodes `runs` between the opcodes `before` and `after`, with this sketch's header and a stale count. Returns
+    /// `None` if the result does not fit the sparse encoding.
+    fn sparse_with(self, before: &[u8], runs: &[Run], after: &[u8]) -> Option<Vec<u8>> {
+        let mut bytes = self.header(SPARSE, SPARSE_SIZE_MAX);
+        bytes.extend(before);
         let mut runs = runs.iter().copied().filter(|run| run.len > 0).peekable();
         while let Some(Run { value, mut len }) = runs.next() {
             while let Some(same) = runs.next_if(|next| next.value == value) {
@@ -174,6 +216,7 @@ impl<'a> Sketch<'a> {
                 _ => return None,
             }
         }
+        bytes.extend(after);
         (bytes.len() <= SPARSE_SIZE_MAX).then_some(bytes)
     }
 
@@ -184,10 +227,21 @@ impl<'a> Sketch<'a> {
         bytes[STALE_AT] |= STALE;
         bytes
     }
+}
 
-    /// Iterates over the registers of a dense sketch, four at a time.
-    fn fours(self) -> impl Iterator<Item = [u8; 4]> {
-        self.0[HEADER_SIZE..].as_chunks().0.iter().copied().map(unpack)
+impl Runs<'_> {
+    /// Skips the runs whose encoding can't be affected by a change of register `index`. Returns the others, and the
+    /// index of their first register.
+    fn skip_before(mut self, index: usize) -> (Self, usize) {
+        let (all, mut kept, mut at, mut previous) = (self.0, (self.0.len(), 0), 0, u8::MAX);
+        loop {
+            let size = self.0.len();
+            let Some(run) = self.next().filter(|run| at + run.len <= index) else {
+                return (Self(&all[all.len() - kept.0..]), kept.1);
+            };
+            kept = if run.value == previous { kept } else { (size, at) };
+            (at, previous) = (at + run.len, run.value);
+        }
     }
 }
 

@@ -542,8 +542,8 @@ impl Tables {
         (self.version, self.keeps_undo) = (savepoint.version, keeps_undo);
     }
 
-    /// Undoes [`Tables::move_large`]. The destination keeps its bucket and gets an empty string, which the next undo step
-    /// replaces or removes.
+    /// Undoes [`Tables::move_large`]. The destination keeps its bucket and gets an empty string, which the next undo
+    /// step replaces or removes.
     fn move_large_back(
         &mut self,
         (db, key): (StrongDb, Key<'_>),

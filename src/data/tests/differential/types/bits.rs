@@ -13,7 +13,7 @@ const COMMANDS: &str = "BITFIELD <k> [operation*];BITFIELD <k> <operation> [oper
     BITFIELD_RO <k> [get];BITFIELD_RO <k> <get> <operation>;\
     BITOP <operator> <k> <k> [key];BITOP <operator> <k> <k> <k>;BITOP NOT <k> <k>;\
     BITPOS <k> <bit>;BITPOS <k> <bit> <at>;BITPOS <k> <bit> <at> <at>;BITPOS <k> <bit> <at> <at> <unit>;\
-    SET <k> <text>;SETBIT <k> <far> 1;DEL <k>;LPUSH c x";
+    BITCOUNT <k>;SET <k> <text>;SETBIT <k> <far> 1;DEL <k>;LPUSH c x";
 
 fn word(name: &str, rng: &mut Rng) -> String {
     match name {

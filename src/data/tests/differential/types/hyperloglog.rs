@@ -4,7 +4,7 @@ use base::rng::Rng;
 
 use super::{
     Forms, check, of,
-    sets::{ask, each},
+    sets::{ask, each, text},
 };
 use crate::{
     host::{Ask, Host, Words},
@@ -71,6 +71,19 @@ fn a_count_logs_nothing_and_a_dense_addition_little() {
     assert!(host.lead(&Ask::One(words("PFCOUNT h"))).changes.is_empty());
     let logged = |at| host.lead(&Ask::One(words(&format!("PFADD h new{at}")))).changes.len();
     assert!(matches!((0..20).map(logged).max(), Some(1..64)));
+}
+
+/// The value that is written after the undo has the version of the one that was counted.
+#[test]
+fn a_cached_count_does_not_survive_an_undo() {
+    let host = &mut Host::new(4, 1);
+    let savepoint = host.tables.savepoint();
+    for (add, count) in [("PFADD h a", ":1"), ("PFADD h a b", ":2")] {
+        ask(host, add);
+        assert_eq!(text(&ask(host, "PFCOUNT h")), count);
+        assert_eq!(text(&ask(host, "PFCOUNT h")), count);
+        host.tables.undo_to(savepoint);
+    }
 }
 
 #[test]
