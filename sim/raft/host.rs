@@ -26,7 +26,12 @@ pub enum Packet {
 pub(crate) struct Host {
     pub(crate) id: NodeId,
     pub(crate) raft: Raft,
+    /// The time that the member is given with its inputs.
     pub(crate) clock: Clock,
+    /// The time after the inputs, if the process was frozen between reading its clock and reading its sockets.
+    pub(crate) late_clock: Option<Clock>,
+    /// The lease that the member asks for when it leads.
+    pub(crate) lease: Millis,
     pub(crate) is_up: bool,
     pub(crate) disk: Vec<Record>,
     /// Number of records at the front of `disk` that are synced, and so survive a power failure.
@@ -76,6 +81,8 @@ impl Host {
             id,
             raft: Raft::new(id, configuration, config),
             clock: Clock::default(),
+            late_clock: None,
+            lease: Millis(0),
             is_up: false,
             disk: Vec::new(),
             synced: 0,
@@ -90,10 +97,16 @@ impl Host {
 
     /// Simulates a crash: discards the state in memory, and restores the member from its disk.
     pub(crate) fn crash(&mut self, configuration: &Configuration, config: Config) -> Checked {
-        let (disk, synced, incarnation, clock) =
-            (std::mem::take(&mut self.disk), self.synced, self.incarnation, self.clock);
-        *self =
-            Self { disk, synced, incarnation, clock, ..Self::new(self.id, configuration, config) };
+        let Self { synced, incarnation, lease, .. } = *self;
+        let (disk, clock) = (std::mem::take(&mut self.disk), self.late_clock.unwrap_or(self.clock));
+        *self = Self {
+            disk,
+            synced,
+            incarnation,
+            clock,
+            lease,
+            ..Self::new(self.id, configuration, config)
+        };
         for record in &self.disk {
             if let Record::Snapshot(snapshot) = record {
                 self.applied = snapshot.last.index;
@@ -136,7 +149,8 @@ impl Host {
     }
 
     pub(crate) fn pass(&mut self, time: Millis) {
-        self.clock.0 = self.clock.0 + time;
+        let clock = self.late_clock.as_mut().unwrap_or(&mut self.clock);
+        clock.0 = clock.0 + time;
     }
 
     pub(crate) fn read(&mut self, checker: &Checker) {
@@ -193,6 +207,11 @@ impl Host {
         rng: &mut Rng,
     ) -> Result<Vec<(NodeId, Packet)>, String> {
         self.begin_reads();
+        self.raft.set_lease(self.lease);
+        if self.lease > Millis(0) {
+            self.raft.set_upgraded(true);
+        }
+        self.late_clock.into_iter().for_each(|clock| self.raft.on_inputs_received(clock.0));
         self.raft.end_turn(self.clock.0, rng);
         if self.raft.leads().is_some() {
             checker.on_leading((self.id, self.incarnation), &self.raft)?;

@@ -35,6 +35,7 @@ pub fn run(seed: u64) -> Checked {
     let (raft, configuration) = (&mut world.hosts[0].raft, &world.first);
     let (mut restarted, mut misread) =
         (Raft::new(NodeId(0), configuration, config), Raft::new(NodeId(0), configuration, config));
+    raft.set_lease(Millis(pick(rng, &[0, 500])));
     for turn in 0..TURNS {
         let now = Instant::ZERO + Millis(40 * turn);
         let mut bytes = Vec::new();
@@ -83,7 +84,8 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
         &[DataLoss::None, DataLoss::None, DataLoss::None, DataLoss::Tail, DataLoss::Accepted],
     );
     let (number, round) = (rng.below(3), Round(rng.below(2)));
-    let body = match rng.below(10) {
+    let until = Instant::from_micros(pick(rng, &[0, 1_000_000, u64::MAX]));
+    let body = match rng.below(13) {
         0 | 1 => Body::Ack(Ack {
             durable: index(rng),
             rejected: flag(rng).then(|| (index(rng), index(rng))),
@@ -109,7 +111,10 @@ fn message(raft: &Raft, rng: &mut Rng) -> Message {
         }),
         6 => Body::ReadIndex { incarnation: 1, number, index: index(rng), is_committed: flag(rng) },
         7 => Body::Stand,
-        8 => Body::Durable { index: index(rng) },
+        8 => Body::Lease { duration: Millis(pick(rng, &[1, 100, u64::MAX])), until },
+        9 => Body::Promised { until },
+        10 => Body::Release { incarnation: 1, until },
+        11 => Body::Durable { index: index(rng) },
         _ => Body::Vote(Vote {
             is_pre_vote: flag(rng),
             is_granted: true,

@@ -3,11 +3,15 @@
 //!
 //! Each seed picks its own cluster size, fault rates and kinds of faults, so that some runs concentrate on one fault.
 //! No more disks are lost than the voters can tolerate, except in a disaster.
+//!
+//! [`run_with_leases`] adds read leases, clocks that run at different rates, and pauses between reading the clock and
+//! reading the sockets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     checker::{Checked, require},
+    host::Clock,
     world::{CONFIG, Event, Packet, World},
 };
 use base::{
@@ -22,6 +26,8 @@ use raft::{Config, DataLoss, Message, Payload, Record};
 /// converge.
 const FAULT_PERIOD_MS: u64 = 8000;
 const QUIET_PERIOD_MS: u64 = 20_000;
+/// The leases among which a member chooses at each start.
+const LEASES: [Millis; 5] = [Millis(0), Millis(50), Millis(400), Millis(1000), Millis(1000)];
 
 /// Counts of events over all runs, which show that the simulation covers them.
 #[derive(Debug, Default)]
@@ -32,6 +38,8 @@ pub struct Totals {
     pub snapshots: u64,
     pub configurations: u64,
     pub disasters: u64,
+    /// Reads that arrived at a leader with a lease.
+    pub leased_reads: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +69,8 @@ enum Scheduled {
     /// The connections to this member, which has stopped, are closed.
     Closed(NodeId),
     Fault,
+    /// A read that has waited in the socket of a paused member.
+    Read,
     Timer,
     /// The write with this number is durable.
     Written(u64),
@@ -70,15 +80,26 @@ enum Scheduled {
 #[derive(Clone, Copy, Debug, Default)]
 struct Machine {
     paused_until: u64,
+    /// When the member last read its clock, if it was paused right after that.
+    frozen_at: Option<u64>,
     stalled_until: u64,
     writes: u64,
     is_writing: bool,
     timer: Option<u64>,
 }
 
+impl Machine {
+    const fn is_frozen(&self, now: u64) -> bool {
+        self.frozen_at.is_some() && now < self.paused_until
+    }
+}
+
 struct Simulation<'a> {
     world: World,
     machines: Vec<Machine>,
+    /// The rate of each member's clock, in percent.
+    rates: Vec<u64>,
+    has_leases: bool,
     rng: Rng,
     now: u64,
     serial: u64,
@@ -101,7 +122,25 @@ struct Simulation<'a> {
 /// # Errors
 /// If a property is violated.
 pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
+    run_to_end(Simulation::new(seed, totals)?)
+}
+
+/// Like [`run`], with read leases. Each clock is exact, or `drift` percent fast or slow.
+///
+/// # Errors
+/// If a property is violated.
+pub fn run_with_leases(seed: u64, drift: u64, totals: &mut Totals) -> Result<(), String> {
     let mut simulation = Simulation::new(seed, totals)?;
+    let Simulation { world, rates, rng, faults, .. } = &mut simulation;
+    for (host, rate) in world.hosts.iter_mut().zip(rates) {
+        (host.lease, *rate) = (pick(rng, &LEASES), pick(rng, &[100 - drift, 100, 100 + drift]));
+    }
+    faults.extend([Fault::Partition, Fault::Pause, Fault::Transfer]);
+    simulation.has_leases = true;
+    run_to_end(simulation)
+}
+
+fn run_to_end(mut simulation: Simulation<'_>) -> Result<(), String> {
     while let Some(((at, _), (id, due))) = simulation.queue.pop_first() {
         if at >= FAULT_PERIOD_MS && simulation.now < FAULT_PERIOD_MS {
             simulation.stop_faults();
@@ -161,6 +200,8 @@ impl<'a> Simulation<'a> {
         let world = World::new((voters, members), Config { window, kept, ..CONFIG }, &mut rng)?;
         let mut simulation = Self {
             machines: vec![Machine::default(); world.hosts.len()],
+            rates: vec![100; world.hosts.len()],
+            has_leases: false,
             world,
             now: 0,
             serial: 0,
@@ -195,20 +236,29 @@ impl<'a> Simulation<'a> {
     }
 
     fn handle(&mut self, at: NodeId, due: Scheduled) -> Checked {
+        self.set_clock(at);
         let (host, machine) = (&mut self.world.hosts[at.index()], &mut self.machines[at.index()]);
-        host.clock.0 = Instant::ZERO + Millis(self.now);
         match due {
-            Scheduled::Boot if !host.is_up => self.world.boot(at, &mut self.rng),
+            Scheduled::Boot if !host.is_up => {
+                if self.has_leases {
+                    host.lease = pick(&mut self.rng, &LEASES);
+                }
+                self.world.boot(at, &mut self.rng);
+            }
             Scheduled::Client | Scheduled::Fault if self.now >= FAULT_PERIOD_MS + 500 => {
                 return Ok(());
             }
             Scheduled::Client => {
                 let (delay, next) = (1 + self.rng.below(self.client_ms), self.pick_member());
                 self.schedule(delay, next, Scheduled::Client);
-                if self.world.hosts[at.index()].is_up {
+                if self.machines[at.index()].frozen_at.is_some() {
+                    self.schedule(0, at, Scheduled::Read);
+                } else if self.world.hosts[at.index()].is_up {
                     let writes = [Event::Write, Event::Forward(next), Event::WriteInPieces];
                     let write = pick(&mut self.rng, &writes);
                     let event = pick(&mut self.rng, &[Event::Read, write]);
+                    let holds_lease = self.world.hosts[at.index()].raft.holds_lease();
+                    self.totals.leased_reads += u64::from(event == Event::Read && holds_lease);
                     self.world.apply(at, event, &mut self.rng)?;
                 }
             }
@@ -228,6 +278,7 @@ impl<'a> Simulation<'a> {
                 self.world.deliver((from, at), packet, &mut self.rng)?
             }
             Scheduled::Closed(other) => self.world.close(at, other, &mut self.rng),
+            Scheduled::Read => host.read(&self.world.checker),
             Scheduled::Written(number) if number == machine.writes => {
                 machine.is_writing = false;
                 self.totals.snapshots += u64::from(host.on_written(&mut self.rng));
@@ -238,7 +289,22 @@ impl<'a> Simulation<'a> {
         self.end_turn(at)
     }
 
+    /// Sets a member's clock. A member that was paused right after reading it gets the inputs that have waited with the
+    /// time before the pause.
+    fn set_clock(&mut self, at: NodeId) {
+        let (host, machine) = (&mut self.world.hosts[at.index()], &mut self.machines[at.index()]);
+        machine.frozen_at.take_if(|_| self.now > machine.paused_until);
+        let clock = |ms: u64| Clock(Instant::from_micros(ms * 10 * self.rates[at.index()]));
+        let early = machine.frozen_at;
+        (host.clock, host.late_clock) =
+            (clock(early.unwrap_or(self.now)), early.map(|_| clock(self.now)));
+    }
+
     fn end_turn(&mut self, at: NodeId) -> Checked {
+        // Only the end of the pause lets a frozen member continue its turn.
+        if self.machines[at.index()].is_frozen(self.now) {
+            return Ok(());
+        }
         if self.world.hosts[at.index()].is_up {
             self.world.end_turn(at, &mut self.rng)?;
         }
@@ -248,7 +314,8 @@ impl<'a> Simulation<'a> {
         let (host, machine) = (&self.world.hosts[at.index()], &mut self.machines[at.index()]);
         let next_write = host.raft.next_write().filter(|_| host.writing.is_none());
         let timer = host.raft.next_timer().into_iter().chain(next_write).min();
-        let timer = timer.map(|timer| (timer.as_micros() / 1000).max(self.now + 1));
+        let timer = timer
+            .map(|timer| (timer.as_micros() / (10 * self.rates[at.index()])).max(self.now + 1));
         let timer = timer.filter(|timer| machine.timer.is_none_or(|set| *timer < set));
         machine.timer = timer.or(machine.timer);
         if let Some(records) = host.writing.as_ref().filter(|_| !machine.is_writing) {
@@ -295,7 +362,7 @@ impl<'a> Simulation<'a> {
                 };
                 self.cut = links.filter(is_cut).collect();
             }
-            _ if !is_up => {}
+            _ if !is_up || self.machines[at.index()].is_frozen(self.now) => {}
             Fault::Crash => self.stop(at, Event::Crash)?,
             Fault::Disaster => self.disaster()?,
             Fault::Gossip => {
@@ -311,6 +378,12 @@ impl<'a> Simulation<'a> {
                 if self.is_tolerable(None, Some(Votes::of_bits(voters).among(ids.collect()))) {
                     self.world.apply(at, Event::Members(voters), &mut self.rng)?;
                 }
+            }
+            Fault::Pause if self.has_leases && self.rng.below(2) == 0 => {
+                self.end_turn(at)?;
+                let (machine, until) =
+                    (&mut self.machines[at.index()], until + self.rng.below(1000));
+                (machine.frozen_at, machine.paused_until) = (Some(self.now), until);
             }
             Fault::Pause => self.machines[at.index()].paused_until = until,
             Fault::Reluctance => self.world.hosts[at.index()].become_reluctant(),

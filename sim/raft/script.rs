@@ -11,15 +11,21 @@
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
 //! | `hold:01` `free` `reverse` | packets from 0 to 1 are held; all arrive; all arrive, the newest first |
 //! | `pass:01` | the packets held on this link arrive, and later ones are held again |
+//! | `last:01` | only the newest packet held on this link arrives |
 //! | `relink:01` | 0 gets a new link to 1, and does not know which packets have arrived |
 //! | `stall:0` `unstall` | the disk of member 0 completes no write until the member restarts; all disks work |
 //! | `window:1` `kept:1` | before the first step: bytes in flight, and bytes kept for a follower |
 //! | `pinned:1000` | after those two: 1000 bytes are kept for a follower that receives a snapshot |
 //! | `disaster` | the checker allows the loss of entries that no disk has |
+//! | `lease:0=500` `rate:0=90` | member 0 asks for leases of 500 ms; its clock runs at 90% of the real rate |
+//! | `wait:100` `turn:01` | 100 ms pass on all clocks, without any turn; members 0 and 1 take a turn |
+//! | `freeze:0` `thaw:0` | member 0 reads its clock, and gets its inputs with that time until the thaw |
+//! | `busy:01` `close:01` | 0 gets a sign of life from 1; the connection from 1 to 0 closes |
+//! | `transfer:01` `rescue:2` | leader 0 transfers its leadership to 1; an operator makes 2 the only member |
 //! | `settle` | time passes, and the members must converge |
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt::Write,
 };
 
@@ -27,7 +33,11 @@ use crate::{
     checker::Checked,
     world::{CONFIG, Event, Packet, World},
 };
-use base::{record::NodeId, rng::Rng};
+use base::{
+    record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
+};
 use raft::{Ack, Body, DataLoss, Vote};
 
 type Link = (NodeId, NodeId);
@@ -41,6 +51,8 @@ pub struct Script {
     cut: BTreeSet<Link>,
     held: BTreeSet<Link>,
     stalled: BTreeSet<NodeId>,
+    /// The rates of the clocks that drift, in percent.
+    rates: BTreeMap<NodeId, u64>,
 }
 
 impl Script {
@@ -60,8 +72,8 @@ impl Script {
         config.kept_for_snapshot =
             words.next_if_eq(&"pinned:1000").map_or(config.kept_for_snapshot, |_| 1000);
         let world = World::new(size, config, &mut rng)?;
-        let (cut, held, stalled) = Default::default();
-        let mut script = Self { world, transcript: String::new(), rng, cut, held, stalled };
+        let (cut, held, stalled, rates) = Default::default();
+        let mut script = Self { world, transcript: String::new(), rng, cut, held, stalled, rates };
         for step in words {
             script.transcript += &format!("> {step}\n");
             script
@@ -87,6 +99,8 @@ impl Script {
             ("stand", _) => Event::Stand,
             ("tail", _) => Event::Tail,
             ("timeout", _) => Event::Timeout,
+            ("turn", _) => Event::Turn,
+            ("lease" | "rate" | "wait", _) => return self.change_clocks(verb, operand),
             ("wipe", _) => Event::Wipe(DataLoss::Lost),
             ("write", _) => Event::Write,
             ("forward", &[leader, from]) => {
@@ -112,12 +126,46 @@ impl Script {
         Ok(())
     }
 
+    fn change_clocks(&mut self, verb: &str, operand: &str) -> Checked {
+        let (named, number) = operand.split_once('=').unwrap_or(("", operand));
+        let number: u64 = number.parse().map_err(|_| "no number")?;
+        for host in &mut self.world.hosts {
+            match verb {
+                "wait" => {
+                    host.pass(Millis(number * self.rates.get(&host.id).unwrap_or(&100) / 100))
+                }
+                _ if !named.contains(&host.id.0.to_string()) => {}
+                "lease" => host.lease = Millis(number),
+                _ => drop(self.rates.insert(host.id, number)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a step that concerns the member `at`, and perhaps another one.
+    fn change_host(&mut self, verb: &str, at: NodeId, others: &[NodeId]) -> Checked {
+        let (host, rng) = (&mut self.world.hosts[at.index()], &mut self.rng);
+        match (verb, others) {
+            ("busy", &[other]) => host.raft.on_sign_of_life(host.clock.0, other, rng),
+            ("close", &[other]) => host.raft.on_silenced(host.clock.0, other, rng),
+            ("freeze", []) => host.late_clock = Some(host.clock),
+            ("thaw", []) => host.clock = host.late_clock.take().unwrap_or(host.clock),
+            ("transfer", &[to]) => drop(host.raft.transfer(host.clock.0, to)),
+            _ => return Err("no such step".to_owned()),
+        }
+        self.world.end_turn(at, rng)
+    }
+
     fn change_world(&mut self, verb: &str, operand: &str, named: &[NodeId]) -> Checked {
         match (verb, named) {
             ("all", []) => self.cut.clear(),
             ("disaster", []) => self.world.accept_disaster(),
             ("free", []) => self.held.clear(),
             ("hold", &[from, to]) => drop(self.held.insert((from, to))),
+            ("last", &[from, to]) => {
+                self.world.links.get_mut(&(from, to)).ok_or("no packet")?.rotate_right(1);
+                return self.deliver_first((from, to));
+            }
             ("only", _) => {
                 let ids = self.world.ids();
                 let links = ids.clone().flat_map(|from| ids.clone().map(move |to| (from, to)));
@@ -133,6 +181,7 @@ impl Script {
                 self.world.hosts[from.index()].raft.on_connected(to);
                 return self.world.end_turn(from, &mut self.rng);
             }
+            ("rescue", _) => return self.world.rescue(named, &mut self.rng),
             ("reverse", []) => {
                 self.world
                     .links
@@ -143,6 +192,7 @@ impl Script {
             ("settle", []) => return self.settle(),
             ("stall", _) => self.stalled.extend(named),
             ("unstall", []) => self.stalled.clear(),
+            (_, [at, others @ ..]) => return self.change_host(verb, *at, others),
             _ => return Err("no such step".to_owned()),
         }
         Ok(())
@@ -204,6 +254,7 @@ fn describe(packet: &Packet) -> String {
         Packet::Message(message) => &message.body,
         Packet::Snapshot(_, snapshot) => return format!("snapshot up to {}", snapshot.last),
     };
+    let ms = |at: &Instant| at.since(Instant::ZERO).0;
     let pre = |is_pre_vote| if is_pre_vote { "pre-" } else { "" };
     let data_loss = match body {
         Body::Ack(Ack { data_loss, .. })
@@ -225,7 +276,12 @@ fn describe(packet: &Packet) -> String {
             format!("{}vote for log {}?", pre(campaign.is_pre_vote), campaign.last)
         }
         Body::Durable { index } => format!("durable up to {}", index.0),
+        Body::Lease { duration, until } => {
+            format!("promise {} ms, until {}?", duration.0, ms(until))
+        }
         Body::Outdated => "outdated".to_owned(),
+        Body::Promised { until } => format!("promised until {}", ms(until)),
+        Body::Release { until, .. } => format!("released until {}", ms(until)),
         Body::ReadIndex { number, index, .. } => {
             format!("read index {} for question {number}", index.0)
         }

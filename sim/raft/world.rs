@@ -8,6 +8,7 @@ use crate::{
     host::Host,
 };
 use base::{
+    limits::Timing,
     members::{Configuration, Intent, MemberAddress, Stage},
     record::NodeId,
     rng::Rng,
@@ -20,6 +21,7 @@ pub const CONFIG: Config = Config {
     heartbeat: Millis(90),
     silence: Millis(450),
     stagger: Millis(20),
+    lease_max: Timing::LEASE_MAX,
     window: 1 << 20,
     kept: 1 << 20,
     kept_for_snapshot: 1 << 20,
@@ -62,6 +64,8 @@ pub enum Event {
     Tail,
     /// The member's clock advances until it has given up on its leader, or on its followers.
     Timeout,
+    /// The member takes a turn, in which it handles the timers that are due.
+    Turn,
     /// The member restarts with an empty disk and this mark.
     Wipe(DataLoss),
     Write,
@@ -144,6 +148,7 @@ impl World {
                 return self.deliver((NodeId(63), at), Packet::Message(stand), rng);
             }
             Event::Timeout => host.pass(Millis(3 * self.config.silence.0)),
+            Event::Turn => {}
             Event::Write | Event::WriteInPieces => {
                 self.writes += 1;
                 let piece_size = if matches!(event, Event::Write) { usize::MAX } else { 3 };
@@ -216,6 +221,19 @@ impl World {
     pub(crate) fn end_turn(&mut self, at: NodeId, rng: &mut Rng) -> Checked {
         for (to, packet) in self.hosts[at.index()].end_turn(&mut self.checker, rng)? {
             self.links.entry((at, to)).or_default().push_back(packet);
+        }
+        Ok(())
+    }
+
+    /// Forces a configuration on the `survivors` in which only they are members.
+    pub(crate) fn rescue(&mut self, survivors: &[NodeId], rng: &mut Rng) -> Checked {
+        for id in survivors {
+            let host = &mut self.hosts[id.index()];
+            let mut forced = host.raft.configuration().clone();
+            (forced.epoch, forced.stage) = (forced.epoch + 1, Stage::Rescued);
+            forced.members.retain(|member| survivors.contains(&member.id));
+            host.raft.learn_configuration(&forced);
+            self.apply(*id, Event::Doubt(DataLoss::Accepted), rng)?;
         }
         Ok(())
     }

@@ -47,7 +47,10 @@ impl fmt::Display for DurationError {
             Self::NotWhole(_) => write!(f, "it must be a multiple of 1{symbol}, like {example}"),
             Self::OutOfRange(_, range) => {
                 let (min, max) = (range.start(), range.end());
-                write!(f, "it must be a time from {min}{symbol} to {max}{symbol}, like {example}")
+                write!(f, "it must be a time from {min}{symbol} to {max}{symbol}")?;
+                // The example would be out of a range that ends below two seconds.
+                let is_short = max.saturating_mul(unit.micros) < 2 * Unit::SECOND.micros;
+                if is_short { Ok(()) } else { write!(f, ", like {example}") }
             }
         }
     }

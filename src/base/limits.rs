@@ -262,6 +262,10 @@ pub struct Timing {
     pub progress: Millis,
     /// How long a node that shuts down waits for peers and clients to read its remaining output.
     pub drain: Millis,
+    /// The duration of the read lease that this node asks for while it leads, or 0 for none: the setting `read-lease`.
+    pub lease: Millis,
+    /// The longest lease that any node of the cluster may ask for. The survivors of a rescue wait for this long.
+    pub lease_max: Millis,
 }
 
 impl Timing {
@@ -277,6 +281,8 @@ impl Timing {
         request: Millis(1800),
         progress: Millis(10_000),
         drain: Millis(5000),
+        lease: Millis(0),
+        lease_max: Self::LEASE_MAX,
     };
 }
 
@@ -285,6 +291,11 @@ impl Timing {
     pub const SILENCE_MIN: Millis = Millis(100);
     /// The longest `silence`.
     pub const SILENCE_MAX: Millis = Millis(60_000);
+    /// The shortest read lease. It takes four heartbeats to keep one up.
+    pub const LEASE_MIN: Millis = Millis(50);
+    /// The longest read lease. It ends in time for an election within the default `request`. No later release may raise
+    /// it without a new protocol version, because a rescue relies on it.
+    pub const LEASE_MAX: Millis = Millis(1000);
     /// Number of heartbeats within one `silence`.
     const HEARTBEATS: u64 = 5;
     /// `request` is at least this many times `silence`, which leaves time for an election.

@@ -1,10 +1,10 @@
 //! The reactor: the event loop of one node.
 //!
-//! Each turn has these steps: sleep until something is ready; read the clocks once; hand the node disk completions,
-//! failures and events; accept connections; read each ready link once; run timers; call [`finish_turn`]; free closed
-//! links. Each client gets a bounded share of a turn, and the rest is done in the next turn without sleeping. A single
-//! request may still take a long time. Meanwhile the [keepalive thread](keepalive) tells other nodes that this one is
-//! alive.
+//! Each turn has these steps: sleep until something is ready; read the clocks; hand the node disk completions,
+//! failures and events; accept connections; read each ready link once; read the monotonic clock again, for read leases;
+//! run timers; call [`finish_turn`]; free closed links. Each client gets a bounded share of a turn, and the rest is
+//! done in the next turn without sleeping. A single request may still take a long time. Meanwhile the
+//! [keepalive thread](keepalive) tells other nodes that this one is alive.
 //!
 //! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns continue until the node has sent
 //! what its clients and peers are waiting for; then the log is closed. A second SIGTERM or SIGINT stops the node at
@@ -298,6 +298,7 @@ impl Reactor {
         self.sockets.begin_turn(now.mono);
         self.accept(now);
         self.read_ready(now);
+        self.node.handle_inputs_received(self.clock.mono());
         if self.node.poll_timeout().is_some_and(|due| due <= now.mono) {
             self.node.handle_timeout(now);
         }

@@ -6,7 +6,8 @@
 //!             member u16 and incarnation u64 (3), or a piece (4)
 //!   record    kind u8, then  1 commit    position
 //!                            2 entry     position before it, entry
-//!                            3 promise   term u64, data loss u8, 0 or 1 u8, and after 1 the vote u16
+//!                            3 promise   term u64, data loss u8, 0 or 1 u8, and after 1 the vote u16,
+//!                                        then the lease in milliseconds u64, unless it is 0
 //!                            4 snapshot  position, configuration
 //!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
 //! ```
@@ -16,8 +17,10 @@ use crate::{
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Vote},
 };
 use base::{
+    limits::Timing,
     members::Configuration,
     record::fields::{Body as Out, Fields},
+    time::{Instant, Millis},
 };
 
 /// The highest term or index that is decoded, so that incrementing a decoded number can't overflow.
@@ -29,9 +32,10 @@ impl Record {
         match self {
             Self::Commit(at) => put_position(out.u8(1), *at),
             Self::Entry { previous, entry } => put_entry(put_position(out.u8(2), *previous), entry),
-            Self::Promise(Promise { term, vote, data_loss }) => {
+            Self::Promise(Promise { term, vote, data_loss, lease }) => {
                 let out = out.u8(3).u64(term.0).u8(*data_loss as u8).flag(vote.is_some());
-                vote.iter().fold(out, |out, vote| out.node(*vote))
+                let out = vote.iter().fold(out, |out, vote| out.node(*vote));
+                if lease.0 > 0 { out.u64(lease.0) } else { out }
             }
             Self::Snapshot(Snapshot { last, configuration }) => {
                 put_position(out.u8(4), *last).rest(&configuration.encode())
@@ -49,7 +53,8 @@ impl Record {
             3 => {
                 let (term, data_loss) = (term(fields)?, data_loss(fields)?);
                 let vote = if fields.flag()? { Some(fields.node()?) } else { None };
-                Self::Promise(Promise { term, vote, data_loss })
+                let lease = if fields.is_empty() { Millis(0) } else { lease(fields)? };
+                Self::Promise(Promise { term, vote, data_loss, lease })
             }
             4 => Self::Snapshot(Snapshot {
                 last: position(fields)?,
@@ -96,6 +101,11 @@ impl Message {
                 .flag(*is_granted)
                 .flag(*is_up_to_date)
                 .u8(*data_loss as u8),
+            Body::Lease { duration, until } => out.u8(11).u64(duration.0).u64(until.as_micros()),
+            Body::Promised { until } => out.u8(12).u64(until.as_micros()),
+            Body::Release { incarnation, until } => {
+                out.u8(13).u64(*incarnation).u64(until.as_micros())
+            }
         };
     }
 
@@ -138,6 +148,9 @@ impl Message {
                 data_loss: data_loss(fields)?,
             }),
             9 => Body::Durable { index: index(fields)? },
+            11 => Body::Lease { duration: lease(fields)?, until: instant(fields)? },
+            12 => Body::Promised { until: instant(fields)? },
+            13 => Body::Release { incarnation: fields.u64()?, until: instant(fields)? },
             _ => return None,
         };
         fields.is_empty().then_some(Self { term, incarnation, body })
@@ -192,6 +205,14 @@ fn term(fields: &mut Fields<'_>) -> Option<Term> {
 
 fn index(fields: &mut Fields<'_>) -> Option<Index> {
     fields.u64().filter(|index| *index <= NUMBER_MAX).map(Index)
+}
+
+fn lease(fields: &mut Fields<'_>) -> Option<Millis> {
+    fields.u64().map(Millis).filter(|lease| (Millis(1)..=Timing::LEASE_MAX).contains(lease))
+}
+
+fn instant(fields: &mut Fields<'_>) -> Option<Instant> {
+    fields.u64().map(Instant::from_micros)
 }
 
 fn data_loss(fields: &mut Fields<'_>) -> Option<DataLoss> {

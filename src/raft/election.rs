@@ -27,7 +27,9 @@ impl Raft {
     /// Becomes a follower without a leader.
     pub(crate) fn follow(&mut self, now: Instant, term: Term, rng: &mut Rng) {
         if term > self.local.promise.term {
-            self.local.promise = Promise { term, vote: None, ..self.local.promise };
+            // A stored lease delays each restart, so drop it with this write unless a promise is still in force.
+            let lease = self.local.embargo_end().map_or(Millis(0), |_| self.local.promise.lease);
+            self.local.promise = Promise { term, vote: None, lease, ..self.local.promise };
             self.read_requests.on_new_term();
         }
         (self.role, self.pre_vote) = (Role::Follower(Follower::default()), None);
@@ -65,12 +67,15 @@ impl Raft {
     /// A learner must also campaign if its log is ahead of a candidate that counts it as a voter, because that
     /// candidate may be the most up to date of the voters. In both cases the member leads at most until its log is
     /// committed.
+    ///
+    /// No member campaigns while it is bound by a promise, because it would vote for itself (L17).
     pub(crate) fn may_campaign(&self) -> bool {
         let local = &self.local;
         let configuration = local.committed_configuration();
         let voted_before =
             || configuration.voters().chain(configuration.candidates()).any(|id| id == local.me);
         local.fitness != Fitness::Void
+            && (local.embargo_end().is_none() || planted(Mutant::StandsDespitePromise))
             && (local.voters.has(local.me) || voted_before() || self.is_needed)
     }
 
@@ -78,7 +83,10 @@ impl Raft {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader = None;
         }
-        self.wait(now, self.local.config.heartbeat, rng);
+        match self.local.embargo_end() {
+            Some(end) => self.wait(end, Millis(0), rng),
+            None => self.wait(now, self.local.config.heartbeat, rng),
+        }
         if self.may_campaign() && !self.local.holds_messages() {
             // Keep earlier answers. Otherwise links that are slower than the retries would never bring a quorum.
             self.pre_vote.get_or_insert_default().count_own(&self.local);
@@ -127,6 +135,9 @@ impl Raft {
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
         let is_up_to_date = last >= own || self.defers_to(last) || planted(Mutant::VotesForAnyLog);
         let is_free = match &self.role {
+            _ if self.local.embargo_end().is_some() && !planted(Mutant::VotesDespitePromise) => {
+                false
+            }
             _ if !is_pre_vote => self.local.promise.vote.is_none_or(|vote| vote == from),
             Role::Candidate { .. } => true,
             // Refuse while the leader is alive, so that a member that alone can't reach it does not depose it.

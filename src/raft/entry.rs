@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use crate::bytes::{Bytes, join};
-use base::{members::Configuration, record::NodeId};
+use base::{members::Configuration, record::NodeId, time::Millis};
 
 /// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -102,6 +102,9 @@ pub struct Promise {
     /// The candidate for which this member has voted in `term`.
     pub vote: Option<NodeId>,
     pub data_loss: DataLoss,
+    /// The duration of the longest promise to a leader that may still be in force. After a restart, the member stays
+    /// out of elections for this long (L17).
+    pub lease: Millis,
 }
 
 /// The metadata that Raft needs about the entries that a snapshot replaces.

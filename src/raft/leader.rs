@@ -5,6 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use crate::{
     entry::{DataLoss, Index, Payload},
     follower::{end_recovery, has_recovered},
+    lease::Lease,
     local::{Local, Timer},
     message::{Ack, Append, Body, Fitness, Round},
     progress::Progress,
@@ -42,6 +43,9 @@ pub(crate) struct Leader {
     confirmed: Round,
     wants_round: bool,
     pending_reads: VecDeque<PendingRead>,
+    lease: Lease,
+    /// The epoch of the configuration in which the promises for `lease` are counted.
+    lease_epoch: u32,
     transfer: Option<Transfer>,
     heartbeat_at: Timer,
     broadcast_at: Option<Timer>,
@@ -97,8 +101,10 @@ impl Leader {
             confirmed: Round(0),
             wants_round: false,
             pending_reads: VecDeque::new(),
+            lease: Lease::default(),
+            lease_epoch: local.voters.configuration().epoch,
             transfer: None,
-            heartbeat_at: Timer(now + local.config.heartbeat),
+            heartbeat_at: Timer(now + Lease::heartbeat(local)),
             broadcast_at: None,
             transfer_backoff_until: Timer(now),
         }
@@ -202,10 +208,50 @@ impl Leader {
         ack: Ack,
     ) -> bool {
         let is_possible = ack.durable <= local.log.last().index && ack.round <= self.round;
-        if let Some(peer) = self.peer_mut(from).filter(|_| is_possible) {
+        if let Some(peer) = self.peers.iter_mut().find(|peer| peer.id == from && is_possible) {
+            // A member that has lost its disk has forgotten its promise, and will vote again once it has recovered.
+            if peer.shows_loss(incarnation, &ack) && !planted(Mutant::LostPromiseCounts) {
+                self.lease.end();
+            }
             peer.on_ack(now, &local.log, incarnation, ack);
         }
         is_possible
+    }
+
+    /// Handles a follower's promise, and extends the lease as far as a quorum has promised (L15).
+    pub(crate) fn on_promised(
+        &mut self,
+        local: &Local,
+        from: NodeId,
+        incarnation: u64,
+        mut until: Instant,
+    ) {
+        if !self.lease.was_asked(until) {
+            return;
+        }
+        if planted(Mutant::LeaseFromAnswer) {
+            until = local.clock.0 + Millis(local.lease.0 / 2);
+        }
+        if let Some(peer) = self.peer_mut(from).filter(|peer| peer.incarnation == incarnation) {
+            peer.promised.0 = peer.promised.0.max(until);
+        }
+        // The leader itself counts without a promise, because it can't vote without giving up the lease.
+        let agreed =
+            self.quorum_value(local, until.as_micros(), 0, |peer| peer.promised.0.as_micros());
+        self.lease.extend(Instant::from_micros(agreed));
+    }
+
+    /// Treats a follower as alive until `until`. That keeps this member from stepping down, but promises nothing.
+    pub(crate) fn on_sign_of_life(&mut self, local: &Local, until: Instant, member: NodeId) {
+        let Some(peer) = self.peer_mut(member) else { return };
+        peer.last_received = Timer(until.max(peer.last_received.0));
+        if planted(Mutant::BusyRenewsLease) {
+            self.lease.extend(until + Millis(local.lease.0 / 2));
+        }
+    }
+
+    pub(crate) fn holds_lease(&self, local: &Local) -> bool {
+        self.lease.is_held(local)
     }
 
     pub(crate) fn on_read_request(
@@ -275,14 +321,18 @@ impl Leader {
         self.answer_pending_reads(local);
         let is_heartbeat = self.heartbeat_at.0 <= now;
         if is_heartbeat {
-            self.heartbeat_at = Timer(now + local.config.heartbeat);
+            self.heartbeat_at = Timer(now + Lease::heartbeat(local));
         }
         let is_late = self.broadcast_at.take_if(|at| at.0 <= now).is_some();
         let mut asked = Votes::default();
         if std::mem::take(&mut self.wants_round) {
             self.round.0 += 1;
-            asked = self.smallest_quorum(local);
-            self.advance(local);
+            if self.holds_lease(local) {
+                self.confirmed = self.round;
+            } else {
+                asked = self.smallest_quorum(local);
+                self.advance(local);
+            }
         }
         let (shared, commit) = (self.shared(local), local.log.commit());
         let mut is_owing = self.confirmed < self.round;
@@ -315,6 +365,25 @@ impl Leader {
         }
         self.announce_durable(local);
         self.run_transfer(now, local);
+        if is_heartbeat {
+            self.renew_lease(local);
+        }
+    }
+
+    /// Asks the voters for new promises. A leader that has not committed in its term has no use for a lease, because it
+    /// may not know all committed entries. In a disaster recovery start its quorum is not one of intact members.
+    fn renew_lease(&mut self, local: &mut Local) {
+        let is_settled =
+            self.has_committed(local) && !self.is_disaster_recovery && !self.is_transferring();
+        // A member with protocol 18 can't read the request.
+        if local.lease.0 == 0 || !local.is_upgraded || !is_settled {
+            return;
+        }
+        for peer in &self.peers {
+            if local.connected.contains(peer.id) && local.voters.has(peer.id) {
+                local.send(peer.id, self.lease.request(local));
+            }
+        }
     }
 
     /// Tells the followers that wait for a commit how much of the log is on this leader's disk, if their own disks
@@ -348,6 +417,13 @@ impl Leader {
     }
 
     fn follow_configuration(&mut self, now: Instant, local: &Local) {
+        let epoch = local.voters.configuration().epoch;
+        if std::mem::replace(&mut self.lease_epoch, epoch) != epoch
+            && !planted(Mutant::LeaseOutlivesChange)
+        {
+            // The members that have promised need not be a quorum of the new configuration (L18).
+            self.lease.end();
+        }
         if !local.peers().eq(self.peers.iter().map(|peer| peer.id)) {
             let known = |id| self.peer(id).cloned();
             let new = |id| Progress::new(now, id, local.log.last().index);
@@ -386,7 +462,7 @@ impl Leader {
 
     /// Answers the read index requests for which the leadership is confirmed. This leader must have committed in its
     /// term, and be confirmed after the request arrived. The requesting follower counts towards the quorum for its own
-    /// request (L5).
+    /// request (L5). A lease confirms the leader without any answers.
     fn answer_pending_reads(&mut self, local: &mut Local) {
         if self.pending_reads.is_empty()
             || !(self.has_committed(local) || planted(Mutant::ReadIndexBeforeCommit))
@@ -402,8 +478,9 @@ impl Leader {
         pending_reads.retain(|&PendingRead { id, incarnation, number, data_loss, round }| {
             let mut tally = self.tally(local, true, |peer| peer.round >= round);
             tally.add(id, data_loss);
-            let is_confirmed =
-                self.is_quorum(local, tally) || planted(Mutant::ReadIndexUnconfirmed);
+            let is_confirmed = self.is_quorum(local, tally)
+                || self.holds_lease(local)
+                || planted(Mutant::ReadIndexUnconfirmed);
             if is_confirmed {
                 local.send(id, Body::ReadIndex { incarnation, number, index, is_committed });
                 if let Some(peer) = self.peer_mut(id).filter(|_| !is_committed) {
@@ -444,6 +521,17 @@ impl Leader {
         let Some(Transfer { to, is_sent: false, until }) = self.transfer else { return };
         if self.peer(to).is_some_and(|peer| peer.matched == local.log.last().index) {
             self.transfer = Some(Transfer { to, is_sent: true, until });
+            // The election must not wait for the promises to run out, so give them up and then release them (L18).
+            if !planted(Mutant::LeaseOutlivesTransfer) {
+                self.lease.end();
+            }
+            for peer in &self.peers {
+                if let Some(release) = self.lease.release(peer.incarnation)
+                    && local.connected.contains(peer.id)
+                {
+                    local.send(peer.id, release);
+                }
+            }
             local.send(to, Body::Stand);
         }
     }

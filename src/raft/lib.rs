@@ -16,10 +16,11 @@
 //!
 //! From the thesis the crate also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint
 //! consensus, and the leader writes to its own disk while it sends. Beyond the thesis, a member may lose its disk: see
-//! [`DataLoss`]. Comments cite the rules L1 to L14 of `docs/internals`.
+//! [`DataLoss`]. No read depends on a clock, unless the application asks for a [lease](Raft::set_lease). Comments cite
+//! the rules L1 to L19 of `docs/internals`.
 //!
-//! Deliberately left out: leases, so that no read depends on a clock; the contents of snapshots, which the application
-//! transfers; and any membership change that the application did not propose.
+//! Deliberately left out: the contents of snapshots, which the application transfers, and any membership change that
+//! the application did not propose.
 //!
 //! | module | what it owns |
 //! |---|---|
@@ -29,6 +30,7 @@
 //! | `local` | the state that a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
 //! | `read_requests` | the read indexes that a follower waits for |
+//! | `lease` | the leader's read lease, and the followers' promises on which it rests |
 //! | `bytes` | the bytes of a proposal, which all its pieces share |
 //! | `raft`, `queries`, `election`, `writing` | the interface, the changes of role, and what goes to the disk |
 //!
@@ -42,6 +44,7 @@ mod election;
 mod entry;
 mod follower;
 mod leader;
+mod lease;
 mod local;
 mod log;
 mod message;

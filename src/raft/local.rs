@@ -8,18 +8,19 @@ use std::{
 
 use crate::{
     entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot},
+    lease::Embargo,
     log::Log,
     message::{Body, Fitness, Message},
     voters::Voters,
 };
 use base::{
-    members::{Configuration, Votes},
+    members::{Configuration, Stage, Votes},
     probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
 
-/// Timeouts and size limits. Safety depends on none of them.
+/// Timeouts and size limits. Safety depends on none of them but `lease_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     pub heartbeat: Millis,
@@ -28,6 +29,8 @@ pub struct Config {
     pub silence: Millis,
     /// Added to the election timeout for each position in the member list, to avoid split votes.
     pub stagger: Millis,
+    /// The longest lease that any member may ask for.
+    pub lease_max: Millis,
     /// Bytes of entries that a follower is sent ahead of its acknowledgements. One entry may be larger.
     pub window: u64,
     /// Bytes of applied entries that stay in memory for members that lack them.
@@ -58,6 +61,13 @@ pub(crate) struct Local {
     pub(crate) fitness: Fitness,
     /// See [`crate::Raft::set_upgraded`].
     pub(crate) is_upgraded: bool,
+    /// The latest reading of the clock. At the end of a turn, it was taken after all inputs had been received.
+    pub(crate) clock: Timer,
+    /// See [`crate::Raft::set_lease`].
+    pub(crate) lease: Millis,
+    pub(crate) embargo: Embargo,
+    /// Whether a `Promise` with a lease has been restored or made.
+    pub(crate) has_stored_lease: bool,
     /// The members to which the application has a connection.
     pub(crate) connected: Votes,
     /// The configuration by which quorums are counted: the newest among `known` and those in the log.
@@ -86,6 +96,10 @@ impl Local {
             }),
             fitness: Fitness::Fit,
             is_upgraded: false,
+            clock: Timer::default(),
+            lease: Millis(0),
+            embargo: Embargo::default(),
+            has_stored_lease: false,
             connected: Votes::default(),
             voters: Voters::of(Arc::clone(&configuration)),
             known: configuration,
@@ -99,6 +113,15 @@ impl Local {
 
     pub(crate) fn is_recovering(&self) -> bool {
         self.promise.data_loss != DataLoss::None
+    }
+
+    pub(crate) fn read_clock(&mut self, now: Instant) {
+        self.clock.0 = self.clock.0.max(now);
+    }
+
+    /// Returns until when this member must stay out of elections, if it must.
+    pub(crate) fn embargo_end(&self) -> Option<Instant> {
+        self.embargo.end(self.clock.0)
     }
 
     /// Returns the other members, including learners.
@@ -115,6 +138,14 @@ impl Local {
         if configuration.epoch > self.known.epoch {
             self.known = Arc::new(configuration.clone());
             self.update_voters();
+            // A removed leader may hold a lease from other removed members, of which no survivor knows (L19).
+            let (_, committed) = self.log.configuration_at(self.log.commit());
+            if configuration.stage == Stage::Rescued
+                && configuration.epoch > committed.epoch
+                && !planted(Mutant::RescueIgnoresLeases)
+            {
+                self.embargo.on_rescue(self.config.lease_max);
+            }
         }
     }
 
@@ -178,6 +209,8 @@ impl Local {
 
     pub(crate) const fn restore_promise(&mut self, promise: Promise) {
         (self.promise, self.writing, self.synced) = (promise, promise, promise);
+        self.embargo.restore(promise.lease);
+        self.has_stored_lease |= promise.lease.0 > 0;
     }
 
     /// Whether a disk write is due: for a changed `Promise`, new entries, or a commit index whose deadline has passed.

@@ -3,6 +3,7 @@
 use std::{fmt, mem::discriminant};
 
 use crate::entry::{DataLoss, Entry, Index, Position, Term};
+use base::time::{Instant, Millis};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Message {
@@ -28,8 +29,18 @@ pub enum Body {
     Durable {
         index: Index,
     },
+    /// The leader asks a follower to take part in no election for `duration` (L15). It will rely on that up to `until`
+    /// on its own clock.
+    Lease {
+        duration: Millis,
+        until: Instant,
+    },
     /// The reply to a message of an earlier term. It tells the sender the current term.
     Outdated,
+    /// Answers the `Lease` request with this `until`.
+    Promised {
+        until: Instant,
+    },
     /// Answers the read index requests (`Ask`) of this incarnation up to this number.
     ReadIndex {
         incarnation: u64,
@@ -37,6 +48,11 @@ pub enum Body {
         index: Index,
         /// False if the leader only knows that a follower may have committed `index` (L16). Needs protocol 19.
         is_committed: bool,
+    },
+    /// The leader no longer relies on its `Lease` requests up to `until`, and frees this incarnation from them (L18).
+    Release {
+        incarnation: u64,
+        until: Instant,
     },
     /// Leadership transfer (TimeoutNow in the thesis): the receiver starts an election at once, without a pre-vote.
     Stand,
@@ -48,7 +64,14 @@ impl Body {
     /// the connection of the request.
     #[must_use]
     pub const fn is_answer(&self) -> bool {
-        matches!(self, Self::Ack(_) | Self::Outdated | Self::ReadIndex { .. } | Self::Vote(_))
+        matches!(
+            self,
+            Self::Ack(_)
+                | Self::Outdated
+                | Self::Promised { .. }
+                | Self::ReadIndex { .. }
+                | Self::Vote(_)
+        )
     }
 
     /// Whether this message makes `older` unnecessary, because both are of the same kind. A pre-vote and a vote are

@@ -24,6 +24,8 @@ pub(crate) struct Progress {
     /// The last confirmation round that the follower has answered. `last_received` is when its last answer arrived.
     pub(crate) round: Round,
     pub(crate) last_received: Timer,
+    /// The time up to which the leader may rely on the follower's promise.
+    pub(crate) promised: Timer,
     /// The last round in which the follower was asked to answer at once.
     pub(crate) asked: Round,
     /// The commit index that was last sent to the follower.
@@ -66,6 +68,7 @@ impl Progress {
             matched: Index(0),
             round: Round(0),
             last_received: Timer(now),
+            promised: Timer::default(),
             asked: Round(0),
             commit_sent: Index(0),
             awaited_commit: last.next(),
@@ -153,12 +156,17 @@ impl Progress {
         (self.from_disk, self.from_disk_after) = (Vec::new(), Index(0));
     }
 
+    /// Whether this acknowledgement is the first to show that the follower has restarted or lost data.
+    pub(crate) fn shows_loss(&self, incarnation: u64, ack: &Ack) -> bool {
+        let has_lost = ack.data_loss != DataLoss::None && self.data_loss == DataLoss::None;
+        self.incarnation != 0 && (incarnation > self.incarnation || has_lost)
+    }
+
     pub(crate) fn on_ack(&mut self, now: Instant, log: &Log, incarnation: u64, ack: Ack) {
         if incarnation < self.incarnation && !planted(Mutant::OldAcksCount) {
             return;
         }
-        let has_lost = ack.data_loss != DataLoss::None && self.data_loss == DataLoss::None;
-        if self.incarnation != 0 && (incarnation > self.incarnation || has_lost) {
+        if self.shows_loss(incarnation, &ack) {
             // The follower may have lost what it acknowledged before (L10).
             (self.matched, self.round, self.recovery_entry) = (Index(0), Round(0), None);
             self.probe();

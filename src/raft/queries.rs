@@ -13,6 +13,7 @@ use crate::{
 use base::{
     members::{Configuration, Votes},
     record::NodeId,
+    time::Millis,
 };
 
 impl Raft {
@@ -175,6 +176,24 @@ impl Raft {
     #[must_use]
     pub fn confirmed(&self) -> Round {
         self.as_leader().map_or(Round(0), Leader::confirmed)
+    }
+
+    /// Whether this member leads, and held a lease at the last reading of the clock.
+    #[must_use]
+    pub fn holds_lease(&self) -> bool {
+        self.as_leader().is_some_and(|leader| leader.holds_lease(&self.local))
+    }
+
+    /// Returns how much longer this member stays out of elections, because a leader may hold a lease.
+    #[must_use]
+    pub fn embargo(&self) -> Millis {
+        self.local.embargo_end().map_or(Millis(0), |end| end.since(self.local.clock.0))
+    }
+
+    /// Whether the log contains a [`Promise`] with a lease, or is about to.
+    #[must_use]
+    pub const fn has_stored_lease(&self) -> bool {
+        self.local.has_stored_lease
     }
 
     #[must_use]

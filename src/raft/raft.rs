@@ -8,6 +8,7 @@ use crate::{
     entry::{DataLoss, Index, Payload, Position, Record, Snapshot, Term},
     follower::Follower,
     leader::{Leader, Refused},
+    lease,
     local::{Config, Local, Timer},
     log::Log,
     message::{Append, Body, Fitness, Message, Round, Unfit},
@@ -129,6 +130,15 @@ impl Raft {
     pub const fn set_fitness(&mut self, fitness: Fitness) {
         self.local.fitness = fitness;
     }
+
+    /// Sets the duration of the promises that this member asks for while it leads: 0 for none, and at most
+    /// [`Config::lease_max`]. As a follower it promises what its leader asks for, whatever is set here.
+    ///
+    /// Reads then rely on the clocks of all members running at most 10% fast or slow, also while a process or its
+    /// machine is suspended. See also [`Raft::on_inputs_received`].
+    pub fn set_lease(&mut self, duration: Millis) {
+        self.local.lease = duration.min(self.local.config.lease_max);
+    }
 }
 
 /// Inputs.
@@ -148,11 +158,14 @@ impl Raft {
     }
 
     /// Reports that nothing more can arrive from a member, because its connection is closed. If that member was the
-    /// leader, an election starts at once.
+    /// leader, an election starts as soon as no promise forbids it.
     pub fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         if let Role::Follower(follower) = &mut self.role
             && follower.leader.take_if(|leader| *leader == member).is_some()
         {
+            if planted(Mutant::PromiseEndsWithLink) {
+                self.local.embargo = lease::Embargo::default();
+            }
             self.reset_election_timer(now, Some(member), Millis(0), rng);
         }
     }
@@ -166,12 +179,7 @@ impl Raft {
                 follower.owe_ack();
                 self.wait(last_received, self.local.config.silence, rng);
             }
-            Role::Leader(leader) => {
-                leader
-                    .peer_mut(member)
-                    .into_iter()
-                    .for_each(|peer| peer.last_received = Timer(until.max(peer.last_received.0)));
-            }
+            Role::Leader(leader) => leader.on_sign_of_life(&self.local, until, member),
             Role::Candidate { .. } | Role::Follower(_) => {}
         }
     }
@@ -212,6 +220,7 @@ impl Raft {
         if !self.is_started || from == self.local.me {
             return Ok(());
         }
+        self.local.read_clock(now);
         if term > self.local.promise.term {
             self.follow(now, term, rng);
         }
@@ -247,22 +256,32 @@ impl Raft {
                     self.read_requests.on_answer(Question(number), index);
                 }
             }
+            (Body::Lease { duration, until }, Role::Follower(_)) => {
+                lease::promise(&mut self.local, from, duration, until)
+            }
+            (Body::Promised { until }, Role::Leader(leader)) => {
+                leader.on_promised(&self.local, from, incarnation, until)
+            }
+            (Body::Release { incarnation, until }, _) if incarnation == self.local.incarnation => {
+                self.local.embargo.release(term, until)
+            }
             (Body::Stand, Role::Follower(_)) if may_campaign => {
                 self.start_election(now, false, rng);
             }
             (Body::Vote(vote), _) => self.on_vote(now, from, vote, rng),
-            // These messages are for a role that this member has left. `Outdated` carries nothing but its term.
-            (
-                Body::Ack(_)
-                | Body::Ask { .. }
-                | Body::Durable { .. }
-                | Body::Outdated
-                | Body::ReadIndex { .. }
-                | Body::Stand,
-                _,
-            ) => {}
+            // The message is for a role or an incarnation that has ended, or is `Outdated`, which has only its term.
+            _ => {}
         }
         Ok(())
+    }
+
+    /// Reports a reading of the clock that was taken after all inputs of this turn, including the application's reads,
+    /// had been received. Leases and promises are measured by it (L15). The application must call this before
+    /// [`Raft::end_turn`], unless the time that it passes there is such a reading.
+    pub fn on_inputs_received(&mut self, at: Instant) {
+        if !planted(Mutant::LeaseByEarlyClock) {
+            self.local.read_clock(at);
+        }
     }
 
     /// Reports that all records from [`Raft::poll_write`] are durable.
@@ -288,6 +307,8 @@ impl Raft {
 
     /// Handles the timers that have expired, and queues the messages to send.
     pub fn end_turn(&mut self, now: Instant, rng: &mut Rng) {
+        self.local.read_clock(now);
+        self.local.embargo.end_turn(self.local.clock.0);
         if self.election_deadline.is_some_and(|at| at.0 <= now) {
             self.begin_pre_vote(now, rng);
         }

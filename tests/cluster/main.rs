@@ -43,6 +43,7 @@ mod import_sources;
 mod imports;
 mod laggards;
 mod large_replies;
+mod leases;
 mod ledger;
 mod lines;
 mod logins;

@@ -55,12 +55,21 @@ fn keys_of(history: &str) -> BTreeSet<String> {
 
 #[test]
 fn clients_see_linearizable_results_while_nodes_fail() {
+    check_while_nodes_fail(&[]);
+}
+
+#[test]
+fn clients_see_linearizable_results_with_a_read_lease() {
+    check_while_nodes_fail(&["--read-lease", "500ms"]);
+}
+
+fn check_while_nodes_fail(flags: &[&str]) {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let seed = number("QUORATE_CRASH_SEED").unwrap_or(since.as_nanos() as u64);
     eprintln!("QUORATE_CRASH_SEED={seed}");
     let mut rng = Rng::new(seed);
     let seconds = number("QUORATE_STRONG_SECONDS").unwrap_or(SECONDS);
-    let mut nodes = Nodes::start(3);
+    let mut nodes = Nodes::start_with(3, flags);
     let file = nodes.data.path().join("history");
     let addresses: Vec<String> =
         nodes.ports.iter().map(|port| format!("localhost:{port}")).collect();

@@ -111,6 +111,84 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "3/3 stand:0 only:12 stand:1 only: accept:1 wipe:2 crash:0 disaster all settle",
         "two",
     ),
+    (
+        Mutant::LeaseFromAnswer,
+        "3/3 lease:0=200 stand:0 only:01 hold:10 wait:90 turn:0 wait:200 only:1>0 free only:12 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LeaseWithoutMargin,
+        "3/3 rate:0=90 rate:12=110 lease:0=400 stand:0 wait:100 turn:0 only:12 wait:370 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LeaseByEarlyClock,
+        "3/3 lease:0=1000 stand:0 wait:90 turn:0 only:12 freeze:0 wait:1000 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LeaseByEarlyClock,
+        "3/3 lease:0=200 stand:0 freeze:1 freeze:2 wait:300 turn:0 only:12 thaw:1 thaw:2 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::BusyRenewsLease,
+        "3/3 lease:0=200 stand:0 wait:90 turn:0 only:12 wait:200 busy:01 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::VotesDespitePromise,
+        "3/3 lease:0=1000 stand:0 only:01 wait:90 turn:0 only:12 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::StandsDespitePromise,
+        "3/3 lease:0=1000 stand:0 only:01 wait:90 turn:0 only:12 stand:1 write:1 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::PromiseEndsWithLink,
+        "3/3 lease:0=1000 stand:0 wait:90 turn:0 only:12 close:20 close:10 write:1 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::PromiseNotStored,
+        "3/3 lease:0=1000 stand:0 wait:90 turn:0 only:12 crash:12 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LeaseOutlivesTransfer,
+        "3/3 lease:0=1000 stand:0 wait:90 turn:0 only:12,0>1,0>2 transfer:01 write:1 only:12 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LeaseOutlivesChange,
+        "3/5 lease:0=1000 stand:0 only:01 wait:90 turn:0 only:0234 members:0234 members:0234 only:234 \
+         stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LostPromiseCounts,
+        "3/3 lease:0=1000 stand:0 only:01 wait:90 turn:0 all wipe:1 write:0 only:12 stand:2 write:2 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LatePromiseCounts,
+        "3/3 lease:0=1000 stand:0 hold:20 wait:90 turn:0 hold:10 hold:01 transfer:01 pass:20 only:12,0>1 \
+         pass:01 only:12 write:1 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::LateReleaseCounts,
+        "3/3 lease:0=1000 stand:0 wait:90 turn:0 hold:01 only:01 transfer:01 wait:400 busy:01 wait:50 turn:0 \
+         wait:600 busy:01 turn:0 last:01 only:12,0>1 pass:01 only:12 write:1 read:0",
+        "a read misses",
+    ),
+    (
+        Mutant::RescueIgnoresLeases,
+        "3/3 lease:0=1000 stand:0 only:01 wait:90 turn:0 only: rescue:2 wait:470 turn:2 write:2 busy:01 read:0",
+        "a read misses",
+    ),
 ];
 
 #[test]
@@ -212,13 +290,60 @@ fn seeds_pass_and_reach_everything() {
     for seed in 0..800 {
         assert_eq!(random::run(seed, &mut totals), Ok(()), "seed {seed}");
     }
-    let Totals { commits, elections, lost_disks, snapshots, configurations, disasters } = totals;
+    let Totals { commits, elections, lost_disks, snapshots, configurations, disasters, .. } =
+        totals;
     assert!(
         [commits, elections, lost_disks, snapshots, configurations, disasters]
             .iter()
             .all(|count| *count > 500),
         "{totals:?}"
     );
+}
+
+/// The most that the clocks may drift, in percent, for leases to be safe.
+const DRIFT_MAX: u64 = 10;
+
+#[test]
+fn seeds_with_leases_pass_while_the_clocks_keep_their_bound() {
+    let mut totals = Totals::default();
+    for seed in 0..800 {
+        assert_eq!(random::run_with_leases(seed, DRIFT_MAX, &mut totals), Ok(()), "seed {seed}");
+    }
+    assert!(totals.leased_reads > 2000 && totals.elections > 2000, "{totals:?}");
+}
+
+/// Shows that the seeds have the pauses, elections and transfers that endanger a lease.
+#[test]
+fn seeds_with_leases_find_planted_bugs() {
+    for mutant in
+        [Mutant::LeaseByEarlyClock, Mutant::LeaseOutlivesTransfer, Mutant::StandsDespitePromise]
+    {
+        let run = |seed| random::run_with_leases(seed, DRIFT_MAX, &mut Totals::default()).err();
+        let failure = with(mutant, || (0..2000).find_map(run));
+        assert_eq!(failure.as_deref(), Some("a read misses a committed entry"), "{mutant:?}");
+    }
+}
+
+#[test]
+fn a_lease_allows_a_stale_read_once_the_clocks_exceed_their_bound() {
+    let script = |drift: u64| {
+        let (slow, fast) = (100 - drift, 100 + drift);
+        // The followers elect a leader as soon as their promises have run out.
+        let wait = 40_000_u64.div_ceil(fast);
+        Script::run(&format!(
+            "3/3 rate:0={slow} rate:12={fast} lease:0=400 stand:0 wait:200 turn:0 only:12 wait:{wait} stand:2 \
+             write:2 read:0"
+        ))
+    };
+    assert_eq!(script(DRIFT_MAX).err(), None);
+    assert_eq!(
+        script(DRIFT_MAX + 2).err().as_deref(),
+        Some("read:0: a read misses a committed entry")
+    );
+
+    let mut failures = (0..2000)
+        .filter_map(|seed| random::run_with_leases(seed, 60, &mut Totals::default()).err());
+    assert_eq!(failures.next().as_deref(), Some("a read misses a committed entry"));
 }
 
 const STATES_MAX: usize = 300_000;

@@ -3,7 +3,7 @@
 named! {
     /// A planted bug.
     Mutant {
-        // The strong databases. The rules L1 to L14 are those of `docs/internals`.
+        // The strong databases. The rules L1 to L19 are those of `docs/internals`.
         /// L2: a deposed leader keeps the changes that were not committed.
         NoUndo => "no_undo",
         /// L3: a leader shows changes that are not committed.
@@ -144,6 +144,34 @@ named! {
         DisasterTakesAnyLog => "disaster_takes_any_log",
         /// L12: a disaster recovery start uses the next term instead of skipping terms.
         DisasterReusesTerms => "disaster_reuses_terms",
+        /// L15: a lease counts from the arrival of the promises, not from the request for them.
+        LeaseFromAnswer => "lease_from_answer",
+        /// L15: a leader relies on the whole duration of a promise, as if all clocks ran at the same rate.
+        LeaseWithoutMargin => "lease_without_margin",
+        /// L15: leases and promises are measured by a clock that was read before the sockets.
+        LeaseByEarlyClock => "lease_by_early_clock",
+        /// L15: a sign of life of a follower renews the lease.
+        BusyRenewsLease => "busy_renews_lease",
+        /// L17: a member votes before its promise has run out.
+        VotesDespitePromise => "votes_despite_promise",
+        /// L17: a member campaigns before its promise has run out.
+        StandsDespitePromise => "stands_despite_promise",
+        /// L17: a promise ends when the leader's connection closes.
+        PromiseEndsWithLink => "promise_ends_with_link",
+        /// L17: a member forgets its promise when it restarts.
+        PromiseNotStored => "promise_not_stored",
+        /// L18: a leader keeps its lease when it transfers the leadership.
+        LeaseOutlivesTransfer => "lease_outlives_transfer",
+        /// L18: a leader keeps its lease when the members change.
+        LeaseOutlivesChange => "lease_outlives_change",
+        /// L18: a leader relies on the promise of a member that has lost its disk since.
+        LostPromiseCounts => "lost_promise_counts",
+        /// L18: a promise that was requested before the lease ended starts it again.
+        LatePromiseCounts => "late_promise_counts",
+        /// L18: the release of an abandoned transfer also ends the promises that were made after it.
+        LateReleaseCounts => "late_release_counts",
+        /// L19: the survivors of a rescue elect a leader while a removed one may hold a lease.
+        RescueIgnoresLeases => "rescue_ignores_leases",
         // The node: a regression case, the exhaustive search or the simulator of shards finds these.
         /// A request that exceeds a limit, or is to be run again, keeps its changes.
         HalfARequest => "half_a_request",

@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::{
     keyspace::{Numbered, numbered},
-    leader::{leader, slots_led, slots_vacant},
+    leader::{leader, read_lease, slots_led, slots_vacant},
     memory::write_overhead,
     shards::{cross_slot_requests, shard_figures},
     status::Part,
@@ -470,6 +470,8 @@ fn log(node: &Node, text: &mut String) {
     line(text, format_args!("term:{}", strong.raft().term().0));
     line(text, format_args!("commit_index:{}", strong.raft().leader_commit().0));
     line(text, format_args!("applied_index:{}", strong.applied().index.0));
+    line(text, format_args!("read_lease:{}", read_lease(node)));
+    line(text, format_args!("election_embargo_ms:{}", strong.raft().embargo().0));
 }
 
 fn keyspace(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {

@@ -92,6 +92,9 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         Some(id) => line(format_args!("leader     {id} {}, term {term}", members.name(id))),
         None => line(format_args!("leader     none known, term {term}")),
     }
+    if let Some(lease) = lease(node) {
+        line(format_args!("lease      {lease}"));
+    }
     let (commit, applied) = (node.strong.raft().leader_commit().0, node.strong.applied().index.0);
     let rest =
         if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
@@ -117,6 +120,19 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         line(format_args!("member     {member} {name}: {what}"));
     }
     text
+}
+
+/// Describes this node's part in a read lease, if it has one.
+fn lease(node: &Node) -> Option<String> {
+    let (raft, Millis(duration)) = (node.strong.raft(), node.setup.timing.lease);
+    match raft.embargo().0 {
+        _ if raft.holds_lease() => Some(format!("{duration} ms, held: reads ask no follower")),
+        _ if raft.leads().is_some() && duration > 0 && !raft.is_sole_voter() => {
+            Some(format!("{duration} ms, not held: reads ask a follower"))
+        }
+        0 => None,
+        left => Some(format!("this node takes part in no election for {left} ms")),
+    }
 }
 
 pub(super) fn state(node: &Node, now: Now, peer: &Peer) -> String {

@@ -2,22 +2,29 @@
 //! library reads them.
 
 use std::io;
-use std::time::{Instant as StdInstant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rand::{TryRng as _, rngs::SysRng};
 use rustix::time::{ClockId, clock_gettime};
 
 use base::time::{Instant, Now};
 
+/// The system's monotonic clock that keeps running while the machine is suspended, as read leases require. On macOS the
+/// ordinary one does.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const MONOTONIC: ClockId = ClockId::Boottime;
+#[cfg(not(any(target_os = "linux", target_os = "android")))]
+const MONOTONIC: ClockId = ClockId::Monotonic;
+
 /// The monotonic and wall clocks of one reactor. The monotonic clock counts from the reactor's start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    origin: StdInstant,
+    origin_nanos: u64,
 }
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        Self { origin: StdInstant::now() }
+        Self { origin_nanos: nanos_of(MONOTONIC) }
     }
 
     /// Reads both clocks. Called once per turn.
@@ -26,8 +33,7 @@ impl Clock {
     }
 
     pub(crate) fn mono(&self) -> Instant {
-        // 64 bits of microseconds last for 584,000 years.
-        Instant::from_micros(self.origin.elapsed().as_micros() as u64)
+        Instant::ZERO.plus_nanos(nanos_of(MONOTONIC).saturating_sub(self.origin_nanos))
     }
 }
 
@@ -41,7 +47,11 @@ pub(crate) fn for_commands() -> base::time::Clock {
 }
 
 fn system_nanos() -> u64 {
-    let time = clock_gettime(ClockId::Monotonic);
+    nanos_of(ClockId::Monotonic)
+}
+
+fn nanos_of(clock: ClockId) -> u64 {
+    let time = clock_gettime(clock);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }
 

@@ -192,6 +192,12 @@ impl Engine {
 
 /// The end of a turn.
 impl Engine {
+    /// See [`Raft::on_inputs_received`].
+    #[inline]
+    pub fn handle_inputs_received(&mut self, at: Instant) {
+        self.log.raft.on_inputs_received(at);
+    }
+
     /// Runs the queued requests, lets Raft send and commit, and ends the attempts whose outcome is known.
     pub fn end_turn(&mut self, turn: &mut Turn<'_>) {
         self.wants_turn = false;

@@ -77,7 +77,8 @@ pub(crate) struct RaftLog {
     followed: Votes,
     /// When [`RaftLog::propagates`] ends, if no member is followed any more.
     propagates_until: Option<Instant>,
-    /// Expected size of the next entry in bytes, based on the last one.
+    /// The bytes to allocate for the next entry. That is more than the last one had, because an entry that outgrows its
+    /// allocation is copied.
     size_hint: usize,
     /// Whether large entries are split into pieces, which protocol 18 can't read.
     splits_entries: bool,
@@ -95,13 +96,16 @@ impl RaftLog {
             heartbeat: timing.heartbeat,
             silence: timing.silence,
             stagger: STAGGER,
+            lease_max: timing.lease_max,
             window: limits.entries_window,
             kept: limits.entries_kept,
             kept_for_snapshot: limits.entries_kept_for_snapshot,
             terms_kept: if limits.log_read_size > 0 { TERMS_KEPT } else { 0 },
         };
+        let mut raft = Raft::new(members.me(), members.configuration(), config);
+        raft.set_lease(timing.lease);
         Self {
-            raft: Raft::new(members.me(), members.configuration(), config),
+            raft,
             me: members.me(),
             incarnation: 0,
             limits,
@@ -403,12 +407,12 @@ impl RaftLog {
             Note::Digest(digest).encode(&mut entry);
         }
         let time_ms = self.note_time(&mut entry);
-        self.size_hint = entry.len().min(ENTRY_SIZE_MAX);
+        self.size_hint = with_slack(entry.len().min(ENTRY_SIZE_MAX));
         let is_whole = entry.len() <= 4 * self.limits.entry_piece || !self.splits_entries;
         let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
         if is_whole {
             // The entry may stay in memory for a while, and is accounted by its length, not its capacity.
-            entry.shrink_to(entry.len() + entry.len() / 4);
+            entry.shrink_to(with_slack(entry.len()));
         }
         let mut awaiting = std::mem::take(&mut self.awaiting).with(self.followed);
         if self.subscribed.count() > 0 && has_message(&entry) {
@@ -442,6 +446,11 @@ impl RaftLog {
             self.raft.transfer(now, to);
         }
     }
+}
+
+/// Returns the capacity that an entry of `size` bytes may have.
+const fn with_slack(size: usize) -> usize {
+    size + size / 4
 }
 
 /// Returns the notes on flushes in an entry.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::{
-    duration::{self, Unit},
+    duration::{self, DurationError, Unit},
     limits::Timing,
     members::MemberAddress,
     time::Millis,
@@ -71,6 +71,13 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.progress.0)]
     #[arg(value_parser = |text: &str| duration::count(text, Unit::MILLISECOND, 1..=PROGRESS_MS_MAX))]
     progress_timeout: u64,
+
+    /// Let the leader read without asking a follower
+    ///
+    /// The lease is 50ms to 1s, or 0 for none. Reads then assume that no node's clock runs more than 10% fast or slow;
+    /// the clocks need not show the same time. A failover takes at least as long as the lease.
+    #[arg(long, value_name = "DURATION", default_value_t = 0, value_parser = read_lease)]
+    read_lease: u64,
 
     /// Set damaged files aside, and recover their data from the peers
     ///
@@ -145,7 +152,18 @@ impl NodeFlags {
 
     pub(crate) fn timing(&self) -> Timing {
         let timing = Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default();
-        timing.with_progress(Millis(self.progress_timeout))
+        Timing {
+            lease: Millis(self.read_lease),
+            ..timing.with_progress(Millis(self.progress_timeout))
+        }
+    }
+}
+
+/// Parses the duration of the read lease, in milliseconds.
+fn read_lease(text: &str) -> Result<u64, DurationError> {
+    match duration::micros(text, Unit::MILLISECOND)? {
+        0 => Ok(0),
+        _ => duration::count(text, Unit::MILLISECOND, Timing::LEASE_MIN.0..=Timing::LEASE_MAX.0),
     }
 }
 
