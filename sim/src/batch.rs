@@ -51,6 +51,8 @@ const SHARDS_FROM: u64 = 100;
 pub enum Source<'a> {
     /// Generated from the seed, with this size.
     Drawn(Size),
+    /// Generated from the seed, with read leases.
+    Leases,
     /// Generated from the seed, with membership changes.
     Members,
     /// A variant of one of these cases.
@@ -64,7 +66,7 @@ impl Source<'_> {
         match self {
             Self::Drawn(_) => Demand::AllHooks,
             Self::Members => Demand::MembershipHooks,
-            Self::Near(_) => Demand::Faults,
+            Self::Leases | Self::Near(_) => Demand::Faults,
             Self::Shards(None) => Demand::ShardEvents,
             Self::Shards(Some(_)) => Demand::Nothing,
         }
@@ -73,6 +75,7 @@ impl Source<'_> {
     pub fn case(self, seed: u64) -> Case {
         match self {
             Self::Drawn(size) => Case::draw_sized(seed, size),
+            Self::Leases => Case::draw_leases(seed),
             Self::Members => Case::draw_members(seed),
             Self::Near(kept) => Case::near(seed, kept),
             Self::Shards(size) => Case::draw_shards(seed, size),
@@ -152,6 +155,7 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
     };
     let more = match source {
         Source::Drawn(size) => flag("nodes", size.nodes) + &flag("operations", size.operations),
+        Source::Leases => " --leases".to_owned(),
         Source::Members => " --members".to_owned(),
         Source::Near(_) => " --near".to_owned(),
         Source::Shards(size) => " --shards".to_owned() + &flag("nodes", size),

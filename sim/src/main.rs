@@ -94,6 +94,10 @@ struct Flags {
     /// Generate cases with membership changes. Event simulator only.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations", "near"])]
     members: bool,
+    /// Generate cases with read leases and drifting clocks, some with membership changes. Event simulator only.
+    #[arg(long, conflicts_with_all = [
+        "replay", "mutants", "nodes", "operations", "near", "members", "shards", "simulator"])]
+    leases: bool,
     /// Generate cases with several shards, between which slots move.
     #[arg(long, conflicts_with_all = [
         "replay", "mutants", "renew", "explore", "operations", "near", "members", "simulator",
@@ -173,6 +177,8 @@ impl Flags {
         let size = Size { nodes, operations: self.operations };
         if self.shards {
             Source::Shards(nodes)
+        } else if self.leases {
+            Source::Leases
         } else if self.members {
             Source::Members
         } else if self.near {

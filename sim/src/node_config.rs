@@ -1,7 +1,7 @@
 //! The configuration of a case's nodes, for both simulators.
 
 use base::{
-    limits::Limits,
+    limits::{Limits, Timing},
     members::{Configuration, MemberAddress, Members},
     time::Millis,
 };
@@ -49,7 +49,14 @@ pub fn member_config(case: &Case, id: usize, members: Members, incarnation: u64)
         slots: config.slots,
         // Runs are short and should contain many checkpoints, so there is no rest period after one.
         limits: Limits { checkpoint_rest: Millis(0), ..config.limits },
-        timing: config.timing,
+        timing: Timing {
+            lease: config
+                .leases
+                .as_ref()
+                .map_or(Millis(0), |leases| leases.duration(id, incarnation)),
+            lease_max: Millis(config.lease_ms()),
+            ..config.timing
+        },
         access: Access { members_prove: true, ..Access::default() },
         synced: true,
         seed: Chance::new(case.seed, "node", (id as u64) << 32 | incarnation).bits(),

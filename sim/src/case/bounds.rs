@@ -97,4 +97,9 @@ pub(super) struct TimingShape {
     progress: Millis,
     #[serde(with = "MillisShape")]
     drain: Millis,
+    /// Both follow from [`super::Config::leases`] when a node starts.
+    #[serde(skip)]
+    lease: Millis,
+    #[serde(skip)]
+    lease_max: Millis,
 }

@@ -11,6 +11,9 @@ use std::fmt;
 /// A repair interval longer than any run. With it, writes reach the replicas only through the replication streams.
 pub(super) const NEVER: Millis = Millis(24 * 3600 * 1000);
 
+/// The production timing, for a cluster in which no node ever asks for a read lease. See [`Config::leases`].
+pub(super) const TIMING: Timing = Timing { lease_max: Millis(0), ..Timing::DEFAULT };
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     pub nodes: usize,
@@ -61,6 +64,32 @@ pub struct Config {
     pub limits: Limits,
     #[serde(with = "bounds::TimingShape")]
     pub timing: Timing,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leases: Option<Leases>,
+}
+
+/// Read leases, and what endangers them. Both lists repeat if they are too short.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leases {
+    /// The `--read-lease` of each node. At each restart, a node takes the next one in the list.
+    pub durations_ms: Vec<u64>,
+    /// How much faster than its wall clock each node's monotonic clock runs, in parts per million.
+    pub drifts_ppm: Vec<i64>,
+    /// Whether a pause begins right after the node has read its clock, so that it gets what arrives during the pause
+    /// with the time before it.
+    pub pauses_within_turns: bool,
+}
+
+impl Leases {
+    pub fn duration(&self, id: usize, incarnation: u64) -> Millis {
+        Millis(
+            self.durations_ms.iter().cycle().nth(id + incarnation as usize).copied().unwrap_or(0),
+        )
+    }
+
+    pub fn drift_ppm(&self, id: usize) -> i64 {
+        self.drifts_ppm.iter().cycle().nth(id).copied().unwrap_or(0)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +129,11 @@ impl Config {
         silence.0 + dial.0 + redial_max.0
     }
 
+    /// Returns the longest read lease of any node.
+    pub fn lease_ms(&self) -> u64 {
+        self.leases.iter().flat_map(|leases| &leases.durations_ms).copied().max().unwrap_or(0)
+    }
+
     /// Whether nodes compare their data periodically.
     pub fn repairs(&self) -> bool {
         self.timing.repair != NEVER
@@ -120,7 +154,7 @@ impl Config {
     /// make the next ones slower.
     pub fn election_ms(&self) -> u64 {
         let Timing { silence, request, .. } = self.timing;
-        30 * silence.0 + request.0 + 20 * self.slowest_ms()
+        30 * silence.0 + request.0 + 4 * self.lease_ms() + 20 * self.slowest_ms()
     }
 
     /// The time within which all replicas must be identical after the last fault and write. It
@@ -190,6 +224,9 @@ impl fmt::Display for Config {
         write!(f, "requests {request} ms, progress {progress} ms, from {} ms on, ", self.start_ms)?;
         if self.limits.entry_piece < Limits::DEFAULT.entry_piece {
             write!(f, "pieces of {} B, ", self.limits.entry_piece)?;
+        }
+        if let Some(Leases { durations_ms, drifts_ppm, .. }) = &self.leases {
+            write!(f, "leases {durations_ms:?} ms, drifts {drifts_ppm:?} ppm, ")?;
         }
         let Disks { batch_us: (fast, slow), everysec, segment_size } = self.disks;
         let fsync = if everysec { "everysec" } else { "always" };

@@ -34,13 +34,13 @@ impl Config {
 
     /// Returns how long a restarted node serves before the next node stops.
     pub(super) fn rest_ms(&self) -> u64 {
-        self.join_ms() + 2 * self.timing.silence.0
+        self.join_ms() + 2 * self.timing.silence.0 + self.lease_ms()
     }
 
     /// Returns a request timeout that outlasts the stop of a node, even if the other nodes have to detect the stop
     /// themselves.
     fn outlast_ms(&self) -> u64 {
-        3 * self.timing.silence.0 + 12 * self.slowest_ms() + 500
+        3 * self.timing.silence.0 + 2 * self.lease_ms() + 12 * self.slowest_ms() + 500
     }
 
     pub(super) fn let_requests_outlast_stops(&mut self) {

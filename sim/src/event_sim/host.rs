@@ -64,7 +64,12 @@ pub(super) struct Host {
     pub(super) cold_start: bool,
     /// What the monotonic clock shows at the start of the run.
     origin_us: u64,
+    /// How much faster than real time the wall clock runs, and the monotonic clock.
     rate_ppm: i64,
+    mono_rate_ppm: i64,
+    /// Set if the node was paused right after it had read its clock: the time of that reading, and the time up to which
+    /// the node gets its inputs with it.
+    pub(super) early_clock_us: Option<(u64, u64)>,
     pub(super) offset_ms: i64,
     pub(super) base_offset_ms: i64,
     pub(super) drive: Drive,
@@ -124,6 +129,8 @@ impl Host {
         Self {
             origin_us: config.clock_origins_ms.get(id).map_or(0, |origin_ms| origin_ms * 1000),
             rate_ppm: config.clock_rates_ppm[id],
+            mono_rate_ppm: config.clock_rates_ppm[id]
+                + config.leases.as_ref().map_or(0, |leases| leases.drift_ppm(id)),
             offset_ms: config.clock_offsets_ms[id],
             base_offset_ms: config.clock_offsets_ms[id],
             drive: Drive::new(config.disks.everysec),
@@ -146,13 +153,19 @@ impl Host {
     fn now(&self, now_us: u64) -> Now {
         let passed_us = now_us * MILLION.saturating_add_signed(self.rate_ppm) / MILLION;
         let wall_ms = (EPOCH_MS + passed_us / 1000).saturating_add_signed(self.offset_ms);
-        Now { mono: Instant::from_micros(self.origin_us + passed_us), wall_ms }
+        let early = self.early_clock_us.filter(|(_, until_us)| now_us <= *until_us);
+        Now { mono: self.mono(early.map_or(now_us, |(read_us, _)| read_us)), wall_ms }
+    }
+
+    fn mono(&self, now_us: u64) -> Instant {
+        let passed_us = now_us * MILLION.saturating_add_signed(self.mono_rate_ppm) / MILLION;
+        Instant::from_micros(self.origin_us + passed_us)
     }
 
     /// Returns the simulated time at which the node's monotonic clock reaches `mono_us`.
     pub(super) fn when_us(&self, mono_us: u64) -> u64 {
         let passed_us = mono_us.saturating_sub(self.origin_us);
-        (passed_us * MILLION).div_ceil(MILLION.saturating_add_signed(self.rate_ppm))
+        (passed_us * MILLION).div_ceil(MILLION.saturating_add_signed(self.mono_rate_ppm))
     }
 
     /// Whether the node handles no input, because it is paused or is closing its log.
@@ -239,7 +252,7 @@ impl World<'_> {
         self.hosts[id].drive.end_process(closes, &mut chance);
         let host = &mut self.hosts[id];
         (host.paused, host.phase, host.signalled) = (false, Phase::Serving, false);
-        host.long_turn = None;
+        (host.long_turn, host.early_clock_us) = (None, None);
         for end in self.hosts[id].ends() {
             if tells_peers {
                 self.net.close(end);
@@ -354,7 +367,7 @@ impl World<'_> {
         if self.hosts[id].timer_us != Some(due_us) || self.hosts[id].is_still() {
             return;
         }
-        self.hosts[id].timer_us = None;
+        (self.hosts[id].timer_us, self.hosts[id].early_clock_us) = (None, None);
         let now = self.now(id);
         if let Some(node) = self.hosts[id].node.as_mut() {
             node.handle_timeout(now);
@@ -365,6 +378,9 @@ impl World<'_> {
     /// Resumes a paused node, and lets it handle everything that arrived during the pause.
     pub(super) fn wake_node(&mut self, id: usize) {
         self.hosts[id].paused = false;
+        if let Some((_, until_us)) = &mut self.hosts[id].early_clock_us {
+            *until_us = self.net.now_us.min(*until_us);
+        }
         self.report_capacity(id);
         self.stop_being_busy(id);
         // Shuffle the links, since a reactor could get their events in any order.
@@ -437,6 +453,7 @@ impl World<'_> {
             return;
         }
         let Some(mut node) = self.hosts[id].node.take() else { return };
+        node.handle_inputs_received(self.hosts[id].mono(self.net.now_us));
         if let Some(request) = self.run_into_fatal_request(id, &mut node) {
             self.check_turn(id, node, TurnEnd::default());
             return self.hang_in_fatal_request(request);

@@ -226,6 +226,13 @@ impl World<'_> {
     fn pause(&mut self, node: usize) {
         self.note_away(node);
         self.set_keepalive_paused(node, true);
+        let (host, leases) = (&mut self.hosts[node], self.case.config.leases.as_ref());
+        if leases.is_some_and(|leases| leases.pauses_within_turns)
+            && !host.paused
+            && host.node.is_some()
+        {
+            host.early_clock_us = Some((self.net.now_us, u64::MAX));
+        }
         self.stand_still(node);
     }
 

@@ -2,7 +2,10 @@
 
 use super::{brief, outages, plan::Plan, rolling, style};
 use crate::{
-    case::{Chop, Config, Disks, config::NEVER},
+    case::{
+        Chop, Config, Disks,
+        config::{NEVER, TIMING},
+    },
     chance::Chance,
 };
 use base::{
@@ -118,6 +121,7 @@ impl Config {
             disks,
             limits: if tight { tight_limits(limits) } else { limits },
             timing,
+            leases: None,
         };
         config.adapt(seed, plan);
         config
@@ -209,7 +213,7 @@ fn draw_timing(
         skew_max: Millis(chance.pick(&[6000, 60_000])),
         request: Millis(least + chance.pick(&[200, 500, 2000])),
         drain: Millis(2000),
-        ..Timing::DEFAULT
+        ..TIMING
     };
     Timing { progress: timing.request, ..timing }
 }

@@ -8,6 +8,7 @@ mod brief;
 mod config;
 mod directories;
 mod fields;
+mod leases;
 mod long_work;
 mod members;
 mod messages;
@@ -50,6 +51,12 @@ impl Case {
     /// choose it.
     pub fn draw_shards(seed: u64, size: Option<usize>) -> Self {
         shards::draw(seed, size)
+    }
+
+    /// Draws the case of a seed, or its case with membership changes, and adds read leases.
+    pub fn draw_leases(seed: u64) -> Self {
+        let case = if seed.is_multiple_of(4) { Self::draw_members(seed) } else { Self::draw(seed) };
+        leases::add(case)
     }
 
     /// Returns a case with `clusters` clusters of `size` nodes, and without clients or faults.

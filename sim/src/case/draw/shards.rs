@@ -1,14 +1,11 @@
 //! Draws cases with several shards. Most of their faults are triggered by the steps of slot moves.
 
-use base::{
-    limits::{Limits, Timing},
-    probe::Hook,
-};
+use base::{limits::Limits, probe::Hook};
 
 use crate::{
     case::{
         Case, Chop, Config, Disks, Fault, FaultClass, FaultKind, MoveStep, Peers, Room, Severity,
-        Shards, Way, When,
+        Shards, Way, When, config::TIMING,
     },
     chance::Chance,
 };
@@ -144,7 +141,8 @@ fn plain_config(nodes: usize) -> Config {
         upgraded: false,
         disks: Disks::default(),
         limits: Limits::DEFAULT,
-        timing: Timing::DEFAULT,
+        timing: TIMING,
+        leases: None,
     }
 }
 
