@@ -292,7 +292,7 @@ fn the_steps_name_a_slow_script_a_hot_key_a_noisy_client_and_slow_disks() {
     page.observe("SLOWLOG", |entry| entry.contains("2e7"));
     drop(script);
 
-    let visitors =
+    let counters =
         [0, 1, 2].map(|node| Load::start(nodes.client(node), PAUSE, |_| "INCR visits".to_owned()));
     page.observe("--view keys", first_row_ends_with(" visits"));
 
@@ -305,8 +305,8 @@ fn the_steps_name_a_slow_script_a_hot_key_a_noisy_client_and_slow_disks() {
     assert_eq!(page.run("KILL"), "(integer) 1\n");
     wait_until("the end of the noisy client", || crawler.has_ended());
     wait_until("a refused login", || nodes.client(2).ask("AUTH crawler sesame") != "OK");
-    assert!(!visitors.iter().any(Load::has_ended));
-    drop(visitors);
+    assert!(!counters.iter().any(Load::has_ended));
+    drop(counters);
 
     for node in [0, 2] {
         fs::write(slow_disk_mark(&nodes, node), "").unwrap();

@@ -3,10 +3,11 @@
 
 use super::{World, host::Host, net::Event};
 use crate::{
-    case::{FIELD_DB, FIELD_TTL_MAX_MS, Op, Step},
+    case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Op, Step},
+    chance::Chance,
     history::{Entry, Outcome},
     node_config::EPOCH_MS,
-    oracle::{self, Failure, Kind, Observed, Replica, convergence, digest},
+    oracle::{self, Failure, Kind, Observed, Replica, convergence, digest, recovery},
 };
 use base::record::{Db, Version};
 use data::store::strong::has_deadline;
@@ -15,6 +16,8 @@ use raft::DataLoss;
 
 /// The interval at which replicas are compared in the final phase.
 pub(super) const COMPARE_MS: u64 = 100;
+/// Number of nodes whose history is checked.
+const HISTORIES_CHECKED: usize = 2;
 /// Maximum number of keys that are read from the strong database.
 const READ_MAX: usize = 40;
 /// Number of keys that a probe reads at a time, normally and if messages are slow. Concurrent reads share the links,
@@ -49,6 +52,22 @@ pub(super) struct Probe {
 }
 
 impl World<'_> {
+    /// Checks point-in-time recovery on a few nodes. A simulated disk keeps all of its history.
+    pub(super) fn check_histories(&mut self) -> Result<(), Failure> {
+        let may_be_damaged = self.case.faults.iter().any(|fault| {
+            matches!(fault.kind.class(), FaultClass::BitRot | FaultClass::MisdirectedWrite)
+        });
+        let mut members = Vec::from_iter(self.members().map(|(id, _)| id));
+        let mut chance = Chance::new(self.case.seed, "recovery", 0);
+        for _ in 0..HISTORIES_CHECKED.min(members.len()) {
+            let id = members.swap_remove(chance.below(members.len() as u64) as usize);
+            let cluster = id / self.case.cluster_size();
+            let (disk, log) = (&mut self.hosts[id].drive.medium, &self.raft_logs[cluster]);
+            recovery::check(id, disk, log, may_be_damaged, &mut chance)?;
+        }
+        Ok(())
+    }
+
     /// Stops all nodes outside the core, and waits until the core serves requests and its replicas agree. Returns how
     /// many milliseconds that took.
     pub(super) fn end(&mut self) -> Result<u64, Failure> {

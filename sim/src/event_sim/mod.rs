@@ -63,7 +63,6 @@ mod pubsub;
 mod pubsub_state;
 mod queue_state;
 mod queues;
-mod recovery;
 mod redis_replica;
 mod restored;
 

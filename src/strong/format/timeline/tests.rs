@@ -1,3 +1,5 @@
+//! Tests of reading a history, on a disk in memory.
+
 use base::{
     members::Members,
     record::{Db, Record as Key, Version},
