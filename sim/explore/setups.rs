@@ -113,6 +113,30 @@ pub const SMALL: &[Setup] = &[
         reconnects: false,
         ..NO_TIMERS
     },
+    // A follower commits its client's write before the leader does, and the other follower reads (L16).
+    Setup {
+        name: "follower commits",
+        asks: &[(A, ClientOp::Set("a")), (B, ClientOp::Get)],
+        slow_links: &[(L, B)],
+        answers: Pace::Free,
+        ..NO_TIMERS
+    },
+    // The disks of the leader and of the forwarding follower finish in either order.
+    Setup {
+        name: "forwarded to slow disks",
+        asks: &[(A, ClientOp::Set("a"))],
+        slow_disks: &[L, A],
+        slow_links: &[(L, B)],
+        ..NO_TIMERS
+    },
+    // The leader and the forwarding follower are not a majority.
+    Setup {
+        name: "forwarded among five",
+        nodes: 5,
+        asks: &[(A, ClientOp::Set("a"))],
+        slow_links: &[(L, B), (L, C), (L, D)],
+        ..NO_TIMERS
+    },
     // A follower loses all its data, or its last batch, and recovers.
     Setup {
         name: "follower loses data",
