@@ -8,8 +8,9 @@ use std::sync::Arc;
 /// The capacity that an empty buffer may keep: enough for a pipeline of small replies, and small enough for 10,000
 /// connections.
 const KEPT_WHEN_DRAINED: usize = 32 * 1024;
-/// The capacity that the empty buffer of a peer may keep. Peers are few, so it is enough for the writes of a turn.
-const KEPT_FOR_PEER: usize = 1024 * 1024;
+/// The capacity that the empty buffer of a peer may keep. Peers are few, so it is enough for the writes of a turn: up
+/// to 1 MiB, in a vector that grows by doubling.
+pub const KEPT_FOR_PEER: usize = 2 * 1024 * 1024;
 
 /// Below this size, copying the bytes is as fast as swapping the vectors.
 const MOVED_SIZE_MIN: usize = 4096;
@@ -64,20 +65,20 @@ impl Shared {
     }
 }
 
-/// Moves all bytes of `from` to the end of `to`. If `from` is large and has spare capacity for the bytes of `to`, the
-/// two vectors swap their allocations, so that no second large buffer is filled.
+/// Moves all bytes of `from` to the end of `to`. If `from` is large, or much longer than `to`, and has spare capacity
+/// for the bytes of `to`, the two vectors swap their allocations, so that no second buffer is filled.
 #[inline]
 pub fn move_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
     if to.is_empty() && from.len() >= MOVED_SIZE_MIN {
         std::mem::swap(from, to);
-    } else if from.len() >= PLANNED_SIZE_MIN {
+    } else if from.len() >= PLANNED_SIZE_MIN.min(MOVED_SIZE_MIN + to.len()) {
         move_many_bytes(from, to);
     } else {
         to.append(from);
     }
 }
 
-#[cold]
+#[inline(never)]
 fn move_many_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
     if to.len() > from.capacity() - from.len() {
         make_room(to, from.len());
@@ -228,9 +229,9 @@ mod tests {
 
     #[test]
     fn many_bytes_are_moved_behind_a_few_with_or_without_room() {
-        for room in [0, 3] {
-            let (mut from, mut to) = (Vec::with_capacity(PLANNED_SIZE_MIN + room), b"few".to_vec());
-            from.resize(PLANNED_SIZE_MIN, 7);
+        for (size, room) in [(PLANNED_SIZE_MIN, 0), (PLANNED_SIZE_MIN, 3), (8192, 0), (8192, 3)] {
+            let (mut from, mut to) = (Vec::with_capacity(size + room), b"few".to_vec());
+            from.resize(size, 7);
             let (expected, memory) = ([&to[..], &from].concat(), from.as_ptr());
             move_bytes(&mut from, &mut to);
             assert!(from.is_empty() && to == expected);

@@ -7,6 +7,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `change` | the changes, and their encoding |
+//! | `note_kind` | the numbers of all kinds of notes |
 //! | `collection` | the record of a key that is not a string |
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
@@ -31,6 +32,7 @@ mod expiry;
 mod following;
 mod large;
 mod libraries;
+mod note_kind;
 mod patch;
 mod quiet;
 mod saved;
@@ -53,6 +55,7 @@ pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,
 };
+pub use note_kind::NoteKind;
 pub use snapshot::SnapshotId;
 pub(crate) use tables::EditTarget;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
