@@ -70,7 +70,7 @@ fn a_replay_of_the_changes_gives_the_same_tables() {
             assert_eq!(follower.digest(), host.tables.digest());
         }
     }
-    assert_eq!(kinds.len(), 7, "{kinds:?}");
+    assert_eq!(kinds.len(), 8, "{kinds:?}");
 }
 
 #[test]
