@@ -117,7 +117,7 @@ pub const SMALL: &[Setup] = &[
     Setup {
         name: "follower commits",
         asks: &[(A, ClientOp::Set("a")), (B, ClientOp::Get)],
-        slow_links: &[(L, B)],
+        slow_links: FROM_LEADER,
         answers: Pace::Free,
         ..NO_TIMERS
     },
