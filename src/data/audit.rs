@@ -10,12 +10,12 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::store::strong::{Change, StrongDb};
+use crate::store::strong::{Change, NoteKind, StrongDb};
 use base::record::fields::{Body, Fields};
 
 /// The log target of the audit trail.
 pub const TARGET: &str = "quorate::audit";
-const FLUSH_NOTE: u8 = 40;
+const FLUSH_NOTE: u8 = NoteKind::FlushAuthor as u8;
 /// Maximum size of each field of an author, in bytes. Only the name of a user can be longer, and is cut.
 const FIELD_SIZE_MAX: usize = 1024;
 

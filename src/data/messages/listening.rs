@@ -10,14 +10,13 @@
 //! A reader identifies a client with CLIENT TRACKING, and an origin is a node that relays its clients' requests to a
 //! shard's leader. The client's node chooses the reader and the name, and only that node can interpret them.
 
-use super::MESSAGE_NOTE;
-use crate::store::strong::Change;
+use crate::store::strong::{Change, NoteKind};
 use base::record::fields::{Body, Fields};
 
-const READS: u8 = MESSAGE_NOTE + 2;
-const SUBSCRIBES: u8 = MESSAGE_NOTE + 3;
-const FLUSHES: u8 = MESSAGE_NOTE + 4;
-const RELAYED: u8 = 21;
+const READS: u8 = NoteKind::ScriptReads as u8;
+const SUBSCRIBES: u8 = NoteKind::Subscribes as u8;
+const FLUSHES: u8 = NoteKind::Flushes as u8;
+const RELAYED: u8 = NoteKind::Relayed as u8;
 /// The bit that marks a reader, or the first field of a transaction's name, as coming from an origin. A member of the
 /// shard puts its node number in the high half instead, and no node number has this bit.
 const OF_ORIGIN: u64 = 1 << 63;

@@ -24,11 +24,11 @@ pub use listening::{Listening, Place, Reader};
 pub(crate) use topics::Counts;
 pub use topics::{Audience, Fit, Topic, Topics};
 
-use crate::store::strong::Change;
+use crate::store::strong::{Change, NoteKind};
 use base::record::fields::Fields;
 
-/// The kind of the note that holds a message. [`Listening`] and the node define the other kinds.
-pub const MESSAGE_NOTE: u8 = 7;
+/// The kind of the note that holds a message.
+pub const MESSAGE_NOTE: u8 = NoteKind::Message as u8;
 /// Maximum size of a channel's name in bytes, which is enough for the keyspace channel of the longest key.
 pub const CHANNEL_SIZE_MAX: usize = 128 * 1024;
 pub const PATTERN_SIZE_MAX: usize = 4096;

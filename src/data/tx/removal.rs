@@ -7,14 +7,14 @@
 //! ```
 //! The note comes directly before the deletion. Nodes skip it.
 
-use crate::store::strong::Change;
+use crate::store::strong::{Change, NoteKind};
 
 /// Why the leader has deleted a key of its own accord.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    Expired = 41,
-    Evicted = 42,
-    Moved = 43,
+    Expired = NoteKind::Expired as isize,
+    Evicted = NoteKind::Evicted as isize,
+    Moved = NoteKind::Moved as isize,
 }
 
 impl Removal {

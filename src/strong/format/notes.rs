@@ -25,15 +25,23 @@ use base::record::{
     NodeId,
     fields::{Body, Fields},
 };
-use data::{lua::FailedCall, messages::MESSAGE_NOTE, store::strong::Change, tx::Lookups};
+use data::{
+    lua::FailedCall,
+    store::strong::{Change, NoteKind},
+    tx::Lookups,
+};
 
-const IMPORT: u8 = 5;
-const DIGEST: u8 = 6;
-const SUBSCRIPTIONS: u8 = MESSAGE_NOTE + 1;
-const FAILED: u8 = 12;
-const SERVED: u8 = 13;
-const TIMING: u8 = 20;
-const TIME: u8 = 14;
+const BEGIN: u8 = NoteKind::Begin as u8;
+const REPLY: u8 = NoteKind::Reply as u8;
+const READS: u8 = NoteKind::Reads as u8;
+const END: u8 = NoteKind::End as u8;
+const IMPORT: u8 = NoteKind::Import as u8;
+const DIGEST: u8 = NoteKind::Digest as u8;
+const SUBSCRIPTIONS: u8 = NoteKind::Subscriptions as u8;
+const FAILED: u8 = NoteKind::Failed as u8;
+const SERVED: u8 = NoteKind::Served as u8;
+const TIMING: u8 = NoteKind::Timing as u8;
+const TIME: u8 = NoteKind::Time as u8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Note<'a> {
@@ -66,7 +74,11 @@ impl<'a> Note<'a> {
             Self::Begin { id, wall_ms } => {
                 let (member, incarnation, number) = id.to_fields();
                 let words = [incarnation, number, wall_ms].map(u64::to_le_bytes);
-                Change::encode_note(1, &[&member.0.to_le_bytes(), words.as_flattened()], changes);
+                Change::encode_note(
+                    BEGIN,
+                    &[&member.0.to_le_bytes(), words.as_flattened()],
+                    changes,
+                );
             }
             Self::Digest(digest) => {
                 digest.encode(Body::of(&mut bytes));
@@ -84,14 +96,14 @@ impl<'a> Note<'a> {
                 Body::of(&mut bytes).node(member).u64(incarnation).u64(number);
                 Change::encode_note(SUBSCRIPTIONS, &[&bytes], changes);
             }
-            Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
+            Self::Reply(reply) => Change::encode_note(REPLY, &[reply], changes),
             Self::Timing(times) => Change::encode_note(TIMING, &[times], changes),
-            Self::Reads(1) => Change::encode_note(3, &[], changes),
-            Self::Reads(count) => Change::encode_note(3, &[&count.to_le_bytes()], changes),
+            Self::Reads(1) => Change::encode_note(READS, &[], changes),
+            Self::Reads(count) => Change::encode_note(READS, &[&count.to_le_bytes()], changes),
             Self::Served => Change::encode_note(SERVED, &[], changes),
             Self::Time { ms } => Change::encode_note(TIME, &[&ms.to_le_bytes()], changes),
             Self::End(Lookups { hits, misses }) => {
-                Change::encode_note(4, &[&hits.to_le_bytes(), &misses.to_le_bytes()], changes);
+                Change::encode_note(END, &[&hits.to_le_bytes(), &misses.to_le_bytes()], changes);
             }
         }
     }
@@ -100,7 +112,7 @@ impl<'a> Note<'a> {
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         Some(match fields.u8()? {
-            1 => Self::Begin {
+            BEGIN => Self::Begin {
                 id: RequestId::from_fields(fields.node()?, fields.u64()?, fields.u64()?),
                 wall_ms: fields.u64()?,
             },
@@ -109,15 +121,15 @@ impl<'a> Note<'a> {
                 incarnation: fields.u64()?,
                 number: fields.u64()?,
             },
-            2 => Self::Reply(fields.rest()?),
-            3 => Self::Reads(fields.u32().unwrap_or(1)),
+            REPLY => Self::Reply(fields.rest()?),
+            READS => Self::Reads(fields.u32().unwrap_or(1)),
             TIMING => Self::Timing(fields.rest()?),
             SERVED => Self::Served,
             TIME => Self::Time { ms: fields.u64()? },
             DIGEST => Self::Digest(Digest::decode(&mut fields)?),
             FAILED => Self::Failed(FailedCall::decode(&mut fields)?),
             IMPORT => Self::Import(Import::decode(&mut fields)?),
-            4 => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
+            END => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
             _ => return None,
         })
     }

@@ -14,13 +14,13 @@ use base::{
 };
 use data::{
     messages::{MESSAGE_NOTE, Place},
-    store::strong::Change,
+    store::strong::{Change, NoteKind},
 };
 use raft::{Index, Payload, Raft};
 use std::collections::VecDeque;
 
-const SUCCESSION: u8 = 20;
-const RELEASED: u8 = 22;
+const SUCCESSION: u8 = NoteKind::Succession as u8;
+const RELEASED: u8 = NoteKind::Released as u8;
 /// How long messages are kept: several times as long as a failover takes.
 const AGE_MAX: Millis = Millis(10_000);
 const SIZE_MAX: usize = 64 * 1024 * 1024;

@@ -14,14 +14,14 @@ use crate::{
     rdb,
     store::{
         sequence::{Diff, Pruned, Sequence, Steps},
-        strong::{Change, Collection, Kind},
+        strong::{Change, Collection, Kind, NoteKind},
     },
 };
 use base::record::fields::Fields;
 
 /// The kind of the note that precedes an edit in the log while a replica is attached. It holds the number of commands
 /// (u32), and the commands.
-pub const COMMANDS_NOTE: u8 = 32;
+pub const COMMANDS_NOTE: u8 = NoteKind::Commands as u8;
 /// An edit whose commands have more bytes gets no note, and so replicas must copy all keys again.
 const NOTE_SIZE_MAX: usize = 1 << 30;
 

@@ -243,7 +243,7 @@ impl<'a> Change<'a> {
         out.extend_from_slice(record);
     }
 
-    /// Appends a `Note` that consists of the byte `kind` followed by `parts`.
+    /// Appends a `Note` that consists of the byte `kind`, a [`NoteKind`](super::NoteKind), followed by `parts`.
     #[inline]
     pub fn encode_note(kind: u8, parts: &[&[u8]], out: &mut Vec<u8>) {
         let size: usize = parts.iter().map(|part| part.len()).sum();
