@@ -88,7 +88,7 @@ fn it_evicts_by_what_the_clients_of_other_shards_use() {
     let fill = |name: &str| String::from_iter((0..20).map(|at| format!(" K2{name}{at} {value}")));
     assert_eq!(stage.ask(0, &format!("MSET{}", fill("hot"))), "+OK");
     for round in 0..40 {
-        let requests = format!("MSET{};EXISTS{hot}", fill(&format!("cold{round}.")));
+        let requests = format!("MSET{};TOUCH{hot}", fill(&format!("cold{round}.")));
         assert_eq!(stage.ask(0, &requests), "+OK :20", "in round {round}");
     }
     assert_eq!(stage.ask(0, "EXISTS K2cold0.0 K2cold39.0"), ":1");
