@@ -6,6 +6,7 @@
 //! | `stand:0` `timeout:0` `beat:0` `write:0` `read:0` `revert:0` | an [`Event`] at member 0 |
 //! | `crash:0` `tail:0` `wipe:0` `accept:0` | member 0 restarts; `accept` wipes its disk and accepts a disaster |
 //! | `forward:01` | member 0 appends a write, and member 1 waits for its commit |
+//! | `pieces:0` | member 0 appends a write in several pieces |
 //! | `doubt:0` | member 0 is marked as if it had lost its disk, and keeps running |
 //! | `members:012` | the first leader proposes the next configuration on the way to these voters |
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
@@ -94,6 +95,7 @@ impl Script {
             ("beat", _) => Event::Beat,
             ("crash", _) => Event::Crash,
             ("doubt", _) => Event::Doubt(DataLoss::Lost),
+            ("pieces", _) => Event::WriteInPieces,
             ("read", _) => Event::Read,
             ("revert", _) => Event::Revert,
             ("stand", _) => Event::Stand,

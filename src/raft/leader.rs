@@ -391,8 +391,10 @@ impl Leader {
     fn announce_durable(&mut self, local: &mut Local) {
         let log = &local.log;
         let own = if planted(Mutant::AnnouncesMemory) { log.last().index } else { log.durable() };
-        // Copies are counted only for entries of this term (L3), and all earlier ones must be committed.
+        // Copies are counted only for entries of this term (L3), and all earlier ones must be committed. An announced
+        // piece would make all reads at followers wait until the whole of its large proposal is committed.
         if own <= log.commit()
+            || log.last_piece() > log.commit()
             || !local.is_upgraded
             || !self.has_committed(local)
             || !local.is_configuration_committed()

@@ -220,6 +220,17 @@ fn a_follower_asks_the_next_leader_if_its_read_index_is_never_committed() {
 }
 
 #[test]
+fn a_read_at_a_follower_does_not_wait_for_a_write_in_pieces() {
+    let waits = |write: &str| {
+        let script = format!("3/3 stand:0 only: {write} forward:01 only:02 read:2");
+        let transcript = Script::run(&script).expect("no finding").transcript;
+        transcript.lines().last().expect("a state").contains("reading")
+    };
+    assert!(waits("write:0"));
+    assert!(!waits("pieces:0"));
+}
+
+#[test]
 fn a_recovering_follower_leaves_the_commit_to_the_leader() {
     let last_state = |steps: &str| {
         let script = format!("3/3 stand:0 only:01 hold:10 {steps}");
@@ -316,7 +327,7 @@ fn seeds_with_leases_pass_while_the_clocks_keep_their_bound() {
 #[test]
 fn seeds_with_leases_find_planted_bugs() {
     for mutant in
-        [Mutant::LeaseByEarlyClock, Mutant::LeaseOutlivesTransfer, Mutant::StandsDespitePromise]
+        [Mutant::LeaseByEarlyClock, Mutant::LeaseWithoutMargin, Mutant::VotesDespitePromise]
     {
         let run = |seed| random::run_with_leases(seed, DRIFT_MAX, &mut Totals::default()).err();
         let failure = with(mutant, || (0..2000).find_map(run));
