@@ -100,7 +100,7 @@ fn rename_if<'a>(
 ) -> Result<bool, CommandError<'a>> {
     let (from, to) = (key(tx, args, 1)?, key(tx, args, 2)?);
     tx.meet(from).ok_or(Fixed("ERR no such key"))?;
-    let is_done = from.bytes != to.bytes && may_copy(tx, from, (tx.db, to), replaces);
+    let is_done = from.bytes != to.bytes && begin_copy(tx, from, (tx.db, to), replaces);
     if is_done {
         tx.rename(from, (tx.db, to));
     }
@@ -122,7 +122,7 @@ pub(crate) fn copy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if (tx.db, from.bytes) == (db, to.bytes) {
         return Err(Fixed(SAME));
     }
-    let is_done = may_copy(tx, from, (db, to), replaces);
+    let is_done = begin_copy(tx, from, (db, to), replaces);
     if is_done {
         tx.copy(from, (db, to));
     }
@@ -134,21 +134,29 @@ pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     if db == tx.db {
         return Err(Fixed(SAME));
     }
-    let is_done = may_copy(tx, key, (db, key), false);
+    let is_done = begin_copy(tx, key, (db, key), false);
     if is_done {
         tx.rename(key, (db, key));
     }
     count(is_done, reply)
 }
 
-/// Whether `from` exists, and may be copied to the key `to` in `db`. An existing key may be overwritten only if
-/// `replaces` is set.
-fn may_copy(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replaces: bool) -> bool {
+/// Returns whether `from` exists, and may be copied to the key `to` in `db`. If so, the caller must copy it. An
+/// existing key may be overwritten only if `replaces` is set.
+fn begin_copy(
+    tx: &mut Tx<'_>,
+    from: Key<'_>,
+    (db, to): (StrongDb, Key<'_>),
+    replaces: bool,
+) -> bool {
     if tx.meet(from).is_none() {
         return false;
     }
     let own = std::mem::replace(&mut tx.db, db);
-    let is_free = replaces || tx.meet(to).is_none();
+    let is_free = tx.meet(to).is_none() || replaces;
+    if is_free {
+        tx.notify_if_replaced(to);
+    }
     tx.select(own);
     is_free
 }

@@ -45,6 +45,14 @@ impl Tx<'_> {
         }
     }
 
+    /// Publishes the `new` notification if a key that RENAME, COPY or RESTORE is about to write exists already. Redis
+    /// deletes such a key and creates it anew. For a key that does not exist, the write itself publishes it.
+    pub(crate) fn notify_if_replaced(&mut self, key: Key<'_>) {
+        if self.events.has(Events::NEW) && self.tables.find(self.db, key).is_some() {
+            self.notify(NEW, key);
+        }
+    }
+
     /// Returns the subscriber counts of the whole cluster. Only the leader knows them for certain.
     pub(crate) fn audience(&mut self) -> Option<Counts<'_>> {
         self.is_unrepeatable = true;

@@ -85,10 +85,14 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
         Value::String(string) => Err(string),
         value => Ok(convert::build(tx.rng, &value).ok_or(Fixed(MALFORMED))?),
     };
-    match built {
-        _ if end.is_some_and(|end| end <= tx.due_ms) => drop(tx.delete(key)),
-        Ok((head, mut edit)) => tx.put_collection(key, (head, end), &mut edit),
-        Err(string) => tx.put(key, &string, end),
+    if end.is_some_and(|end| end <= tx.due_ms) {
+        tx.delete(key);
+    } else {
+        tx.notify_if_replaced(key);
+        match built {
+            Ok((head, mut edit)) => tx.put_collection(key, (head, end), &mut edit),
+            Err(string) => tx.put(key, &string, end),
+        }
     }
     reply.ok();
     Ok(())
