@@ -38,6 +38,9 @@ pub(crate) struct Leader {
     recovery_entry: Option<Index>,
     /// The highest index of a [`Body::Durable`] message. A follower may have committed that, and answered clients.
     announced: Index,
+    /// The member and incarnation that got the last announcement. No other got an index above `announced_to_others`.
+    announced_to: Option<(NodeId, u64)>,
+    announced_to_others: Index,
     /// The last confirmation round that has started. `confirmed` is the last one that a quorum has answered.
     round: Round,
     confirmed: Round,
@@ -97,6 +100,8 @@ impl Leader {
             is_disaster_recovery,
             recovery_entry: None,
             announced: Index(0),
+            announced_to: None,
+            announced_to_others: Index(0),
             round: Round(0),
             confirmed: Round(0),
             wants_round: false,
@@ -123,10 +128,13 @@ impl Leader {
         local.log.commit() >= self.first
     }
 
-    /// Returns an index above which no member has committed an entry in this term (L16).
-    pub(crate) fn read_index(&self, local: &Local) -> Index {
+    /// Returns an index above which no member has committed an entry in this term, except perhaps `reader`: an
+    /// incarnation of a member knows its own commits (L16).
+    pub(crate) fn read_index(&self, local: &Local, reader: (NodeId, u64)) -> Index {
         let commit = local.log.commit();
-        if planted(Mutant::ReadIndexBelowAnnounced) { commit } else { commit.max(self.announced) }
+        let is_last = self.announced_to == Some(reader);
+        let announced = if is_last { self.announced_to_others } else { self.announced };
+        if planted(Mutant::ReadIndexBelowAnnounced) { commit } else { commit.max(announced) }
     }
 
     pub(crate) const fn is_transferring(&self) -> bool {
@@ -412,6 +420,10 @@ impl Leader {
                 && (local.voters.is_quorum(Tally { intact, recovering: Votes::default() })
                     || planted(Mutant::AnnouncesWithoutQuorum))
             {
+                let receiver = (peer.id, peer.incarnation);
+                if self.announced_to.replace(receiver) != Some(receiver) {
+                    self.announced_to_others = self.announced;
+                }
                 (peer.announced, self.announced) = (index, self.announced.max(index));
                 local.send(peer.id, Body::Durable { index });
             }
@@ -471,13 +483,13 @@ impl Leader {
         {
             return;
         }
-        let index = self.read_index(local);
-        let is_committed = index == local.log.commit();
-        if !is_committed && !local.is_upgraded {
-            return;
-        }
         let mut pending_reads = std::mem::take(&mut self.pending_reads);
         pending_reads.retain(|&PendingRead { id, incarnation, number, data_loss, round }| {
+            let index = self.read_index(local, (id, incarnation));
+            let is_committed = index == local.log.commit();
+            if !is_committed && !local.is_upgraded {
+                return true;
+            }
             let mut tally = self.tally(local, true, |peer| peer.round >= round);
             tally.add(id, data_loss);
             let is_confirmed = self.is_quorum(local, tally)

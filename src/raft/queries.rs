@@ -72,7 +72,8 @@ impl Raft {
     /// In a leader: whether a follower may have committed entries beyond this member's commit index (L16).
     #[must_use]
     pub fn may_trail_followers(&self) -> bool {
-        self.as_leader().is_some_and(|leader| leader.read_index(&self.local) > self.commit())
+        let me = (self.local.me, self.local.incarnation);
+        self.as_leader().is_some_and(|leader| leader.read_index(&self.local, me) > self.commit())
     }
 
     #[must_use]

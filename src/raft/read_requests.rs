@@ -23,6 +23,9 @@ pub(crate) struct ReadRequests {
     is_wanted: bool,
     /// Answered requests whose read index is not committed on this member yet.
     answers: VecDeque<(Question, Index)>,
+    /// This member's highest commit index in this term. The leader's answer may be lower (L16), and so may a snapshot
+    /// that has replaced the log since.
+    highest_commit: Index,
 }
 
 impl ReadRequests {
@@ -41,7 +44,7 @@ impl ReadRequests {
     /// their index (L16).
     pub(crate) fn on_new_term(&mut self) {
         self.answers.clear();
-        self.answered = self.readable;
+        (self.answered, self.highest_commit) = (self.readable, Index(0));
     }
 
     /// Returns the request to send now, if any.
@@ -56,11 +59,12 @@ impl ReadRequests {
         if self.answered < question && question <= self.asked {
             self.answered = question;
             self.answers.truncate(ANSWERS_MAX - 1);
-            self.answers.push_back((question, index));
+            self.answers.push_back((question, index.max(self.highest_commit)));
         }
     }
 
     pub(crate) fn on_commit(&mut self, commit: Index) {
+        self.highest_commit = self.highest_commit.max(commit);
         while let Some((question, _)) = self.answers.pop_front_if(|(_, index)| *index <= commit) {
             self.readable = question;
         }

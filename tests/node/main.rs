@@ -49,6 +49,7 @@ mod shards;
 mod shards_view;
 mod shared_users;
 mod stage;
+mod stuck_disk;
 mod three;
 mod tracking;
 mod waiting;
