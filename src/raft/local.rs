@@ -138,14 +138,17 @@ impl Local {
         if configuration.epoch > self.known.epoch {
             self.known = Arc::new(configuration.clone());
             self.update_voters();
-            // A removed leader may hold a lease from other removed members, of which no survivor knows (L19).
-            let (_, committed) = self.log.configuration_at(self.log.commit());
-            if configuration.stage == Stage::Rescued
-                && configuration.epoch > committed.epoch
-                && !planted(Mutant::RescueIgnoresLeases)
-            {
-                self.embargo.on_rescue(self.config.lease_max);
-            }
+            self.wait_out_rescue();
+        }
+    }
+
+    /// Starts an embargo if the configuration in force is that of a rescue. A removed leader may hold a lease from
+    /// other removed members, of which no survivor knows (L19).
+    pub(crate) fn wait_out_rescue(&mut self) {
+        if self.voters.configuration().stage == Stage::Rescued
+            && !planted(Mutant::RescueIgnoresLeases)
+        {
+            self.embargo.on_rescue(self.config.lease_max);
         }
     }
 

@@ -95,6 +95,7 @@ impl Raft {
     /// earlier ones.
     pub fn start(&mut self, now: Instant, incarnation: u64, rng: &mut Rng) {
         (self.is_started, self.local.incarnation) = (true, incarnation);
+        self.local.wait_out_rescue();
         // A repaired disk may have entries without the `Promise` record of their term.
         let term = self.local.promise.term.max(self.local.log.last().term);
         self.follow(now, term, rng);

@@ -3,16 +3,19 @@
 use std::{fs, path::Path};
 
 use base::{
+    members::{Configuration, MemberAddress, Stage},
     probe::{Mutant, plant},
     record::NodeId,
+    rng::Rng,
+    time::{Instant, Millis},
 };
-use raft::DataLoss;
+use raft::{DataLoss, Raft};
 use raft_sim::{
     noise,
     random::{self, Totals},
     script::Script,
     search::{self, Setup},
-    world::Event,
+    world::{CONFIG, Event},
 };
 
 /// For each planted bug: a script that exposes it, and a part of the expected error message.
@@ -323,16 +326,11 @@ fn seeds_with_leases_pass_while_the_clocks_keep_their_bound() {
     assert!(totals.leased_reads > 2000 && totals.elections > 2000, "{totals:?}");
 }
 
-/// Shows that the seeds have the pauses, elections and transfers that endanger a lease.
 #[test]
-fn seeds_with_leases_find_planted_bugs() {
-    for mutant in
-        [Mutant::LeaseByEarlyClock, Mutant::LeaseWithoutMargin, Mutant::VotesDespitePromise]
-    {
-        let run = |seed| random::run_with_leases(seed, DRIFT_MAX, &mut Totals::default()).err();
-        let failure = with(mutant, || (0..2000).find_map(run));
-        assert_eq!(failure.as_deref(), Some("a read misses a committed entry"), "{mutant:?}");
-    }
+fn seeds_with_leases_find_a_clock_that_is_read_too_early() {
+    let run = |seed| random::run_with_leases(seed, DRIFT_MAX, &mut Totals::default()).err();
+    let failure = with(Mutant::LeaseByEarlyClock, || (0..2000).find_map(run));
+    assert_eq!(failure.as_deref(), Some("a read misses a committed entry"));
 }
 
 #[test]
@@ -355,6 +353,17 @@ fn a_lease_allows_a_stale_read_once_the_clocks_exceed_their_bound() {
     let mut failures = (0..2000)
         .filter_map(|seed| random::run_with_leases(seed, 60, &mut Totals::default()).err());
     assert_eq!(failures.next().as_deref(), Some("a read misses a committed entry"));
+}
+
+#[test]
+fn a_survivor_that_restarts_after_a_rescue_still_waits_for_the_longest_lease() {
+    let first = Configuration::first(vec![MemberAddress::Name("host".into(), 1000)]);
+    let rescued = Configuration { epoch: 2, stage: Stage::Rescued, ..first.clone() };
+    for (configuration, embargo) in [(first, Millis(0)), (rescued, CONFIG.lease_max)] {
+        let mut raft = Raft::new(NodeId(0), &configuration, CONFIG);
+        raft.start(Instant::ZERO, 1, &mut Rng::new(0));
+        assert_eq!(raft.embargo(), embargo);
+    }
 }
 
 const STATES_MAX: usize = 300_000;

@@ -34,6 +34,22 @@ fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// In every fourth seed with leases, the leader is deposed while clients read from it.
+#[test]
+fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {
+    let failure = |seed, drift_ppm: i64| {
+        let mut case = Case::draw_leases(seed);
+        let leases = case.config.leases.as_mut().expect("the case has leases");
+        (leases.durations_ms, leases.drifts_ppm) =
+            (vec![1000], vec![-drift_ppm, drift_ppm, drift_ppm]);
+        run_twice(&case, Simulator::Event).failure
+    };
+    let is_stale =
+        |seed: &u64| failure(*seed, 700_000).is_some_and(|found| found.oracle == "linear");
+    let seed = (1..2000).step_by(4).find(is_stale).expect("a stale read");
+    assert_eq!(failure(seed, 100_000), None);
+}
+
 #[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");

@@ -53,10 +53,9 @@ impl Case {
         shards::draw(seed, size)
     }
 
-    /// Draws the case of a seed, or its case with membership changes, and adds read leases.
+    /// Draws the case with read leases of a seed.
     pub fn draw_leases(seed: u64) -> Self {
-        let case = if seed.is_multiple_of(4) { Self::draw_members(seed) } else { Self::draw(seed) };
-        leases::add(case)
+        leases::draw(seed)
     }
 
     /// Returns a case with `clusters` clusters of `size` nodes, and without clients or faults.

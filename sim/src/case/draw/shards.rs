@@ -117,7 +117,7 @@ fn draw_workload(seed: u64, size: Option<usize>) -> Shards {
 }
 
 /// Returns nodes with the limits and the timing of production, on a fast network.
-fn plain_config(nodes: usize) -> Config {
+pub(super) fn plain_config(nodes: usize) -> Config {
     Config {
         nodes,
         founders: None,
