@@ -41,8 +41,8 @@ mod frame_reader;
 pub mod header;
 mod identity;
 mod incarnations;
-mod listing;
 pub mod kept;
+mod listing;
 mod loss;
 mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.

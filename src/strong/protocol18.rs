@@ -29,8 +29,17 @@ const QUEUED_SIZE_MAX: usize = 8 * 1024 * 1024;
 const WATCHED_MAX: usize = 1024;
 const SCRIPT_SIZE_MAX: usize = 128 * 1024;
 /// The prefixes of the commands and categories that protocol 18 does not accept in ACL rules. `ar` is for arrays.
-const NEW_IN_RULES: [&str; 9] =
-    ["@array", "ar", "debug|error", "follow", "history", "hotkeys", "increx", "xidmprecord", "xnack"];
+const NEW_IN_RULES: [&str; 9] = [
+    "@array",
+    "ar",
+    "debug|error",
+    "follow",
+    "history",
+    "hotkeys",
+    "increx",
+    "xidmprecord",
+    "xnack",
+];
 /// The commands that a leader of protocol 18 does not know. It would close the link on which one arrives.
 const NEW_COMMANDS: &str = "delifeq increx msetex xackdel xdelex hexpire hexpireat hexpiretime hgetdel hgetex \
     hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl fcall fcall_ro function|delete function|dump \
