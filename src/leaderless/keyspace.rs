@@ -106,7 +106,7 @@ impl Iteration {
             Some(rest) => self.page = rest,
             None => {
                 let next = store.occupied_slot(self.db, slot.0 + 1);
-                self.done += next.unwrap_or(store.slots()) - slot.0;
+                self.done += next.unwrap_or_else(|| store.slots()) - slot.0;
                 self.page = PageCursor::default();
                 return true;
             }

@@ -210,7 +210,7 @@ impl Generation {
 
     /// Returns the first frame that the generation lacks, or `None` if it has the last segment.
     fn end(&self) -> Option<Seq> {
-        self.segments.last().map_or(Some(self.start()), |segment| segment.end)
+        self.segments.last().map_or_else(|| Some(self.start()), |segment| segment.end)
     }
 
     fn files(&self) -> impl Iterator<Item = &File> {

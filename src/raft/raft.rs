@@ -235,7 +235,8 @@ impl Raft {
             body == Body::Stand && self.may_campaign() && !self.local.is_recovering();
         match (body, &mut self.role) {
             (Body::Ack(ack), Role::Leader(leader)) => {
-                if !leader.on_ack(now, &self.local, from, incarnation, ack) {
+                let was_sent = leader.on_ack(now, &self.local, from, incarnation, ack);
+                if !was_sent {
                     return Err(Unfit("an acknowledgement of what was never sent"));
                 }
             }

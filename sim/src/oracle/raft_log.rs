@@ -105,7 +105,7 @@ impl RaftLog {
             && tables.shard_state().is_none()
             && let Some(digest) = self.digests.get(&(tables.version(), 0))
         {
-            self.keys.entry(applied).or_insert(digest_of_keys(*digest, tables));
+            self.keys.entry(applied).or_insert_with(|| digest_of_keys(*digest, tables));
         }
         Ok(has_leapt)
     }

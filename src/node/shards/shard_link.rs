@@ -104,6 +104,7 @@ impl PendingBatch {
 
 /// An event that the owner of a shard link must handle. Events must be handled in order.
 #[derive(Clone, Debug, Hash)]
+#[expect(clippy::large_enum_variant, reason = "nearly all events are responses")]
 pub(super) enum LinkEvent {
     Close(LinkId),
     /// Dial the current member of the shard link's search.

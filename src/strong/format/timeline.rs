@@ -171,7 +171,9 @@ impl Timeline {
                     (Some(Part::Begin(of)), None) => {
                         head = Some(Stamp::new(of.snapshot.last, None));
                     }
-                    (Some(part), Some(head)) => head.time_ms = head.time_ms.or(part.time_ms()),
+                    (Some(part), Some(head)) => {
+                        head.time_ms = head.time_ms.or_else(|| part.time_ms())
+                    }
                     _ => {}
                 }
             });

@@ -42,6 +42,7 @@ type Vector = [u64; 2];
 
 /// Counts the bits that are set. A portable build can't use the processor's instruction for that, so this is the method
 /// of Harley and Seal: sixteen vectors are added column by column, and only the carries out of those sums are counted.
+#[expect(clippy::indexing_slicing, reason = "the indexes depend on the sizes of arrays alone")]
 fn ones(bytes: &[u8]) -> i64 {
     let count = |words: &[u64]| words.iter().map(|word| i64::from(word.count_ones())).sum::<i64>();
     let (words, last_bytes) = bytes.as_chunks::<8>();
@@ -50,19 +51,20 @@ fn ones(bytes: &[u8]) -> i64 {
     let (mut sums, mut sixteens) = ([Vector::default(); 4], 0);
     for block in blocks {
         let ones: [Vector; 16] =
-            from_fn(|at| from_fn(|half| u64::from_ne_bytes(block[2 * at + half])));
+            from_fn(|at| from_fn(|half| u64::from_le_bytes(block[2 * at + half])));
         let twos: [Vector; 8] = add_pairs(&mut sums[0], &ones);
         let fours: [Vector; 4] = add_pairs(&mut sums[1], &twos);
         let eights: [Vector; 2] = add_pairs(&mut sums[2], &fours);
         sixteens += count(add_pairs::<1>(&mut sums[3], &eights).as_flattened());
     }
-    let last = last_words.iter().map(|word| u64::from_ne_bytes(*word).count_ones());
+    let last = last_words.iter().map(|word| u64::from_le_bytes(*word).count_ones());
     let last: u32 = last.chain(last_bytes.iter().map(|byte| byte.count_ones())).sum();
     sums.iter().rev().fold(sixteens, |higher, sum| 2 * higher + count(sum)) + i64::from(last)
 }
 
 /// Adds `N` pairs of vectors to `sum`, each column modulo 2, and returns the carries of each pair.
 #[inline(always)]
+#[expect(clippy::indexing_slicing, reason = "callers pass arrays of twice `N` vectors")]
 fn add_pairs<const N: usize>(sum: &mut Vector, vectors: &[Vector]) -> [Vector; N] {
     from_fn(|pair| {
         from_fn(|half| {
