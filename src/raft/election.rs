@@ -8,9 +8,10 @@ use crate::{
     entry::{DataLoss, Position, Promise, Term},
     follower::Follower,
     leader::Leader,
-    local::{Config, Local, Timer},
+    local::{Config, Local},
     message::{Body, Campaign, Fitness, Vote},
     raft::{Raft, Role},
+    timer::Timer,
 };
 use base::{
     probe::{Mutant, planted},

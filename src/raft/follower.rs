@@ -2,8 +2,9 @@
 
 use crate::{
     entry::{DataLoss, Index, Payload, Position},
-    local::{Local, Timer},
+    local::Local,
     message::{Ack, Append, Body, Fitness, Round},
+    timer::Timer,
 };
 use base::{
     probe::{Mutant, planted},

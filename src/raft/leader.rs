@@ -6,9 +6,10 @@ use crate::{
     entry::{DataLoss, Index, Payload},
     follower::{end_recovery, has_recovered},
     lease::Lease,
-    local::{Local, Timer},
+    local::Local,
     message::{Ack, Append, Body, Fitness, Round},
     progress::Progress,
+    timer::Timer,
     voters::{Tally, Voters},
 };
 use base::{

@@ -2,16 +2,12 @@
 //!
 //! The leader asks its followers to take part in no election for some time. While the promises of a quorum last, no
 //! other leader can be elected, so the leader confirms its leadership without a message. [`Lease`] is the leader's
-//! side, and [`Embargo`] that of every other member.
+//! side, and [`Embargo`](crate::embargo::Embargo) that of every other member.
 //!
 //! Each member measures time on its own clock. The times in the messages are all on the leader's clock; a follower only
 //! returns them, and compares them with each other.
 
-use crate::{
-    entry::Term,
-    local::{Local, Timer},
-    message::Body,
-};
+use crate::{local::Local, message::Body, timer::Timer};
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
@@ -79,80 +75,13 @@ impl Lease {
     }
 }
 
-/// The time during which a member neither votes nor campaigns, because a leader may hold a lease.
-#[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Embargo {
-    /// Covers this member's own promises, including those of its earlier incarnations.
-    promised: Countdown,
-    /// The newest request that this incarnation has answered: its term, and its time on that leader's clock.
-    newest: (Term, Timer),
-    /// Covers the promises of the members that a rescue has removed.
-    rescued: Countdown,
-}
-
-/// A period that starts at the end of the turn. The time at which the turn began won't do: the process may have been
-/// frozen since, and the message that causes the period may have been sent meanwhile.
-#[derive(Clone, Copy, Debug, Default, Hash)]
-struct Countdown {
-    unstarted: Millis,
-    until: Timer,
-}
-
-impl Countdown {
-    fn add(&mut self, duration: Millis) {
-        self.unstarted = self.unstarted.max(duration);
-    }
-
-    fn start(&mut self, clock: Instant) {
-        self.until.0 = self.end(clock);
-        self.unstarted = Millis(0);
-    }
-
-    fn end(self, clock: Instant) -> Instant {
-        self.until.0.max(clock + self.unstarted)
-    }
-}
-
-impl Embargo {
-    /// Returns when the embargo ends, or `None` if it has ended by `clock`.
-    pub(crate) fn end(&self, clock: Instant) -> Option<Instant> {
-        Some(self.promised.end(clock).max(self.rescued.end(clock))).filter(|end| *end > clock)
-    }
-
-    pub(crate) fn end_turn(&mut self, clock: Instant) {
-        self.promised.start(clock);
-        self.rescued.start(clock);
-    }
-
-    /// Sets the longest promise that an earlier incarnation may have made just before it ended.
-    pub(crate) const fn restore(&mut self, duration: Millis) {
-        self.promised.unstarted = duration;
-    }
-
-    pub(crate) fn on_rescue(&mut self, longest_lease: Millis) {
-        self.rescued.add(longest_lease);
-    }
-
-    /// Ends this member's promises, unless it has made one after the request `(term, until)`. Promises to the leaders
-    /// of earlier terms end too, since their leases were over when the leader of `term` was elected.
-    pub(crate) fn release(&mut self, term: Term, until: Instant) {
-        if (self.newest.0, self.newest.1.0) <= (term, until) || planted(Mutant::LateReleaseCounts) {
-            self.promised = Countdown::default();
-        }
-    }
-}
-
 /// Answers the leader's request for a promise. The answer is held until the duration is synced, so that a restart
 /// finds it. A recovering member promises nothing, because it counts for no quorum.
 pub(crate) fn promise(local: &mut Local, leader: NodeId, duration: Millis, until: Instant) {
     if local.is_recovering() {
         return;
     }
-    let (embargo, term) = (&mut local.embargo, local.promise.term);
-    embargo.promised.add(duration);
-    if (embargo.newest.0, embargo.newest.1.0) < (term, until) {
-        embargo.newest = (term, Timer(until));
-    }
+    local.embargo.promise(duration, local.promise.term, until);
     if !planted(Mutant::PromiseNotStored) {
         local.promise.lease = local.promise.lease.max(duration);
         local.has_stored_lease = true;

@@ -41,6 +41,7 @@ mod candidate;
 mod codec;
 mod dropped;
 mod election;
+mod embargo;
 mod entry;
 mod follower;
 mod leader;
@@ -53,6 +54,7 @@ mod queries;
 mod raft;
 mod read_requests;
 mod terms;
+mod timer;
 mod voters;
 mod writing;
 

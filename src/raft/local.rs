@@ -1,16 +1,13 @@
 //! The state that a member has in every role: its term and vote, its log, the configuration, and its unsent messages.
 
-use std::{
-    collections::VecDeque,
-    hash::{Hash, Hasher},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
+    embargo::Embargo,
     entry::{DataLoss, Entry, Index, Payload, Position, Promise, Record, Snapshot},
-    lease::Embargo,
     log::Log,
     message::{Body, Fitness, Message},
+    timer::Timer,
     voters::Voters,
 };
 use base::{
@@ -40,15 +37,6 @@ pub struct Config {
     /// Number of recent terms whose dropped entries the application may be asked to read from its disk
     /// ([`crate::Raft::wanted_from_disk`]). With 0 a member that lacks a dropped entry always gets a snapshot.
     pub terms_kept: usize,
-}
-
-/// A point in time that is left out of the hash, so that the exhaustive search treats states that differ only in time
-/// as equal.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Timer(pub(crate) Instant);
-
-impl Hash for Timer {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 #[derive(Clone, Debug, Hash)]

@@ -2,9 +2,9 @@
 
 use crate::{
     entry::{DataLoss, Entry, Index, Position},
-    local::Timer,
     log::Log,
     message::{Ack, Fitness, Round},
+    timer::Timer,
 };
 use base::{
     probe::{Mutant, planted},

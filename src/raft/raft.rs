@@ -5,14 +5,16 @@ use std::sync::Arc;
 use crate::{
     bytes::Bytes,
     candidate::Candidate,
+    embargo::Embargo,
     entry::{DataLoss, Index, Payload, Position, Record, Snapshot, Term},
     follower::Follower,
     leader::{Leader, Refused},
     lease,
-    local::{Config, Local, Timer},
+    local::{Config, Local},
     log::Log,
     message::{Append, Body, Fitness, Message, Round, Unfit},
     read_requests::{Question, ReadRequests},
+    timer::Timer,
 };
 use base::{
     members::Configuration,
@@ -165,7 +167,7 @@ impl Raft {
             && follower.leader.take_if(|leader| *leader == member).is_some()
         {
             if planted(Mutant::PromiseEndsWithLink) {
-                self.local.embargo = lease::Embargo::default();
+                self.local.embargo = Embargo::default();
             }
             self.reset_election_timer(now, Some(member), Millis(0), rng);
         }
