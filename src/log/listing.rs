@@ -1,6 +1,6 @@
 //! Reads the log from any checkpoint that a directory has kept, while a node may be using the directory.
 //!
-//! Unlike [`super::verify`], this opens one file at a time, because a history may have thousands. So a file may have
+//! Unlike [`super::verify()`], this opens one file at a time, because a history may have thousands. So a file may have
 //! been renamed or removed when its turn comes. Reading ends at the first damage or gap.
 
 use std::{cell::Cell, ops::ControlFlow};

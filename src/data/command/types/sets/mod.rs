@@ -80,7 +80,7 @@ pub(crate) fn members(set: Collection<'_>) -> impl ExactSizeIterator<Item = &[u8
     Members::from(set).pairs().map(|(member, _)| member)
 }
 
-/// Like [`members`], for those that have these ranks.
+/// Like [`members()`], for those that have these ranks.
 pub(crate) fn members_in(
     set: Collection<'_>,
     ranks: std::ops::Range<usize>,
