@@ -88,7 +88,7 @@ mod tests {
             (&secret, "secret of a cluster"),
         ] {
             let error = read(text).expect_err(problem);
-            assert!(error.contains(problem) && !error.contains("xx"), "{error}");
+            assert!(error.contains(problem) && !error.contains(&long[..16]), "{error}");
         }
     }
 }
