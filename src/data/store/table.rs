@@ -20,7 +20,10 @@ const HANDLE_MASK: u64 = (1 << Handle::BITS) - 1;
 const BUCKETS_MIN: usize = 4;
 /// A table of more than one [`GROUP`] shrinks when it has more than this many buckets for each record.
 const SPARSE: usize = 16;
-/// Number of random buckets that [`Table::draw`] tries. In the sparsest table, all are empty once in ten million draws.
+/// A table with more records than this does not shrink. Expiry and SCAN remove records in the order of their buckets.
+/// Those left would share a few homes in a smaller table, and placing them would take quadratic time.
+const SHRINKS_UP_TO: usize = 1024;
+/// Number of random buckets that [`Table::draw`] tries before it counts through the records.
 const DRAWS_MAX: u64 = 1024;
 /// Every [`fingerprint`] is below this number.
 const FINGERPRINTS: u64 = 1 << (u64::BITS - Handle::BITS);
@@ -78,7 +81,8 @@ impl Table {
     pub(super) fn draw(&self, bits: u64) -> Option<Handle> {
         let mask = self.buckets().checked_sub(1)?;
         let random = |tried: u64| xxh3_64_with_seed(&tried.to_le_bytes(), bits) as usize & mask;
-        (0..DRAWS_MAX).map(random).chain(0..=mask).find_map(|bucket| self.get(bucket))
+        let found = (0..DRAWS_MAX).map(random).find_map(|bucket| self.get(bucket));
+        found.or_else(|| self.handles().nth(random(DRAWS_MAX).checked_rem(self.len())?))
     }
 
     /// Returns the buckets and records among the [`GROUP`] buckets from `first` on. Uses no branch to test whether a
@@ -164,10 +168,10 @@ impl Table {
         }
     }
 
-    /// Shrinks a table that has lost most of its records, so that reading it takes time in proportion to those left.
+    /// Shrinks a table that has few of its records left, so that reading it takes time in proportion to those.
     #[inline]
     pub(super) fn shrink_if_sparse(&mut self) {
-        if self.buckets() > GROUP.max(SPARSE * self.len()) {
+        if self.buckets() > GROUP.max(SPARSE * self.len()) && self.len() <= SHRINKS_UP_TO {
             self.rebuild((2 * self.len()).next_power_of_two().max(BUCKETS_MIN));
         }
     }
@@ -228,5 +232,28 @@ impl Table {
 
     const fn after(&self, bucket: usize) -> usize {
         (bucket + 1) & (self.buckets() - 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removing_records_in_bucket_order_leaves_no_long_run_of_full_buckets() {
+        let mut table = Table::new(0);
+        for number in 0..100_000_u64 {
+            table.insert(xxh3_64_with_seed(&number.to_le_bytes(), 0), Handle(number));
+        }
+        let size = table.buckets();
+        for bucket in 0..size {
+            if table.buckets() == size && table.get(bucket).is_some() {
+                table.remove(bucket);
+                table.shrink_if_sparse();
+            }
+        }
+        assert!(table.buckets() < size);
+        let longest = table.buckets.split(|word| *word <= REMOVED).map(<[u64]>::len).max();
+        assert!(longest <= Some(SHRINKS_UP_TO), "{longest:?}");
     }
 }
