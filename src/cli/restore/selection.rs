@@ -49,7 +49,7 @@ pub(super) struct Selection {
 
     /// Write the keys into this database instead of their own
     ///
-    /// They must all come from one database. It needs --to or --rdb.
+    /// The keys must all come from one database. This flag needs --to or --rdb.
     #[arg(long, value_name = "DB", value_parser = database)]
     #[arg(conflicts_with_all = ["data", "only_users"])]
     into_db: Option<Destination>,

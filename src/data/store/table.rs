@@ -21,7 +21,7 @@ const BUCKETS_MIN: usize = 4;
 /// A table of more than one [`GROUP`] shrinks when it has more than this many buckets for each record.
 const SPARSE: usize = 16;
 /// A table with more records than this does not shrink. Expiry and SCAN remove records in the order of their buckets.
-/// Those left would share a few homes in a smaller table, and placing them would take quadratic time.
+/// The remaining records would collide in a smaller table, and placing them would take quadratic time.
 const SHRINKS_UP_TO: usize = 1024;
 /// Number of random buckets that [`Table::draw`] tries before it counts through the records.
 const DRAWS_MAX: u64 = 1024;

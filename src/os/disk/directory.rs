@@ -41,9 +41,9 @@ pub struct Directory {
 #[derive(Clone, Debug)]
 enum WhenFull {
     Fail,
-    /// It removes history, and fails when none is left.
+    /// The write removes history, and fails when none is left.
     GiveUpHistory,
-    /// It uses the ballast, then removes history, and waits for space when none is left.
+    /// The write uses the ballast, then removes history, and waits for space when none is left.
     Wait(Arc<FreeSpace>),
 }
 

@@ -119,11 +119,11 @@ struct Search {
 /// Why a run has ended.
 #[derive(Debug, PartialEq, Eq)]
 enum End {
-    /// Its [`Step`] has stopped it.
+    /// The [`Step`] has stopped the replay.
     Stopped,
-    /// It has read the whole log.
+    /// The replay has read the whole log.
     Exhausted,
-    /// It can't go on from this frame, because of this damage or because of a gap.
+    /// The replay can't go on from this frame, because of this damage or because of a gap.
     Broken(Seq, Option<String>),
 }
 
