@@ -64,7 +64,7 @@
 //! |---|---|---|
 //! | [`base`] | time, randomness, slots, records, members, limits, buffers, RESP and text | everything below |
 //! | [`data`] | tables, changes and their undo, commands, users, Lua: Redis as a pure library | nodes, logs |
-//! | `raft` | consensus: elections, replication, reads and leases, changes of the voters | keys, commands, links, files |
+//! | `raft` | consensus: elections, replication, reads, leases, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, kept history, backups | commands, peers |
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |

@@ -119,11 +119,11 @@ struct Search {
 /// Why a run has ended.
 #[derive(Debug, PartialEq, Eq)]
 enum End {
-    /// The [`Step`] has stopped the replay.
+    /// The [`Step`] has stopped the run.
     Stopped,
-    /// The replay has read the whole log.
+    /// The run has read the whole log.
     Exhausted,
-    /// The replay can't go on from this frame, because of this damage or because of a gap.
+    /// The run can't go on from this frame, because of this damage or because of a gap.
     Broken(Seq, Option<String>),
 }
 
