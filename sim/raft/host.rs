@@ -72,6 +72,12 @@ enum ReadState {
         round: Round,
         saw: Index,
     },
+    /// Like `Held`, but the read then runs on the leader's committed entries.
+    Listing {
+        term: Term,
+        round: Round,
+        awaited: Index,
+    },
     New,
 }
 
@@ -155,6 +161,22 @@ impl Host {
 
     pub(crate) fn read(&mut self, checker: &Checker) {
         self.reads.push(Read { index_min: checker.commit(), state: ReadState::New });
+    }
+
+    /// Starts a read of a leader's committed entries, as KEYS and SNAPSHOT do.
+    pub(crate) fn list(&mut self, checker: &Checker) -> Checked {
+        let term = self.raft.leads().filter(|_| self.raft.is_serving()).ok_or("no leader")?;
+        let awaited =
+            if self.raft.may_trail_followers() { self.raft.last().index } else { Index(0) };
+        let state = ReadState::Listing { term, round: self.raft.confirm(), awaited };
+        self.reads.push(Read { index_min: checker.commit(), state });
+        Ok(())
+    }
+
+    /// Makes the member give up its applied state and ask for a snapshot, as it does if it can't apply an entry.
+    pub(crate) fn discard_state(&mut self, rng: &mut Rng) {
+        self.raft.set_data_loss(self.clock.0, DataLoss::Lost, rng);
+        self.raft.set_fitness(Fitness::Void);
     }
 
     /// Handles a packet. Returns `Packet::Declined` as the reply to a snapshot that is not wanted.
@@ -258,7 +280,11 @@ impl Host {
         for Read { state, .. } in &mut self.reads {
             *state = match (*state, self.raft.leads()) {
                 (ReadState::Asked(_), None) => *state,
-                (ReadState::Held { term, .. }, Some(leads)) if term == leads => *state,
+                (ReadState::Held { term, .. } | ReadState::Listing { term, .. }, Some(leads))
+                    if term == leads =>
+                {
+                    *state
+                }
                 (_, Some(term)) => ReadState::Held {
                     term,
                     round: self.raft.confirm(),
@@ -270,15 +296,18 @@ impl Host {
     }
 
     fn end_reads(&mut self) -> Checked {
+        let is_confirmed =
+            |term, round| self.raft.leads() == Some(term) && round <= self.raft.confirmed();
         for read in std::mem::take(&mut self.reads) {
             let shown = match read.state {
                 ReadState::Asked(question) => {
                     (question <= self.raft.readable()).then_some(self.applied)
                 }
                 ReadState::Held { term, round, saw } => {
-                    let is_confirmed =
-                        self.raft.leads() == Some(term) && round <= self.raft.confirmed();
-                    (is_confirmed && saw <= self.applied).then_some(saw)
+                    (is_confirmed(term, round) && saw <= self.applied).then_some(saw)
+                }
+                ReadState::Listing { term, round, awaited } => {
+                    (is_confirmed(term, round) && awaited <= self.applied).then_some(self.applied)
                 }
                 ReadState::New => None,
             };

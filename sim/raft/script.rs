@@ -8,6 +8,8 @@
 //! | `forward:01` | member 0 appends a write, and member 1 waits for its commit |
 //! | `pieces:0` | member 0 appends a write in several pieces |
 //! | `doubt:0` | member 0 is marked as if it had lost its disk, and keeps running |
+//! | `discard:0` | like `doubt`, and member 0 also needs a snapshot |
+//! | `list:0` | leader 0 reads its committed entries, as KEYS does |
 //! | `members:012` | the first leader proposes the next configuration on the way to these voters |
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
 //! | `hold:01` `free` `reverse` | packets from 0 to 1 are held; all arrive; all arrive, the newest first |
@@ -150,7 +152,9 @@ impl Script {
         match (verb, others) {
             ("busy", &[other]) => host.raft.on_sign_of_life(host.clock.0, other, rng),
             ("close", &[other]) => host.raft.on_silenced(host.clock.0, other, rng),
+            ("discard", []) => host.discard_state(rng),
             ("freeze", []) => host.late_clock = Some(host.clock),
+            ("list", []) => host.list(&self.world.checker)?,
             ("thaw", []) => host.clock = host.late_clock.take().unwrap_or(host.clock),
             ("transfer", &[to]) => drop(host.raft.transfer(host.clock.0, to)),
             _ => return Err("no such step".to_owned()),

@@ -33,7 +33,13 @@ impl Raft {
             self.local.promise = Promise { term, vote: None, lease, ..self.local.promise };
             self.read_requests.on_new_term();
         }
-        (self.role, self.pre_vote) = (Role::Follower(Follower::default()), None);
+        let mut follower = Follower::default();
+        if planted(Mutant::AnnouncementOutlivesTerm)
+            && let Role::Follower(earlier) = &self.role
+        {
+            follower.on_announced(earlier.announced());
+        }
+        (self.role, self.pre_vote) = (Role::Follower(follower), None);
         self.wait(now, self.local.config.silence, rng);
     }
 

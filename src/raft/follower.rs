@@ -40,6 +40,10 @@ impl Follower {
         self.shared
     }
 
+    pub(crate) const fn announced(&self) -> Index {
+        self.announced
+    }
+
     /// Returns the highest commit index that the leader has sent.
     pub(crate) const fn leader_commit(&self) -> Index {
         self.commit
@@ -132,8 +136,9 @@ impl Follower {
     fn commit_announced(&self, local: &mut Local) {
         let own =
             if planted(Mutant::CommitsFromMemory) { self.matched } else { local.log.durable() };
-        if !local.is_recovering() {
-            local.log.commit_to(self.announced.min(self.matched).min(own));
+        let verified = if planted(Mutant::CommitsAnnouncedUnmatched) { own } else { self.matched };
+        if !local.is_recovering() || planted(Mutant::RecoveringCommits) {
+            local.log.commit_to(self.announced.min(verified).min(own));
         }
     }
 

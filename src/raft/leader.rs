@@ -133,7 +133,9 @@ impl Leader {
     /// incarnation of a member knows its own commits (L16).
     pub(crate) fn read_index(&self, local: &Local, reader: (NodeId, u64)) -> Index {
         let commit = local.log.commit();
-        let is_last = self.announced_to == Some(reader);
+        let is_last = self.announced_to == Some(reader)
+            || (planted(Mutant::ReadIndexIgnoresRestart)
+                && self.announced_to.is_some_and(|(id, _)| id == reader.0));
         let announced = if is_last { self.announced_to_others } else { self.announced };
         if planted(Mutant::ReadIndexBelowAnnounced) { commit } else { commit.max(announced) }
     }
@@ -405,7 +407,7 @@ impl Leader {
         if own <= log.commit()
             || log.last_piece() > log.commit()
             || !local.is_upgraded
-            || !self.has_committed(local)
+            || !(self.has_committed(local) || planted(Mutant::AnnouncesEarlierTerm))
             || !local.is_configuration_committed()
             || local.is_recovering()
         {
@@ -422,7 +424,9 @@ impl Leader {
                     || planted(Mutant::AnnouncesWithoutQuorum))
             {
                 let receiver = (peer.id, peer.incarnation);
-                if self.announced_to.replace(receiver) != Some(receiver) {
+                if self.announced_to.replace(receiver) != Some(receiver)
+                    && !planted(Mutant::ReadIndexIgnoresOthers)
+                {
                     self.announced_to_others = self.announced;
                 }
                 (peer.announced, self.announced) = (index, self.announced.max(index));

@@ -12,6 +12,7 @@ use crate::{
 };
 use base::{
     members::{Configuration, Votes},
+    probe::{Mutant, planted},
     record::NodeId,
     time::Millis,
 };
@@ -74,6 +75,7 @@ impl Raft {
     pub fn may_trail_followers(&self) -> bool {
         let me = (self.local.me, self.local.incarnation);
         self.as_leader().is_some_and(|leader| leader.read_index(&self.local, me) > self.commit())
+            && !planted(Mutant::ListsBelowAnnounced)
     }
 
     #[must_use]

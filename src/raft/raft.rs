@@ -253,7 +253,7 @@ impl Raft {
                 Body::ReadIndex { incarnation, number, index, is_committed },
                 Role::Follower(follower),
             ) => {
-                if is_committed {
+                if is_committed || planted(Mutant::CommitsReadIndex) {
                     follower.on_commit(&mut self.local, index);
                 }
                 if incarnation == self.local.incarnation {

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::entry::Index;
+use base::probe::{Mutant, planted};
 
 /// The maximum number of answers that are kept while the log is behind. Further answers replace the last one.
 const ANSWERS_MAX: usize = 64;
@@ -43,6 +44,9 @@ impl ReadRequests {
     /// Drops the answers that still wait for their commit, so that the next leader is asked. Its log may end before
     /// their index (L16).
     pub(crate) fn on_new_term(&mut self) {
+        if planted(Mutant::ReadIndexOutlivesTerm) {
+            return;
+        }
         self.answers.clear();
         (self.answered, self.highest_commit) = (self.readable, Index(0));
     }
@@ -64,7 +68,9 @@ impl ReadRequests {
     }
 
     pub(crate) fn on_commit(&mut self, commit: Index) {
-        self.highest_commit = self.highest_commit.max(commit);
+        if !planted(Mutant::SnapshotHidesCommit) {
+            self.highest_commit = self.highest_commit.max(commit);
+        }
         while let Some((question, _)) = self.answers.pop_front_if(|(_, index)| *index <= commit) {
             self.readable = question;
         }

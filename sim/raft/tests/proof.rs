@@ -84,6 +84,59 @@ const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
         "a read misses",
     ),
     (
+        Mutant::AnnouncesEarlierTerm,
+        "3/3 window:1 stand:0 only: forward:01 only:12 hold:12 stand:2 only:1>2 free only:01 beat:0 \
+         hold:10 stand:0 pass:10 pass:10 pass:10 only: free only:12 beat:2 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Mutant::CommitsAnnouncedUnmatched,
+        "3/3 stand:0 only: write:0 write:0 only:12 stand:2 only:02 hold:20 beat:2 pass:20 \
+         forward:20 last:20",
+        "was replaced",
+    ),
+    (
+        Mutant::RecoveringCommits,
+        "3/3 stand:0 only:12 stand:2 write:2 only:01 hold:01 forward:01 wipe:1 crash:1 free",
+        "was replaced",
+    ),
+    (
+        Mutant::AnnouncementOutlivesTerm,
+        "3/3 stand:0 only:01 hold:01 forward:01 forward:01 last:01 only:12 free stand:2 stall:2 write:2 \
+         only:02 crash:2 stand:2",
+        "lacks a committed",
+    ),
+    (
+        Mutant::CommitsReadIndex,
+        "3/3 stand:0 only:02 stall:2 forward:01 read:2 only:12 crash:2 stand:1",
+        "lacks a committed",
+    ),
+    (
+        Mutant::ReadIndexIgnoresRestart,
+        "3/3 stand:0 only:01 hold:10 forward:01 crash:1 beat:0 read:1 last:10",
+        "a read misses",
+    ),
+    (
+        Mutant::ReadIndexIgnoresOthers,
+        "3/3 stand:0 only:01 hold:10 forward:01 forward:02 only:02 read:2",
+        "a read misses",
+    ),
+    (
+        Mutant::SnapshotHidesCommit,
+        "3/3 stand:0 stall:2 only:02,0>1 forward:01 all discard:1 hold:10 beat:0 pass:10 read:1 last:10",
+        "a read misses",
+    ),
+    (
+        Mutant::ReadIndexOutlivesTerm,
+        "3/3 stand:0 only: forward:01 forward:01 forward:01 only:02 read:2 only:12 stand:1 all settle",
+        "never answered",
+    ),
+    (
+        Mutant::ListsBelowAnnounced,
+        "3/3 stand:0 stall:2 hold:10 forward:01 list:0 beat:0",
+        "a read misses",
+    ),
+    (
         Mutant::RecoveringCounts,
         "3/3 stand:0 only:01 write:0 only:12 wipe:1 crash:1 stand:2",
         "lacks a committed",

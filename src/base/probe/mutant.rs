@@ -130,6 +130,26 @@ named! {
         CommitsFromMemory => "commits_from_memory",
         /// L16: a read waits only for the leader's commit index, although a follower may have committed more.
         ReadIndexBelowAnnounced => "read_index_below_announced",
+        /// L16: a leader announces entries before it has committed in its term.
+        AnnouncesEarlierTerm => "announces_earlier_term",
+        /// L16: a follower commits announced entries that it has not compared with the leader's.
+        CommitsAnnouncedUnmatched => "commits_announced_unmatched",
+        /// L16: a recovering follower commits announced entries.
+        RecoveringCommits => "recovering_commits",
+        /// L16: a follower applies an announcement to the entries of a later leader.
+        AnnouncementOutlivesTerm => "announcement_outlives_term",
+        /// L16: a follower takes a read index that is only announced for a commit index.
+        CommitsReadIndex => "commits_read_index",
+        /// L16: a read index leaves out what was announced to an earlier incarnation of the reader.
+        ReadIndexIgnoresRestart => "read_index_ignores_restart",
+        /// L16: the read index for the receiver of the last announcement also leaves out those to other members.
+        ReadIndexIgnoresOthers => "read_index_ignores_others",
+        /// L16: a follower's reads don't wait for its own commits that a snapshot has taken back.
+        SnapshotHidesCommit => "snapshot_hides_commit",
+        /// L16: a follower keeps waiting for a read index that the next leader's log does not reach.
+        ReadIndexOutlivesTerm => "read_index_outlives_term",
+        /// L16: a leader reads its committed keys without waiting for the commit of what it has announced.
+        ListsBelowAnnounced => "lists_below_announced",
         /// L10: the answers of a recovering member count for quorums.
         RecoveringCounts => "marked_counts",
         /// L10: a leader accepts a late acknowledgement from an earlier incarnation.
