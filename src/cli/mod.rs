@@ -46,6 +46,8 @@ mod server;
 mod settings;
 mod shell;
 
+use std::ffi::OsString;
+
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
 
 pub(crate) use failure::Failure;
@@ -140,6 +142,21 @@ fn command_line() -> clap::Command {
         .mut_subcommands(|command| help::with_note(command, "cacert", client::login::NOTE))
 }
 
+/// Parses the arguments. The address of `cli` may stand between its flags.
+fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    let matches = help::without_details(command_line()).try_get_matches_from(arguments)?;
+    let cli = Cli::from_arg_matches(&matches)?;
+    if let Some(Command::Cli(shell)) = &cli.command
+        && let Some(count) = shell.arguments_from_address()
+    {
+        let mut arguments = arguments.to_vec();
+        let address = arguments.remove(arguments.len() - count);
+        arguments.splice(2..2, ["--host".into(), address]);
+        return parse(&arguments);
+    }
+    Ok(cli)
+}
+
 /// Runs the command that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
     os::exit_on_signals()?;
@@ -149,8 +166,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     if is_node {
         arguments::refuse_passwords(&arguments)?;
     }
-    let matches = help::without_details(command_line()).try_get_matches_from(&arguments);
-    let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let command = match parse(&arguments) {
         Ok(cli) => cli.command,
         Err(answer) if !answer.use_stderr() => {
             print(format_args!("{}", answer.render()));

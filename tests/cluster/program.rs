@@ -155,6 +155,7 @@ fn addresses_may_be_written_in_several_ways() {
         &["cli", port, "-n", "2", "GET", "a"][..],
         &["cli", &host, "-n", "2", "GET", "a"],
         &["cli", "-n", "2", &url, "GET", "a"],
+        &["cli", "--raw", &host, "-n", "2", "GET", "a"],
         &["cli", "-u", &url, "-n", "2", "GET", "a"],
         &["cli", "-n", "2", "-h", port, "GET", "a"],
         &["cli", "-n", "2", "-h", "127.0.0.1", "-p", port, "GET", "a"],

@@ -118,11 +118,15 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    pub(crate) fn run(mut self) -> Result<(), Failure> {
+    /// If clap has taken the node's address for the start of the command, returns the number of arguments from that
+    /// address on.
+    pub(super) fn arguments_from_address(&self) -> Option<usize> {
+        let starts_with_address = self.command.first().is_some_and(|word| is_address(word));
+        (self.host.is_none() && starts_with_address).then_some(self.command.len())
+    }
+
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let format = self.format();
-        if self.host.is_none() && self.command.first().is_some_and(|word| is_address(word)) {
-            self.host = Some(self.command.remove(0).to_string_lossy().into_owned());
-        }
         if let Some(word) = self.command.first() {
             refuse_flag(&word.to_string_lossy())?;
         }
