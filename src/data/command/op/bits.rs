@@ -37,42 +37,42 @@ pub(super) fn count_bits(value: &[u8], range: Option<(i64, i64)>, unit: Unit) ->
     }
 }
 
-/// As many bits as a vector register has on every processor.
-type Vector = [u64; 2];
+/// Number of words in a row of a block.
+const COLUMNS: usize = 16;
 
 /// Counts the bits that are set. A portable build can't use the processor's instruction for that, so this is the method
-/// of Harley and Seal: sixteen vectors are added column by column, and only the carries out of those sums are counted.
+/// of Harley and Seal: sixteen rows are added column by column, and only the carries out of those sums are counted. The
+/// columns are independent, so the compiler turns the loop over them into vector instructions.
 #[expect(clippy::indexing_slicing, reason = "the indexes depend on the sizes of arrays alone")]
 fn ones(bytes: &[u8]) -> i64 {
     let count = |words: &[u64]| words.iter().map(|word| i64::from(word.count_ones())).sum::<i64>();
     let (words, last_bytes) = bytes.as_chunks::<8>();
-    let (blocks, last_words) = words.as_chunks::<32>();
+    let (blocks, last_words) = words.as_chunks::<{ 16 * COLUMNS }>();
     // Bit n of the sum of each column is in `sums[n]`.
-    let (mut sums, mut sixteens) = ([Vector::default(); 4], 0);
+    let (mut sums, mut sixteens) = ([[0; COLUMNS]; 4], 0);
     for block in blocks {
-        let ones: [Vector; 16] =
-            from_fn(|at| from_fn(|half| u64::from_le_bytes(block[2 * at + half])));
-        let twos: [Vector; 8] = add_pairs(&mut sums[0], &ones);
-        let fours: [Vector; 4] = add_pairs(&mut sums[1], &twos);
-        let eights: [Vector; 2] = add_pairs(&mut sums[2], &fours);
-        sixteens += count(add_pairs::<1>(&mut sums[3], &eights).as_flattened());
+        for column in 0..COLUMNS {
+            let ones: [u64; 16] = from_fn(|row| u64::from_le_bytes(block[row * COLUMNS + column]));
+            let twos: [u64; 8] = add_pairs(&mut sums[0][column], &ones);
+            let fours: [u64; 4] = add_pairs(&mut sums[1][column], &twos);
+            let eights: [u64; 2] = add_pairs(&mut sums[2][column], &fours);
+            sixteens += count(&add_pairs::<1>(&mut sums[3][column], &eights));
+        }
     }
     let last = last_words.iter().map(|word| u64::from_le_bytes(*word).count_ones());
     let last: u32 = last.chain(last_bytes.iter().map(|byte| byte.count_ones())).sum();
     sums.iter().rev().fold(sixteens, |higher, sum| 2 * higher + count(sum)) + i64::from(last)
 }
 
-/// Adds `N` pairs of vectors to `sum`, each column modulo 2, and returns the carries of each pair.
+/// Adds `N` pairs of words to `sum`, each bit modulo 2, and returns the carries of each pair.
 #[inline(always)]
-#[expect(clippy::indexing_slicing, reason = "callers pass arrays of twice `N` vectors")]
-fn add_pairs<const N: usize>(sum: &mut Vector, vectors: &[Vector]) -> [Vector; N] {
+#[expect(clippy::indexing_slicing, reason = "callers pass arrays of twice `N` words")]
+fn add_pairs<const N: usize>(sum: &mut u64, words: &[u64]) -> [u64; N] {
     from_fn(|pair| {
-        from_fn(|half| {
-            let (first, second) = (vectors[2 * pair][half], vectors[2 * pair + 1][half]);
-            let carry = (first & second) | ((first ^ second) & sum[half]);
-            sum[half] ^= first ^ second;
-            carry
-        })
+        let (first, second) = (words[2 * pair], words[2 * pair + 1]);
+        let carry = (first & second) | ((first ^ second) & *sum);
+        *sum ^= first ^ second;
+        carry
     })
 }
 
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn the_bits_of_blocks_words_and_bytes_are_all_counted() {
         let mut rng = Rng::new(1);
-        for bytes in [Vec::from_iter((0..1500).map(|_| rng.bits() as u8)), vec![0xff; 1500]] {
+        for bytes in [Vec::from_iter((0..4500).map(|_| rng.bits() as u8)), vec![0xff; 4500]] {
             let mut expected = 0;
             for (len, byte) in bytes.iter().enumerate() {
                 assert_eq!(ones(&bytes[..len]), expected, "{len} bytes");
