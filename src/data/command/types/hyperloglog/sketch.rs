@@ -133,7 +133,8 @@ impl<'a> Sketch<'a> {
     /// has pairs of index and value, and must be sorted. The result is dense if it does not fit the sparse encoding.
     pub(super) fn raised(self, wanted: &[(usize, u8)]) -> Checked<'static, Option<Vec<u8>>> {
         let (mut rest, mut at) =
-            self.runs()?.skip_before(wanted.first().map_or(0, |first| first.0));
+            Runs(&self.0[HEADER_SIZE..]).skip_before(wanted.first().map_or(0, |first| first.0));
+        rest.check_cover(at)?;
         let before = &self.0[HEADER_SIZE..self.0.len() - rest.0.len()];
         let (mut runs, mut left, mut is_raised) = (Vec::new(), wanted, false);
         // The runs after the last wanted register are encoded anew as far as they may join the one before them.
@@ -192,8 +193,7 @@ impl<'a> Sketch<'a> {
     /// Returns the runs of a sparse sketch. Fails unless they cover each register exactly once.
     pub(super) fn runs(self) -> Checked<'static, Runs<'a>> {
         let runs = Runs(&self.0[HEADER_SIZE..]);
-        let covered: usize = runs.clone().take(REGISTERS + 1).map(|run| run.len).sum();
-        if covered == REGISTERS { Ok(runs) } else { Err(Fixed(CORRUPT)) }
+        runs.check_cover(0).map(|()| runs)
     }
 
     /// Encodes `runs` between the opcodes `before` and `after`, with this sketch's header and a stale count. Returns
@@ -230,6 +230,12 @@ impl<'a> Sketch<'a> {
 }
 
 impl Runs<'_> {
+    /// Fails unless the runs cover exactly the registers from index `first` on.
+    fn check_cover(&self, first: usize) -> Checked<'static, ()> {
+        let covered: usize = self.clone().take(REGISTERS + 1).map(|run| run.len).sum();
+        if first + covered == REGISTERS { Ok(()) } else { Err(Fixed(CORRUPT)) }
+    }
+
     /// Skips the runs whose encoding can't be affected by a change of register `index`. Returns the others, and the
     /// index of their first register.
     fn skip_before(mut self, index: usize) -> (Self, usize) {
