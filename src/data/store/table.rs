@@ -8,7 +8,6 @@
 //! of the keys give an order that no rebuild changes.
 
 use prefetch_index::prefetch_index;
-use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::arena::Handle;
@@ -29,9 +28,6 @@ const DRAWS_MAX: u64 = 1024;
 const FINGERPRINTS: u64 = 1 << (u64::BITS - Handle::BITS);
 /// See [`Table::group`].
 pub(super) const GROUP: usize = u64::BITS as usize;
-
-/// Some records with their fingerprints. See [`Table::ordered`].
-pub(super) type Ordered<T> = SmallVec<[(u64, T); GROUP]>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Table {
@@ -98,11 +94,16 @@ impl Table {
         })
     }
 
-    /// Returns the records with the fingerprints from `from` on that belong into about [`GROUP`] buckets, each with
-    /// its bucket, in the order of their fingerprints. Also returns the fingerprint to continue at, unless the table
-    /// ends.
-    pub(super) fn ordered(&self, from: u64) -> (Ordered<(usize, Handle)>, Option<u64>) {
-        let (mut records, buckets) = (Ordered::new(), self.buckets());
+    /// Fills the empty `records` with those whose fingerprints are at least `from` and that belong into about [`GROUP`]
+    /// buckets, in the order of their fingerprints. `locate` converts the bucket and the handle of each. Returns the
+    /// fingerprint to continue at, unless the table ends.
+    pub(super) fn ordered<T>(
+        &self,
+        from: u64,
+        records: &mut Vec<(u64, T)>,
+        locate: impl Fn(usize, Handle) -> T,
+    ) -> Option<u64> {
+        let buckets = self.buckets();
         let span = (GROUP as u64 * FINGERPRINTS).div_ceil(buckets.max(1) as u64);
         let wanted = from.max(1)..FINGERPRINTS.min(from + span);
         let [first, last] = [from, wanted.end - 1].map(|one| self.home(one << Handle::BITS));
@@ -111,13 +112,13 @@ impl Table {
             let bucket = at & (buckets - 1);
             let word = self.buckets[bucket];
             if wanted.contains(&(word >> Handle::BITS)) {
-                records.push((word >> Handle::BITS, (bucket, Handle(word & HANDLE_MASK))));
+                records.push((word >> Handle::BITS, locate(bucket, Handle(word & HANDLE_MASK))));
             } else if at >= last && word == EMPTY {
                 break;
             }
         }
         records.sort_unstable_by_key(|(fingerprint, _)| *fingerprint);
-        (records, Some(wanted.end).filter(|end| *end < FINGERPRINTS))
+        Some(wanted.end).filter(|end| *end < FINGERPRINTS)
     }
 
     /// Prefetches the bucket at which a search for `hash` starts.

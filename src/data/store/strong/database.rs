@@ -19,7 +19,7 @@ use crate::store::{
     large::Large,
     occupancy::Occupancy,
     sequence::{Pack, Sequence, Tree},
-    table::{Ordered, Table},
+    table::Table,
 };
 use base::{
     probe::{Mutant, planted},
@@ -383,14 +383,16 @@ impl Database {
         Some((slot, self.arena.get(handle)))
     }
 
-    /// Returns the next records of a slot in the order of [`Table::ordered`], and where to continue.
-    pub(super) fn ordered(&self, slot: u32, from: u64) -> (Ordered<Found>, Option<u64>) {
-        let (records, next) = self.table(slot).map(|table| table.ordered(from)).unwrap_or_default();
-        let found = |(fingerprint, (bucket, handle))| {
+    /// Fills the empty `records` with the next ones of a slot, as [`Table::ordered`] does. Returns where to continue.
+    pub(super) fn ordered(
+        &self,
+        (slot, from): (u32, u64),
+        records: &mut Vec<(u64, Found)>,
+    ) -> Option<u64> {
+        self.table(slot)?.ordered(from, records, |bucket, handle| {
             self.arena.prefetch(handle);
-            (fingerprint, Found { bucket, handle })
-        };
-        (records.into_iter().map(found).collect(), next)
+            Found { bucket, handle }
+        })
     }
 
     /// Continues the search for keys that are due at `wall_ms`, looking at about `budget` records. The caller must

@@ -342,7 +342,7 @@ impl Snapshot {
         budget: usize,
         mut visit: impl FnMut(&mut Self, StrongDb, &Database, Found) -> Option<usize>,
     ) -> usize {
-        let (mut taken, mut is_stopped) = (0, false);
+        let (mut taken, mut is_stopped, mut records) = (0, false, Vec::new());
         while taken < budget
             && !is_stopped
             && self.trees.len() < TREES_MAX
@@ -350,9 +350,9 @@ impl Snapshot {
             && let Some(db) = StrongDb::new(self.at.0 as u8)
         {
             let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
-            let ((records, mut next), mut last) = (database.ordered(slot, self.at.2), None);
+            let (mut next, mut last) = (database.ordered((slot, self.at.2), &mut records), None);
             taken += GROUP_COST;
-            for (fingerprint, found) in records {
+            for (fingerprint, found) in records.drain(..) {
                 // The position can't lie between two keys with the same fingerprint.
                 if (is_stopped || taken >= budget) && last.is_some_and(|last| last < fingerprint) {
                     next = Some(fingerprint);
