@@ -14,8 +14,8 @@ const NODE_SIZE_MAX: usize = 4096;
 /// The fixed overhead of a node: the listpack itself, two counts of entries, and the terminator of the field names.
 const EMPTY_SIZE: usize = 13;
 /// About this many entries at the end of the trimmed range are measured. Earlier ones are assumed to form full nodes,
-/// without being read.
-const WEIGHED_MAX: usize = 100 * NODE_LEN_MAX;
+/// without being read, because measuring an entry takes longer than removing it.
+const WEIGHED_MAX: usize = 4 * NODE_LEN_MAX;
 
 /// Returns how many of the first `count_max` entries are in nodes that lie entirely within those entries.
 pub(super) fn in_whole_nodes(stream: Stream<'_>, count_max: usize) -> usize {

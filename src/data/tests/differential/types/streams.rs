@@ -310,6 +310,15 @@ fn streams_are_trimmed_roughly_in_steps() {
 }
 
 #[test]
+fn a_long_rough_trim_leaves_less_than_a_node_too_many() {
+    let (host, value) = (&mut Host::new(4, 1), "v".repeat(200));
+    (1..=2000).for_each(|ms| drop(run(host, &format!("XADD a {ms} f {value}"))));
+    let len: usize = run(host, "XTRIM a MAXLEN ~ 50;XLEN a").parse().unwrap();
+    // A stream node holds 19 of these entries.
+    assert!((50..50 + 19).contains(&len), "{len}");
+}
+
+#[test]
 fn streams_are_trimmed_roughly_where_the_nodes_of_redis_end() {
     let Some(mut redis) = Server::start_recent("nodes") else { return };
     let (host, rng, mut ms) = (&mut Host::new(4, 1), &mut Rng::new(1), 0);
