@@ -137,6 +137,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    pub(super) fn skip_name(&mut self) {
+        let end = self.0.windows(2).position(|pair| pair == [0, 0]);
+        self.0 = end.map_or(&[], |end| &self.0[end + 2..]);
+    }
+
     #[inline(always)]
     pub(super) fn word(&mut self) -> &'a [u8] {
         let size = self.number() as usize;
@@ -165,6 +170,9 @@ mod tests {
                 let mut fields = Reader(&element);
                 assert_eq!((fields.id(), &fields.name()[..], fields.word()), (id, name, name));
                 assert!(fields.0.is_empty() && *before < *element);
+                let mut fields = Reader::behind(&element, Writer::new().id(id).len());
+                fields.skip_name();
+                assert_eq!(fields.word(), name);
                 before = element;
             }
         }

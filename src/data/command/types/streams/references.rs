@@ -4,7 +4,13 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use super::{changes::Changes, fields::Reader, id::Id, layout::Group, stream::Stream};
+use super::{
+    changes::Changes,
+    fields::Reader,
+    id::Id,
+    layout::{GROUP, Group},
+    stream::Stream,
+};
 use crate::command::types::words::is;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,9 +27,8 @@ pub(super) enum Policy {
 #[derive(Debug)]
 pub(super) struct References<'a> {
     stream: Stream<'a>,
-    groups: Vec<Group>,
-    /// The greatest ID that every group has delivered.
-    delivered: Id,
+    /// The ranks of the groups.
+    groups: Range<usize>,
 }
 
 impl Policy {
@@ -36,27 +41,26 @@ impl Policy {
 
 impl<'a> References<'a> {
     pub(super) fn of(stream: Stream<'a>) -> Self {
-        let groups = Vec::from_iter(stream.groups().map(|(_, group)| group));
-        let delivered = groups.iter().map(|group| group.last_id).min().unwrap_or(Id::MAX);
-        Self { stream, groups, delivered }
+        Self { stream, groups: stream.ranks(&[GROUP]) }
     }
 
-    pub(super) const fn group_count(&self) -> usize {
+    pub(super) fn group_count(&self) -> usize {
         self.groups.len()
     }
 
     /// Whether a group refers to `id`, once the group `acknowledging` has acknowledged it.
     pub(super) fn include(&self, id: Id, acknowledging: Option<Group>) -> bool {
-        let is_other = |group: &&Group| acknowledging.is_none_or(|own| own.number != group.number);
-        let is_pending = |group: &Group| self.stream.pending(*group, id).is_some();
-        id > self.delivered || self.groups.iter().filter(is_other).any(is_pending)
+        let is_other = |group: &Group| acknowledging.is_none_or(|own| own.number != group.number);
+        let is_pending = |group: Group| self.stream.pending(group, id).is_some();
+        self.groups().any(|group| id > group.last_id)
+            || self.groups().filter(is_other).any(is_pending)
     }
 
     /// Removes `id` from the pending entries of all groups, whether or not the stream still has the entry.
     pub(super) fn remove(&self, id: Id, changes: &mut Changes) {
-        for group in &self.groups {
-            if let Some(pending) = self.stream.pending(*group, id) {
-                changes.remove_pending(*group, pending);
+        for group in self.groups() {
+            if let Some(pending) = self.stream.pending(group, id) {
+                changes.remove_pending(group, pending);
             }
         }
     }
@@ -65,10 +69,10 @@ impl<'a> References<'a> {
     /// deleted earlier stay pending, as in Redis.
     pub(super) fn remove_all(&self, ranks: Range<usize>, changes: &mut Changes) {
         let Some(ids) = self.ids_of(ranks) else { return };
-        for group in &self.groups {
-            for pending in self.stream.pending_in(*group, None, ids.clone()) {
+        for group in self.groups() {
+            for pending in self.stream.pending_in(group, None, ids.clone()) {
                 if self.stream.entry(pending.id).is_some() {
-                    changes.remove_pending(*group, pending);
+                    changes.remove_pending(group, pending);
                 }
             }
         }
@@ -84,12 +88,12 @@ impl<'a> References<'a> {
         let (mut runs, mut found, mut examined) = (Vec::<Range<usize>>::new(), 0, 0);
         let Some(ids) = self.ids_of(ranks.clone()) else { return (runs, 0) };
         // The entries and the pending entries of each group are sorted by ID, so one pass merges them.
-        let pending_of =
-            |group: &Group| self.stream.pending_in(*group, None, ids.clone()).peekable();
-        let mut lists = Vec::from_iter(self.groups.iter().map(pending_of));
+        let pending_of = |group| self.stream.pending_in(group, None, ids.clone()).peekable();
+        let mut lists = Vec::from_iter(self.groups().map(pending_of));
+        let delivered = self.groups().map(|group| group.last_id).min();
         for (rank, entry) in ranks.clone().zip(self.stream.all.range(ranks)) {
             let id = Reader(entry).id();
-            if found == count_max || id > self.delivered {
+            if found == count_max || id > delivered.unwrap_or(Id::MAX) {
                 break;
             }
             examined += 1;
@@ -107,6 +111,10 @@ impl<'a> References<'a> {
             }
         }
         (runs, examined)
+    }
+
+    fn groups(&self) -> impl Iterator<Item = Group> + use<'a> {
+        self.stream.groups_at(self.groups.clone())
     }
 
     /// Returns the IDs from the first to the last of the entries with these ranks, unless there are none.

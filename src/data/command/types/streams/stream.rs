@@ -176,6 +176,15 @@ impl<'a> Stream<'a> {
         self.values(&[GROUP]).map(move |mut fields| (fields.name(), self.read_group(fields)))
     }
 
+    /// Iterates over the groups with these ranks, without decoding their names.
+    pub(super) fn groups_at(self, ranks: Range<usize>) -> impl Iterator<Item = Group> + use<'a> {
+        self.all.range(ranks).map(move |element| {
+            let mut fields = Reader::behind(element, 1);
+            fields.skip_name();
+            self.read_group(fields)
+        })
+    }
+
     /// Returns the name of the group with this number. Groups are ordered by name, so this is a scan.
     pub(super) fn group_name(self, number: u64) -> Vec<u8> {
         let mut all = self.values(&[GROUP]).map(|mut fields| (fields.name(), fields.number()));
