@@ -93,8 +93,7 @@ impl Requests {
                 break Stop::Done;
             }
             tx.prefetch((at..end).map(|at| self.likely_key(at)), keys);
-                        if keys.len() > 1 && (at..at + keys.len()).any(|at| is_by_member(self.called(at))) {
-
+            if keys.len() > 1 && (at..at + keys.len()).any(|at| is_by_member(self.called(at))) {
                 let all = (at..).zip(keys.iter()).filter(|(at, _)| is_by_member(self.called(*at)));
                 tx.prefetch_members(all.map(|(at, key)| (self.called(at), self.args(at), *key)));
             }
