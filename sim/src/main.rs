@@ -96,7 +96,7 @@ struct Flags {
     members: bool,
     /// Generate cases with read leases and drifting clocks, some with membership changes. Event simulator only.
     #[arg(long, conflicts_with_all = [
-        "replay", "mutants", "nodes", "operations", "near", "members", "shards", "simulator"])]
+        "replay", "mutants", "nodes", "operations", "near", "members", "shards"])]
     leases: bool,
     /// Generate cases with several shards, between which slots move.
     #[arg(long, conflicts_with_all = [
@@ -267,8 +267,9 @@ fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
     if flags.wants_page() && flags.simulator == Simulator::Turmoil {
         return Err("--html and --shiviz need the event simulator: use --tier event".to_owned());
     }
-    if flags.members && flags.simulator == Simulator::Turmoil {
-        return Err("--members needs the event simulator: use --tier event".to_owned());
+    if (flags.members || flags.leases) && flags.simulator == Simulator::Turmoil {
+        let flag = if flags.leases { "--leases" } else { "--members" };
+        return Err(format!("{flag} needs the event simulator: use --tier event"));
     }
     let case = match (&flags.replay, flags.seed) {
         (Some(path), _) => {
