@@ -51,7 +51,10 @@ pub(crate) struct Leader {
     /// The epoch of the configuration in which the promises for `lease` are counted.
     lease_epoch: u32,
     transfer: Option<Transfer>,
+    /// The time of the next heartbeat. One that only serves to renew the lease may leave out some followers, but all
+    /// must get one by `heartbeat_for_all_by`.
     heartbeat_at: Timer,
+    heartbeat_for_all_by: Timer,
     broadcast_at: Option<Timer>,
     /// No leadership transfer starts before this time, because the last one failed.
     transfer_backoff_until: Timer,
@@ -111,6 +114,7 @@ impl Leader {
             lease_epoch: local.voters.configuration().epoch,
             transfer: None,
             heartbeat_at: Timer(now + Lease::heartbeat(local)),
+            heartbeat_for_all_by: Timer(now + local.config.heartbeat),
             broadcast_at: None,
             transfer_backoff_until: Timer(now),
         }
@@ -245,6 +249,7 @@ impl Leader {
         }
         if let Some(peer) = self.peer_mut(from).filter(|peer| peer.incarnation == incarnation) {
             peer.promised.0 = peer.promised.0.max(until);
+            peer.renewals.on_promised(local, until);
         }
         // The leader itself counts without a promise, because it can't vote without giving up the lease.
         let agreed =
@@ -331,9 +336,9 @@ impl Leader {
         self.append_recovery_entries(now, local);
         self.answer_pending_reads(local);
         let is_heartbeat = self.heartbeat_at.0 <= now;
-        if is_heartbeat {
-            self.heartbeat_at = Timer(now + Lease::heartbeat(local));
-        }
+        let is_for_all = is_heartbeat && self.schedule_heartbeat(now, local);
+        let renewed =
+            if is_heartbeat { self.to_renew(local, is_for_all) } else { Votes::default() };
         let is_late = self.broadcast_at.take_if(|at| at.0 <= now).is_some();
         let mut asked = Votes::default();
         if std::mem::take(&mut self.wants_round) {
@@ -354,8 +359,10 @@ impl Leader {
             }
             let is_overdue = is_late && self.confirmed < self.round && peer.asked < self.round;
             let previous = peer.previous(&local.log);
-            let is_urgent =
-                peer.poll_probe() || is_heartbeat || is_overdue || asked.contains(peer.id);
+            let is_urgent = peer.poll_probe()
+                || is_for_all
+                || is_overdue
+                || asked.with(renewed).contains(peer.id);
             let entries = peer.take_entries(&local.log, local.config.window);
             let lacks_commit = peer.is_replicating() && peer.known_commit() < commit;
             if is_urgent
@@ -377,23 +384,44 @@ impl Leader {
         self.announce_durable(local);
         self.run_transfer(now, local);
         if is_heartbeat {
-            self.renew_lease(local);
+            self.renew_lease(local, is_for_all);
         }
     }
 
-    /// Asks the voters for new promises. A leader that has not committed in its term has no use for a lease, because it
-    /// may not know all committed entries. In a disaster recovery start its quorum is not one of intact members.
-    fn renew_lease(&mut self, local: &mut Local) {
+    /// Sets the time of the next heartbeat. Returns whether the one that is due now must go to all followers.
+    fn schedule_heartbeat(&mut self, now: Instant, local: &Local) -> bool {
+        self.heartbeat_at = Timer(now + Lease::heartbeat(local));
+        let is_for_all = self.heartbeat_at.0 > self.heartbeat_for_all_by.0;
+        if is_for_all {
+            self.heartbeat_for_all_by = Timer(now + local.config.heartbeat);
+        }
+        is_for_all
+    }
+
+    /// Returns the voters to ask for new promises. A heartbeat for all ignores the flow control, because the unanswered
+    /// requests may be lost.
+    ///
+    /// A leader that has not committed in its term has no use for a lease, because it may not know all committed
+    /// entries. In a disaster recovery start its quorum is not one of intact members.
+    fn to_renew(&self, local: &Local, is_for_all: bool) -> Votes {
         let is_settled =
             self.has_committed(local) && !self.is_disaster_recovery && !self.is_transferring();
         // A member with protocol 18 can't read the request.
         if local.lease.0 == 0 || !local.is_upgraded || !is_settled {
-            return;
+            return Votes::default();
         }
-        for peer in &self.peers {
-            if local.connected.contains(peer.id) && local.voters.has(peer.id) {
-                local.send(peer.id, self.lease.request(local));
-            }
+        let ready =
+            self.peers.iter().filter(|peer| is_for_all || peer.renewals.has_room(peer.promised));
+        ready
+            .map(|peer| peer.id)
+            .filter(|id| local.connected.contains(*id) && local.voters.has(*id))
+            .collect()
+    }
+
+    fn renew_lease(&mut self, local: &mut Local, is_for_all: bool) {
+        let renewed = self.to_renew(local, is_for_all);
+        for peer in self.peers.iter_mut().filter(|peer| renewed.contains(peer.id)) {
+            local.send(peer.id, self.lease.request(local, &mut peer.renewals));
         }
     }
 

@@ -18,7 +18,7 @@ use base::{
 /// slowest clock still end before 100% on the fastest.
 const RELIED_PERCENT: u64 = 80;
 /// The leader asks for new promises at least this many times within the duration of one.
-const RENEWALS: u64 = 4;
+const RENEWALS: usize = 4;
 
 /// A leader's lease. All times are those at which a promise may run out, on the leader's clock.
 #[derive(Clone, Debug, Default, Hash)]
@@ -31,11 +31,13 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Returns the time between heartbeats, each of which renews the lease.
+    /// Returns the time between heartbeats to a follower that keeps up with the renewals of the lease.
     pub(crate) fn heartbeat(local: &Local) -> Millis {
         match local.lease {
             Millis(0) => local.config.heartbeat,
-            Millis(duration) => local.config.heartbeat.min(Millis(duration.div_ceil(RENEWALS))),
+            Millis(duration) => {
+                local.config.heartbeat.min(Millis(duration.div_ceil(RENEWALS as u64)))
+            }
         }
     }
 
@@ -45,10 +47,12 @@ impl Lease {
     }
 
     /// Returns a request for a promise. The lease counts from now, before any follower can have received the request.
-    pub(crate) fn request(&mut self, local: &Local) -> Body {
+    pub(crate) fn request(&mut self, local: &Local, renewals: &mut Renewals) -> Body {
         let percent = if planted(Mutant::LeaseWithoutMargin) { 100 } else { RELIED_PERCENT };
         let until = local.clock.0 + Millis(local.lease.0 * percent / 100);
         self.asked.0 = self.asked.0.max(until);
+        renewals.latest.rotate_right(1);
+        renewals.latest[0] = Timer(until);
         Body::Lease { duration: local.lease, until }
     }
 
@@ -72,6 +76,28 @@ impl Lease {
     /// if there are any.
     pub(crate) fn release(&self, incarnation: u64) -> Option<Body> {
         (self.asked.0 > Instant::ZERO).then_some(Body::Release { incarnation, until: self.asked.0 })
+    }
+}
+
+/// Flow control for the requests to one follower. A short lease is renewed far more often than heartbeats are needed,
+/// and on a slow link the requests would otherwise queue up in front of all other messages.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Renewals {
+    /// The times of the latest requests, newest first.
+    latest: [Timer; RENEWALS],
+    /// Whether the last promise had run out when it arrived.
+    is_late: bool,
+}
+
+impl Renewals {
+    pub(crate) fn on_promised(&mut self, local: &Local, until: Instant) {
+        self.is_late = until <= local.clock.0;
+    }
+
+    /// Whether another request may be sent to a follower that has promised up to `promised`. Up to [`RENEWALS`]
+    /// requests may be unanswered, or one if the answers come too late to be of use.
+    pub(crate) fn has_room(&self, promised: Timer) -> bool {
+        self.latest[if self.is_late { 0 } else { RENEWALS - 1 }].0 <= promised.0
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::{
     entry::{DataLoss, Entry, Index, Position},
+    lease::Renewals,
     log::Log,
     message::{Ack, Fitness, Round},
     timer::Timer,
@@ -26,6 +27,7 @@ pub(crate) struct Progress {
     pub(crate) last_received: Timer,
     /// The time up to which the leader may rely on the follower's promise.
     pub(crate) promised: Timer,
+    pub(crate) renewals: Renewals,
     /// The last round in which the follower was asked to answer at once.
     pub(crate) asked: Round,
     /// The commit index that was last sent to the follower.
@@ -69,6 +71,7 @@ impl Progress {
             round: Round(0),
             last_received: Timer(now),
             promised: Timer::default(),
+            renewals: Renewals::default(),
             asked: Round(0),
             commit_sent: Index(0),
             awaited_commit: last.next(),
