@@ -232,7 +232,8 @@ impl Timeline {
         visit: &mut dyn FnMut(CommittedEntry<'_>) -> ControlFlow<()>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Walked, HistoryError> {
-        let first = since.and_then(|since| self.start_before(since)).unwrap_or(0);
+        let candidates = since.map(|since| self.candidates(since)).unwrap_or_default();
+        let first = candidates.into_iter().find(|at| !self.is_reset(*at)).unwrap_or(0);
         let starts = self.starts.iter().skip(first);
         let mut damage = Vec::from_iter(starts.filter_map(|start| start.head.clone().err()));
         let (mut spans, mut visited) = (Spans::default(), Position::default());
@@ -278,10 +279,10 @@ impl Timeline {
         visit: &mut dyn FnMut(Change<'_>),
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Recovered, HistoryError> {
-        let Some(mut start) = self.start_before(before) else {
+        let Some(mut start) = self.choose_start(disk, before, progress)? else {
             return Err(self.refusal(disk, self.starts.first(), progress));
         };
-        let (mut search, mut replay) = (Search { before, next: None, has_untimed: false }, None);
+        let (mut search, mut replay) = (Search::new(before), None);
         let (strong, end) = loop {
             let step: &mut Step<'_> = &mut |replay, due| search.step(replay, due);
             let (strong, end) = self.run(disk, start, Run::new(replay, visit, step), progress)?;
@@ -319,14 +320,52 @@ impl Timeline {
         Err(self.refusal(disk, self.starts.get(start + 1), progress))
     }
 
-    /// Returns the newest start that is known to be before a point. Failing that, it returns the oldest start if that
-    /// has no time, since the entries after it may still show it to be early enough.
-    fn start_before(&self, point: Point) -> Option<usize> {
+    /// Returns the start for a recovery: the newest candidate whose run reaches the point, or else the newest of all.
+    fn choose_start<D: Disk>(
+        &self,
+        disk: &mut D,
+        before: Point,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Option<usize>, HistoryError> {
+        let candidates = self.candidates(before);
+        if candidates.len() > 1 {
+            for &start in &candidates {
+                let mut search = Search::new(before);
+                let step: &mut Step<'_> = &mut |replay, due| search.step(replay, due);
+                let (replay, end) =
+                    self.run(disk, start, Run::new(None, &mut |_| {}, step), progress)?;
+                if end == End::Stopped && replay.is_exact(self.slots()) {
+                    return Ok(Some(start));
+                }
+            }
+        }
+        Ok(candidates.first().copied())
+    }
+
+    /// Returns the starts that may lead to a point, the newest first. The log after a reset may never get the entries
+    /// back that the log before it has, so each of these logs contributes its newest start before the point.
+    fn candidates(&self, point: Point) -> Vec<usize> {
+        let earlier = |start: &usize| {
+            let reset = (0..=*start).rfind(|at| self.is_reset(*at))?;
+            self.start_before(point, reset)
+        };
+        std::iter::successors(self.start_before(point, self.starts.len()), earlier).collect()
+    }
+
+    /// Whether the log begins anew at this start, with an empty snapshot, as it does after a repair.
+    fn is_reset(&self, start: usize) -> bool {
+        start > 0 && self.starts[start].stamp().is_some_and(|head| head.index == 0)
+    }
+
+    /// Returns the newest of the first `count` starts that is known to be before a point. Failing that, it returns the
+    /// oldest start if that has no time, since the entries after it may still show it to be early enough.
+    fn start_before(&self, point: Point, count: usize) -> Option<usize> {
+        let starts = &self.starts[..count];
         let is_before = |stamp| point.is_after(stamp) || planted(Mutant::RecoversFromNewest);
-        let newest = self.starts.iter().rposition(|start| start.stamp().is_some_and(is_before));
+        let newest = starts.iter().rposition(|start| start.stamp().is_some_and(is_before));
         newest.or_else(|| {
-            let oldest = self.starts.iter().position(|start| start.head.is_ok())?;
-            let is_untimed = self.starts[oldest].stamp()?.time_ms.is_none();
+            let oldest = starts.iter().position(|start| start.head.is_ok())?;
+            let is_untimed = starts[oldest].stamp()?.time_ms.is_none();
             (is_untimed && matches!(point, Point::Time(_))).then_some(oldest)
         })
     }
@@ -423,6 +462,10 @@ impl End {
 }
 
 impl Search {
+    const fn new(before: Point) -> Self {
+        Self { before, next: None, has_untimed: false }
+    }
+
     /// Stops a run at the point. See [`Step`].
     fn step(&mut self, replay: &Replay, due: Option<Due<'_>>) -> ControlFlow<()> {
         let stamp = || due.map(|(at, changes)| Stamp::new(at, changes.and_then(Stamp::time_of)));

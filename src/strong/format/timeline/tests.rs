@@ -221,6 +221,18 @@ fn a_snapshot_from_the_leader_leaves_a_gap() {
 }
 
 #[test]
+fn an_empty_checkpoint_does_not_hide_the_history_before_it() {
+    let mut directory = Directory::new();
+    directory.checkpoint(at(1, 3), "ab", 30, &[]);
+    directory.checkpoint(at(0, 0), "", 0, &[]);
+    directory.checkpoint(at(2, 9), "abk", 90, &[]);
+    directory.expect(Point::Position(3), "a");
+    directory.expect(Point::Position(4), "ab");
+    directory.expect(Point::Position(10), "abk");
+    assert!(matches!(directory.before(Point::Position(5), 0), Err(HistoryError::Outside(_))));
+}
+
+#[test]
 fn a_time_among_entries_of_the_last_release_is_refused() {
     let mut directory = Directory::new();
     directory.log(&[data(at(1, 3), 1, "c", 0), data(at(1, 4), 1, "d", 50)]);
