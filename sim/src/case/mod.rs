@@ -78,7 +78,23 @@ impl Case {
     /// The largest difference between the readings of any two clocks until `end_us`, even if they are read at different
     /// times. Clocks have a resolution of one millisecond, which adds to it.
     pub fn skew_us(&self, end_us: u64) -> u64 {
-        self.clocks_apart_us(end_us) + 2000
+        self.clocks_apart_us(end_us) + self.outvoted_drift_us() + 2000
+    }
+
+    /// How far the time of a node can drift while its wall clock is outvoted. The node then advances the last agreed
+    /// time by its monotonic clock. That time is from a heartbeat before the jump, so it is at most `silence` old.
+    fn outvoted_drift_us(&self) -> u64 {
+        let Some(leases) = self.config.leases.as_ref().filter(|_| self.is_outvoted()) else {
+            return 0;
+        };
+        let drift_us = |fault: &Fault| match fault.kind {
+            FaultKind::ClockJump { node, .. } => {
+                let for_ms = fault.for_ms + self.config.timing.silence.0;
+                leases.drift_ppm(node).unsigned_abs() * for_ms / 1000
+            }
+            _ => 0,
+        };
+        self.faults.iter().map(drift_us).sum()
     }
 
     /// The largest difference between any two clocks until `end_us`.
@@ -103,7 +119,7 @@ impl Case {
     }
 
     /// Returns whether the only faults are jumps of one node's clock that are so large that the other nodes' clocks
-    /// outvote it. Such jumps have no effect.
+    /// outvote it. Such jumps have no effect, apart from [`Self::outvoted_drift_us`].
     fn is_outvoted(&self) -> bool {
         let far_ms = 2 * self.config.timing.skew_max.0;
         let first = self.faults.first().map(|fault| fault.kind.nodes());
@@ -118,8 +134,9 @@ impl Case {
 
     /// The nodes whose clocks are set back during the run, so that they show some time twice.
     pub fn clocks_set_back(&self) -> Vec<usize> {
+        let has_effect = !self.is_outvoted() || self.outvoted_drift_us() > 0;
         let nodes = self.faults.iter().flat_map(|fault| match fault.kind {
-            FaultKind::ClockJump { .. } if !self.is_outvoted() => fault.kind.nodes(),
+            FaultKind::ClockJump { .. } if has_effect => fault.kind.nodes(),
             FaultKind::ClocksSet { .. } => (0..self.config.nodes).collect(),
             _ => Vec::new(),
         });
