@@ -119,7 +119,7 @@ impl GarbageCollector {
                 let answer = Frame::Differ { db, flushed: replica.store.flushed(db), bits: &bits };
                 // The last request of a pass has no digests, and only asks whether everything before it was received.
                 if digests.is_empty() {
-                    replica.on_full_pass(from);
+                    replica.on_full_pass(now, from);
                     self.on_pass_ended(now, replica, from);
                     let route = Route::Response(replica.group_commit.wait_for_all());
                     replica.streams.send(from, route, &answer);

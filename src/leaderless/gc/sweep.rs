@@ -131,6 +131,9 @@ impl Sweeper {
                 reached(Hook::WatermarkDonorFound);
                 stream.repair.need_anew();
                 stream.repair_at = now.mono;
+                if replica.may_have_lost_tombstones() {
+                    replica.watermarks.clean_last();
+                }
             }
             Effect::Higher => {
                 replica.log_watermark();

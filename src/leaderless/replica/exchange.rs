@@ -4,7 +4,7 @@
 //! in order, and one acknowledgement covers all frames that arrived together. A parameter `out` is the output of the
 //! link on which a frame has arrived, or is to be sent.
 
-use super::{Replica, refill::Refill};
+use super::{Replica, SWEPT, refill::Refill};
 use crate::{
     Connectivity, OldTableMerged, Output, PeerError, Refused, Route, Stream,
     stream::repair::{self, Dead, RepairPass},
@@ -363,8 +363,10 @@ impl Replica {
     }
 
     /// Called when a peer has completed a repair pass, in which it offered this node all records that it held.
-    pub(crate) fn on_full_pass(&mut self, from: NodeId) {
-        self.watermarks.on_pass_complete(from);
+    pub(crate) fn on_full_pass(&mut self, now: Now, from: NodeId) {
+        if self.watermarks.on_pass_complete(from) {
+            self.streams.restart_repair(from, now);
+        }
         say(Word::RepairPassEnded(from.0));
         self.with_stream(from, Stream::on_full_pass);
         self.maybe_refilled();
@@ -376,6 +378,11 @@ impl Replica {
         self.lose(is_only_the_end);
         self.refill = Refill::RepairPasses;
         self.maybe_refilled();
+    }
+
+    /// Whether this node may have lost a tombstone, and still holds the value that it deleted.
+    pub(crate) fn may_have_lost_tombstones(&self) -> bool {
+        self.refill == Refill::RepairPasses && SWEPT.into_iter().any(|db| self.holds(db))
     }
 
     pub fn maybe_refilled(&mut self) {

@@ -114,6 +114,8 @@ struct Donor {
     shown: bool,
     /// Whether this node has since completed its own repair pass towards the donor, and removed the deleted records.
     cleaned: bool,
+    /// Whether this node's pass counts only if it starts after the donor's has ended.
+    cleans_last: bool,
 }
 
 impl Donor {
@@ -329,7 +331,8 @@ impl Watermarks {
             }
             WatermarkState::Bare(None) if received.sound && received.begins => {
                 let PeerWatermark { clock, watermark, .. } = received;
-                let donor = Donor { from, clock, watermark, shown: false, cleaned: false };
+                let (shown, cleaned, cleans_last) = (false, false, false);
+                let donor = Donor { from, clock, watermark, shown, cleaned, cleans_last };
                 self.stage = WatermarkState::Bare(Some(donor));
                 Effect::Donor
             }
@@ -337,18 +340,30 @@ impl Watermarks {
         }
     }
 
-    /// Called when a member's repair pass towards this node has ended.
-    pub(crate) fn on_pass_complete(&mut self, from: NodeId) {
-        let Some(passes) = self.passes.get_mut(place(&self.ids, from)) else { return };
+    /// Makes this node offer its records to the donor again after the donor's pass. The donor does not reject a deleted
+    /// value while it has the tombstone, and may remove that tombstone before its own pass gets to it.
+    pub(crate) const fn clean_last(&mut self) {
+        if let WatermarkState::Bare(Some(donor)) = &mut self.stage {
+            donor.cleans_last = true;
+        }
+    }
+
+    /// Called when a member's repair pass towards this node has ended. Returns whether this node must now start a new
+    /// pass towards that member.
+    pub(crate) fn on_pass_complete(&mut self, from: NodeId) -> bool {
+        let Some(passes) = self.passes.get_mut(place(&self.ids, from)) else { return false };
         passes.complete = passes.began;
         passes.done |= passes.complete;
         let complete = passes.complete;
         passes.began = false;
         if let WatermarkState::Bare(Some(donor)) = &mut self.stage
             && donor.from == from
+            && !donor.shown
         {
-            donor.shown |= complete;
+            donor.shown = complete;
+            return complete && donor.cleans_last;
         }
+        false
     }
 
     /// Called at the end of a repair pass from this node towards a member, if the pass started after [`Effect::Donor`].
@@ -356,7 +371,7 @@ impl Watermarks {
         if let WatermarkState::Bare(Some(donor)) = &mut self.stage
             && donor.from == by
         {
-            donor.cleaned = true;
+            donor.cleaned = donor.shown || !donor.cleans_last;
         }
     }
 

@@ -114,6 +114,20 @@ fn a_member_that_lost_its_data_takes_table_and_watermark_of_one_donor() {
 }
 
 #[test]
+fn a_node_with_old_records_is_clean_only_by_a_pass_that_follows_the_donors() {
+    let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
+    assert_eq!(watermarks.on_received(NodeId(1), received(true, Some(80))), Effect::Donor);
+    watermarks.clean_last();
+    watermarks.on_cleaned(NodeId(1));
+    assert!(watermarks.on_pass_complete(NodeId(1)), "a new pass must start");
+    assert!(!watermarks.is_clean());
+    watermarks.on_received(NodeId(1), received(true, Some(80)));
+    assert!(!watermarks.on_pass_complete(NodeId(1)), "one new pass is enough");
+    watermarks.on_cleaned(NodeId(1));
+    assert!(watermarks.is_clean());
+}
+
+#[test]
 fn with_its_donor_a_bare_node_loses_what_others_showed() {
     let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
     watermarks.on_received(NodeId(1), received(true, Some(80)));
