@@ -40,6 +40,17 @@ fn a_leader_does_not_keep_trying_to_evict_the_keys_of_a_moving_slot() {
 }
 
 #[test]
+fn subscribers_are_served_at_a_shard_that_joins_again() {
+    for json in [
+        include_str!("subscription_after_a_rejoin.json"),
+        include_str!("subscriber_during_a_rejoin.json"),
+    ] {
+        let case = Case::from_json(json).expect("a case");
+        assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+    }
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

@@ -302,6 +302,7 @@ impl Shards {
         let has_routed = strong.has_routed();
         let (me, Some(assignment)) = (self.me(), &self.assignment) else { return };
         self.incoming.list(me, (assignment, &self.owners), strong.subscriptions());
+        self.incoming.end_own_stream(now, &mut self.shard_links);
         let is_needed = assignment.shards.len() > 1
             || me != ShardId::FIRST
             || has_routed

@@ -87,6 +87,8 @@ struct IncomingStream {
     /// Whether the leader may have skipped messages that a subscriber must get. The stream is then restarted on a new
     /// link.
     needs_restart: bool,
+    /// Whether any message has arrived on this stream.
+    has_messages: bool,
     lost_since: Option<Instant>,
     /// Since when a subscription change has been waiting for this shard's confirmation.
     unconfirmed_since: Option<Instant>,
@@ -112,9 +114,24 @@ impl IncomingStreams {
             self.removed.before = assignment.next_id();
             self.removed.listed = assignment.shards.iter().map(|shard| shard.id).collect();
         }
+        if me != self.me {
+            self.merge.on_new_own_id(self.me, me);
+        }
         let joined = assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         let all = joined.map(|shard| shard.id).chain(owners.runs().map(|(_, owner)| owner.shard));
         (self.me, self.listed) = (me, all.filter(|shard| *shard != me).collect());
+    }
+
+    /// Ends the stream from this node's own shard. A node of a shard that joins again has one if it sees the new ID in
+    /// an assignment before its log tells it that the ID is its own. The log will repeat the stream's messages.
+    pub(in crate::shards) fn end_own_stream(&mut self, now: Instant, shard_links: &mut ShardLinks) {
+        let Some(stream) = self.all.remove(&self.me) else { return };
+        self.merge.has_gap |= stream.has_messages;
+        self.merge.set_responsiveness(self.me, Responsiveness::Prompt);
+        // The leader would count this node's subscribers twice for as long as the link lasts.
+        if let Some(shard_link) = shard_links.get_mut(&self.me) {
+            shard_link.disconnect(now, Millis(1));
+        }
     }
 
     /// Whether a stream needs the link to this shard.
@@ -160,9 +177,11 @@ impl IncomingStreams {
             && self.idle_at < self.merge.confirmed;
         self.merge.has_gap |=
             *after != self.merge.received(shard) && !planted(Mutant::ListensFromNow);
+        let mut has_messages = stream.has_messages;
         for note in notes_in(notes) {
             if let Some(message) = Message::decode(note) {
                 self.merge.has_gap |= may_be_old;
+                has_messages = true;
                 self.merge.on_message(shard, message);
             } else if let Some(succession) = Succession::decode(note) {
                 self.on_succession(shard, succession);
@@ -172,6 +191,7 @@ impl IncomingStreams {
                 self.merge.on_subscribe_marker(shard, name);
             }
         }
+        self.all.entry(shard).and_modify(|stream| stream.has_messages = has_messages);
         self.merge.on_reached(shard, *last);
         if *confirmed > 0 {
             self.merge.on_confirmed(shard, *confirmed);
@@ -443,6 +463,28 @@ mod tests {
         incoming.listed.insert(OTHER);
         incoming.follow_list(&ShardLinks::default(), &mut counts);
         assert_eq!((incoming.needs(OTHER), incoming.merge.received(OTHER)), (true, Index(7)));
+    }
+
+    #[test]
+    fn a_stream_from_the_own_shard_ends_with_a_gap_only_if_it_had_messages() {
+        for has_messages in [false, true] {
+            let mut incoming = IncomingStreams {
+                number: Some(1),
+                listed: [OTHER].into(),
+                ..IncomingStreams::default()
+            };
+            incoming.follow_list(&ShardLinks::default(), &mut Subscriptions::default());
+            let mut notes = Vec::new();
+            if has_messages {
+                let topic = data::messages::Topic::Channel;
+                Message { topic, channel: b"c", payload: b"1" }.encode(&mut notes);
+            }
+            incoming
+                .on_chunk(OTHER, &Chunk { after: Index(0), last: Index(7), confirmed: 0, notes });
+            incoming.me = OTHER;
+            incoming.end_own_stream(Instant::ZERO, &mut ShardLinks::default());
+            assert_eq!((incoming.needs(OTHER), incoming.merge.has_gap), (false, has_messages));
+        }
     }
 
     #[test]

@@ -90,6 +90,17 @@ impl Merge {
         self.queues.entry(shard).or_insert_with(new);
     }
 
+    /// Continues this node's own log in a new queue, because its shard was removed and has joined again with another
+    /// ID. The old queue gets no more items, so nothing may wait for it once it is empty.
+    pub(in crate::shards) fn on_new_own_id(&mut self, old: ShardId, new: ShardId) {
+        let Some(queue) = self.queues.get_mut(&old) else { return };
+        queue.responsiveness = Responsiveness::Lost;
+        // The log confirms each subscription change only once, and the last one may not have taken effect yet.
+        let confirmed = queue.confirmed_by_leader;
+        self.add(new, Index(0));
+        self.on_confirmed(new, confirmed);
+    }
+
     /// Removes the shard's queue. Returns false, and keeps it, while it still has queued items.
     pub(in crate::shards) fn remove(&mut self, shard: ShardId) -> bool {
         self.queues.retain(|id, queue| *id != shard || !queue.items.is_empty());
@@ -376,6 +387,28 @@ mod tests {
         merge.on_confirmed(last, 1);
         publish(&mut merge, last, b"3");
         assert_eq!(drain_around_confirmation(&mut merge), b"1!3");
+    }
+
+    #[test]
+    fn a_subscription_does_not_wait_for_the_former_id_of_the_own_shard() {
+        let (mut merge, new) = (both(), ShardId(2));
+        merge.on_new_own_id(B, new);
+        merge.on_confirmed(A, 1);
+        assert_eq!(drain_around_confirmation(&mut merge), b"");
+        merge.on_confirmed(new, 1);
+        assert_eq!(drain_around_confirmation(&mut merge), b"!");
+    }
+
+    #[test]
+    fn a_confirmation_under_the_former_id_of_the_own_shard_still_counts() {
+        let (mut merge, new) = (both(), ShardId(2));
+        publish(&mut merge, B, b"1");
+        merge.on_confirmed(B, 1);
+        merge.on_new_own_id(B, new);
+        publish(&mut merge, new, b"2");
+        assert_eq!(drain_around_confirmation(&mut merge), b"1");
+        merge.on_confirmed(A, 1);
+        assert_eq!(drain_around_confirmation(&mut merge), b"!2");
     }
 
     #[test]
