@@ -19,6 +19,9 @@ use base::{
 const STEPS_MAX: usize = 200;
 /// The time within which a cluster without faults must converge: several repair passes, plus the longest redial delay.
 const CONVERGENCE_TIMEOUT: Millis = Millis(120_000);
+/// The time within which a node of a converged cluster must answer reads, and how often it is asked.
+const SERVING_TIMEOUT: Millis = Millis(10_000);
+const RETRY_EVERY: Millis = Millis(100);
 
 type Key = u8;
 type Value = Option<u16>;
@@ -210,11 +213,23 @@ impl Model {
         self.learn();
         // Check that clients see what the stores hold.
         for node in 0..self.cluster.len() {
+            self.wait_until_serving(node);
             for (key, latest) in self.keys.clone().iter().map(|(key, e)| (*key, e.latest)) {
-                let reply = self.ask(node, &format!("GET k{key}\n")).expect("all nodes are up");
+                let reply = self.ask(node, &format!("GET k{key}\n")).expect("it serves");
                 assert_eq!(parse(&reply), latest, "k{key} on node {node}");
             }
         }
+    }
+
+    /// Waits until a node answers reads. The replicas may be equal before a restarted node has heard from its peers.
+    fn wait_until_serving(&mut self, node: usize) {
+        for _ in 0..SERVING_TIMEOUT.0 / RETRY_EVERY.0 {
+            if self.ask(node, "GET k0\n").is_some() {
+                return;
+            }
+            self.cluster.advance(RETRY_EVERY);
+        }
+        panic!("node {node} refuses reads after {SERVING_TIMEOUT:?} without faults");
     }
 
     fn all_up(&self) -> bool {
