@@ -36,9 +36,17 @@ pub(super) fn draw(seed: u64) -> Case {
     for timeout in [&mut config.timing.request, &mut config.timing.progress] {
         *timeout = Millis(timeout.0 + 2 * longest);
     }
-    // The oracle for blocking commands measures their timeouts in real time.
-    case.queues.retain(|_| drift == 0 && !pauses_within_turns);
+    drop_unjudged_queues(&mut case);
     case
+}
+
+/// Removes the queue clients of a case whose clocks drift far or whose nodes pause within turns. The oracle for
+/// blocking commands measures their timeouts in real time.
+pub(super) fn drop_unjudged_queues(case: &mut Case) {
+    let Some(leases) = &case.config.leases else { return };
+    if leases.pauses_within_turns || leases.drifts_ppm.iter().any(|drift| *drift != 0) {
+        case.queues.clear();
+    }
 }
 
 /// Returns a scenario in which each node in turn is paused or cut off, so that the others elect a leader while it may

@@ -6,7 +6,7 @@
 
 use base::time::Millis;
 
-use super::{messages, plan::Plan, queues, style};
+use super::{leases, messages, plan::Plan, queues, style};
 use crate::{
     case::{Case, Op, When, Workload},
     chance::Chance,
@@ -50,6 +50,7 @@ impl Case {
             case.change_requests(&mut chance);
             case.queues.extend(queues::draw(seed, &case.config, &case.faults));
             case.queues.sort_by_key(|connection| connection.at_ms);
+            leases::drop_unjudged_queues(&mut case);
             case.pubsub.extend(messages::draw(seed, &case.config, &case.faults));
             case.pubsub.sort_by_key(|connection| connection.at_ms);
         }
