@@ -150,11 +150,17 @@ impl Host {
         self.losses > 0
     }
 
-    fn now(&self, now_us: u64) -> Now {
+    /// Returns what the host's clocks show.
+    pub(super) fn clocks(&self, now_us: u64) -> Now {
         let passed_us = now_us * MILLION.saturating_add_signed(self.rate_ppm) / MILLION;
         let wall_ms = (EPOCH_MS + passed_us / 1000).saturating_add_signed(self.offset_ms);
+        Now { mono: self.mono(now_us), wall_ms }
+    }
+
+    /// Returns the time that the node gets with its inputs. It is out of date if the node was paused within a turn.
+    fn now(&self, now_us: u64) -> Now {
         let early = self.early_clock_us.filter(|(_, until_us)| now_us <= *until_us);
-        Now { mono: self.mono(early.map_or(now_us, |(read_us, _)| read_us)), wall_ms }
+        Now { mono: self.mono(early.map_or(now_us, |(read_us, _)| read_us)), ..self.clocks(now_us) }
     }
 
     fn mono(&self, now_us: u64) -> Instant {

@@ -9,6 +9,7 @@ use base::{
     members::{ClusterIdentity, Members},
     probe::{claims::take_heard, take_reached},
     record::{Ballot, Db, NodeId, Record, Version},
+    time::Now,
 };
 use log::{Entry, Home, Mode};
 use memory_disk::MemoryDisk;
@@ -119,6 +120,11 @@ impl World<'_> {
         }
     }
 
+    /// An impostor reads the clocks of the member's host, but goes on when that member is paused.
+    fn impostor_now(&self, host: usize) -> Now {
+        self.hosts[host].clocks(self.net.now_us)
+    }
+
     fn may_have_impostor(&self) -> bool {
         self.impostor.is_none() && !self.case.changes_members() && self.has_wide_links()
     }
@@ -131,7 +137,7 @@ impl World<'_> {
         is_foreign: bool,
     ) {
         let host = members.me().index();
-        let (now, config) = (self.now(host), member_config(self.case, host, members, 0));
+        let (now, config) = (self.impostor_now(host), member_config(self.case, host, members, 0));
         let home = Home::of(&config.members, config.slots);
         let mut node = Box::new(Node::new(config, now));
         let mut drive = Drive::new(self.case.config.disks.everysec);
@@ -210,7 +216,7 @@ impl World<'_> {
     /// was accepted.
     pub(super) fn impostor_accepts(&mut self, call: Call, answer_us: u64) -> bool {
         let Caller::Node { node: from, .. } = call.from else { return false };
-        let now = self.now(call.to);
+        let now = self.impostor_now(call.to);
         let impostor = self.impostor.as_mut().filter(|it| it.is_foreign && it.host == call.to);
         let Some(impostor) = impostor else { return false };
         let (there, here) = self.net.connect(from, call.to);
@@ -233,7 +239,7 @@ impl World<'_> {
         if let Input::Called(to) = input {
             return self.answer_impostor(fault, host, to);
         }
-        let now = self.now(host);
+        let now = self.impostor_now(host);
         let Some(impostor) = &mut self.impostor else { return };
         match input {
             Input::Opened(to, end) => {
@@ -267,7 +273,7 @@ impl World<'_> {
     pub(super) fn pump_impostor(&mut self, link: u32, end: EndId) {
         let is_own = |it: &&Impostor| it.links.get(link as usize) == Some(&end);
         let Some(host) = self.impostor.as_ref().filter(is_own).map(|it| it.host) else { return };
-        let (now, link) = (self.now(host), LinkId(link));
+        let (now, link) = (self.impostor_now(host), LinkId(link));
         let has_bytes = !self.net.ends[end].closed && !self.net.ends[end].inbox.is_empty();
         let bytes = has_bytes.then(|| self.net.read(end, usize::MAX));
         bytes.iter().for_each(|bytes| self.record(host, EventKind::Read, link.0, bytes));
@@ -288,7 +294,7 @@ impl World<'_> {
     /// Finishes a turn of the impostor. Its disk writes complete immediately.
     fn impostor_turn(&mut self) {
         let Some(host) = self.impostor.as_ref().map(|impostor| impostor.host) else { return };
-        let (now, now_us, call_us) = (self.now(host), self.net.now_us, self.call_us());
+        let (now, now_us, call_us) = (self.impostor_now(host), self.net.now_us, self.call_us());
         let Some(Impostor { fault, node, drive, links, timer_us, .. }) = &mut self.impostor else {
             return;
         };
