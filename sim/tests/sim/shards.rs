@@ -51,6 +51,12 @@ fn subscribers_are_served_at_a_shard_that_joins_again() {
 }
 
 #[test]
+fn a_recovered_node_runs_no_waiting_request_for_the_slot_of_another_shard() {
+    let case = Case::from_json(include_str!("request_before_a_recovery.json")).expect("a case");
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

@@ -355,6 +355,11 @@ impl<T: Requester> Quorum<T> {
         if self.votes {
             self.stop_voting();
         }
+        self.give_up_all(now, replica);
+    }
+
+    /// Abandons all tasks of a node that has been out of date.
+    pub fn give_up_all(&mut self, now: Now, replica: &mut Replica) {
         while self.tasks.oldest().is_some() {
             self.give_up_oldest(now, replica, "this node catches up with the others");
         }

@@ -141,6 +141,10 @@ impl Node {
                  and deletes that were on no disk may be undone"
             );
         }
+        if self.has_shards() {
+            // Waiting operations were accepted before this node knew which slots its shard serves (S8).
+            self.with_quorum(|quorum, replica| quorum.give_up_all(now, replica));
+        }
         self.with_quorum(|quorum, replica| quorum.start_voting(now, replica));
         self.with_cluster(now, |cluster, _, _| cluster.announce_vote());
         if self.members.configuration().is_changing() {
