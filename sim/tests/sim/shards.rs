@@ -40,6 +40,12 @@ fn a_leader_does_not_keep_trying_to_evict_the_keys_of_a_moving_slot() {
 }
 
 #[test]
+fn a_node_that_was_cut_off_finds_the_leaders_once_it_reaches_a_majority() {
+    let case = Case::from_json(include_str!("dial_during_an_isolation.json")).expect("a case");
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+#[test]
 fn subscribers_are_served_at_a_shard_that_joins_again() {
     for json in [
         include_str!("subscription_after_a_rejoin.json"),

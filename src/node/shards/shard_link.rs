@@ -212,16 +212,21 @@ impl ShardLink {
 
     /// Sets the members of the shard. If they have changed, a search that has already tried all members starts over.
     pub(super) fn list(&mut self, now: Instant, members: &[MemberAddress]) {
-        if self.search.listed == members {
-            return;
+        if self.search.listed != members {
+            self.start_over(now);
+            self.search.listed = members.to_vec();
         }
+    }
+
+    /// Restarts a search that has already tried all members, because the cause of its failures may be gone. A dial that
+    /// is in progress is abandoned.
+    pub(super) fn start_over(&mut self, now: Instant) {
         if self.search.has_tried_all() {
             self.search.start_over();
             if self.link().is_none() {
                 self.dialer.retry_at(now);
             }
         }
-        self.search.listed = members.to_vec();
     }
 
     /// Adopts a newly opened link. Returns it, or `None` if no dial is in progress.

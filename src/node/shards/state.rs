@@ -80,6 +80,8 @@ pub(crate) struct Shards {
     /// updated.
     pub(super) needs_update: bool,
     pub(super) needs_list: bool,
+    /// Whether this node reached no majority of its shard in the last turn.
+    pub(super) was_cut_off: bool,
     /// From this time on, a received state sets `needs_update` even if only its counters have changed.
     pub(super) review_at: Instant,
     /// The last time at which a node was busy.
@@ -237,6 +239,7 @@ impl Shards {
             is_dirty: false,
             needs_update: false,
             needs_list: false,
+            was_cut_off: false,
             review_at: Instant::ZERO,
             busy_at: Instant::ZERO,
             has_held_up_shard: false,

@@ -181,6 +181,10 @@ impl Shards {
             self.router.retry_stalled();
             (self.is_dirty, self.needs_update, self.review.is_due) = (true, true, true);
         }
+        if std::mem::replace(&mut self.was_cut_off, local_status.is_cut_off) && !self.was_cut_off {
+            self.shard_links.values_mut().for_each(|shard_link| shard_link.start_over(now));
+            self.is_dirty = true;
+        }
         self.outgoing.run((now, &self.timing), strong, &mut self.origins);
         self.is_dirty |= self.incoming.is_due(now, strong.subscriptions());
         self.is_dirty |= self.caches.is_due(local_status.trackers);
