@@ -1,7 +1,7 @@
 //! Sound clusters, in which no request fails without a fault, and the runs in which clients of the other nodes must not
 //! notice a fault.
 
-use super::{Case, Fault, FaultClass, FaultKind, Op, config::Config};
+use super::{Case, Fault, FaultClass, FaultKind, Op, Step, config::Config};
 use base::{
     limits::{Limits, Timing},
     time::Millis,
@@ -15,6 +15,8 @@ pub(super) const PIECE_MIN: usize = 200;
 /// A page of records must have room for more than one: otherwise a new leader needs a round trip
 /// for each record, and requests time out.
 pub(super) const PAGE_MIN: usize = 200;
+/// The bytes that [`raft::Entry::size`] adds to the payload of an entry.
+const ENTRY_OVERHEAD: usize = 96;
 
 /// The faults that make one node unavailable for a while.
 const STOPS: [FaultClass; 3] = [FaultClass::Kill, FaultClass::Pause, FaultClass::Stop];
@@ -142,7 +144,22 @@ impl Case {
     pub fn slowed_by_ms(&self) -> u64 {
         let ends = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let last_ms = ends.max().unwrap_or(0);
-        self.slowed_from_ms().map_or(0, |first_ms| last_ms - first_ms + self.stall_ms())
+        let added_ms = |first_ms| last_ms - first_ms + self.stall_ms() + self.backlog_ms();
+        self.slowed_from_ms().map_or(0, added_ms)
+    }
+
+    /// Returns how long the writes to database 0 may take to commit if they are all waiting when the faults end. A
+    /// leader sends one window of entries per round trip, and every piece of a value counts as an entry.
+    fn backlog_ms(&self) -> u64 {
+        let (config, databases) = (&self.config, &self.workload.databases);
+        let Limits { entry_piece, entries_window, .. } = config.limits;
+        let is_logged =
+            |step: &&Step| step.db.or_else(|| databases.get(step.client).copied()) == Some(0);
+        let ops = self.workload.steps.iter().filter(is_logged).flat_map(|step| &step.ops);
+        let size = |value: &str| value.len() + value.len().div_ceil(entry_piece) * ENTRY_OVERHEAD;
+        let backlog: usize = ops.filter_map(Op::written).map(size).sum();
+        let round_trip_ms = 2 * config.slowest_ms() + config.disks.batch_us.1.div_ceil(1000);
+        backlog as u64 / entries_window.max(1) * round_trip_ms
     }
 
     /// Returns whether the cluster is sound and has only faults of `classes`, one at a time and with time to recover
