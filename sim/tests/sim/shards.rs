@@ -63,6 +63,12 @@ fn a_recovered_node_runs_no_waiting_request_for_the_slot_of_another_shard() {
 }
 
 #[test]
+fn a_stop_lasts_while_the_node_waits_for_a_client_to_read() {
+    let case = Case::from_json(include_str!("stop_with_unread_replies.json")).expect("a case");
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

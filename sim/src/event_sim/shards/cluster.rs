@@ -40,6 +40,14 @@ impl World<'_> {
         self.case.cluster_of(node).filter_map(term).max().map(|(_, id)| id)
     }
 
+    /// Whether this node is stopping, and has a client that does not read its replies.
+    pub(super) fn waits_for_reader(&self, node: usize) -> bool {
+        let net = &self.net;
+        let is_unread =
+            |end: usize| net.ends[end].is_full && net.caller(end) == node && !net.is_dead(end);
+        self.hosts[node].phase == Phase::Draining && (0..net.ends.len()).any(is_unread)
+    }
+
     /// Whether all members of this node's cluster serve, and none has lost data or has a damaged disk.
     pub(super) fn is_intact(&self, node: usize) -> bool {
         let counts = |node: &Node| {

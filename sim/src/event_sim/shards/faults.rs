@@ -18,6 +18,8 @@ const ACTIVE_MAX: usize = 6;
 const RECOVERY: u64 = 1000 * MS;
 /// Time after a fault by which the connection attempts that it dropped have timed out, and new ones have succeeded.
 const AFTERMATH: u64 = 2500 * MS;
+/// Time by which a stop is extended, repeatedly, while the node waits for a client to read.
+const EXTENSION: u64 = 10 * MS;
 
 #[derive(Debug)]
 pub(super) struct Faults {
@@ -106,11 +108,29 @@ impl Faults {
             self.began_at = world.now_us();
         }
         if is_failure && self.severity == Severity::OneNode {
-            self.rests_until = self.began_at + fault.for_ms * MS + RECOVERY;
-            kind.nodes().into_iter().for_each(|node| self.excuse(node, self.rests_until));
+            self.allow_recovery(kind, self.began_at + fault.for_ms * MS);
         }
         world.begin_fault(index);
         true
+    }
+
+    /// With [`Severity::OneNode`], postpones the end of a stop while the node waits for a client to read its replies,
+    /// because it can't restart before that. Returns whether it did.
+    pub(super) fn extend(&mut self, world: &mut World<'_>, index: usize) -> bool {
+        let (kind, ends_at) = (world.fault_kinds[index], world.now_us() + EXTENSION);
+        let lasts = self.severity == Severity::OneNode
+            && matches!(kind, FaultKind::Stop { node } if world.waits_for_reader(node));
+        if lasts {
+            self.allow_recovery(kind, ends_at);
+            world.net.schedule(ends_at, Event::End(index));
+        }
+        lasts
+    }
+
+    /// Excuses the nodes of a failure that ends at `ends_at`, and holds back other failures, until they have recovered.
+    fn allow_recovery(&mut self, kind: FaultKind, ends_at: u64) {
+        self.rests_until = ends_at + RECOVERY;
+        kind.nodes().into_iter().for_each(|node| self.excuse(node, self.rests_until));
     }
 
     fn allows(&self, world: &World<'_>, kind: FaultKind) -> bool {

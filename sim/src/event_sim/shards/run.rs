@@ -395,6 +395,7 @@ impl Run<'_> {
                 self.clients.speed_up(now, None);
             }
             Event::Begin(_) => {}
+            Event::End(index) if self.faults.extend(world, index) => return Ok(false),
             Event::End(index) => {
                 self.faults.end(world, index)?;
                 self.capacity.on_fault_ended(now, world.fault_kinds[index]);
