@@ -46,6 +46,12 @@ fn a_node_that_was_cut_off_finds_the_leaders_once_it_reaches_a_majority() {
 }
 
 #[test]
+fn a_script_flush_that_took_effect_is_not_reported_as_refused() {
+    let case = Case::from_json(include_str!("flush_at_a_leaving_member.json")).expect("a case");
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+#[test]
 fn subscribers_are_served_at_a_shard_that_joins_again() {
     for json in [
         include_str!("subscription_after_a_rejoin.json"),

@@ -24,6 +24,8 @@ const NO_LEADER: &str = "NOREPLICAS shard 0 keeps the users and scripts of all s
     node reaches; SHARDS shows its members; nothing changed";
 const IN_DOUBT: &str =
     "INDOUBT shard 0 has not confirmed the change, which may or may not take effect; send it again";
+const PARTLY_FLUSHED: &str = "INDOUBT shard 0 has flushed the scripts, but this node can't write now and may \
+    still have some; send it again";
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::shards) struct CatalogClient {
@@ -224,9 +226,13 @@ impl PendingChange {
         match (self.change, self.state) {
             (Change::LoadScript(text), state) => catalog_writer
                 .end_load(&text, matches!(state, ChangeState::Answered(Answer::Ok, _))),
-            // Flush locally too, because this node may have scripts that the leader lacks.
+            // Flush locally too, because this node may have scripts that the leader lacks. A refusal of that must
+            // not reach the client, since it says that nothing has changed.
             (Change::FlushScripts, ChangeState::Answered(Answer::Ok, _)) => {
-                catalog_writer.flush_scripts()
+                match catalog_writer.flush_scripts() {
+                    Answer::Error(_) => Answer::Error(PARTLY_FLUSHED.into()),
+                    answer => answer,
+                }
             }
             (_, ChangeState::Answered(answer, _)) => answer,
             (_, ChangeState::Unsent) => Answer::Error(NO_LEADER.into()),
