@@ -29,6 +29,15 @@ pub(super) struct Absences {
     left_out: BTreeSet<usize>,
 }
 
+impl Absences {
+    /// Whether a tombstone that replaced the claimed version was removed because of a horizon. A member that was left
+    /// out may still count the acknowledgements that were sent before the deletion.
+    pub(super) fn was_deleted(&self, claim: &Claim) -> bool {
+        let removed = self.removed.get(&(claim.db, claim.key.clone()));
+        removed.is_some_and(|tombstone| tombstone.to_bits() > claim.version)
+    }
+}
+
 impl World<'_> {
     /// Records the tombstones that a node has removed and the unmerged writes that it has saved in a turn.
     pub(super) fn note_removals(&mut self, id: usize, claims: &[Claim]) {

@@ -76,7 +76,9 @@ impl World<'_> {
         let mut stores = self.stores(Node::votes);
         stores.retain(|(id, _)| self.membership.is_member(*id));
         let voters = Voters::under(self.membership.configurations.newest(), &stores);
-        let mut claims = claims.into_iter();
+        let mut claims = claims
+            .into_iter()
+            .filter(|claim| claim.says == Says::TakenOut || !self.absences.was_deleted(claim));
         let judged = claims.try_for_each(|claim| majority_evidence.on_claim(id, claim, voters));
         let voting = || if begins_to_vote { majority_evidence.on_voting(voters) } else { Ok(()) };
         let judged = judged.and_then(|()| voting());

@@ -5,7 +5,7 @@
 //! majority. Each voter that was counted must have the version.
 //!
 //! Keys with a tombstone, an expiry or a flush are skipped, because their records may be removed once all nodes have
-//! them.
+//! them. So is a version that is older than a tombstone which was removed because of a horizon.
 
 use std::collections::BTreeMap;
 
