@@ -164,6 +164,11 @@ impl Listeners {
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
         }
+        if has_gap && self.subscribers.has_unconfirmed() {
+            // The skipped entries may include the note that a new subscriber waits for. A later note confirms it too.
+            strong.subscriptions_mut().number();
+            strong.request_turn();
+        }
         if let Some(OtherShards { me, incoming, caches, owners }) = &mut shards {
             incoming.merge.has_gap |= has_gap && incoming.merge.is_on();
             self.subscribers.watch_shards(now, (incoming, owners), strong, table);

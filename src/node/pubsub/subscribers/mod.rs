@@ -282,6 +282,10 @@ impl Subscribers {
         }
     }
 
+    pub(super) fn has_unconfirmed(&self) -> bool {
+        !self.open.is_empty()
+    }
+
     /// Extends to at least `until` the deadlines of unconfirmed subscriptions, and of transactions that wait to appear
     /// in a log.
     pub(super) fn put_off(&mut self, until: Instant) {
