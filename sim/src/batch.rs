@@ -16,8 +16,9 @@ use std::{
 use base::probe::{Hook, Mutant};
 
 use crate::{
-    case::{Case, Fault, FaultClass, FaultKind, Size},
+    case::{Case, Fault, FaultClass, FaultKind, Feature, Features, Options},
     oracle::{Failure, Histories, Kind},
+    pairs::Pairs,
     report::{Coverage, Report},
     runner::{Simulator, run_case, run_twice},
 };
@@ -49,36 +50,30 @@ const SHARDS_FROM: u64 = 100;
 /// Where the case of a seed comes from.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
-    /// Generated from the seed, with this size.
-    Drawn(Size),
-    /// Generated from the seed, with read leases.
-    Leases,
-    /// Generated from the seed, with membership changes.
-    Members,
+    Drawn(Options),
     /// A variant of one of these cases.
     Near(&'a [Case]),
-    /// Generated from the seed, with shards of this many nodes. With `None` the seed chooses their size.
-    Shards(Option<usize>),
 }
 
 impl Source<'_> {
-    const fn demand(self) -> Demand {
-        match self {
-            Self::Drawn(_) => Demand::AllHooks,
-            Self::Members => Demand::MembershipHooks,
-            Self::Leases | Self::Near(_) => Demand::Faults,
-            Self::Shards(None) => Demand::ShardEvents,
-            Self::Shards(Some(_)) => Demand::Nothing,
+    fn demand(self) -> Demand {
+        let Self::Drawn(Options { nodes, with, without, .. }) = self else { return Demand::Faults };
+        if with.has_any(Features::NEED_SHARDS) {
+            let is_free = nodes.is_none() && without.is_empty();
+            if is_free { Demand::ShardEvents } else { Demand::Nothing }
+        } else if with.has(Feature::Members) {
+            Demand::MembershipHooks
+        } else if with.is_empty() && without.is_empty() {
+            Demand::AllHooks
+        } else {
+            Demand::Faults
         }
     }
 
     pub fn case(self, seed: u64) -> Case {
         match self {
-            Self::Drawn(size) => Case::draw_sized(seed, size),
-            Self::Leases => Case::draw_leases(seed),
-            Self::Members => Case::draw_members(seed),
+            Self::Drawn(options) => Case::draw_with(seed, options),
             Self::Near(kept) => Case::near(seed, kept),
-            Self::Shards(size) => Case::draw_shards(seed, size),
         }
     }
 }
@@ -109,6 +104,7 @@ pub struct Summary {
     pub due: [u64; FaultClass::ALL.len()],
     /// The coverage counters, summed over all runs.
     pub coverage: Coverage,
+    pub pairs: Pairs,
     /// The longest time that the replicas took to become identical, in milliseconds, and the seed of that run.
     pub slowest: (u64, u64),
     /// Each failed seed with its failure.
@@ -141,6 +137,7 @@ impl Default for Summary {
             enabled: none,
             due: none,
             coverage: Coverage::default(),
+            pairs: Pairs::default(),
             slowest: (0, 0),
             failures: Vec::new(),
             demand: Demand::AllHooks,
@@ -153,17 +150,17 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
     let flag = |name, count: Option<usize>| {
         count.map_or_else(String::new, |count| format!(" --{name} {count}"))
     };
-    let more = match source {
-        Source::Drawn(size) => flag("nodes", size.nodes) + &flag("operations", size.operations),
-        Source::Leases => " --leases".to_owned(),
-        Source::Members => " --members".to_owned(),
-        Source::Near(_) => " --near".to_owned(),
-        Source::Shards(size) => " --shards".to_owned() + &flag("nodes", size),
+    let list = |name, features: Features| {
+        if features.is_empty() { String::new() } else { format!(" --{name} {features}") }
     };
-    // Only the event simulator runs shards, so `--shards` takes no `--tier`.
-    let tier =
-        if let Source::Shards(_) = source { String::new() } else { format!(" --tier {simulator}") };
-    format!("cargo run --release -p sim --{tier} --seed {seed}{more}")
+    let more = match source {
+        Source::Drawn(Options { nodes, operations, with, without }) => {
+            let sizes = flag("nodes", nodes) + &flag("operations", operations);
+            sizes + &list("with", with) + &list("without", without)
+        }
+        Source::Near(_) => " --near".to_owned(),
+    };
+    format!("cargo run --release -p sim -- --tier {simulator} --seed {seed}{more}")
 }
 
 /// Plants a bug for this thread, or removes it if `mutant` is `None`.
@@ -304,18 +301,21 @@ impl Summary {
             let waits = matches!(
                 fault.kind,
                 FaultKind::Clone { .. }
+                    | FaultKind::Death { .. }
                     | FaultKind::FatalRequest { .. }
                     | FaultKind::ForeignDirectory { .. }
                     | FaultKind::Misdirected { .. }
                     | FaultKind::SetBack { .. }
             );
-            fault.at_ms().is_some() && !waits
+            // A run with shards may end before the time of a fault, or skip it.
+            fault.at_ms().is_some() && !waits && case.shards.is_none()
         };
         for fault in case.faults.iter().filter(is_due) {
             self.due[fault.kind.class() as usize] += 1;
         }
         sum(&mut self.fired, &report.fired);
         self.coverage.add(&report.coverage);
+        self.pairs.add(report);
         self.slowest = self.slowest.max((report.settled_ms.unwrap_or(0), case.seed));
     }
 
@@ -326,6 +326,7 @@ impl Summary {
         sum(&mut self.due, &other.due);
         sum(&mut self.fired, &other.fired);
         self.coverage.add(&other.coverage);
+        self.pairs.merge(other.pairs);
         self.slowest = self.slowest.max(other.slowest);
         self.failures.extend(other.failures);
     }
@@ -365,6 +366,7 @@ impl Summary {
         let Coverage { answered, behind, copied, histories, .. } = self.coverage;
         writeln!(out, "  {answered} requests answered, {behind} outboxes overflowed")?;
         writeln!(out, "  {copied} records copied by repair")?;
+        writeln!(out, "  {}", self.pairs.summary())?;
         let Histories { searched, undecided } = histories;
         writeln!(out, "  {undecided} of {searched} histories too long to check")?;
         let (slowest_ms, seed) = self.slowest;
@@ -406,8 +408,8 @@ mod tests {
     #[test]
     fn a_failure_comes_with_its_command() {
         let command = |size| replay_command(Simulator::Turmoil, 7, Source::Drawn(size));
-        assert!(command(Size::default()).ends_with("-- --tier turmoil --seed 7"));
-        let small = Size { nodes: Some(3), operations: Some(60) };
+        assert!(command(Options::default()).ends_with("-- --tier turmoil --seed 7"));
+        let small = Options { nodes: Some(3), operations: Some(60), ..Options::default() };
         assert!(command(small).ends_with("-- --tier turmoil --seed 7 --nodes 3 --operations 60"));
         assert!(
             replay_command(Simulator::Event, 7, Source::Near(&[])).ends_with("--seed 7 --near")

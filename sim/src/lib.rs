@@ -24,6 +24,7 @@ pub mod mutants;
 pub mod node_config;
 pub mod oracle;
 pub mod page;
+pub mod pairs;
 pub mod recording;
 pub mod regressions;
 pub mod renew;

@@ -5,13 +5,13 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use sim::{
     batch::{Batch, Source, plant, replay_command},
-    case::{Case, Size},
+    case::{Case, Feature, Features, Options},
     event_sim::shards,
     exhaustive::search,
-    mutants::{is_retired, measure},
+    mutants::{OTHERS_HEADING, is_retired, measure},
     oracle::Kind,
     page::{self, RecordedRun},
-    regressions,
+    pairs, regressions,
     renew::renew,
     report::{Report, explain},
     runner::{Simulator, catch_panics, run_case, run_recorded},
@@ -28,6 +28,9 @@ use std::{
 /// With the system allocator, allocation takes a fifth of the run time of a case.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
+
+/// The flags with which no case is drawn from the options.
+const NOT_DRAWN: [&str; 3] = ["replay", "mutants", "near"];
 
 /// Run seeded simulations of a quorate cluster.
 #[derive(Debug, Parser)]
@@ -91,18 +94,25 @@ struct Flags {
     /// out.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations"])]
     near: bool,
-    /// Generate cases with membership changes. Event simulator only.
-    #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations", "near"])]
+    /// Make every seed draw these features (separated by commas).
+    #[arg(long, value_name = "FEATURES", value_delimiter = ',', conflicts_with_all = NOT_DRAWN)]
+    with: Vec<Feature>,
+    /// Make no seed draw these features (separated by commas).
+    #[arg(long, value_name = "FEATURES", value_delimiter = ',', conflicts_with_all = NOT_DRAWN)]
+    without: Vec<Feature>,
+    /// The same as --with members: the membership changes. Event simulator only.
+    #[arg(long, conflicts_with_all = NOT_DRAWN)]
     members: bool,
-    /// Generate cases with read leases and drifting clocks, some with membership changes. Event simulator only.
-    #[arg(long, conflicts_with_all = [
-        "replay", "mutants", "nodes", "operations", "near", "members", "shards"])]
+    /// The same as --with leases: nodes have read leases, and their clocks drift. Event simulator only.
+    #[arg(long, conflicts_with_all = NOT_DRAWN)]
     leases: bool,
-    /// Generate cases with several shards, between which slots move.
-    #[arg(long, conflicts_with_all = [
-        "replay", "mutants", "renew", "explore", "operations", "near", "members", "simulator",
-        "html", "shiviz"])]
+    /// The same as --with shards: there are several shards, between which slots move. Event simulator only.
+    #[arg(long, conflicts_with_all = NOT_DRAWN, conflicts_with_all = ["renew", "explore"])]
     shards: bool,
+    /// Show how many runs have exercised each pair of a feature and another feature or a fault. Fail if a pair, or a
+    /// command that changes state, is missing without a listed reason.
+    #[arg(long, conflicts_with_all = ["seed", "replay", "mutants", "renew", "explore", "idle"])]
+    pairs: bool,
     /// With --shards: join this many shards of --nodes nodes, and count their links and idle traffic.
     #[arg(long, requires = "shards", conflicts_with_all = ["seed", "seeds", "minutes"],
         value_parser = clap::value_parser!(u64).range(1..=128))]
@@ -173,19 +183,39 @@ impl Flags {
 
     /// Returns where the cases of a batch come from. `regressions` are the cases for `--near`.
     fn source<'a>(&self, regressions: &'a [Case]) -> Source<'a> {
-        let nodes = self.nodes.map(|nodes| nodes as usize);
-        let size = Size { nodes, operations: self.operations };
-        if self.shards {
-            Source::Shards(nodes)
-        } else if self.leases {
-            Source::Leases
-        } else if self.members {
-            Source::Members
-        } else if self.near {
-            Source::Near(regressions)
-        } else {
-            Source::Drawn(size)
+        if self.near { Source::Near(regressions) } else { Source::Drawn(self.options()) }
+    }
+
+    fn options(&self) -> Options {
+        let (mut with, mut without) = (Features::of(&self.with), Features::of(&self.without));
+        with.add_if(Feature::Leases, self.leases);
+        with.add_if(Feature::Members, self.members);
+        with.add_if(Feature::Shards, self.shards || with.has_any(Features::NEED_SHARDS));
+        if self.simulator == Simulator::Turmoil {
+            without = without.and(Options::NOT_IN_TURMOIL);
         }
+        let nodes = self.nodes.map(|nodes| nodes as usize);
+        Options { nodes, operations: self.operations, with, without }
+    }
+
+    /// Checks that cases can have the features and the sizes that the flags ask for.
+    fn check_options(&self) -> Result<(), String> {
+        let Options { nodes, operations, with, without } = self.options();
+        if let Some(feature) = with.iter().find(|feature| without.has(*feature)) {
+            return Err(if self.without.contains(&feature) {
+                format!("{} is both asked for and excluded", feature.name())
+            } else {
+                format!("--{} needs the event simulator: use --tier event", feature.name())
+            });
+        }
+        let has_shards = with.has(Feature::Shards);
+        if has_shards && operations.is_some() {
+            return Err("the clients of shards take no --operations".to_owned());
+        }
+        if with.has(Feature::Members) && nodes.is_some_and(|nodes| !has_shards || nodes < 3) {
+            return Err("--members takes --nodes only with shards of at least 3".to_owned());
+        }
+        Ok(())
     }
 
     fn regression_cases(&self) -> Result<Vec<Case>, String> {
@@ -259,18 +289,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// The heading of the part of the kill table that `sim/tests/sim/explore.rs` prints.
-const SEARCHED: &str = "Shown by the exhaustive search";
-
 /// Returns the single case to run, if the flags ask for one, and the command line that runs it again.
 fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
     if flags.wants_page() && flags.simulator == Simulator::Turmoil {
         return Err("--html and --shiviz need the event simulator: use --tier event".to_owned());
     }
-    if (flags.members || flags.leases) && flags.simulator == Simulator::Turmoil {
-        let flag = if flags.leases { "--leases" } else { "--members" };
-        return Err(format!("{flag} needs the event simulator: use --tier event"));
-    }
+    flags.check_options()?;
     let case = match (&flags.replay, flags.seed) {
         (Some(path), _) => {
             let command = format!(
@@ -291,9 +315,9 @@ fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
         (None, None) => return Ok(None),
     };
     if case.0.shards.is_some() && (flags.wants_page() || flags.simulator == Simulator::Turmoil) {
-        return Err(
-            "a case with shards needs --tier event, and has no --html or --shiviz".to_owned()
-        );
+        return Err("a case with shards needs --tier event, and has no --html or --shiviz; \
+             --without shards draws the seed without them"
+            .to_owned());
     }
     Ok(Some((flags.simulator.case(case.0), case.1)))
 }
@@ -316,6 +340,7 @@ fn run_one(flags: &Flags, case: &Case, command: &str, out: &mut impl Write) -> i
     }
     let count = report.trace.events().len();
     writeln!(out, "  events    {count}, hash {:016x}", report.trace.hash())?;
+    writeln!(out, "  features  {}", pairs::features(&report))?;
     let answered = report.coverage.answered;
     write!(out, "  ended     after {} ms, {answered} requests answered", report.simulated_ms)?;
     match report.settled_ms {
@@ -371,10 +396,10 @@ fn save(flags: &Flags, case: &Case, out: &mut impl Write) -> io::Result<()> {
 fn measure_mutants(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
     let (code, mut table) = measure(flags.simulator, flags.from, flags.jobs, out)?;
     if let Some(path) = &flags.table {
-        // The exhaustive search prints its own section of the table, so keep that section from the existing file.
         let before = fs::read_to_string(path).unwrap_or_default();
-        let searched = before.split("\n## ").find(|part| part.starts_with(SEARCHED));
-        searched.into_iter().for_each(|part| table += &format!("\n## {}\n", part.trim_end()));
+        if let Some(start) = before.find(OTHERS_HEADING) {
+            table += &before[start..];
+        }
         fs::write(path, table)?;
     }
     Ok(code)
@@ -404,6 +429,12 @@ fn run_batch(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
         fs::write(&path, small.to_json())?;
         writeln!(out, "seed {seed}, shrunk in {runs} runs to {}:", path.display())?;
         writeln!(out, "{}", explain(&small, &report, failure))?;
+    }
+    if flags.pairs {
+        summary.pairs.write(out)?;
+        if summary.exit_code() == 0 && !summary.pairs.gaps().is_empty() {
+            return Ok(Kind::Harness.exit_code());
+        }
     }
     Ok(summary.exit_code())
 }

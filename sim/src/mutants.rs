@@ -35,7 +35,8 @@ const HEAD: &str = "\
 Written by `cargo run --release -p sim --features mutants -- --mutants --jobs 2 --table sim/KILLS.md`. For each bug,
 seeds from 0 on are run until an oracle fails, for 60 seconds at most. Each seed is run as a drawn case and as a
 variant of a regression case, but not of the bug's own. A line with the number 52 is repeated by `--seed 52 --mutant
-NAME`, one with `near 52` by `--seed 52 --near --mutant NAME`. Seconds are those of one core while another one was
+NAME --without leases,members,shards`, one with `near 52` by `--seed 52 --near --mutant NAME`.
+Seconds are those of one core while another one was
 busy too. The other columns are the same on every machine, those with `near` as long as the regression cases do not
 change.
 
@@ -44,6 +45,9 @@ many of 24 variants of the case (times shifted by at most 2 %, other random numb
 number is the first to become useless after a change of timing; `--renew` looks for a better one.
 
 ";
+
+/// The heading of the part of `sim/KILLS.md` that `sim/tests/sim/kills.rs` writes.
+pub const OTHERS_HEADING: &str = "\n## The other planted bugs\n\n";
 
 /// Names of retired planted bugs, which other planted bugs or scripted tests have made redundant. The command line
 /// still accepts them.
@@ -185,6 +189,7 @@ pub fn mismatches(table: &str) -> Vec<String> {
         let cell = line.strip_prefix("| ")?.split(" |").next()?;
         (cell != "planted bug").then(|| cell.to_owned())
     };
+    let table = table.split(OTHERS_HEADING).next().unwrap_or_default();
     let lines: Vec<String> = table.lines().filter_map(named).collect();
     let names: Vec<&str> = Mutant::IN_KILL_TABLE.iter().map(|mutant| mutant.name()).collect();
     let missing = names.iter().copied().filter(|name| !lines.iter().any(|line| line == name));

@@ -7,7 +7,10 @@ use base::{
 };
 use node::{Access, NodeConfig};
 
-use crate::{case::Case, chance::Chance};
+use crate::{
+    case::{Case, Port},
+    chance::Chance,
+};
 
 /// The wall-clock time at which simulations begin, in Unix milliseconds.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -17,6 +20,19 @@ pub const EPOCH_MS: u64 = 1_700_000_000_000;
 pub const FIRST_PORT: u16 = 9000;
 /// The cluster port of node 0, in the cases that have such ports.
 pub const FIRST_CLUSTER_PORT: u16 = 19000;
+const FIRST_SENTINEL_PORT: u16 = 26379;
+/// The name under which the Sentinel ports list the master.
+pub const MASTER_NAME: &str = "mymaster";
+
+/// Returns the number of a port of the founder `node`.
+pub const fn port_of(port: Port, node: usize) -> u16 {
+    let first = match port {
+        Port::Cluster => FIRST_CLUSTER_PORT,
+        Port::Main => FIRST_PORT,
+        Port::Sentinel => FIRST_SENTINEL_PORT,
+    };
+    first + node as u16
+}
 
 /// Returns the address of the simulated node with this port. No real connection is made to it.
 pub fn address(port: u16) -> MemberAddress {

@@ -1,9 +1,12 @@
 //! The result of a run.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 use crate::{
-    case::{Case, FIELD_DB, FaultClass},
+    case::{Case, FIELD_DB, FaultClass, Features},
     describe,
     history::Entry,
     oracle::{Failure, Histories, Replica, messages, queue},
@@ -44,6 +47,10 @@ pub struct Coverage {
     pub pause: (u64, u64),
     /// How often each hook was reached, in the order of [`base::probe::Hook::ALL`].
     pub hooks: Vec<u64>,
+    /// Of a single run: the commands that nodes have run without an error.
+    pub commands: BTreeSet<&'static str>,
+    /// Of a single run: the features that it has exercised, of those that no command stands for.
+    pub features: Features,
     /// With shards: how often each event occurred that only some cases have, by its description.
     pub seen: BTreeMap<String, u64>,
 }

@@ -33,6 +33,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.drop_queue_clients();
         shrinker.drop_pubsub_clients();
         shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
+        shrinker.drop_sessions();
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.reduce_shards();
@@ -104,6 +105,16 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
             }
             let mut case = self.best.clone();
             case.pubsub[connection].leaves_ms = None;
+            self.consider(case);
+        }
+    }
+
+    /// Tries to remove all sessions, and then single ones.
+    fn drop_sessions(&mut self) {
+        self.consider(Case { sessions: Vec::new(), ..self.best.clone() });
+        for session in (0..self.best.sessions.len()).rev() {
+            let mut case = self.best.clone();
+            case.sessions.remove(session);
             self.consider(case);
         }
     }

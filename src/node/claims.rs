@@ -1,6 +1,9 @@
 //! The state that simulations and their invariant checks read from a node between turns.
 
-use crate::{LinkId, capacity::Capacity, membership::Membership, peers::Peers};
+use crate::{
+    LinkId, capacity::Capacity, membership::Membership, monitoring::observer::Observer,
+    peers::Peers,
+};
 use base::record::{Db, NodeId};
 use cluster::Cluster;
 use leaderless::{GarbageCollector, Replica};
@@ -16,9 +19,15 @@ pub struct Claims<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) strong: &'a Engine,
     pub(crate) capacity: &'a Capacity,
+    pub(crate) observer: &'a Observer,
 }
 
 impl Claims<'_> {
+    /// Returns the names of the commands that this node has counted as run without an error.
+    pub fn commands(&self) -> impl Iterator<Item = &'static str> {
+        self.observer.succeeded()
+    }
+
     /// Returns a description of an inconsistency within this node, if there is one.
     #[must_use]
     pub fn audit(&self) -> Option<&'static str> {

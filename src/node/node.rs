@@ -20,6 +20,7 @@ use crate::{
 };
 use base::{
     members::{ClusterIdentity, Configuration, Members, Provenance},
+    probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis, Now},
@@ -209,7 +210,9 @@ impl Node {
         let now = self.replica.wall_clock.read(now);
         self.stopping.stops = false;
         self.peers.logs.note(now, &mut self.replica.group_commit, true);
-        self.stopping.draining = Some(now.mono + self.setup.timing.drain);
+        let drain = self.setup.timing.drain;
+        let from = if planted(Mutant::DrainsTooLong) { now.mono + drain } else { now.mono };
+        self.stopping.draining = Some(from + drain);
         self.strong.write_all();
         self.shut_clients(now);
     }

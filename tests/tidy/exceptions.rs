@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("sim/explore: World", 4),
     ("sim/harness: Cluster", 4),
-    ("sim/src: Case", 10),
+    ("sim/src: Case", 9),
     ("sim/src: Config", 4),
     ("sim/src: Schedule", 5),
     ("sim/src: World", 25),

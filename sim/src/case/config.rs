@@ -66,6 +66,10 @@ pub struct Config {
     pub timing: Timing,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leases: Option<Leases>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_cluster_ports: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_sentinel_ports: bool,
 }
 
 /// Read leases, and what endangers them. Both lists repeat if they are too short.

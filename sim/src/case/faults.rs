@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Command, MoveStep};
+use super::{Command, MoveStep, Port};
 
 /// The key of database 0 that the request of a [`FaultKind::FatalRequest`] sets.
 pub const FATAL_KEY: &str = "fatal";
@@ -84,6 +84,11 @@ pub enum FaultKind {
     Busy {
         node: usize,
     },
+    /// An operator sends CLIENT PAUSE for the duration of the fault.
+    ClientPause {
+        node: usize,
+        holds_reads: bool,
+    },
     /// A wall clock jumps, and is corrected when the fault ends.
     ClockJump {
         node: usize,
@@ -117,6 +122,11 @@ pub enum FaultKind {
     },
     DiskFull {
         node: usize,
+    },
+    /// An operator asks for a leadership transfer.
+    Failover {
+        node: usize,
+        port: Port,
     },
     /// The leader that runs the write to [`FATAL_KEY`] is busy for a while, and then stops.
     FatalRequest {
@@ -325,6 +335,7 @@ classes! {
     Blackout => "blackouts",
     BrokenLinks => "broken links",
     Busy => "busy nodes",
+    ClientPause => "client pauses",
     ClockJump => "clock jumps",
     ClocksSet => "clocks set",
     Clone => "clones",
@@ -336,6 +347,7 @@ classes! {
     CutWrite => "cut writes",
     Death => "dead machines",
     DiskFull => "full disks",
+    Failover => "failovers",
     FatalRequest => "fatal requests",
     ForeignDirectory => "foreign directories",
     HalfOpen => "half-open links",
@@ -377,7 +389,10 @@ impl FaultClass {
         matches!(
             self,
             Self::Absence
+                | Self::BrokenLinks
                 | Self::Clone
+                | Self::Failover
+                | Self::StalledLinks
                 | Self::ForeignDirectory
                 | Self::SetBack
                 | Self::HalfOpen
@@ -453,12 +468,14 @@ impl FaultKind {
             | Self::BitRot { node }
             | Self::BrokenLinks { node }
             | Self::Busy { node }
+            | Self::ClientPause { node, .. }
             | Self::ClockJump { node, .. }
             | Self::Clone { node, .. }
             | Self::ColdRestart { node }
             | Self::Command { node, .. }
             | Self::Death { node, .. }
             | Self::DiskFull { node }
+            | Self::Failover { node, .. }
             | Self::FatalRequest { node, .. }
             | Self::ForeignDirectory { node, .. }
             | Self::Isolation { node, .. }
@@ -496,6 +513,7 @@ impl FaultKind {
             Self::Blackout => FaultClass::Blackout,
             Self::BrokenLinks { .. } => FaultClass::BrokenLinks,
             Self::Busy { .. } => FaultClass::Busy,
+            Self::ClientPause { .. } => FaultClass::ClientPause,
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
             Self::Clone { .. } => FaultClass::Clone,
@@ -503,6 +521,7 @@ impl FaultKind {
             Self::Command { .. } => FaultClass::Command,
             Self::Death { .. } => FaultClass::Death,
             Self::DiskFull { .. } => FaultClass::DiskFull,
+            Self::Failover { .. } => FaultClass::Failover,
             Self::FatalRequest { .. } => FaultClass::FatalRequest,
             Self::ForeignDirectory { .. } => FaultClass::ForeignDirectory,
             Self::HalfOpen { .. } => FaultClass::HalfOpen,
@@ -553,7 +572,17 @@ impl fmt::Display for Fault {
 
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.describe_network().unwrap_or_else(|| self.describe_machine()))
+        match *self {
+            Self::ClientPause { node, holds_reads: false } => {
+                write!(f, "n{node} gets CLIENT PAUSE WRITE")
+            }
+            Self::ClientPause { node, holds_reads: true } => {
+                write!(f, "n{node} gets CLIENT PAUSE ALL")
+            }
+            Self::Command { node, command } => write!(f, "n{node} gets {command}"),
+            Self::Failover { node, .. } => write!(f, "n{node} is asked for a failover"),
+            _ => f.write_str(&self.describe_network().unwrap_or_else(|| self.describe_machine())),
+        }
     }
 }
 
@@ -607,7 +636,6 @@ impl FaultKind {
             Self::ClocksSet { by_ms } => format!("all wall clocks jump by {by_ms} ms"),
             Self::Clone { node, .. } => format!("a clone of n{node} runs"),
             Self::ColdRestart { node } => format!("n{node} is restarted with --cold-start"),
-            Self::Command { node, command } => format!("n{node} gets {command}"),
             Self::Death { node, .. } => format!("n{node} is gone for good"),
             Self::DiskFull { node } => format!("the disk of n{node} is full"),
             Self::FatalRequest { node, freezes } => {

@@ -9,7 +9,7 @@ use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 10] = [
+const ORDER: [&str; 11] = [
     "version",
     "why",
     "seed",
@@ -18,6 +18,7 @@ const ORDER: [&str; 10] = [
     "queues",
     "parties",
     "redis_replicas",
+    "sessions",
     "shards",
     "faults",
 ];

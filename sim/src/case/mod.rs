@@ -5,8 +5,9 @@
 
 use base::limits::Limits;
 pub use config::{Chop, Config, Disks};
-pub use draw::Size;
+pub use draw::Options;
 pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Room, Way, When};
+pub use features::{Feature, Features};
 pub use fields::{FIELD_DB, FIELD_TTL_MAX_MS, Target};
 pub use members::Command;
 pub use messages::{Channel, ClientKind, Form, Mode, PUBSUB_DB, PubSubConnection, PubSubOp, Topic};
@@ -14,6 +15,7 @@ pub use ops::{Abort, Condition, Op, Part};
 pub use queues::{Leaving, QUEUE_DB, Queue, QueueConnection, QueueOp};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
+pub use sessions::{Port, Session, Task};
 pub use shards::{MoveStep, Severity, Shards};
 use std::{fmt, ops::Range};
 pub use workload::{Dialect, Step, Then, Torn, Workload, value_of};
@@ -22,6 +24,7 @@ mod bounds;
 mod config;
 mod draw;
 mod faults;
+mod features;
 mod fields;
 mod file;
 mod members;
@@ -29,6 +32,7 @@ mod messages;
 mod ops;
 mod queues;
 mod restored;
+mod sessions;
 mod shards;
 mod smaller;
 mod sound;
@@ -57,7 +61,11 @@ pub struct Case {
     /// For each Redis replica, the millisecond at which it begins to follow the cluster. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub redis_replicas: Vec<u64>,
-    /// The clusters and the clients of a case with shards, which has no other workload. Event simulator only.
+    /// In order of time. Event simulator only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sessions: Vec<Session>,
+    /// The clusters and the clients of a case with shards, which has no `workload`, `queues` or `pubsub`.
+    /// Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<Shards>,
     pub faults: Vec<Fault>,
@@ -104,7 +112,6 @@ impl Case {
             let jumps = self.faults.iter().filter_map(|fault| match fault.kind {
                 FaultKind::ClockJump { node: at, .. } if at == node && self.is_outvoted() => None,
                 FaultKind::ClockJump { node: at, by_ms } if at == node => Some(by_ms),
-                FaultKind::ClocksSet { by_ms } => Some(by_ms),
                 _ => None,
             });
             let drift_us = self.config.clock_rates_ppm[node] * (end_us / 1_000_000) as i64;
@@ -115,7 +122,12 @@ impl Case {
                 most_us = most_us.max(at_us + drift_us.max(0));
             }
         }
-        most_us.saturating_sub(least_us).max(0) as u64
+        // Each change of all clocks adds to the other changes that are in effect.
+        let set_us = self.faults.iter().map(|fault| match fault.kind {
+            FaultKind::ClocksSet { by_ms } => by_ms.unsigned_abs() * 1000,
+            _ => 0,
+        });
+        most_us.saturating_sub(least_us).max(0) as u64 + set_us.sum::<u64>()
     }
 
     /// Returns whether the only faults are jumps of one node's clock that are so large that the other nodes' clocks
@@ -152,6 +164,7 @@ impl Case {
         self.queues.clear();
         self.pubsub.clear();
         self.redis_replicas.clear();
+        self.sessions.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
         for step in &mut self.workload.steps {
@@ -255,6 +268,9 @@ impl fmt::Display for Case {
         }
         if !self.redis_replicas.is_empty() {
             writeln!(f, "  replicas  {} follow by PSYNC", self.redis_replicas.len())?;
+        }
+        if !self.sessions.is_empty() {
+            writeln!(f, "  sessions  {}", self.sessions.len())?;
         }
         if faults.is_empty() {
             return write!(f, "  faults    none");

@@ -19,10 +19,6 @@ use crate::{
     history::{Entry, Outcome},
 };
 
-/// The percentage of seeds with restored nodes, among those whose faults can't destroy the only
-/// copy.
-const PERCENT: u64 = 16;
-
 /// A key in a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupRecord {
@@ -36,7 +32,7 @@ pub struct BackupRecord {
     pub later: bool,
 }
 
-/// Restores backups on some nodes, if the seed has them.
+/// Restores backups on some nodes.
 pub(super) fn add(seed: u64, config: &mut Config, faults: &[Fault]) {
     let mut chance = Chance::new(seed, "restored", 0);
     let takes = |fault: &Fault| {
@@ -50,7 +46,7 @@ pub(super) fn add(seed: u64, config: &mut Config, faults: &[Fault]) {
                 | FaultKind::Wipe { .. }
         )
     };
-    if !chance.percent(PERCENT) || config.nodes < 2 || faults.iter().any(takes) {
+    if config.nodes < 2 || faults.iter().any(takes) {
         return;
     }
     let first = chance.below(config.nodes as u64) as usize;

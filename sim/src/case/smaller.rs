@@ -106,6 +106,7 @@ impl Case {
         self.workload.steps.iter_mut().for_each(|step| step.node = name(step.node));
         self.queues.iter_mut().for_each(|connection| connection.node = name(connection.node));
         self.pubsub.iter_mut().for_each(|connection| connection.node = name(connection.node));
+        self.sessions.iter_mut().for_each(|session| session.node = name(session.node));
         let Config { core, restored, .. } = &mut self.config;
         core.iter_mut().chain(restored).for_each(|node| *node = name(*node));
         if let Some((a, b, _)) = &mut self.config.slow_link {

@@ -18,8 +18,9 @@ pub(super) const PAGE_MIN: usize = 200;
 /// The bytes that [`raft::Entry::size`] adds to the payload of an entry.
 const ENTRY_OVERHEAD: usize = 96;
 
-/// The faults that make one node unavailable for a while.
-const STOPS: [FaultClass; 3] = [FaultClass::Kill, FaultClass::Pause, FaultClass::Stop];
+/// The faults that make one node unavailable for a while, or take its leadership.
+const STOPS: [FaultClass; 4] =
+    [FaultClass::Failover, FaultClass::Kill, FaultClass::Pause, FaultClass::Stop];
 
 impl Config {
     /// The time that a starting node may need until it is connected to all others and votes.

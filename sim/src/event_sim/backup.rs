@@ -14,10 +14,11 @@ use super::{
     redis_replica::{Ending, RedisReplica},
 };
 use crate::{
-    case::Op,
+    case::{Op, Port},
     chance::Chance,
     dialect::records,
     history::{Entry, Outcome},
+    node_config::port_of,
     oracle::{Failure, Replica, Taken, redis_replica},
     trace::EventKind,
 };
@@ -309,9 +310,13 @@ impl World<'_> {
         if replica.end.is_none() {
             let first = replica.node;
             let called = self.call_any(first, Owner::RedisReplica { replica: id });
-            let (Some((node, end, _)), replica) = (called, &mut self.redis_replicas[id]) else {
+            let (Some((node, end, accepted)), replica) = (called, &mut self.redis_replicas[id])
+            else {
                 return;
             };
+            if self.case.shards.is_some() {
+                self.net.ends[accepted].port = port_of(Port::Cluster, node);
+            }
             (replica.node, replica.end, replica.heard_us) = (node, Some(end), now_us);
             replica.greet(chance.percent(70));
         } else if replica.heard_us + REPLICA_TIMEOUT_MS * 1000 < now_us {
@@ -340,7 +345,8 @@ impl World<'_> {
         self.redis_replicas[id].heard_us = self.net.now_us;
         match self.redis_replicas[id].receive(&bytes) {
             Ok(writes) => {
-                let judged = writes.iter().try_for_each(|write| self.logged_writes.check(write));
+                let logged = &self.logged_writes[self.net.caller(end) / self.case.cluster_size()];
+                let judged = writes.iter().try_for_each(|write| logged.check(write));
                 self.note_claim(judged);
             }
             Err(Ending::Refused) => self.close_redis_replica(id, true),
@@ -362,6 +368,18 @@ impl World<'_> {
         replica.end.take().into_iter().for_each(|end| self.net.close(end));
     }
 
+    /// Checks that each replica has the strings of the leader of the cluster that it follows.
+    pub(super) fn compare_redis_replicas(&self) -> Result<(), Failure> {
+        self.redis_replicas.iter().try_for_each(|replica| {
+            match self.leader_of(replica.node).and_then(|id| self.node(id)) {
+                Some(leader) if replica.is_online() => {
+                    redis_replica::compare(&replica.keys, leader)
+                }
+                _ => Err(redis_replica::unserved()),
+            }
+        })
+    }
+
     /// Waits until all replicas have the strings of the leader. The cluster must have settled.
     pub(super) fn end_redis_replicas(&mut self) -> Result<(), Failure> {
         // A replica may first wait in vain at each node that is gone or no member.
@@ -370,13 +388,7 @@ impl World<'_> {
         let until_us = self.net.now_us + patience_ms * 1000;
         while !self.redis_replicas.is_empty() && self.is_led() {
             self.false_claim.take().map_or(Ok(()), Err)?;
-            let leader = self.members().find(|(_, node)| node.raft().leads().is_some());
-            let outcome = self.redis_replicas.iter().try_for_each(|replica| match leader {
-                Some((_, node)) if replica.is_online() => {
-                    redis_replica::compare(&replica.keys, node)
-                }
-                _ => Err(redis_replica::unserved()),
-            });
+            let outcome = self.compare_redis_replicas();
             if outcome.is_ok() || self.net.now_us > until_us {
                 return outcome;
             }

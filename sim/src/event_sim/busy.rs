@@ -136,6 +136,7 @@ impl World<'_> {
             | Event::RedisReplica(_)
             | Event::Respawn(..)
             | Event::Rest(..)
+            | Event::Session(_)
             | Event::Silence(..)
             | Event::FatalStop(..)
             | Event::Syn(_)

@@ -55,7 +55,7 @@ impl World<'_> {
 
     pub(super) fn check_log(&mut self, id: usize) {
         if let (Some(node), [_, ..]) = (&self.hosts[id].node, &self.redis_replicas[..]) {
-            self.logged_writes.look(node);
+            self.logged_writes[id / self.case.cluster_size()].look(node);
         }
         let is_member = self.case.shards.is_some() || self.membership.is_member(id);
         let Some(node) = self.hosts[id].node.as_deref().filter(|_| is_member) else { return };

@@ -6,8 +6,9 @@
 use super::{World, host::Host, net::Event};
 use crate::{
     case::FaultClass,
+    case::Port,
     chance::Chance,
-    node_config::{FIRST_CLUSTER_PORT, member_config},
+    node_config::{MASTER_NAME, member_config, port_of},
     trace::EventKind,
 };
 use base::{members::Members, record::Db};
@@ -16,7 +17,7 @@ use log::{
     Mode, OpenError, RunInfo, Seq,
 };
 use memory_disk::{Fate, InjectedFault, MemoryDisk};
-use node::{Append, ClusterOptions, Found, Node, NodeConfig};
+use node::{Append, ClusterOptions, Found, Node, NodeConfig, SentinelOptions};
 use requests::{Job, Part};
 use std::collections::VecDeque;
 
@@ -464,11 +465,15 @@ impl World<'_> {
 
     fn new_node(&self, id: usize, config: NodeConfig) -> Box<Node> {
         let mut node = Box::new(Node::new(config, self.now(id)));
-        if self.case.shards.as_ref().is_some_and(|shards| shards.has_cluster_ports) {
+        let has_cluster_clients = self.case.shards.as_ref().is_some_and(|it| it.has_cluster_ports);
+        if self.case.config.has_cluster_ports || has_cluster_clients {
             node.set_cluster_port(ClusterOptions {
-                port: FIRST_CLUSTER_PORT + id as u16,
+                port: port_of(Port::Cluster, id),
                 advertise: None,
             });
+        }
+        if self.case.config.has_sentinel_ports {
+            node.set_sentinel(SentinelOptions::new(port_of(Port::Sentinel, id), MASTER_NAME));
         }
         node
     }

@@ -3,7 +3,7 @@
 
 use super::{World, host::Host, net::Event};
 use crate::{
-    case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Op, Step},
+    case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step},
     chance::Chance,
     history::{Entry, Outcome},
     node_config::EPOCH_MS,
@@ -57,7 +57,11 @@ impl World<'_> {
         let may_be_damaged = self.case.faults.iter().any(|fault| {
             matches!(fault.kind.class(), FaultClass::BitRot | FaultClass::MisdirectedWrite)
         });
-        let mut members = Vec::from_iter(self.members().map(|(id, _)| id));
+        let mut members = match self.case.shards {
+            Some(_) => self.open.clone(),
+            None => self.members().map(|(id, _)| id).collect(),
+        };
+        self.features.add(Feature::History);
         let mut chance = Chance::new(self.case.seed, "recovery", 0);
         for _ in 0..HISTORIES_CHECKED.min(members.len()) {
             let id = members.swap_remove(chance.below(members.len() as u64) as usize);

@@ -248,6 +248,7 @@ impl World<'_> {
     pub(super) fn end_incarnation(&mut self, id: usize, tells_peers: bool) {
         let Some(node) = self.hosts[id].node.take() else { return };
         self.stop_being_busy(id);
+        self.commands.extend(node.claims().commands());
         self.hosts[id].drive.ended(node.incarnation());
         let host = &mut self.hosts[id];
         host.ended_us = if host.paused { host.paused_us } else { self.net.now_us };

@@ -14,7 +14,7 @@ use std::{
 };
 
 use crate::{
-    case::{Case, FaultClass, FaultKind},
+    case::{Case, FaultClass, FaultKind, Feature, Features},
     history::Entry,
     oracle::{
         Away, DisasterLoss, Failure, Histories, Kind, Taken,
@@ -39,6 +39,7 @@ use members::Membership;
 use memory_disk::MemoryDisk;
 use net::{Call, Caller, EndId, Event, Net, Owner, PROBES};
 use node::{Addresses, Node};
+use sessions::{NodeView, Sessions, View};
 use stop::Phase;
 
 mod absences;
@@ -65,7 +66,7 @@ mod queue_state;
 mod queues;
 mod redis_replica;
 mod restored;
-
+mod sessions;
 pub mod shards;
 mod stop;
 mod users;
@@ -94,8 +95,15 @@ struct World<'c> {
     pubsub: pubsub_state::PubSubState,
     backups: Vec<Taken>,
     redis_replicas: Vec<redis_replica::RedisReplica>,
-    /// The evidence for checking the Redis replicas, if the case has any.
-    logged_writes: Writes,
+    /// The evidence for checking the Redis replicas, if the case has any, for each cluster.
+    logged_writes: Vec<Writes>,
+    sessions: Sessions<'c>,
+    /// The nodes that clients may use. With shards, those of the clusters that are or were shards.
+    open: Vec<usize>,
+    /// The commands that nodes have run in incarnations that have ended.
+    commands: BTreeSet<&'static str>,
+    /// The features that the run has exercised, of those that no command stands for.
+    features: Features,
     histories: Histories,
     trace: Trace,
     version_monotonicity: VersionMonotonicity,
@@ -176,6 +184,7 @@ impl<'c> World<'c> {
             let steps = case.workload.steps.iter().filter(|step| step.client == id).cloned();
             SimClient::new(steps.collect())
         };
+        let clusters = 0..config.nodes / case.cluster_size();
         let mut world = Self {
             case,
             net: Net::new(case),
@@ -190,12 +199,14 @@ impl<'c> World<'c> {
             pubsub: pubsub_state::PubSubState::default(),
             backups: Vec::new(),
             redis_replicas: Vec::new(),
-            logged_writes: Writes::default(),
+            logged_writes: clusters.clone().map(|_| Writes::default()).collect(),
+            sessions: Sessions::new(case),
+            open: case.cluster_of(0).collect(),
+            commands: BTreeSet::new(),
+            features: Features::default(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
-            raft_logs: (0..config.nodes / case.cluster_size())
-                .map(|_| RaftLog::default())
-                .collect(),
+            raft_logs: clusters.map(|_| RaftLog::default()).collect(),
             absences: absences::Absences::default(),
             fatal: fatal_state::Fatal::new(case),
             terms: BTreeSet::new(),
@@ -225,18 +236,25 @@ impl<'c> World<'c> {
             stuck_since_us: None,
         };
         world.net.recording = recording;
-        world.restore_backups();
-        (0..config.nodes).for_each(|node| world.start(node));
+        world.begin();
+        world
+    }
+
+    /// Starts the nodes, and schedules the faults and the clients.
+    fn begin(&mut self) {
+        let (case, config) = (self.case, &self.case.config);
+        self.restore_backups();
+        (0..config.nodes).for_each(|node| self.start(node));
         for (index, fault) in case.faults.iter().enumerate() {
             if let Some(at_ms) = fault.at_ms() {
-                world.net.schedule(at_ms * 1000, Event::Begin(index));
+                self.net.schedule(at_ms * 1000, Event::Begin(index));
             }
         }
-        (0..config.clients).for_each(|client| world.net.schedule(0, Event::Wake(client)));
-        case.queues.iter().for_each(|connection| _ = world.plan_queue_client(connection));
-        case.pubsub.iter().for_each(|connection| _ = world.plan_pubsub_client(connection));
-        case.redis_replicas.iter().for_each(|at_ms| world.plan_redis_replica(*at_ms));
-        world
+        (0..config.clients).for_each(|client| self.net.schedule(0, Event::Wake(client)));
+        case.queues.iter().for_each(|connection| _ = self.plan_queue_client(connection));
+        case.pubsub.iter().for_each(|connection| _ = self.plan_pubsub_client(connection));
+        case.redis_replicas.iter().for_each(|at_ms| self.plan_redis_replica(*at_ms));
+        case.sessions.iter().for_each(|session| self.sessions.plan(&mut self.net, session.clone()));
     }
 
     /// Restores the backups of the case before any node starts.
@@ -287,6 +305,11 @@ impl<'c> World<'c> {
         }
         let answered = self.history.iter().filter(|entry| entry.end_us.is_some()).count() as u64;
         let (behind, copied) = (hooks[Hook::Behind as usize], hooks[Hook::CopyTaken as usize]);
+        let running = self.hosts.iter().filter_map(|host| host.node.as_ref());
+        running.for_each(|node| self.commands.extend(node.claims().commands()));
+        self.sessions.tasks.used.iter().for_each(|feature| self.features.add(feature));
+        self.features.add_if(Feature::Leases, self.case.config.lease_ms() > 0);
+        self.features.add_if(Feature::Restore, !self.case.config.restored.is_empty());
         Report {
             replicas: if is_looked_at { self.replicas() } else { Vec::new() },
             trace: std::mem::take(&mut self.trace),
@@ -299,6 +322,8 @@ impl<'c> World<'c> {
                 answered,
                 histories: self.histories,
                 hooks,
+                commands: std::mem::take(&mut self.commands),
+                features: self.features,
                 ..Coverage::default()
             },
             history: std::mem::take(&mut self.history),
@@ -314,6 +339,7 @@ impl<'c> World<'c> {
         let quiet_at_ms = self.case.quiet_at_ms();
         while !(self.faults_on == 0
             && self.net.now_us / 1000 >= quiet_at_ms
+            && self.sessions.are_done()
             && self.sim_clients.iter().all(SimClient::is_done))
         {
             if self.net.now_us / 1000 > quiet_at_ms + HANG_MS && self.faults_on == 0 {
@@ -396,6 +422,7 @@ impl<'c> World<'c> {
                 Owner::RedisReplica { replica } => self.write_redis_replica(replica),
                 Owner::Nobody => {}
             },
+            Event::Session(id) => self.wake_session(id),
             Event::Silence(client, session, wait) => self.backup_timed_out(client, session, wait),
             Event::FatalStop(node, fault) => self.stop_fatal_leader(node, fault),
             Event::Syn(call) => self.accept(call),
@@ -404,6 +431,19 @@ impl<'c> World<'c> {
             Event::Queue(connection, event) => self.on_queue_event(connection, event),
             Event::Wake(client) => self.wake_client(client),
         }
+    }
+
+    fn wake_session(&mut self, id: usize) {
+        let view = |(id, host): (usize, &Host)| NodeView {
+            listens: host.node.is_some() && host.phase == Phase::Serving && self.open.contains(&id),
+            incarnation: host.incarnation,
+            has_led: self.passed[id][Hook::Elected as usize] > 0,
+        };
+        let nodes = self.hosts.iter().enumerate().map(view).collect();
+        let has_lost = self.disaster_loss.last_start_us().is_some();
+        let view = View { now_us: self.net.now_us, nodes, has_lost };
+        let judged = self.sessions.wake(id, &mut self.net, &view);
+        self.note_claim(judged);
     }
 
     fn pump(&mut self, end: usize) {

@@ -6,7 +6,7 @@ use super::{
     net::{EndId, Event, Owner},
 };
 use crate::{
-    case::{Fault, FaultClass, FaultKind, Peers, Way, When},
+    case::{Fault, FaultClass, FaultKind, Peers, Port, Session, Task, Way, When},
     chance::Chance,
     trace::EventKind,
 };
@@ -98,6 +98,10 @@ impl World<'_> {
                 self.some_links(node).into_iter().for_each(|end| self.break_end(end));
             }
             FaultKind::Busy { node } => self.be_busy(node, index),
+            FaultKind::ClientPause { node, holds_reads } => {
+                let task = Task::Pause { for_ms: self.case.faults[index].for_ms, holds_reads };
+                self.begin_session(node, Port::Main, task);
+            }
             FaultKind::Clone { node, elsewhere } => self.start_clone(index, node, elsewhere),
             FaultKind::ColdRestart { node } => {
                 self.hosts[node].cold_start = true;
@@ -108,6 +112,7 @@ impl World<'_> {
             }
             FaultKind::Death { node, fatal } => self.die(node, fatal),
             FaultKind::DiskFull { node } => self.sync_if_idle(node),
+            FaultKind::Failover { node, port } => self.begin_session(node, port, Task::Failover),
             FaultKind::FatalRequest { .. } => self.arm_fatal_request(index),
             FaultKind::ForeignDirectory { node, unnamed } => self.run_foreign(index, node, unnamed),
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
@@ -140,6 +145,11 @@ impl World<'_> {
             FaultKind::Wipe { node } => self.wipe(node),
             _ => {}
         }
+    }
+
+    fn begin_session(&mut self, node: usize, port: Port, task: Task) {
+        let at_ms = self.net.now_us / 1000;
+        self.sessions.plan(&mut self.net, Session { at_ms, node, port, task });
     }
 
     /// Switches on or off the condition that holds for as long as a fault lasts, if the fault has one.

@@ -66,6 +66,8 @@ pub(super) enum Event {
     Rest(usize, u64),
     /// The sender at this end, which had to wait, may write again.
     Room(EndId),
+    /// The session with this index begins, or polls its connection.
+    Session(usize),
     /// A backup times out: client, session, and number of the timeout.
     Silence(usize, u64, u64),
     /// A leader crashes or freezes in the middle of a fatal request: node and fault.

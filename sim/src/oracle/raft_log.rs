@@ -4,6 +4,7 @@
 //! - All members commit the same entry at an index, and have the same tables after it.
 //! - Equal versions of the tables have equal contents. So the tables of a leader that has undone changes, and of a node
 //!   that has restarted or loaded a snapshot, equal those of a follower, which are a replay of the log.
+//! - The version of the committed tables never falls, and identifies their contents (I1).
 //! - The commit index never points at a piece of an incomplete large request.
 //! - Terms jump ahead, and committed entries may be lost, only in a disaster recovery start.
 
@@ -13,6 +14,7 @@ use base::record::Version;
 use data::store::strong::Tables;
 use node::Node;
 use raft::{Entry, Index, Position, Term};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{Failure, Kind};
 
@@ -30,6 +32,8 @@ pub struct RaftLog {
     /// The digest of the tables, by their version and the number by which a shard has raised its versions. A leader
     /// that loses such a raise may have used the versions that the next leader reaches with a smaller one.
     digests: BTreeMap<(Version, u64), u128>,
+    /// The digest of the committed tables, by their version alone. Only these versions are shown to clients.
+    committed_digests: BTreeMap<Version, u128>,
     /// The digest of the keys and libraries after committed entries. It outlasts a disaster recovery start.
     keys: BTreeMap<Position, u128>,
     /// For each node, as last seen: its applied position, the version of its tables, and whether it was the leader.
@@ -89,11 +93,11 @@ impl RaftLog {
                 "the tables of n{id} are not those of other members after {applied}"
             )));
         }
+        let lift = tables.shard_state().map_or(0, |shard_state| shard_state.lift);
         let is_new =
             before.is_none_or(|(_, version, led)| (version, led) != (tables.version(), leads));
         if is_new && tables.version() != Version::NONE {
             let digest = tables.digest();
-            let lift = tables.shard_state().map_or(0, |shard_state| shard_state.lift);
             if *self.digests.entry((tables.version(), lift)).or_insert(digest) != digest {
                 return Err(failure(&format!(
                     "n{id} has other keys than were seen at version {}",
@@ -101,11 +105,9 @@ impl RaftLog {
                 )));
             }
         }
-        if is_all_committed
-            && tables.shard_state().is_none()
-            && let Some(digest) = self.digests.get(&(tables.version(), 0))
-        {
-            self.keys.entry(applied).or_insert_with(|| digest_of_keys(*digest, tables));
+        if is_all_committed && let Some(&digest) = self.digests.get(&(tables.version(), lift)) {
+            self.check_committed(applied.index, tables.version(), digest)?;
+            self.keys.entry(applied).or_insert_with(|| digest_of_keys(digest, tables));
         }
         Ok(has_leapt)
     }
@@ -119,6 +121,25 @@ impl RaftLog {
     pub fn rules_out(&self, at: Position) -> bool {
         let committed = self.committed.get(&at.index);
         at.term >= self.first_term && committed.is_some_and(|(term, _)| *term != at.term)
+    }
+
+    /// Checks the version and the digest of the tables after the committed entry at `index`.
+    fn check_committed(
+        &mut self,
+        index: Index,
+        version: Version,
+        digest: u128,
+    ) -> Result<(), Failure> {
+        let earlier = self.committed.range(..index).rev().find_map(|(_, (_, version))| *version);
+        if earlier > Some(version) {
+            return Err(failure(&format!("the version falls to {version} at entry {}", index.0)));
+        }
+        if *self.committed_digests.entry(version).or_insert(digest) != digest {
+            return Err(failure(&format!(
+                "version {version} was committed with other keys before"
+            )));
+        }
+        Ok(())
     }
 
     fn on_leader(&mut self, id: usize, term: Term, node: &Node) -> Result<bool, Failure> {
@@ -154,10 +175,11 @@ impl RaftLog {
     }
 }
 
-/// Takes the version of the tables out of their `digest`, which is a sum. Tables that are built from the changes of a
-/// replay have the version of the last key in the snapshot, not that of the snapshot.
+/// Takes the version and the shard state of the tables out of their `digest`, which is a sum. Tables that are built
+/// from the changes of a replay have the version of the last key in the snapshot, and no shard state.
 pub fn digest_of_keys(digest: u128, tables: &Tables) -> u128 {
-    digest.wrapping_sub(tables.version().to_bits())
+    let shard_state = tables.shard_state().map_or(0, |state| xxh3_128(&state.encode()));
+    digest.wrapping_sub(tables.version().to_bits()).wrapping_sub(shard_state)
 }
 
 fn failure(detail: &str) -> Failure {
@@ -225,6 +247,16 @@ mod tests {
         cluster.advance(Millis(2000));
         assert_eq!(look(&mut oracle, &cluster), Ok(false));
         assert_eq!((oracle.leaders.len(), oracle.seen.len()), (2, 3));
+    }
+
+    #[test]
+    fn a_committed_version_that_is_reused_or_falls_is_found() {
+        let (mut oracle, version) = (RaftLog::default(), Version::from_bits);
+        oracle.committed.insert(Index(1), (Term(1), Some(version(5))));
+        assert_eq!(oracle.check_committed(Index(1), version(5), 10), Ok(()));
+        assert_eq!(oracle.check_committed(Index(2), version(5), 10), Ok(()));
+        assert!(oracle.check_committed(Index(3), version(5), 11).is_err());
+        assert!(oracle.check_committed(Index(3), version(4), 11).is_err());
     }
 
     #[test]

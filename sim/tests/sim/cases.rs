@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 
 use base::probe::Mutant;
 use sim::{
-    case::Case,
+    case::{Case, Feature, Features, Options},
     mutants::mismatches,
     runner::{Simulator, run_twice},
 };
@@ -38,7 +38,9 @@ fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {
     let failure = |seed, drift_ppm: i64| {
-        let mut case = Case::draw_leases(seed);
+        let without = Features::of(Feature::ALL);
+        let mut case =
+            Case::draw_with(seed, Options { without, ..Options::with(&[Feature::Leases]) });
         let leases = case.config.leases.as_mut().expect("the case has leases");
         (leases.durations_ms, leases.drifts_ppm) =
             (vec![1000], vec![-drift_ppm, drift_ppm, drift_ppm]);
@@ -171,6 +173,9 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::SendsReplacedEntry, "convergence"),
         (Mutant::TakesCloneForMove, "convergence"),
         (Mutant::ServesRevokedUser, "access"),
+        (Mutant::PausesAlone, "pause"),
+        (Mutant::ReadOnlyStays, "counter"),
+        (Mutant::NamesFirstMember, "sentinel"),
         (Mutant::StallUnnoticed, "health"),
         (Mutant::HidesFieldAlone, "linear"),
         (Mutant::OverlooksDeadlines, "expired fields"),

@@ -7,7 +7,10 @@ use std::{
     process::Command,
 };
 
-use sim::{case::FaultClass, oracle::Kind};
+use sim::{
+    case::{FaultClass, Feature},
+    oracle::Kind,
+};
 
 /// Flags that appear in the documents but belong to other programs.
 const FOREIGN: &[&str] = &[
@@ -131,6 +134,15 @@ fn the_table_of_faults_is_complete() {
 }
 
 #[test]
+fn the_table_of_features_is_complete() {
+    let text = read(GUIDE);
+    for feature in Feature::ALL {
+        let row = format!("\n| `{}` | {} % |", feature.name(), feature.percent());
+        assert!(text.contains(&row), "{row}");
+    }
+}
+
+#[test]
 fn all_exit_codes_are_documented() {
     let text = read(GUIDE);
     for kind in [Kind::Harness, Kind::Liveness, Kind::Nondeterminism, Kind::Safety] {
@@ -192,7 +204,8 @@ fn check_run(document: &str, program: &str) {
     let printed = String::from_utf8_lossy(&output.stdout);
     let faults = printed.lines().skip_while(|line| !line.starts_with("  faults"));
     // These lines are left out, because any change in a node's behaviour changes them.
-    let between = |line: &&str| line.starts_with("  events") || line.starts_with("  ended");
+    let between =
+        |line: &&str| ["  events", "  features", "  ended"].iter().any(|it| line.starts_with(it));
     let lines: String =
         faults.filter(|line| !between(line)).map(|line| format!("{line}\n")).collect();
     if env::var_os("UPDATE_DOCS").is_some() {

@@ -73,8 +73,7 @@ mod planted {
         (Mutant::VotesForAnyLog, "takeover"),
     ];
 
-    /// Returns whether the search of the setup `name` finds the planted bug. If so, prints the bug's line for
-    /// `sim/KILLS.md`.
+    /// Returns whether the search of the setup `name` finds the planted bug. If so, prints how soon.
     fn is_found(bug: &str, name: &str) -> bool {
         let found = explore(setups::named(name).expect("a setup of that name"), STATES_MAX);
         let Some(violation) = found.violation else { return false };

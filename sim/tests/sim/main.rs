@@ -4,6 +4,7 @@ mod cases;
 mod determinism;
 mod docs;
 mod explore;
+mod kills;
 mod page;
 mod shards;
 mod torn;

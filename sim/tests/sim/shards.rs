@@ -3,8 +3,13 @@
 use sim::{
     case::Case,
     event_sim::shards::Idle,
+    oracle::Failure,
     runner::{Simulator, run_case, run_twice},
 };
+
+fn failure(json: &str) -> Option<Failure> {
+    run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
+}
 
 /// Any change to the node's code changes what a seed does, so the test searches for a failing seed. Each of these bugs
 /// shows with one of the first few seeds.
@@ -35,20 +40,17 @@ fn the_oracles_find_planted_bugs() {
 
 #[test]
 fn a_leader_does_not_keep_trying_to_evict_the_keys_of_a_moving_slot() {
-    let case = Case::from_json(include_str!("eviction_during_a_move.json")).expect("a case");
-    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+    assert_eq!(failure(include_str!("eviction_during_a_move.json")), None);
 }
 
 #[test]
 fn a_node_that_was_cut_off_finds_the_leaders_once_it_reaches_a_majority() {
-    let case = Case::from_json(include_str!("dial_during_an_isolation.json")).expect("a case");
-    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+    assert_eq!(failure(include_str!("dial_during_an_isolation.json")), None);
 }
 
 #[test]
 fn a_script_flush_that_took_effect_is_not_reported_as_refused() {
-    let case = Case::from_json(include_str!("flush_at_a_leaving_member.json")).expect("a case");
-    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+    assert_eq!(failure(include_str!("flush_at_a_leaving_member.json")), None);
 }
 
 #[test]
@@ -57,21 +59,27 @@ fn subscribers_are_served_at_a_shard_that_joins_again() {
         include_str!("subscription_after_a_rejoin.json"),
         include_str!("subscriber_during_a_rejoin.json"),
     ] {
-        let case = Case::from_json(json).expect("a case");
-        assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+        assert_eq!(failure(json), None);
     }
 }
 
 #[test]
 fn a_recovered_node_runs_no_waiting_request_for_the_slot_of_another_shard() {
-    let case = Case::from_json(include_str!("request_before_a_recovery.json")).expect("a case");
-    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+    assert_eq!(failure(include_str!("request_before_a_recovery.json")), None);
 }
 
 #[test]
 fn a_stop_lasts_while_the_node_waits_for_a_client_to_read() {
-    let case = Case::from_json(include_str!("stop_with_unread_replies.json")).expect("a case");
-    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+    assert_eq!(failure(include_str!("stop_with_unread_replies.json")), None);
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
+    let json = include_str!("stop_beside_a_wiped_member.json");
+    assert_eq!(failure(json), None);
+    sim::batch::plant(Some(base::probe::Mutant::DrainsTooLong));
+    assert_eq!(failure(json).map(|failure| failure.oracle), Some("drain"));
 }
 
 #[test]

@@ -1,14 +1,14 @@
 //! Tests of torn requests: a client sends a request in two parts, or sends only the first part.
 
 use sim::{
-    case::{Case, Dialect, Op, Size, Step, Then, Torn},
+    case::{Case, Dialect, Op, Options, Step, Then, Torn},
     history::Outcome,
     runner::{Simulator, run_case},
 };
 
 /// Returns a case with one node and one client, which sends a torn SET and later a GET of the same key.
 fn case(dialect: Dialect, torn: Torn) -> Case {
-    let mut case = Case::draw_sized(4, Size { nodes: Some(1), operations: None });
+    let mut case = Case::draw_with(4, Options { nodes: Some(1), ..Options::default() });
     case.faults.clear();
     case.config.clients = 1;
     // Data that a node has not read is lost when it answers a client that has disconnected.

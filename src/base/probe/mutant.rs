@@ -280,6 +280,14 @@ named! {
         MovesWithoutExpiry => "moves_without_expiry",
         /// S12: a change of the libraries is acknowledged as soon as the first shard has committed it.
         AnswersBeforeCopies => "answers_before_copies",
+        /// A stopping node waits for its clients twice as long as the drain timeout allows.
+        DrainsTooLong => "drains_too_long",
+        /// The other members confirm a CLIENT PAUSE, but hold no request.
+        PausesAlone => "pauses_alone",
+        /// READWRITE does not end READONLY.
+        ReadOnlyStays => "readonly_stays",
+        /// A Sentinel port names the first member as the master, whichever one leads.
+        NamesFirstMember => "names_first_member",
         /// An archive uses a checkpoint before it has the log that was written during that checkpoint.
         ArchivesCheckpointEarly => "archives_checkpoint_early",
     }

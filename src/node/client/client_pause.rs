@@ -14,6 +14,7 @@ use crate::{
 };
 use base::{
     members::{Members, Votes},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Earliest, Instant, Millis},
 };
@@ -81,7 +82,8 @@ impl ClientPause {
         me: NodeId,
         peers: &mut Peers,
     ) {
-        let frame = |id| Frame::Pause { id, ms: span.0, all: mode == PauseMode::All };
+        let ms = if planted(Mutant::PausesAlone) { 0 } else { span.0 };
+        let frame = |id| Frame::Pause { id, ms, all: mode == PauseMode::All };
         let mut command = self.ask(now, caller, peers, frame);
         command.awaited.add(me);
         self.commands.insert(self.last_id, command);

@@ -10,6 +10,7 @@ use crate::{
     conn::{Connection, Role},
     ports::cluster::ClusterPort,
 };
+use base::probe::{Mutant, planted};
 use base::proto::{Args, Dialect, Style, integer};
 use data::{
     acl::{Login, LoginError},
@@ -177,7 +178,7 @@ pub(super) fn read_write<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    connection.readonly = false;
+    connection.readonly &= planted(Mutant::ReadOnlyStays);
     ok(reply)
 }
 

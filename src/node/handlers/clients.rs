@@ -219,7 +219,8 @@ impl Node {
     #[must_use]
     pub const fn claims(&self) -> Claims<'_> {
         let Self { replica, peers, gc, membership, cluster, strong, capacity, .. } = self;
-        Claims { replica, peers, gc, membership, cluster, strong, capacity }
+        let observer = &self.monitoring.observer;
+        Claims { replica, peers, gc, membership, cluster, strong, capacity, observer }
     }
 }
 

@@ -280,6 +280,13 @@ impl Observer {
         self.latency.note(now, event, nanos, &self.settings);
     }
 
+    /// Returns the names of the commands that have a call which did not fail.
+    pub(crate) fn succeeded(&self) -> impl Iterator<Item = &'static str> {
+        let has_succeeded =
+            |spec: &&Spec| self.calls.get(spec.number).is_some_and(|of| of.calls > of.failed);
+        Spec::all().filter(has_succeeded).map(|spec| spec.name)
+    }
+
     /// Writes the commandstats section of INFO.
     pub(crate) fn write_calls(&self, text: &mut String) {
         for spec in Spec::all() {

@@ -5,17 +5,12 @@ use crate::{
     chance::Chance,
 };
 
-/// Percentage of seeds that have a backup client.
-const PERCENT: u64 = 12;
 /// Percentage of backups that start during a fault, if any fault has a fixed time.
 const TROUBLED_PERCENT: u64 = 60;
 
-/// Adds a backup client, if the seed has one.
+/// Adds a backup client.
 pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload, faults: &[Fault]) {
     let mut chance = Chance::new(seed, "backups", 0);
-    if !chance.percent(PERCENT) {
-        return;
-    }
     let timed: Vec<(u64, u64)> =
         faults.iter().filter_map(|fault| Some((fault.at_ms()?, fault.for_ms))).collect();
     for _ in 0..chance.between(1, 4) {
@@ -27,6 +22,8 @@ pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload, fault
             chance.between(config.start_ms, config.span_ms)
         };
         let databases = chance.pick(&[&[0][..], &[1], &[0, 1], &[2], &[0, 1, 2]]).to_vec();
+        // The simulated copy of databases 1 and 2 takes every host for a member.
+        let databases = if config.founders.is_some() { vec![0] } else { databases };
         let (client, node) = (config.clients, chance.below(config.nodes as u64) as usize);
         let ops = vec![Op::Backup { databases }];
         workload.steps.push(Step { at_ms, client, node, fresh: false, ops, db: None, torn: None });

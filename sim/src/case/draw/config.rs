@@ -122,6 +122,8 @@ impl Config {
             limits: if tight { tight_limits(limits) } else { limits },
             timing,
             leases: None,
+            has_cluster_ports: false,
+            has_sentinel_ports: false,
         };
         config.adapt(seed, plan);
         config

@@ -3,14 +3,12 @@
 use super::queues::{is_wide, moment_ms};
 use crate::{
     case::{
-        Case, Condition, Config, Dialect, FIELD_DB, FIELD_TTL_MAX_MS, Op, Step, sound::WINDOW_MIN,
-        value_of,
+        Case, Condition, Config, Dialect, FIELD_DB, FIELD_TTL_MAX_MS, Feature, Features, Op, Step,
+        sound::WINDOW_MIN, value_of,
     },
     chance::Chance,
 };
 
-/// The percentage of seeds with such clients.
-const PERCENT: u64 = 25;
 const CLIENTS: usize = 3;
 const LIBRARIES: [&str; 2] = ["library/first", "library/second"];
 /// A value of this size makes its hash large.
@@ -22,12 +20,12 @@ const PIECE_MIN: usize = 1000;
 /// Minimum outbox size for requests to a strong database, and for those with `MANY` fields.
 const OUTBOX_MIN: (usize, usize) = (4 << 10, 1 << 20);
 
-/// Adds the clients, if the seed has them. The rest of the case stays as it was drawn.
-pub(super) fn add(case: &mut Case) {
-    let mut chance = Chance::new(case.seed, "fields", 0);
-    if !chance.percent(PERCENT) {
+/// Adds the clients. The rest of the case stays as it was drawn.
+pub(super) fn add(case: &mut Case, features: Features) {
+    if !features.has_any(&[Feature::Fields, Feature::Functions]) {
         return;
     }
+    let mut chance = Chance::new(case.seed, "fields", 0);
     let mut style = Style {
         hashes: chance.pick(&[1, 1, 2]),
         large_percent: chance.pick(&[0, 20, 100]),
@@ -36,7 +34,11 @@ pub(super) fn add(case: &mut Case) {
         chance,
         case,
     };
-    let libraries_percent = style.chance.pick(&[0, 30, 30, 70]);
+    let libraries_percent = match [Feature::Fields, Feature::Functions].map(|it| features.has(it)) {
+        [_, false] => 0,
+        [true, true] => style.chance.pick(&[30, 70]),
+        [false, true] => 100,
+    };
     for _ in 0..style.chance.pick(&[4, 8, 16]) {
         let at_ms = moment_ms(&mut style.chance, &case.config, &case.faults);
         match style.chance.percent(libraries_percent) {

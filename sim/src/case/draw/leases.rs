@@ -17,16 +17,18 @@ const ROUND_MS: u64 = 2500;
 const AWAY_MS: u64 = 1800;
 const END_MS: u64 = START_MS + NODES as u64 * ROUND_MS;
 
-pub(super) fn draw(seed: u64) -> Case {
-    let mut case = match seed % 4 {
-        0 => Case::draw_members(seed),
-        1 => deposed_leaders(seed),
-        _ => Case::draw(seed),
-    };
-    let (mut chance, config) = (Chance::new(seed, "leases", 0), &mut case.config);
+/// Whether a seed with leases and fixed members has the scenario [`deposed_leaders`].
+pub(super) const fn has_scenario(seed: u64) -> bool {
+    seed % 4 == 1
+}
+
+pub(super) fn add(case: &mut Case) {
+    let (mut chance, config) = (Chance::new(case.seed, "leases", 0), &mut case.config);
     let longest = chance.pick(&[200, 500, Timing::LEASE_MAX.0, Timing::LEASE_MAX.0]);
     let durations = if chance.percent(50) { [longest; 3] } else { [longest, longest / 4, 0] };
     let (drift, pauses_within_turns) = (chance.pick(&[0, DRIFT_PPM]), chance.percent(50));
+    // Shards rely on monotonic clocks that drift far less than leases allow.
+    let drift = if case.shards.is_some() { 0 } else { drift };
     config.leases = Some(Leases {
         durations_ms: (0..config.nodes).map(|_| chance.pick(&durations)).collect(),
         drifts_ppm: (0..config.nodes).map(|_| chance.pick(&[-drift, 0, drift])).collect(),
@@ -36,8 +38,7 @@ pub(super) fn draw(seed: u64) -> Case {
     for timeout in [&mut config.timing.request, &mut config.timing.progress] {
         *timeout = Millis(timeout.0 + 2 * longest);
     }
-    drop_unjudged_queues(&mut case);
-    case
+    drop_unjudged_queues(case);
 }
 
 /// Removes the queue clients of a case whose clocks drift far or whose nodes pause within turns. The oracle for
@@ -51,7 +52,7 @@ pub(super) fn drop_unjudged_queues(case: &mut Case) {
 
 /// Returns a scenario in which each node in turn is paused or cut off, so that the others elect a leader while it may
 /// hold a lease. Each node's clients write a key of their own, and read those of the other nodes.
-fn deposed_leaders(seed: u64) -> Case {
+pub(super) fn deposed_leaders(seed: u64) -> Case {
     let mut chance = Chance::new(seed, "deposed leaders", 0);
     let mut config = Config { clients: 3 * NODES, span_ms: END_MS, ..plain_config(NODES) };
     // A long timeout keeps a leader that is cut off from stepping down before its lease has run out.

@@ -4,8 +4,11 @@
 //! The others have the faults of an ordinary seed, faults that are aimed at the steps of a change, or both.
 
 use super::{
-    absences, fields, messages, plan::Plan, queues, rolling, scans, schedule::Schedule, users,
-    waits,
+    absences,
+    cluster::{Draft, Faults},
+    plan::Plan,
+    rolling,
+    schedule::Schedule,
 };
 use crate::{
     case::{
@@ -27,69 +30,56 @@ const STEP_HOOKS: [Hook; 5] = [
     Hook::ConfigurationJoint,
 ];
 
-impl Case {
-    pub fn draw_members(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, "members", 0);
-        let (ordinary, plan) = loop {
-            let ordinary = chance.bits();
-            let plan = Plan::draw(ordinary);
-            if plan.suits_any_case() {
-                break (ordinary, plan);
-            }
-        };
-        let has_scenario = chance.percent(30);
-        let founders =
-            chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5][if has_scenario { 4 } else { 0 }..]);
-        let nodes = (founders + chance.pick(&[1, 2, 2, 3])).clamp(3, 7);
-        let has_no_faults = !has_scenario && chance.percent(20);
-        let mut config = Config::draw(ordinary, &plan, Some(nodes));
-        config.founders = Some(founders);
-        adapt(&mut config, &mut chance, has_no_faults || has_scenario);
-        if has_scenario {
-            scenarios::adapt(&mut config);
+pub(super) fn draw(seed: u64) -> Draft {
+    let mut chance = Chance::new(seed, "members", 0);
+    let (ordinary, plan) = loop {
+        let ordinary = chance.bits();
+        let plan = Plan::draw(ordinary);
+        if plan.suits_any_case() {
+            break (ordinary, plan);
         }
-        let mut changes = Changes::new(seed, &config, founders);
-        if has_scenario {
-            changes.scenario();
-        } else {
-            (0..chance.between(1, 4)).for_each(|_| changes.change(has_no_faults));
-        }
-        let span_ms = changes.schedule.at_ms + config.change_ms();
-        let (mut faults, bursts) = (changes.schedule.finish(), changes.bursts);
-        config.span_ms = span_ms;
-        if !has_no_faults && chance.percent(if has_scenario { 20 } else { 50 }) {
-            faults.extend(plan.faults(ordinary, &config));
-            faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
-        }
-        let has_absences =
-            !has_no_faults && !has_scenario && absences::add(ordinary, &mut config, &mut faults);
-        keep_cuts_detectable(&mut faults);
-        let mut workload = Workload::draw(ordinary, &config, &faults);
-        if has_absences {
-            absences::add_clients(ordinary, &mut config, &mut workload, &faults);
-        }
-        scans::add(ordinary, &mut config, &mut workload);
-        waits::add(ordinary, &config, &mut workload);
-        users::add(ordinary, &config, &mut workload);
-        scenarios::add_bursts(&mut chance, &mut config, &mut workload, &bursts);
-        add_steady_clients(&mut chance, &mut config, &mut workload, &faults);
-        if chance.percent(40) {
-            add_early_client(&mut chance, &mut config, &mut workload, &faults);
-        }
-        if has_no_faults {
-            workload.steps.iter_mut().for_each(|step| step.torn = None);
-        }
-        let queues = queues::draw(ordinary, &config, &faults);
-        let pubsub = messages::draw(ordinary, &config, &faults);
-        let mut case =
-            Self { workload, queues, pubsub, ..Self::without_clients(seed, config, faults) };
-        if !has_no_faults && !has_scenario {
-            case.add_slowness();
-        }
-        case.shrink_pieces();
-        fields::add(&mut case);
-        case
+    };
+    let has_scenario = chance.percent(30);
+    let founders = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5][if has_scenario { 4 } else { 0 }..]);
+    let nodes = (founders + chance.pick(&[1, 2, 2, 3])).clamp(3, 7);
+    let has_no_faults = !has_scenario && chance.percent(20);
+    let mut config = Config::draw(ordinary, &plan, Some(nodes));
+    config.founders = Some(founders);
+    adapt(&mut config, &mut chance, has_no_faults || has_scenario);
+    if has_scenario {
+        scenarios::adapt(&mut config);
     }
+    let mut changes = Changes::new(seed, &config, founders);
+    if has_scenario {
+        changes.scenario();
+    } else {
+        (0..chance.between(1, 4)).for_each(|_| changes.change(has_no_faults));
+    }
+    let span_ms = changes.schedule.at_ms + config.change_ms();
+    let (mut faults, bursts) = (changes.schedule.finish(), changes.bursts);
+    config.span_ms = span_ms;
+    if !has_no_faults && chance.percent(if has_scenario { 20 } else { 50 }) {
+        faults.extend(plan.faults(ordinary, &config));
+        faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
+    }
+    let has_absences =
+        !has_no_faults && !has_scenario && absences::add(ordinary, &mut config, &mut faults);
+    keep_cuts_detectable(&mut faults);
+    let mut workload = Workload::draw(ordinary, &config, &faults);
+    if has_absences {
+        absences::add_clients(ordinary, &mut config, &mut workload, &faults);
+    }
+    scenarios::add_bursts(&mut chance, &mut config, &mut workload, &bursts);
+    add_steady_clients(&mut chance, &mut config, &mut workload, &faults);
+    if chance.percent(40) {
+        add_early_client(&mut chance, &mut config, &mut workload, &faults);
+    }
+    if has_no_faults {
+        workload.steps.iter_mut().for_each(|step| step.torn = None);
+    }
+    let case = Case { workload, ..Case::without_clients(seed, config, faults) };
+    let faults = if has_no_faults || has_scenario { Faults::Complete } else { Faults::Open };
+    Draft { case, seed: ordinary, faults }
 }
 
 impl Config {

@@ -7,8 +7,6 @@ use crate::{
     chance::Chance,
 };
 
-/// Percentage of seeds with this workload. A third of those have only Pub/Sub, and a third only caching.
-const PERCENT: u64 = 30;
 /// Maximum number of crashes around which a subscriber reconnects.
 const RETURNS_MAX: usize = 2;
 const CHANNELS: [&[Channel]; 3] = [&[Channel::Art], &[Channel::Art, Channel::Tech], &Channel::ALL];
@@ -26,9 +24,6 @@ const FORMS: [Form; 8] = [
 /// Draws the Pub/Sub and caching connections of a seed. Most seeds have none.
 pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<PubSubConnection> {
     let mut chance = Chance::new(seed, "messages", 0);
-    if !chance.percent(PERCENT) {
-        return Vec::new();
-    }
     let (has_messages, has_caches) = chance.pick(&[(true, false), (false, true), (true, true)]);
     let moments = 0..chance.between(2, 6);
     let mut style = Style {

@@ -1,10 +1,15 @@
 //! Draws the case of a seed.
+//!
+//! A seed first draws its [`Features`]. They decide whether it has shards, membership changes or one fixed cluster,
+//! each with a subset of the faults. The other features are then added to whichever of these it has.
 
-use super::{Case, Config, VERSION, When, Workload, restored};
+use super::{Case, Config, Fault, Feature, Features, VERSION, Workload};
+use cluster::Draft;
 
 mod absences;
 mod backups;
 mod brief;
+mod cluster;
 mod config;
 mod directories;
 mod fields;
@@ -23,6 +28,7 @@ mod scans;
 mod scenario;
 mod schedule;
 mod scripts;
+mod sessions;
 mod shards;
 mod sizes;
 mod style;
@@ -31,104 +37,77 @@ mod users;
 mod waits;
 mod workload;
 
-use super::{Fault, FaultKind};
-use crate::chance::Chance;
-
-/// Overrides the sizes that the seeds would draw, for all cases of a batch.
+/// Overrides what the seeds would draw, for all cases of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Size {
+pub struct Options {
+    /// The number of nodes. If shards are forced on, the number in each shard.
     pub nodes: Option<usize>,
     /// The number of requests, unless the seed has fewer.
     pub operations: Option<usize>,
+    /// The features that every seed draws.
+    pub with: Features,
+    /// The features that no seed draws.
+    pub without: Features,
+}
+
+impl Options {
+    /// The features that change the whole case, and that the turmoil simulator lacks.
+    pub const NOT_IN_TURMOIL: &[Feature] = &[Feature::Leases, Feature::Members, Feature::Shards];
+
+    pub fn with(features: &[Feature]) -> Self {
+        Self { with: Features::of(features), ..Self::default() }
+    }
+
+    fn features(self, seed: u64) -> Features {
+        let is_sized = self.nodes.is_some() || self.operations.is_some();
+        let mut without = self.without;
+        if is_sized && !self.with.has_any(Features::NEED_SHARDS) {
+            without = without.and(&[Feature::Members, Feature::Shards]);
+        }
+        Features::draw(seed, self.with, without)
+    }
 }
 
 impl Case {
+    /// Draws the case of `seed`.
+    pub fn draw_with(seed: u64, options: Options) -> Self {
+        let (features, Options { nodes, operations, .. }) = (options.features(seed), options);
+        let is_sized = nodes.is_some() || operations.is_some();
+        let mut case = if features.has(Feature::Shards) {
+            shards::draw(seed, features, nodes)
+        } else if features.has(Feature::Members) {
+            members::draw(seed).finish(features, operations)
+        } else if features.has(Feature::Leases) && !is_sized && leases::has_scenario(seed) {
+            leases::deposed_leaders(seed)
+        } else {
+            Draft::with_fixed_members(seed, features, nodes).finish(features, operations)
+        };
+        if operations.is_none() {
+            sessions::add(&mut case, features);
+        }
+        if operations.is_none() && features.has(Feature::RedisReplicas) {
+            redis_replicas::add(&mut case);
+        }
+        if features.has(Feature::Leases) {
+            leases::add(&mut case);
+        }
+        case
+    }
+
+    /// Draws a case that both simulators can run.
     pub fn draw(seed: u64) -> Self {
-        Self::draw_sized(seed, Size::default())
+        let without = Features::of(Options::NOT_IN_TURMOIL);
+        Self::draw_with(seed, Options { without, ..Options::default() })
     }
 
-    /// Draws the case with shards of a seed. `size` is the number of nodes in each shard, or `None` to let the seed
-    /// choose it.
-    pub fn draw_shards(seed: u64, size: Option<usize>) -> Self {
-        shards::draw(seed, size)
-    }
-
-    /// Draws the case with read leases of a seed.
-    pub fn draw_leases(seed: u64) -> Self {
-        leases::draw(seed)
+    /// Draws a case with shards of `nodes` nodes each. With `None` the seed chooses their size.
+    pub fn draw_shards(seed: u64, nodes: Option<usize>) -> Self {
+        Self::draw_with(seed, Options { nodes, ..Options::with(&[Feature::Shards]) })
     }
 
     /// Returns a case with `clusters` clusters of `size` nodes, and without clients or faults.
     pub fn idle_shards(clusters: usize, size: usize) -> Self {
         shards::idle(clusters, size)
-    }
-
-    /// Draws the case of `seed`, with the overrides in `size`.
-    pub fn draw_sized(seed: u64, size: Size) -> Self {
-        let faults = plan::Plan::draw(seed);
-        let mut config = Config::draw(seed, &faults, size.nodes);
-        if faults.rolling {
-            rolling::adapt(seed, &mut config);
-        }
-        // In a rolling restart that clients must not notice, no node starts from a backup.
-        let sound = faults.rolling && rolling::has_only_stops(seed);
-        // A scenario may need more nodes than `size` allows.
-        let least = if size.nodes.is_some() && !faults.suits_any_case() { 2 } else { 1 };
-        let suits_any_case = faults.suits_any_case();
-        let may_be_absent = suits_any_case && !brief::is_drawn(seed);
-        let mut faults =
-            faults.faults(seed, &Config { nodes: config.nodes.max(least), ..config.clone() });
-        faults.retain(|fault| concerns_only(fault, config.nodes));
-        let is_slowed = may_be_absent && long_work::replace_faults(seed, &mut config, &mut faults);
-        let (sound, may_be_absent) = (sound || is_slowed, may_be_absent && !is_slowed);
-        let has_absences = may_be_absent && absences::add(seed, &mut config, &mut faults);
-        let mut workload = Workload::draw(seed, &config, &faults);
-        scans::add(seed, &mut config, &mut workload);
-        waits::add(seed, &config, &mut workload);
-        users::add(seed, &config, &mut workload);
-        scripts::add(seed, &mut config, &mut workload);
-        unrelated::add(seed, &mut workload);
-        if has_absences {
-            absences::add_clients(seed, &mut config, &mut workload, &faults);
-        }
-        if !sound {
-            directories::add(seed, &config, &mut faults);
-            restored::add(seed, &mut config, &faults);
-            backups::add(seed, &mut config, &mut workload, &faults);
-        }
-        if suits_any_case && !sound {
-            hang_disks(seed, &mut faults);
-        }
-        if let Some(operations) = size.operations {
-            workload.thin_out(operations);
-        }
-        let mut queues = queues::draw(seed, &config, &faults);
-        queues.retain(|_| size.operations.is_none());
-        queues::revoke(seed, &config, &mut queues);
-        if may_be_absent && !queues.is_empty() {
-            queues::aim(seed, &config, &mut faults);
-        }
-        let mut pubsub = messages::draw(seed, &config, &faults);
-        pubsub.retain(|_| size.operations.is_none());
-        let mut case =
-            Self { workload, queues, pubsub, ..Self::without_clients(seed, config, faults) };
-        // These calls add requests, so they are skipped if the number of requests is given.
-        if size.operations.is_none() && is_slowed {
-            case.adapt_to_slowness();
-        } else if size.operations.is_none() && suits_any_case {
-            case.add_fatal_request();
-        }
-        if suits_any_case && !is_slowed {
-            case.add_slowness();
-        }
-        if size.operations.is_none() && !sound {
-            case.redis_replicas = redis_replicas::draw(seed, &case.config, &case.faults);
-        }
-        case.shrink_pieces();
-        if size.operations.is_none() {
-            fields::add(&mut case);
-        }
-        case
     }
 
     /// Returns a case without clients or shards.
@@ -142,29 +121,9 @@ impl Case {
             queues: Vec::new(),
             pubsub: Vec::new(),
             redis_replicas: Vec::new(),
+            sessions: Vec::new(),
             shards: None,
             faults,
-        }
-    }
-}
-
-/// Whether a fault names only the first `nodes` nodes.
-fn concerns_only(fault: &Fault, nodes: usize) -> bool {
-    let hooked = match fault.when {
-        When::OnNth { node, .. } => Some(node),
-        When::At(_) | When::OnStep { .. } => None,
-    };
-    fault.kind.nodes().into_iter().chain(hooked).all(|node| node < nodes)
-}
-
-/// Makes some of the slowest disks hang for so long that their nodes detect it.
-fn hang_disks(seed: u64, faults: &mut [Fault]) {
-    let mut chance = Chance::new(seed, "hanging disks", 0);
-    for fault in faults {
-        if let FaultKind::SlowDisk { by_ms: by_ms @ 3000, .. } = &mut fault.kind
-            && chance.percent(50)
-        {
-            *by_ms = 10_000;
         }
     }
 }
@@ -172,7 +131,7 @@ fn hang_disks(seed: u64, faults: &mut [Fault]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::case::{Dialect, FaultClass, Op, Then, Torn};
+    use crate::case::{Dialect, FaultClass, FaultKind, Op, Then, Torn};
 
     #[test]
     fn a_seed_draws_one_case_and_seeds_differ() {
@@ -185,7 +144,8 @@ mod tests {
         for (seed, nodes) in
             (0..300).flat_map(|seed| [None, Some(1), Some(2)].map(|nodes| (seed, nodes)))
         {
-            let case = Case::draw_sized(seed, Size { nodes, operations: None });
+            let without = Features::of(Options::NOT_IN_TURMOIL);
+            let case = Case::draw_with(seed, Options { nodes, without, ..Options::default() });
             let config = &case.config;
             assert!((1..=7).contains(&config.nodes) && (2..=64).contains(&config.slots));
             let spread =
@@ -222,9 +182,9 @@ mod tests {
     #[test]
     fn a_size_is_kept_to() {
         for seed in 0..50 {
-            let size = Size { nodes: Some(3), operations: Some(60) };
-            let case = Case::draw_sized(seed, size);
-            let whole = Case::draw_sized(seed, Size { operations: None, ..size });
+            let size = Options { nodes: Some(3), operations: Some(60), ..Options::default() };
+            let case = Case::draw_with(seed, size);
+            let whole = Case::draw_with(seed, Options { operations: None, ..size });
             assert_eq!(case.config.nodes, 3);
             let drawn =
                 whole.workload.steps.iter().filter(|step| step.client < case.config.clients);
@@ -258,9 +218,8 @@ mod tests {
 
     #[test]
     fn every_class_of_faults_is_drawn() {
-        let mut classes: Vec<FaultClass> = (0..400).flat_map(|s| Case::draw(s).classes()).collect();
-        classes.extend((0..100).flat_map(|seed| Case::draw_members(seed).classes()));
-        classes.extend((0..100).flat_map(|seed| Case::draw_shards(seed, None).classes()));
+        let cases = (0..3000).map(|seed| Case::draw_with(seed, Options::default()));
+        let mut classes: Vec<FaultClass> = cases.flat_map(|case| case.classes()).collect();
         classes.sort_unstable();
         classes.dedup();
         assert_eq!(classes, FaultClass::ALL);

@@ -8,7 +8,7 @@ use base::time::Millis;
 
 use super::{leases, messages, plan::Plan, queues, style};
 use crate::{
-    case::{Case, Op, When, Workload},
+    case::{Case, Feature, Features, Op, When, Workload},
     chance::Chance,
 };
 
@@ -48,10 +48,15 @@ impl Case {
         }
         if requests {
             case.change_requests(&mut chance);
-            case.queues.extend(queues::draw(seed, &case.config, &case.faults));
+            let features = Features::draw(seed, Features::default(), Features::default());
+            if features.has(Feature::Queues) {
+                case.queues.extend(queues::draw(seed, &case.config, &case.faults));
+            }
             case.queues.sort_by_key(|connection| connection.at_ms);
             leases::drop_unjudged_queues(&mut case);
-            case.pubsub.extend(messages::draw(seed, &case.config, &case.faults));
+            if features.has(Feature::PubSub) {
+                case.pubsub.extend(messages::draw(seed, &case.config, &case.faults));
+            }
             case.pubsub.sort_by_key(|connection| connection.at_ms);
         }
         case

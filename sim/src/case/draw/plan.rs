@@ -1,15 +1,13 @@
 //! Chooses the faults of a seed.
 //!
-//! Each seed enables only some classes of faults: a run in which few things happen often finds more than one in which
-//! everything happens a little (Groce et al., "Swarm testing", 2012). In some seeds every fault hits the same node.
-//! Faults may overlap.
+//! Each seed enables only some classes of faults. In some seeds every fault hits the same node. Faults may overlap.
 
 use super::{
     brief, outages, rolling,
     scenario::{Scenario, hours},
 };
 use crate::{
-    case::{Config, Fault, FaultClass, FaultKind, Way, When},
+    case::{Config, Fault, FaultClass, FaultKind, Port, Way, When},
     chance::Chance,
 };
 use base::probe::Hook;
@@ -107,6 +105,10 @@ impl Plan {
             (FaultClass::Stop, "stops", lossy(30)),
             (FaultClass::OldSecret, "old secrets", 8),
             (FaultClass::Shield, "shields", 8),
+            (FaultClass::BrokenLinks, "broken links", 10),
+            (FaultClass::StalledLinks, "stalled links", 10),
+            (FaultClass::ClientPause, "client pauses", 15),
+            (FaultClass::Failover, "failovers", 25),
         ] {
             if Chance::new(seed, chance_of, 0).percent(share) {
                 classes.push(class);
@@ -200,18 +202,14 @@ impl Plan {
         let a = Chance::new(seed, "victim", victim).below(nodes);
         let b = ((a + chance.between(1, nodes.max(2) - 1)) % nodes) as usize;
         let a = a as usize;
-        // The fault is shorter than the link timeout, somewhat longer, or, except in brief cases, long enough for an
-        // outbox to overflow.
-        let silence_ms = config.timing.silence.0;
-        let for_ms = match chance.below(if brief::is_drawn(seed) { 4 } else { 5 }) {
-            0 => chance.between(20, 500),
-            1 => chance.between(500, 1500),
-            2 | 3 => silence_ms + chance.between(50, silence_ms),
-            4.. => chance.between(2500, 6000),
-        };
+        let for_ms = duration_ms(seed, &mut chance, config);
         let kind = match chance.pick(classes) {
             FaultClass::BitRot => FaultKind::BitRot { node: a },
             FaultClass::Blackout => FaultKind::Blackout,
+            FaultClass::BrokenLinks => FaultKind::BrokenLinks { node: a },
+            FaultClass::ClientPause => {
+                FaultKind::ClientPause { node: a, holds_reads: chance.percent(30) }
+            }
             FaultClass::ClockJump => {
                 let near_ms = clock_jump(&mut chance, config);
                 let mut far = Chance::new(seed, "clock far off", number);
@@ -221,6 +219,7 @@ impl Plan {
             FaultClass::ClocksSet => FaultKind::ClocksSet { by_ms: hours(&mut chance) },
             FaultClass::ColdRestart => FaultKind::ColdRestart { node: a },
             FaultClass::DiskFull => FaultKind::DiskFull { node: a },
+            FaultClass::Failover => FaultKind::Failover { node: a, port: Port::Main },
             FaultClass::HalfOpen => FaultKind::HalfOpen { node: a, other: b },
             FaultClass::Isolation => {
                 let way = chance.pick(&[Way::Both, Way::Both, Way::In, Way::Out]);
@@ -251,6 +250,7 @@ impl Plan {
             FaultClass::SlowReader => {
                 FaultKind::SlowReader { client: chance.below(config.clients as u64) as usize }
             }
+            FaultClass::StalledLinks => FaultKind::StalledLinks { node: a },
             FaultClass::Stop => FaultKind::Stop { node: a },
             FaultClass::SyncFails => FaultKind::SyncFails { node: a },
             FaultClass::Unreadable => FaultKind::Unreadable { node: a },
@@ -291,4 +291,16 @@ fn clock_jump(chance: &mut Chance, config: &Config) -> i64 {
     let far = skew_max <= 10_000 && chance.percent(50);
     let near = chance.between(0, 2 * reach) as i64 - reach as i64;
     if far { skew_max as i64 + 4000 } else { near }
+}
+
+/// Draws the duration of a fault: shorter than the link timeout, somewhat longer, or, except in brief cases, long
+/// enough for an outbox to overflow.
+fn duration_ms(seed: u64, chance: &mut Chance, config: &Config) -> u64 {
+    let silence_ms = config.timing.silence.0;
+    match chance.below(if brief::is_drawn(seed) { 4 } else { 5 }) {
+        0 => chance.between(20, 500),
+        1 => chance.between(500, 1500),
+        2 | 3 => silence_ms + chance.between(50, silence_ms),
+        4.. => chance.between(2500, 6000),
+    }
 }

@@ -6,8 +6,6 @@ use crate::{
 };
 use base::probe::Hook;
 
-/// The percentage of seeds with queues.
-const PERCENT: u64 = 30;
 /// Choices for the set of queues that a case uses.
 const QUEUES: [&[Queue]; 6] = [
     &[Queue::List],
@@ -25,9 +23,6 @@ const LONG_SIZES: [u64; 3] = [1800, 1800, 9000];
 /// Draws the producer and consumer connections of a seed. Most seeds have none.
 pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<QueueConnection> {
     let mut chance = Chance::new(seed, "queues", 0);
-    if !chance.percent(PERCENT) {
-        return Vec::new();
-    }
     let is_wide = is_wide(config);
     let mut style = Style {
         queues: chance.pick(&QUEUES),

@@ -9,7 +9,7 @@ use base::{limits::Limits, probe::Hook, time::Millis};
 use super::schedule::Schedule;
 use crate::{
     case::{
-        Config, Disks, Fault, FaultKind, Way, When,
+        Config, Disks, Fault, FaultKind, Port, Way, When,
         sound::{BATCH_US, PAGE_MIN, PIECE_MIN, SLOWEST_MS, WINDOW_MIN},
     },
     chance::Chance,
@@ -106,8 +106,9 @@ pub(super) fn faults(seed: u64, config: &Config) -> Vec<Fault> {
             FaultKind::Stop { node },
             FaultKind::Kill { node },
             FaultKind::Pause { node },
+            FaultKind::Failover { node, port: Port::Main },
         ];
-        let kind = schedule.chance.pick(&kinds[..if has_only_stops(seed) { 4 } else { 1 }]);
+        let kind = schedule.chance.pick(&kinds[..if has_only_stops(seed) { 5 } else { 1 }]);
         schedule.add(When::At(at_ms), for_ms, kind);
         if has_only_stops(seed) {
             at_ms += for_ms + config.rest_ms() + schedule.chance.below(300);

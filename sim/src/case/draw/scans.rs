@@ -7,8 +7,6 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with such clients, among those without a scenario.
-const PERCENT: u64 = 10;
 /// Percentage of the scanning client's requests that are KEYS. The next constant is that of DBSIZE, and the rest are
 /// SCAN.
 const KEYS_PERCENT: u64 = 8;
@@ -18,10 +16,10 @@ const PAGE_MIN: usize = 1000;
 /// How long the scans may continue after the other requests have ended.
 const LATER_MS: u64 = 4000;
 
-/// Adds the scanning client and the writing client, if the seed has them.
+/// Adds the scanning client and the writing client.
 pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload) {
     let mut chance = Chance::new(seed, "scans", 0);
-    if !chance.percent(PERCENT) || Scenario::draw(seed).is_some() || outages::is_drawn(seed) {
+    if Scenario::draw(seed).is_some() || outages::is_drawn(seed) {
         return;
     }
     // These clients may put many keys into one slot, which a candidate has to read before it becomes leader.

@@ -5,16 +5,11 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with such clients.
-const PERCENT: u64 = 40;
 const ABORTS: [Abort; 4] =
     [Abort::EndlessLoop, Abort::Error, Abort::ReadOnly, Abort::UndeclaredKey];
 
 pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload) {
     let mut chance = Chance::new(seed, "scripts", 0);
-    if !chance.percent(PERCENT) {
-        return;
-    }
     // With the lower limit, only one or two scripts fit into a turn.
     config.limits.script_steps_max = chance.pick(&[3000, 30_000]);
     let (scripts_percent, aborts_percent) = (chance.pick(&[30, 70, 100]), chance.pick(&[0, 5, 15]));

@@ -4,8 +4,8 @@ use base::{limits::Limits, probe::Hook};
 
 use crate::{
     case::{
-        Case, Chop, Config, Disks, Fault, FaultClass, FaultKind, MoveStep, Peers, Room, Severity,
-        Shards, Way, When, config::TIMING,
+        Case, Chop, Config, Disks, Fault, FaultClass, FaultKind, Feature, Features, MoveStep,
+        Peers, Port, Room, Severity, Shards, Way, When, config::TIMING,
     },
     chance::Chance,
 };
@@ -24,14 +24,22 @@ const FULL_MS: [u64; 5] = [30, 300, 300, 1200, 2500];
 const DRIFT_PPM_MAX: u64 = 100;
 
 /// The faults that the other nodes must hide from their clients.
-const FAILOVERS: [FaultClass; 4] =
-    [FaultClass::Isolation, FaultClass::Kill, FaultClass::Pause, FaultClass::Stop];
+const FAILOVERS: [FaultClass; 5] = [
+    FaultClass::Failover,
+    FaultClass::Isolation,
+    FaultClass::Kill,
+    FaultClass::Pause,
+    FaultClass::Stop,
+];
 /// The faults of a severe case. Those that find the most bugs are listed several times.
-const SEVERE: [FaultClass; 32] = [
+const SEVERE: [FaultClass; 35] = [
     FaultClass::BitRot,
     FaultClass::Blackout,
     FaultClass::BrokenLinks,
+    FaultClass::ClientPause,
+    FaultClass::ColdRestart,
     FaultClass::DiskFull,
+    FaultClass::Failover,
     FaultClass::HalfOpen,
     FaultClass::Isolation,
     FaultClass::Isolation,
@@ -70,11 +78,11 @@ const HOOKS: [Hook; 5] = [
     Hook::VoteSent,
 ];
 
-pub(super) fn draw(seed: u64, size: Option<usize>) -> Case {
-    let shards = draw_workload(seed, size);
+pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
+    let shards = draw_workload(seed, features, size);
     let mut config = draw_config(seed, &shards);
     let mut faults = draw_failures(seed, &config, &shards);
-    faults.extend(draw_full_shards(seed, &shards));
+    faults.extend(draw_full_shards(seed, &shards, features.has(Feature::Eviction)));
     faults.extend(skew_clocks(seed, &mut config, shards.size));
     with_shards(seed, config, shards, faults)
 }
@@ -88,9 +96,9 @@ fn with_shards(seed: u64, config: Config, shards: Shards, faults: Vec<Fault>) ->
     Case { shards: Some(shards), ..Case::without_clients(seed, config, faults) }
 }
 
-fn draw_workload(seed: u64, size: Option<usize>) -> Shards {
+fn draw_workload(seed: u64, features: Features, size: Option<usize>) -> Shards {
     let chance = &mut Chance::new(seed, "shards", 0);
-    let drawn = chance.pick(&[1, 3, 3]);
+    let drawn = if features.has(Feature::Members) { 3 } else { chance.pick(&[1, 3]) };
     let size = size.unwrap_or(drawn);
     Shards {
         size,
@@ -100,19 +108,20 @@ fn draw_workload(seed: u64, size: Option<usize>) -> Shards {
             _ => Severity::Severe,
         },
         commands: chance.between(4, 12),
-        replacements: chance.pick(&[0, 0, 0, 1, 3]) * u64::from(size >= 3),
+        replacements: chance.pick(&[1, 3]) * u64::from(size >= 3 && features.has(Feature::Members)),
         databases: chance.pick(&[&[0][..], &[0], &[0, 3]]).to_vec(),
         workers: chance.between(2, 6) as usize,
         depth: chance.pick(&[1, 4, 8]),
-        waiters: chance.between(0, 2) as usize,
+        waiters: chance.pick(&[1, 2]) * usize::from(features.has(Feature::Queues)),
         element_size: chance.pick(&[8, 200, 200, 1000]),
         flushes: chance.pick(&[0, 10, 40]),
-        has_cluster_ports: chance.percent(40),
-        has_scripts: chance.percent(40),
-        has_pubsub: chance.percent(50),
-        has_keyspace_events: chance.percent(35),
-        has_functions: chance.percent(40),
-        has_fields: chance.percent(25),
+        unread_ms: chance.pick(&[2000, 2000, TIMING.drain.0 + 2000]),
+        has_cluster_ports: features.has(Feature::ClusterPort),
+        has_scripts: features.has_any(&[Feature::Scripts, Feature::Users]),
+        has_pubsub: features.has(Feature::PubSub),
+        has_keyspace_events: features.has_any(&[Feature::Eviction, Feature::KeyspaceEvents]),
+        has_functions: features.has(Feature::Functions),
+        has_fields: features.has(Feature::Fields),
     }
 }
 
@@ -143,6 +152,8 @@ pub(super) fn plain_config(nodes: usize) -> Config {
         limits: Limits::DEFAULT,
         timing: TIMING,
         leases: None,
+        has_cluster_ports: false,
+        has_sentinel_ports: false,
     }
 }
 
@@ -220,11 +231,10 @@ fn skew_clocks(seed: u64, config: &mut Config, size: usize) -> Vec<Fault> {
 }
 
 /// Draws faults that leave a whole shard without memory or disk space, or make it evict keys.
-fn draw_full_shards(seed: u64, shards: &Shards) -> Vec<Fault> {
+fn draw_full_shards(seed: u64, shards: &Shards, evicts: bool) -> Vec<Fault> {
     let chance = &mut Chance::new(seed, "full shards", 0);
     let mut faults = Vec::new();
-    let evicts = shards.has_keyspace_events && chance.percent(60);
-    for _ in 0..if evicts || chance.percent(35) { 5 } else { 0 } {
+    for _ in 0..if evicts || chance.percent(45) { 5 } else { 0 } {
         let node = chance.pick(&[0, shards.size]);
         let kind = match chance.below(5) {
             _ if evicts => FaultKind::MemoryLimit { node, room: Room::ByEviction },
@@ -319,6 +329,11 @@ impl Drawing<'_> {
             FaultClass::Blackout => FaultKind::Blackout,
             FaultClass::BrokenLinks => FaultKind::BrokenLinks { node },
             FaultClass::Busy => FaultKind::Busy { node },
+            FaultClass::ClientPause => {
+                FaultKind::ClientPause { node, holds_reads: chance.percent(30) }
+            }
+            FaultClass::ColdRestart => FaultKind::ColdRestart { node },
+            FaultClass::Failover => FaultKind::Failover { node, port: Port::Main },
             FaultClass::DiskFull => FaultKind::DiskFull { node },
             FaultClass::HalfOpen => FaultKind::HalfOpen { node, other },
             FaultClass::Isolation if self.shards.severity == Severity::OneNode => {

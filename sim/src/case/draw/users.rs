@@ -5,15 +5,13 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with such operators.
-const PERCENT: u64 = 10;
-/// Percentage of steps that start with ACL SETUSER, in those seeds.
+/// Percentage of steps that start with ACL SETUSER.
 const STEPS_PERCENT: u64 = 10;
 
-/// Adds changes of users to some steps, if the seed has such operators.
+/// Adds changes of users to some steps.
 pub(super) fn add(seed: u64, config: &Config, workload: &mut Workload) {
     let mut chance = Chance::new(seed, "users", 0);
-    if config.nodes < 2 || !chance.percent(PERCENT) {
+    if config.nodes < 2 {
         return;
     }
     for (number, step) in workload.steps.iter_mut().enumerate() {

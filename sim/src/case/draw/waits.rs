@@ -1,21 +1,17 @@
 //! Clients that use WAIT after their writes.
 
-use super::scenario::Scenario;
 use crate::{
     case::{Config, Op, Workload},
     chance::Chance,
 };
 
-/// The percentage of seeds with such clients.
-const PERCENT: u64 = 15;
-/// Percentage of the steps with a SET that end with WAIT, in those seeds.
+/// Percentage of the steps with a SET that end with WAIT.
 const STEPS_PERCENT: u64 = 50;
 
-/// Adds WAIT to some steps, if the seed has such clients.
+/// Adds WAIT to some steps.
 pub(super) fn add(seed: u64, config: &Config, workload: &mut Workload) {
     let mut chance = Chance::new(seed, "waits", 0);
-    let waits = chance.percent(PERCENT) || Scenario::draw(seed).is_some_and(Scenario::waits);
-    if config.nodes < 2 || !waits {
+    if config.nodes < 2 {
         return;
     }
     for step in &mut workload.steps {

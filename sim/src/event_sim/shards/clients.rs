@@ -176,8 +176,10 @@ impl<'a> Clients<'a> {
                     *owner = None;
                     connection.leave(world);
                 }
-                5..8 => connection
-                    .stop_reading(world, world.now_us() + self.chance.pick(&[5, 50, 2000]) * MS),
+                5..8 => {
+                    let for_ms = self.chance.pick(&[5, 50, self.setup.shards.unread_ms]);
+                    connection.stop_reading(world, world.now_us() + for_ms * MS);
+                }
                 _ => {}
             }
         }

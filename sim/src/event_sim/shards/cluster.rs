@@ -10,7 +10,7 @@ use super::setup::MS;
 use crate::{
     event_sim::{World, stop::Phase},
     node_config::founder,
-    oracle::raft_log::RaftLog,
+    oracle::{raft_log::RaftLog, redis_replica::Writes},
 };
 
 thread_local! {
@@ -35,17 +35,17 @@ impl World<'_> {
     }
 
     /// Returns the leader with the highest term in the cluster of `node`.
-    pub(super) fn leader_of(&self, node: usize) -> Option<usize> {
+    pub(in crate::event_sim) fn leader_of(&self, node: usize) -> Option<usize> {
         let term = |id: usize| Some((self.node(id)?.raft().leads()?, id));
         self.case.cluster_of(node).filter_map(term).max().map(|(_, id)| id)
     }
 
-    /// Whether this node is stopping, and has a client that does not read its replies.
-    pub(super) fn waits_for_reader(&self, node: usize) -> bool {
+    /// Whether this node has a client that does not read its replies.
+    pub(super) fn has_idle_reader(&self, node: usize) -> bool {
         let net = &self.net;
         let is_unread =
             |end: usize| net.ends[end].is_full && net.caller(end) == node && !net.is_dead(end);
-        self.hosts[node].phase == Phase::Draining && (0..net.ends.len()).any(is_unread)
+        (0..net.ends.len()).any(is_unread)
     }
 
     /// Whether all members of this node's cluster serve, and none has lost data or has a damaged disk.
@@ -84,6 +84,7 @@ impl World<'_> {
         self.log(format_args!("the nodes {nodes:?} start with empty disks"));
         nodes.clone().for_each(|id| self.scrap(id));
         *self.raft_log(node) = RaftLog::default();
+        self.logged_writes[node / nodes.len()] = Writes::default();
         nodes.for_each(|id| self.install(id, founder(self.case, id)));
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::{observer::Progress, setup::MS};
 use crate::{
     case::{FaultKind, MoveStep, Severity, When},
-    event_sim::{World, net::Event},
+    event_sim::{World, net::Event, stop::Phase},
     oracle::{Failure, Kind},
 };
 
@@ -18,7 +18,7 @@ const ACTIVE_MAX: usize = 6;
 const RECOVERY: u64 = 1000 * MS;
 /// Time after a fault by which the connection attempts that it dropped have timed out, and new ones have succeeded.
 const AFTERMATH: u64 = 2500 * MS;
-/// Time by which a stop is extended, repeatedly, while the node waits for a client to read.
+/// Time by which a stop is extended, repeatedly, while the node drains.
 const EXTENSION: u64 = 10 * MS;
 
 #[derive(Debug)]
@@ -114,17 +114,28 @@ impl Faults {
         true
     }
 
-    /// With [`Severity::OneNode`], postpones the end of a stop while the node waits for a client to read its replies,
-    /// because it can't restart before that. Returns whether it did.
-    pub(super) fn extend(&mut self, world: &mut World<'_>, index: usize) -> bool {
-        let (kind, ends_at) = (world.fault_kinds[index], world.now_us() + EXTENSION);
-        let lasts = self.severity == Severity::OneNode
-            && matches!(kind, FaultKind::Stop { node } if world.waits_for_reader(node));
-        if lasts {
-            self.allow_recovery(kind, ends_at);
-            world.net.schedule(ends_at, Event::End(index));
+    /// Postpones the end of a stop while the node drains, because it can't restart before that. With
+    /// [`Severity::OneNode`], only a client that does not read may delay it. Returns whether the stop goes on. Fails if
+    /// the node has drained for longer than its timeout since the last other failure.
+    pub(super) fn extend(&mut self, world: &mut World<'_>, index: usize) -> Result<bool, Failure> {
+        let (kind, now) = (world.fault_kinds[index], world.now_us());
+        let FaultKind::Stop { node } = kind else { return Ok(false) };
+        let may_wait = self.severity == Severity::Severe || world.has_idle_reader(node);
+        if !may_wait || world.hosts[node].phase != Phase::Draining {
+            return Ok(false);
         }
-        lasts
+        let is_stop = |index: &usize| matches!(world.fault_kinds[*index], FaultKind::Stop { .. });
+        let drained = now - self.began_at.max(self.ended_at.unwrap_or(0));
+        let timeout = world.case.config.timing.drain.0 * MS;
+        if self.failures.iter().all(is_stop) && drained > timeout + EXTENSION {
+            let detail = format!("n{node} still drains after {} ms", drained / MS);
+            return Err(Failure::new(Kind::Liveness, "drain", &detail));
+        }
+        if self.severity == Severity::OneNode {
+            self.allow_recovery(kind, now + EXTENSION);
+        }
+        world.net.schedule(now + EXTENSION, Event::End(index));
+        Ok(true)
     }
 
     /// Excuses the nodes of a failure that ends at `ends_at`, and holds back other failures, until they have recovered.
@@ -154,6 +165,7 @@ impl Faults {
                 let may_lose_data = match kind {
                     FaultKind::PowerLoss { .. } => world.case.config.disks.everysec,
                     FaultKind::BitRot { .. }
+                    | FaultKind::ColdRestart { .. }
                     | FaultKind::Misdirected { .. }
                     | FaultKind::ShorterLog { .. }
                     | FaultKind::Wipe { .. } => true,

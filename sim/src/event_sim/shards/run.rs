@@ -27,7 +27,7 @@ use super::{
     users::UserClient,
 };
 use crate::{
-    case::{Case, MoveStep, Shards},
+    case::{Case, Feature, MoveStep, Shards},
     event_sim::{World, net::Event},
     oracle::{Failure, Kind},
     report::Report,
@@ -184,13 +184,17 @@ impl Run<'_> {
     fn list_open(&mut self) {
         let is_open = |node: &usize| self.observer.shards[node / self.setup.shards.size].is_some();
         self.open = (0..self.world.hosts.len()).filter(is_open).collect();
+        self.world.open.clone_from(&self.open);
     }
 
     /// Runs the final phase. Returns how many milliseconds the shards needed to converge after the last fault.
     fn end(&mut self) -> Result<u64, Failure> {
         self.world.log(format_args!("no more faults begin"));
-        self.wait_for("workload", |run| {
-            (run.world.faults_on > 0).then(|| "a fault lasts".to_owned())
+        self.world.quiet = true;
+        self.world.sessions.cancel_planned();
+        self.wait_for("workload", |Run { world, .. }| {
+            let lasts = world.faults_on > 0 || !world.sessions.are_done();
+            lasts.then(|| "a fault or a session lasts".to_owned())
         })?;
         let quiet_at = self.world.now_us();
         self.wait_for("completion", |run| run.replacements.unfinished())?;
@@ -224,6 +228,10 @@ impl Run<'_> {
         self.wait_for("functions", |run| run.functions.unequal(&run.world, &run.observer))?;
         let nodes = (0..self.world.hosts.len()).filter_map(|node| self.world.node(node));
         nodes.for_each(|node| node.store().strong.check());
+        self.wait_for("replica", |run| {
+            Some(run.world.compare_redis_replicas().err()?.to_string())
+        })?;
+        self.world.check_histories()?;
         Ok(settled_ms)
     }
 
@@ -395,7 +403,7 @@ impl Run<'_> {
                 self.clients.speed_up(now, None);
             }
             Event::Begin(_) => {}
-            Event::End(index) if self.faults.extend(world, index) => return Ok(false),
+            Event::End(index) if self.faults.extend(world, index)? => return Ok(false),
             Event::End(index) => {
                 self.faults.end(world, index)?;
                 self.capacity.on_fault_ended(now, world.fault_kinds[index]);
@@ -418,6 +426,10 @@ impl Run<'_> {
         let checked = self.clients.history.check(self.setup);
         self.world.histories = checked.clone().unwrap_or_default();
         let settled_ms = checked.and(ended);
+        let (features, keyspace) = (&mut self.world.features, &self.pubsub.keyspace);
+        features.add_if(Feature::ClusterPort, self.clients.redirected > 0);
+        features.add_if(Feature::Eviction, keyspace.evictions > 0);
+        features.add_if(Feature::KeyspaceEvents, keyspace.events > 0);
         let mut report = self.world.report(settled_ms.clone().err());
         report.settled_ms = settled_ms.ok();
         report.coverage.answered = self.clients.answered;

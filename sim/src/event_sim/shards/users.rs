@@ -64,9 +64,6 @@ struct Session {
     answers: Vec<Answer<'static>>,
     /// The number of data losses when the connection was opened.
     losses: u64,
-    /// Whether some node has been low on disk space since then. Such a node only caches a script, and does not store
-    /// it.
-    has_met_low_disk: bool,
 }
 
 #[derive(Debug)]
@@ -184,15 +181,8 @@ impl<'a> UserClient<'a> {
         world.log(format_args!("the client for users on n{node} sends {:.40}", commands[0]));
         commands.iter().for_each(|command| connection.send(world, command));
         let (start, commands, losses) = (world.now_us(), commands.len(), self.losses);
-        self.session = Some(Session {
-            connection,
-            task,
-            start,
-            commands,
-            answers: Vec::new(),
-            losses,
-            has_met_low_disk: false,
-        });
+        self.session =
+            Some(Session { connection, task, start, commands, answers: Vec::new(), losses });
     }
 
     fn receive(&mut self, world: &mut World<'_>, context: Context<'_>) -> Result<(), Failure> {
@@ -266,14 +256,10 @@ impl<'a> UserClient<'a> {
                 *known = present.map(|(shard, has_several)| (shard, has_several, world.now_us()));
             }
         }
-        let has_low_disk = world.hosts.iter().any(|host| host.is_disk_low);
-        if let Some(session) = &mut self.session {
-            session.has_met_low_disk |= has_low_disk;
-        }
         let has_lost = std::mem::replace(&mut self.losses, context.losses) != context.losses;
         for item in self.items.iter_mut().filter(|it| !it.is_confirmed) {
             let is_gone = context.observer.shards[item.node / self.setup.shards.size].is_none();
-            if has_lost || (item.sort == Sort::Script && (is_gone || has_low_disk)) {
+            if has_lost || (item.sort == Sort::Script && is_gone) {
                 item.exists = None;
             }
         }
@@ -307,8 +293,7 @@ impl<'a> UserClient<'a> {
             Task::Add(number) => {
                 let item = &mut self.items[number];
                 let is_loose = item.sort == Sort::Script && self.has_loose_flush && !is_confirmed;
-                let is_cached = item.sort == Sort::Script && session.has_met_low_disk;
-                change(item, is_done, is_refused || (is_done && !is_loose && !is_cached));
+                change(item, is_done, is_refused || (is_done && !is_loose));
                 self.fresh = Some(number);
             }
             _ if is_refused => {}

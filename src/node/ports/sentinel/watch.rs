@@ -11,6 +11,7 @@
 use base::{
     limits::Timing,
     members::{Members, Votes},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
@@ -83,6 +84,9 @@ impl Watch {
 
     /// Returns the member that clients should connect to, if there is one.
     pub(crate) fn named(&self) -> Option<NodeId> {
+        if planted(Mutant::NamesFirstMember) {
+            return Some(NodeId(0));
+        }
         let stands_in = self.local_status.can_serve && !self.is_cut_off;
         self.local_status.leader.or_else(|| stands_in.then_some(self.me))
     }

@@ -1,0 +1,90 @@
+//! Draws the sessions of a case, and opens the ports that they use.
+
+use super::queues::{is_wide, moment_ms};
+use crate::{
+    case::{Case, FaultKind, Feature, Features, Port, Session, Task},
+    chance::Chance,
+};
+
+/// The commands that write, in one paragraph per data type. The first line of a paragraph creates its main key.
+const COMMANDS: &str = include_str!("commands.txt");
+/// Minimum outbox size for requests to a strong database.
+const OUTBOX_MIN: usize = 4 << 10;
+
+pub(super) fn add(case: &mut Case, features: Features) {
+    let chance = &mut Chance::new(case.seed, "sessions", 0);
+    let mut data_ports = vec![Port::Main];
+    if features.has(Feature::ClusterPort) {
+        data_ports.push(Port::Cluster);
+    }
+    case.config.has_cluster_ports = features.has(Feature::ClusterPort);
+    case.config.has_sentinel_ports = features.has(Feature::SentinelPort);
+    // With shards, a run is longer and has more nodes to visit.
+    let rounds = chance.between(2, 5) * if case.shards.is_some() { 4 } else { 1 };
+    let types = Vec::from_iter(COMMANDS.split("\n\n"));
+    let types = [chance.pick(&types), chance.pick(&types)];
+    let commands_max = if is_wide(&case.config) { 10 } else { 2 };
+    for _ in 0..rounds {
+        let mut tasks = Vec::new();
+        if features.has_any(&[Feature::Backups, Feature::ClusterPort, Feature::ReadOnly]) {
+            tasks.push((chance.pick(&data_ports), Task::Increment));
+        }
+        if features.has(Feature::ReadOnly) {
+            tasks.push((chance.pick(&data_ports), Task::ReadOnly));
+        }
+        if features.has(Feature::Backups) && case.shards.is_some() {
+            tasks.push((Port::Main, Task::Snapshot));
+        }
+        if features.has(Feature::SentinelPort) {
+            tasks.push((Port::Sentinel, Task::FindMaster));
+        }
+        if features.has(Feature::AllCommands) {
+            let lines = chance.pick(&types);
+            tasks.push((Port::Main, Task::Commands(pipeline(chance, lines, commands_max))));
+        }
+        let mut at_ms = moment_ms(chance, &case.config, &case.faults);
+        for (port, task) in tasks {
+            let node = chance.below(case.config.nodes as u64) as usize;
+            case.sessions.push(Session { at_ms, node, port, task });
+            at_ms += chance.below(6 * case.config.slowest_ms() + 1);
+        }
+    }
+    case.sessions.sort_by_key(|session| session.at_ms);
+    if !case.sessions.is_empty() {
+        let limits = &mut case.config.limits;
+        limits.outbox_size_max = limits.outbox_size_max.max(OUTBOX_MIN);
+    }
+    let mut ports = data_ports;
+    if features.has(Feature::SentinelPort) {
+        ports.push(Port::Sentinel);
+    }
+    for fault in &mut case.faults {
+        if let FaultKind::Failover { port, .. } = &mut fault.kind {
+            *port = chance.pick(&ports);
+        }
+    }
+}
+
+/// Draws the first of `lines` and up to `count_max` others. A line may have several commands, separated by semicolons.
+fn pipeline(chance: &mut Chance, lines: &str, count_max: u64) -> Vec<String> {
+    let lines = Vec::from_iter(lines.lines());
+    let mut drawn = vec![lines[0]];
+    drawn.extend((0..chance.between(1, count_max)).map(|_| chance.pick(&lines)));
+    let commands = drawn.into_iter().flat_map(|line| line.split("; "));
+    commands.map(|command| fill(chance, command)).collect()
+}
+
+/// Replaces `@` by the hash tag of all keys, `#` by a digit, and `%` by an element, which may be so long that its
+/// collection gets the encoding for large ones.
+fn fill(chance: &mut Chance, command: &str) -> String {
+    let mut filled = String::new();
+    for letter in command.chars() {
+        match letter {
+            '@' => filled += "{all}",
+            '#' => filled += &chance.between(1, 4).to_string(),
+            '%' => filled += &chance.pick(&["a", "b", "c"]).repeat(chance.pick(&[1, 1, 1, 1, 70])),
+            _ => filled.push(letter),
+        }
+    }
+    filled
+}

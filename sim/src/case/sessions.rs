@@ -1,0 +1,38 @@
+//! Sessions: short connections that each do one task. Their keys are in databases of their own, so any case can have
+//! them, with or without shards.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    pub at_ms: u64,
+    /// The node to connect to. If that one does not listen, the next one that does.
+    pub node: usize,
+    pub port: Port,
+    pub task: Task,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Port {
+    Cluster,
+    Main,
+    Sentinel,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Task {
+    /// Sends these commands as a pipeline. A word that begins with `0x` stands for bytes in hexadecimal.
+    Commands(Vec<String>),
+    /// Asks for a leadership transfer, with the command that the port has for it.
+    Failover,
+    /// Asks a Sentinel port for the master.
+    FindMaster,
+    /// Increments the counter that all sessions share.
+    Increment,
+    /// Sends CLIENT PAUSE, and then a write to another member.
+    Pause { for_ms: u64, holds_reads: bool },
+    /// Reads the counter after READONLY, and again after READWRITE.
+    ReadOnly,
+    /// Copies the counter's slot with SNAPSHOT, as a backup of several shards does.
+    Snapshot,
+}

@@ -1,0 +1,153 @@
+//! The connections of a case's sessions. [`tasks`] decides what they send, and judges the replies.
+//!
+//! A session polls its connection, and gives up if the connection ends or its replies take too long.
+
+use base::proto::append_header;
+use data::{command::op::Answer, tx::parse_reply};
+
+use super::net::{EndId, Event, Net, Segment};
+use crate::{
+    case::{Case, Port, Session},
+    node_config::port_of,
+    oracle::Failure,
+};
+use tasks::{Next, Progress};
+pub(super) use tasks::{NodeView, Tasks, View};
+
+mod tasks;
+
+pub(super) struct Sessions<'c> {
+    case: &'c Case,
+    all: Vec<State>,
+    pub(super) tasks: Tasks<'c>,
+}
+
+enum State {
+    Done,
+    Open(Box<Progress>, Connection),
+    Planned(Session),
+}
+
+struct Connection {
+    end: EndId,
+    received: Vec<u8>,
+    /// Number of commands that were sent and are not answered yet.
+    awaited: usize,
+    until_us: u64,
+}
+
+impl<'c> Sessions<'c> {
+    pub(super) fn new(case: &'c Case) -> Self {
+        Self { case, all: Vec::new(), tasks: Tasks::new(case) }
+    }
+
+    pub(super) fn plan(&mut self, net: &mut Net, session: Session) {
+        net.schedule(session.at_ms * 1000, Event::Session(self.all.len()));
+        self.all.push(State::Planned(session));
+    }
+
+    /// Drops the sessions that have not begun.
+    pub(super) fn cancel_planned(&mut self) {
+        for state in self.all.iter_mut().filter(|state| matches!(state, State::Planned(_))) {
+            *state = State::Done;
+        }
+    }
+
+    pub(super) fn are_done(&self) -> bool {
+        self.all.iter().all(|state| matches!(state, State::Done))
+    }
+
+    /// Begins the session `id`, or polls its connection.
+    pub(super) fn wake(&mut self, id: usize, net: &mut Net, view: &View) -> Result<(), Failure> {
+        self.all[id] = match std::mem::replace(&mut self.all[id], State::Done) {
+            State::Done => State::Done,
+            State::Open(progress, connection) => self.poll(progress, connection, net, view)?,
+            State::Planned(session) => self.begin(session, net, view),
+        };
+        if matches!(self.all[id], State::Open(..)) {
+            let interval_us = 1000 + self.case.config.slowest_ms() * 500;
+            net.schedule(net.now_us + interval_us, Event::Session(id));
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, session: Session, net: &mut Net, view: &View) -> State {
+        let count = view.nodes.len();
+        let mut nodes = (0..count).map(|step| (session.node + step) % count);
+        let Some(node) = nodes.find(|node| view.nodes[*node].listens) else { return State::Done };
+        let mut connection = self.connect(node, session.port, net, view);
+        let (progress, commands) = self.tasks.begin(Session { node, ..session }, view);
+        connection.send(net, &commands);
+        State::Open(Box::new(progress), connection)
+    }
+
+    fn poll(
+        &mut self,
+        mut progress: Box<Progress>,
+        mut connection: Connection,
+        net: &mut Net,
+        view: &View,
+    ) -> Result<State, Failure> {
+        let next = match connection.receive(net) {
+            Some(answers) => self.tasks.on_answers(&mut progress, &answers, view)?,
+            None if net.is_dead(connection.end) || net.now_us > connection.until_us => Next::Close,
+            None => return Ok(State::Open(progress, connection)),
+        };
+        match next {
+            Next::Close => {
+                net.close(connection.end);
+                return Ok(State::Done);
+            }
+            Next::Send(commands) => connection.send(net, &commands),
+            Next::SendTo(node, commands) => {
+                net.close(connection.end);
+                connection = self.connect(node, Port::Main, net, view);
+                connection.send(net, &commands);
+            }
+        }
+        Ok(State::Open(progress, connection))
+    }
+
+    fn connect(&self, node: usize, port: Port, net: &mut Net, view: &View) -> Connection {
+        let config = &self.case.config;
+        let (end, accepted) = net.connect(config.nodes + config.clients, node);
+        net.ends[accepted].port = port_of(port, node);
+        net.schedule(net.now_us, Event::Accept(node, view.nodes[node].incarnation, accepted));
+        let until_us = net.now_us + 2 * config.timeout_ms() * 1000;
+        Connection { end, received: Vec::new(), awaited: 0, until_us }
+    }
+}
+
+impl Connection {
+    fn send(&mut self, net: &mut Net, commands: &[String]) {
+        let mut bytes = Vec::new();
+        for command in commands {
+            append_header(b'*', command.split(' ').count() as u64, &mut bytes);
+            for word in command.split(' ') {
+                let word = from_hex(word).unwrap_or_else(|| word.into());
+                append_header(b'$', word.len() as u64, &mut bytes);
+                bytes.extend(word.iter().chain(b"\r\n"));
+            }
+        }
+        self.awaited = commands.len();
+        net.transmit(self.end, Segment::Bytes(bytes));
+    }
+
+    /// Returns the replies, once all have arrived.
+    fn receive(&mut self, net: &mut Net) -> Option<Vec<Answer<'static>>> {
+        if net.ends[self.end].inbox.is_empty() {
+            return None;
+        }
+        self.received.extend(net.read(self.end, usize::MAX));
+        let mut rest = &self.received[..];
+        let answers = (0..self.awaited).map(|_| parse_reply(&mut rest)).collect::<Option<_>>()?;
+        self.received.clear();
+        Some(answers)
+    }
+}
+
+fn from_hex(word: &str) -> Option<Vec<u8>> {
+    let digits = word.strip_prefix("0x")?;
+    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    (0..digits.len()).step_by(2).map(byte).collect()
+}
