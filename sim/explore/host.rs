@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::setup::{Loss, NEAR, Setup};
 use base::{
     members::Members,
+    protocol::Protocol,
     record::{Db, NodeId},
     time::{Instant, Now},
 };
@@ -214,6 +215,7 @@ impl Machine {
         let config = NodeConfig {
             members: members.clone(),
             incarnation: self.incarnation,
+            protocol: Protocol::NEWEST,
             slots: 1,
             limits: Setup::limits(),
             timing: setup.timing(),

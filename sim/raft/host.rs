@@ -230,9 +230,6 @@ impl Host {
     ) -> Result<Vec<(NodeId, Packet)>, String> {
         self.begin_reads();
         self.raft.set_lease(self.lease);
-        if self.lease > Millis(0) {
-            self.raft.set_upgraded(true);
-        }
         self.late_clock.into_iter().for_each(|clock| self.raft.on_inputs_received(clock.0));
         self.raft.end_turn(self.clock.0, rng);
         if self.raft.leads().is_some() {

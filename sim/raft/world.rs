@@ -51,7 +51,7 @@ pub enum Event {
     Deliver(NodeId),
     /// The member learns that it may have lost data, and keeps running in the same incarnation.
     Doubt(DataLoss),
-    /// A write for whose commit the given member waits. From now on the leader uses the messages of protocol 19.
+    /// A write for whose commit the given member waits.
     Forward(NodeId),
     /// If the member is the leader, it proposes the next configuration on the way to these voters (one bit each).
     Members(u64),
@@ -122,7 +122,6 @@ impl World {
             Event::Doubt(data_loss) => host.raft.set_data_loss(host.clock.0, data_loss, rng),
             Event::Forward(from) => {
                 self.writes += 1;
-                host.raft.set_upgraded(true);
                 host.raft.propose(self.writes.to_le_bytes().to_vec(), usize::MAX);
                 host.raft.notify(from);
             }

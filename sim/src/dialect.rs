@@ -32,9 +32,6 @@ const NO_REPLICAS: &str = "NOREPLICAS ";
 /// The error for a request that is not retried, because it may be what stopped its leader.
 pub const SUSPECT: &str = "ERR the leader stopped while it was running this request";
 
-/// Part of the error from a node that has not heard from all members since an upgrade.
-pub const NOT_UPGRADED: &str = "needs all members to be upgraded";
-
 /// The error of INCR on a value that is not an integer.
 const NOT_NUMBER: &str = "ERR value is not an integer";
 
@@ -254,7 +251,6 @@ pub fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize
     if let Some(target) = op.key().and_then(Target::of) {
         let (outcome, size) = fields::decode(op, target, bytes)?;
         let outcome = match outcome {
-            Outcome::Wrong(line) if line.contains(NOT_UPGRADED) => Outcome::Refused,
             Outcome::Wrong(line) => error(op, &line).unwrap_or(Outcome::Wrong(line)),
             outcome => outcome,
         };

@@ -12,8 +12,7 @@ pub struct Deadlines {
     has_majority: bool,
     /// The last time at which there seemed to be a majority.
     majority_at: Instant,
-    /// When progress was last seen. The time is in the future while a leader with protocol 18 or earlier has announced
-    /// a long request.
+    /// When progress was last seen.
     progress_at: Instant,
     /// A number that changes with each step of progress.
     position: u64,
@@ -40,11 +39,6 @@ impl Deadlines {
     #[inline]
     pub fn on_progress(&mut self, at: Instant) {
         self.progress_at = self.progress_at.max(at);
-    }
-
-    /// Records the time until which the leader has announced that it may be silent, replacing any earlier announcement.
-    pub const fn expect_progress_at(&mut self, at: Instant) {
-        self.progress_at = at;
     }
 
     /// Restarts the deadlines because this node, or one that it may be waiting for, has been busy until now. Busy time

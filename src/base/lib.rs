@@ -9,6 +9,7 @@
 //! | [`slot`], [`record`] | the slot of a key; a key's version and value |
 //! | [`address`], [`members`] | addresses as people write them; the list of a cluster's members |
 //! | [`shards`] | the list of shards, and which of them owns which slots |
+//! | [`protocol`] | the versions of the protocol between nodes, and their features |
 //! | [`limits`] | every limit, with its reason |
 //! | [`deadlines`] | when a request that waits for a majority fails |
 //! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
@@ -23,6 +24,7 @@ pub mod limits;
 pub mod members;
 pub mod probe;
 pub mod proto;
+pub mod protocol;
 pub mod record;
 pub mod rng;
 pub mod shards;

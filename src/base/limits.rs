@@ -216,8 +216,6 @@ pub struct RequestLimits {
     pub changes_size_max: usize,
     /// How long a script or a transaction may run before it is undone: the setting `script-timeout`.
     pub time_max: Millis,
-    /// Whether a member runs the previous release. Then requests are refused that it could not store or check.
-    pub is_mixed: bool,
 }
 
 impl RequestLimits {
@@ -231,7 +229,6 @@ impl RequestLimits {
         // Twice the largest request, since each change is logged with its key and its version.
         changes_size_max: 2 << 30,
         time_max: Millis(30_000),
-        is_mixed: false,
     };
 }
 

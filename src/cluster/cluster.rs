@@ -19,6 +19,7 @@ use base::{
         claims::{Word, say},
         planted, reached,
     },
+    protocol::Protocol,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -26,7 +27,7 @@ use base::{
 use log::{Batch, Entry, Loss};
 use net::{
     Side,
-    wire::{self, Frame, Hello, PROTOCOL_OLDEST, Welcome},
+    wire::{self, Frame, Hello, PROTOCOL_FIRST, Welcome},
 };
 use std::collections::BTreeMap;
 
@@ -43,6 +44,8 @@ pub struct Cluster {
     pub(crate) backup_guard: BackupGuard,
     pub(crate) identity: Identity,
     pub(crate) membership: Membership,
+    /// The newest version of the protocol that this node speaks.
+    pub(crate) own_protocol: Protocol,
     /// How long this node waits for its peers before it votes without having heard from all of them.
     check_timeout: Millis,
 }
@@ -58,7 +61,12 @@ pub enum IdentityError {
 impl Cluster {
     /// `directory_id` stands for this node's data directory until [`Cluster::handle_startup`].
     #[must_use]
-    pub fn new(members: &Members, directory_id: u64, check_timeout: Millis) -> Self {
+    pub fn new(
+        members: &Members,
+        directory_id: u64,
+        check_timeout: Millis,
+        own_protocol: Protocol,
+    ) -> Self {
         Self {
             status: Status::Bootstrapping(NotVoting::Empty),
             peers: Peers::new(members),
@@ -69,6 +77,7 @@ impl Cluster {
             backup_guard: BackupGuard::default(),
             identity: Identity::default(),
             membership: Membership::default(),
+            own_protocol,
             check_timeout,
         }
     }
@@ -135,7 +144,7 @@ impl Cluster {
         if !self.membership.knows_protocols() && self.is_member() && self.configuration().is_first()
         {
             for peer in Vec::from_iter(self.peers.members.peers()) {
-                self.handle_protocol(peer, PROTOCOL_OLDEST.into());
+                self.handle_protocol(peer, PROTOCOL_FIRST);
             }
         }
         if startup.is_restored && !is_member && self.lacks_identity() {
@@ -369,7 +378,8 @@ impl Cluster {
 /// Links, and the frames of peers.
 impl Cluster {
     /// Records the protocol version in a member's hello.
-    pub fn handle_protocol(&mut self, member: NodeId, version: u64) {
+    pub fn handle_protocol(&mut self, member: NodeId, protocol: Protocol) {
+        let version = u64::from(protocol.0);
         if self.membership.on_protocol(member, version) {
             self.peers.push(Output::LogProtocol { member, version });
         }

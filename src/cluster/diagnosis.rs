@@ -7,8 +7,8 @@ use crate::{
     peers::{NotVoting, Output, Peer},
     status::Status,
 };
-use base::{members::Votes, record::NodeId};
-use net::wire::{Greeting, Hello, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_PREVIOUS};
+use base::{members::Votes, protocol::Protocol, record::NodeId};
+use net::wire::{Greeting, Hello, PROTOCOL};
 
 /// A node that has sent a hello.
 #[derive(Debug)]
@@ -35,13 +35,11 @@ impl<'a> Caller<'a> {
 /// Callers.
 impl Cluster {
     /// Returns why a caller can't belong to this cluster, or `None` if it can. The reason names both nodes, because
-    /// both log it. `slots` is this node's number of slots, and `needs_newest` whether its log has entries that the
-    /// previous release can't read.
+    /// both log it. `slots` is this node's number of slots.
     pub fn handle_caller(
         &mut self,
         caller: &Caller<'_>,
         slots: u32,
-        needs_newest: bool,
         wall_ms: u64,
     ) -> Option<String> {
         let Caller { hello, greeting, name } = caller;
@@ -53,20 +51,16 @@ impl Cluster {
         }
         let (own, cluster_id) =
             (self.peers.members.own().name.clone(), self.peers.members.cluster_id());
-        if hello.protocol != PROTOCOL || greeting.newest < PROTOCOL_PREVIOUS {
+        if hello.protocol != PROTOCOL || greeting.newest < Protocol::OLDEST {
             let is_member = hello.cluster == cluster_id && self.peer(hello.from).is_some();
-            if is_member && greeting.newest < PROTOCOL_PREVIOUS {
-                self.handle_protocol(hello.from, greeting.newest.into());
+            if is_member && greeting.newest < Protocol::OLDEST {
+                self.handle_protocol(hello.from, greeting.newest);
             }
             return Some(format!(
-                "{name} uses version {} of the protocol between nodes, and {own} uses version \
-                 {PROTOCOL_NEWEST}; upgrade the older one",
-                greeting.newest
-            ));
-        }
-        if greeting.newest < PROTOCOL_NEWEST && needs_newest {
-            return Some(format!(
-                "{name} runs a release that can't take the large requests in this cluster's log; upgrade it"
+                "{name} uses version {} of the protocol between nodes, and {own} uses version {}; {}",
+                greeting.newest,
+                self.own_protocol,
+                Protocol::way_to_upgrade()
             ));
         }
         if hello.cluster != cluster_id || hello.slots != slots {
@@ -154,7 +148,7 @@ impl Cluster {
         }
     }
 
-    /// Names the members that run a release before Raft, if there is no majority without them.
+    /// Names the members that run a release that is too old, if there is no majority without them.
     fn outdated_majority(&self) -> Option<String> {
         let names = self.peers.names(|peer| self.is_outdated(peer.id));
         (!names.is_empty() && !self.peers.quorums.is_met(self.peers.reachable())).then(|| {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use base::{
     members::Configuration,
+    protocol::Protocol,
     record::{Ballot, NodeId},
 };
 use log::Entry;
-use net::wire::{PROTOCOL_NEWEST, PROTOCOL_PREVIOUS};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Membership {
@@ -82,8 +82,9 @@ impl Membership {
         self.accepted.as_ref().map(|(_, configuration)| configuration)
     }
 
-    pub(crate) fn protocol(&self, member: NodeId) -> Option<u64> {
-        self.protocols.get(&member).copied()
+    pub(crate) fn protocol(&self, member: NodeId) -> Option<Protocol> {
+        let version = *self.protocols.get(&member)?;
+        Some(Protocol(u16::try_from(version).unwrap_or(u16::MAX)))
     }
 
     pub(crate) fn knows_protocols(&self) -> bool {
@@ -92,11 +93,6 @@ impl Membership {
 
     /// Whether a member's last hello announced a version that this release does not speak.
     pub(crate) fn is_outdated(&self, member: NodeId) -> bool {
-        self.protocol(member).is_some_and(|version| version < PROTOCOL_PREVIOUS.into())
-    }
-
-    /// Returns the lowest version that these members or this node speak. Members of unknown version don't count.
-    pub(crate) fn common_protocol(&self, members: impl Iterator<Item = NodeId>) -> u64 {
-        members.filter_map(|member| self.protocol(member)).fold(PROTOCOL_NEWEST.into(), u64::min)
+        self.protocol(member).is_some_and(|version| version < Protocol::OLDEST)
     }
 }

@@ -10,6 +10,7 @@ use std::{
 use base::{
     limits::{Limits, Timing},
     members::{self, MemberAddress, Members},
+    protocol::Protocol,
     record::NodeId,
     shards::{self, ShardId},
 };
@@ -151,6 +152,8 @@ pub struct NodeConfig {
     pub limits: Limits,
     pub timing: Timing,
     pub access: Access,
+    /// The newest version of the protocol that the node speaks. Simulations lower it to mix releases.
+    pub protocol: Protocol,
     /// Whether durable means synced to disk, not only written to the operating system.
     pub synced: bool,
     /// The seed for hash tables and jitter. It is random in production, so that clients can't provoke collisions.

@@ -41,7 +41,6 @@ pub(crate) enum Failure {
     NotMember,
     NotOnline,
     NothingToAbort,
-    OldLeader,
     TimedOut,
 }
 
@@ -53,8 +52,6 @@ pub(crate) struct Situation {
     pub(crate) leader: Option<NodeId>,
     /// Whether the leader is serving this node's requests.
     pub(crate) is_served: bool,
-    /// Whether the leader runs a release that does not support transfer requests.
-    pub(crate) has_old_leader: bool,
     /// The reachable members that vote and are not leaving, including this node if it qualifies.
     pub(crate) candidates: Votes,
     /// Whether this node reaches a majority and is not stopping.
@@ -101,7 +98,6 @@ impl Failover {
             _ if !situation.can_elect => return Err(Failure::NoLeader),
             Some(member) if !candidates.contains(member) => return Err(Failure::NotOnline),
             Some(member) if leader == Some(member) => {}
-            _ if situation.has_old_leader => return Err(Failure::OldLeader),
             None if candidates.without(leader.into_iter().collect()).count() == 0 => {
                 return Err(Failure::NoSuccessor);
             }
@@ -135,8 +131,6 @@ impl Failover {
         });
         let outcome = if has_moved && situation.is_served {
             Ok(())
-        } else if !has_moved && situation.has_old_leader {
-            Err(Failure::OldLeader)
         } else if request.until <= now || !situation.can_elect {
             Err(if request.was_asked { Failure::TimedOut } else { Failure::NoLeader })
         } else if request.ask_at <= now {
@@ -200,9 +194,6 @@ impl Failure {
             Self::NotMember => "ERR FAILOVER target HOST and PORT is not a replica.",
             Self::NotOnline => "ERR FAILOVER target replica is not online.",
             Self::NothingToAbort => "ERR No failover in progress.",
-            Self::OldLeader => {
-                "ERR the leader runs an earlier release; it hands over when it is stopped"
-            }
             Self::TimedOut => {
                 "INDOUBT the leadership has not moved in time, and may still do so; STATUS shows whether a member is \
                  behind, or has a problem with its disk or its clock"

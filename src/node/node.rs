@@ -72,8 +72,17 @@ impl Node {
     /// Creates a node with an empty store. It dials its peers at its first timeout.
     #[must_use]
     pub fn new(config: NodeConfig, now: Now) -> Self {
-        let NodeConfig { members, incarnation, slots, limits, timing, access, synced, seed } =
-            config;
+        let NodeConfig {
+            members,
+            incarnation,
+            slots,
+            limits,
+            timing,
+            access,
+            protocol,
+            synced,
+            seed,
+        } = config;
         let mut rng = Rng::new(seed);
         let store = Store::new(slots, members.cluster_id(), rng.bits());
         Self {
@@ -81,7 +90,7 @@ impl Node {
             peers: Peers::new(&members, now),
             strong: Engine::new(&members, limits, timing),
             quorum: Quorum::new(&members, limits, timing),
-            cluster: Cluster::new(&members, incarnation, timing.silence),
+            cluster: Cluster::new(&members, incarnation, timing.silence, protocol),
             membership: Membership::default(),
             failover: Failover::default(),
             numbering: Numbering::default(),

@@ -46,6 +46,7 @@ use super::{
 use base::{
     limits::{Limits, Timing},
     members::{MemberAddress, Members},
+    protocol::Protocol,
     slot::SLOTS,
     time::{Instant, Millis, Now},
 };
@@ -517,6 +518,7 @@ fn node_config(
     Ok(NodeConfig {
         members: members.clone(),
         incarnation: 0,
+        protocol: Protocol::NEWEST,
         slots: SLOTS,
         limits: Limits { clients_max, buffers_total, held_max: HELD_MAX, ..Limits::DEFAULT },
         timing,

@@ -406,8 +406,7 @@ impl Leader {
     fn to_renew(&self, local: &Local, is_for_all: bool) -> Votes {
         let is_settled =
             self.has_committed(local) && !self.is_disaster_recovery && !self.is_transferring();
-        // A member with protocol 18 can't read the request.
-        if local.lease.0 == 0 || !local.is_upgraded || !is_settled {
+        if local.lease.0 == 0 || !is_settled {
             return Votes::default();
         }
         let ready =
@@ -434,7 +433,6 @@ impl Leader {
         // piece would make all reads at followers wait until the whole of its large proposal is committed.
         if own <= log.commit()
             || log.last_piece() > log.commit()
-            || !local.is_upgraded
             || !(self.has_committed(local) || planted(Mutant::AnnouncesEarlierTerm))
             || !local.is_configuration_committed()
             || local.is_recovering()
@@ -520,9 +518,6 @@ impl Leader {
         pending_reads.retain(|&PendingRead { id, incarnation, number, data_loss, round }| {
             let index = self.read_index(local, (id, incarnation));
             let is_committed = index == local.log.commit();
-            if !is_committed && !local.is_upgraded {
-                return true;
-            }
             let mut tally = self.tally(local, true, |peer| peer.round >= round);
             tally.add(id, data_loss);
             let is_confirmed = self.is_quorum(local, tally)

@@ -47,8 +47,6 @@ pub(crate) struct Local {
     pub(crate) promise: Promise,
     pub(crate) log: Log,
     pub(crate) fitness: Fitness,
-    /// See [`crate::Raft::set_upgraded`].
-    pub(crate) is_upgraded: bool,
     /// The latest reading of the clock. At the end of a turn, it was taken after all inputs had been received.
     pub(crate) clock: Timer,
     /// See [`crate::Raft::set_lease`].
@@ -83,7 +81,6 @@ impl Local {
                 configuration: Arc::clone(&configuration),
             }),
             fitness: Fitness::Fit,
-            is_upgraded: false,
             clock: Timer::default(),
             lease: Millis(0),
             embargo: Embargo::default(),

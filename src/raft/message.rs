@@ -25,7 +25,7 @@ pub enum Body {
     },
     Campaign(Campaign),
     /// The leader has its log up to `index` on disk, and is a quorum together with the receiver. So what the receiver
-    /// has of those entries on its own disk is committed (L16). Added in protocol 19.
+    /// has of those entries on its own disk is committed (L16).
     Durable {
         index: Index,
     },
@@ -46,7 +46,7 @@ pub enum Body {
         incarnation: u64,
         number: u64,
         index: Index,
-        /// False if the leader only knows that a follower may have committed `index` (L16). Needs protocol 19.
+        /// False if the leader only knows that a follower may have committed `index` (L16).
         is_committed: bool,
     },
     /// The leader no longer relies on its `Lease` requests up to `until`, and frees this incarnation from them (L18).

@@ -125,11 +125,6 @@ impl Raft {
         self.is_damaged = true;
     }
 
-    /// Sets whether all members understand the messages of protocol 19. Until then none of those is sent.
-    pub const fn set_upgraded(&mut self, is_upgraded: bool) {
-        self.local.is_upgraded = is_upgraded;
-    }
-
     pub const fn set_fitness(&mut self, fitness: Fitness) {
         self.local.fitness = fitness;
     }
@@ -191,21 +186,6 @@ impl Raft {
     pub fn on_long_turn(&mut self, now: Instant, rng: &mut Rng) {
         let peers: Vec<NodeId> = self.local.peers().collect();
         peers.into_iter().for_each(|peer| self.on_sign_of_life(now, peer, rng));
-    }
-
-    /// Like [`Raft::on_sign_of_life`], but replaces the time that was reported before, so the timeout may expire
-    /// sooner.
-    pub fn expect_at(&mut self, at: Instant, member: NodeId, rng: &mut Rng) {
-        match &mut self.role {
-            Role::Follower(follower) if follower.leader == Some(member) => {
-                follower.last_received = Timer(at)
-            }
-            Role::Leader(leader) => {
-                leader.peer_mut(member).into_iter().for_each(|peer| peer.last_received = Timer(at));
-            }
-            Role::Candidate { .. } | Role::Follower(_) => {}
-        }
-        self.on_sign_of_life(at, member, rng);
     }
 
     /// Handles a message from another member.

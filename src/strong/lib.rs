@@ -29,7 +29,6 @@
 //! | `pubsub` | subscriber counts, and committed entries for subscribers and caching clients |
 //! | `shard` | what every member keeps if there are several shards |
 //! | `client` | the requests of this node's clients, until they are answered |
-//! | `protocol18` | the limits and notices that nodes of the previous release need |
 //! | `leader` | what only a leader has |
 //! | `engine` | the interface, and the order of a turn |
 
@@ -41,7 +40,6 @@ mod format;
 mod leader;
 mod message;
 mod post;
-pub mod protocol18;
 mod pubsub;
 pub mod records;
 mod replication;

@@ -33,17 +33,13 @@ net::messages! {
         12 Gone { incarnation: u64, number: u64 },
         /// The replies to forwarded requests, for a lagging member: see [`ReplyList`].
         3 Replies { incarnation: u64, number: u64, replies: &'a [u8] as Rest },
-        /// A leader of protocol 18 will be silent for a while: see [`crate::protocol18`].
-        4 Busy { term: Term },
-        /// The leader may be silent for `span`. This replaces its earlier notices: see [`crate::protocol18`].
-        13 Holds { term: Term, span: Millis },
-        /// The leader is receiving many bytes of requests, which may delay the pings of their sender. Added in protocol
-        /// 19.
+        /// Ignored. A leader of protocol 19 sends it while it remembers an older member.
+        13 Notice { term: Term, span: Millis },
+        /// The leader is receiving many bytes of requests, which may delay the pings of their sender.
         16 Receiving,
         /// An encoded configuration that the leader should append.
         5 Suggest(configuration: &'a [u8] as Rest),
         /// An operator asks the leader of `term` to transfer leadership to `to`, or to any member if that is None.
-        /// Added in protocol 19.
         17 Transfer { term: Term, to: Option<NodeId> as Trailing },
         /// The next part of the leader's snapshot with this number, in the format of a checkpoint.
         6 Snapshot { term: Term, number: u64, part: &'a [u8] as Rest },
@@ -74,7 +70,7 @@ net::messages! {
 struct PolicyName;
 /// A flag, and then a size and bytes even if the flag is not set.
 struct SavedState;
-/// The numbers of hits and misses, and then each reply preceded by its size. In protocol 19, the size `u32::MAX` may
+/// The numbers of hits and misses, and then each reply preceded by its size. The size `u32::MAX` may
 /// come before the replies. It is followed by their [execution times](data::tx::Timing), and by optional [`Holdups`].
 pub struct ReplyList;
 
@@ -145,8 +141,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Replies { .. } => "Replies",
         Message::Blocked { .. } => "Waits",
         Message::Gone { .. } => "Gone",
-        Message::Busy { .. } => "Busy",
-        Message::Holds { .. } => "Holds",
+        Message::Notice { .. } => "Holds",
         Message::Receiving => "Receiving",
         Message::Suggest(_) => "Suggest",
         Message::Transfer { .. } => "Transfer",
@@ -176,7 +171,7 @@ mod tests {
         let (mut replies, mut plain, mut timed) = (Replies::default(), Vec::new(), Vec::new());
         replies.push(b"ok");
         encode_replies(&replies, &mut plain);
-        assert_eq!(plain, b"\0\0\0\0\0\0\0\0\x02\0\0\0ok", "as protocol 18 reads them");
+        assert_eq!(plain, b"\0\0\0\0\0\0\0\0\x02\0\0\0ok");
         replies.timing.add(0, 700);
         replies.timing.holdups = Some(Holdups { busy_us: 1, disk_us: 2 });
         encode_replies(&replies, &mut timed);
@@ -204,8 +199,7 @@ mod tests {
             Message::Blocked { incarnation, number, saved: b"state" },
             Message::Gone { incarnation, number },
             Message::Replies { incarnation, number, replies: b"ok" },
-            Message::Busy { term },
-            Message::Holds { term, span: Millis(4) },
+            Message::Notice { term, span: Millis(4) },
             Message::Receiving,
             Message::Suggest(b"map"),
             Message::Transfer { term, to: None },

@@ -26,8 +26,6 @@ pub struct Turn<'a> {
     pub rng: &'a mut Rng,
     /// Whether this node should avoid leading: it is stopping, or has a problem with its clock or disk.
     pub is_reluctant: bool,
-    /// Whether a member, or a node of another shard, runs protocol 18.
-    pub is_mixed: bool,
     /// Whether CLIENT PAUSE is in effect, so that nothing expires in the background.
     pub is_paused: bool,
     pub limits: RequestLimits,

@@ -8,6 +8,7 @@ use std::{
 use base::{
     limits::{Limits, Timing},
     members::Members,
+    protocol::Protocol,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
@@ -78,6 +79,7 @@ impl Fixture {
         let config = NodeConfig {
             members: Members::single(9000),
             incarnation: 1,
+            protocol: Protocol::NEWEST,
             slots: 8,
             limits: Limits { clients_max: 2000, ..Limits::DEFAULT },
             timing: Timing::DEFAULT,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use base::{
     limits::{Limits, Timing},
     members::Members,
+    protocol::Protocol,
     record::NodeId,
     time::{Instant, Now},
 };
@@ -78,6 +79,7 @@ impl Fixture {
         let config = NodeConfig {
             members,
             incarnation: 1,
+            protocol: Protocol::NEWEST,
             slots: 8,
             limits,
             timing,

@@ -26,6 +26,7 @@ use wires::Wires;
 use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
+    protocol::Protocol,
     record::NodeId,
     time::{Instant, Millis, Now},
 };
@@ -217,6 +218,7 @@ impl Cluster {
         let config = NodeConfig {
             members,
             incarnation: host.incarnation,
+            protocol: Protocol::NEWEST,
             slots: self.setup.slots,
             limits: self.setup.limits,
             timing: self.setup.timing,

@@ -5,6 +5,7 @@ use crate::MemoryLog;
 use base::{
     limits::{Limits, Timing},
     members::{Configuration, Members},
+    protocol::Protocol,
     record::NodeId,
     time::{Instant, Now},
 };
@@ -107,6 +108,7 @@ pub(super) fn node() -> Node {
     let config = NodeConfig {
         members,
         incarnation: 5,
+        protocol: Protocol::NEWEST,
         slots: 8,
         limits,
         timing,

@@ -16,8 +16,6 @@ pub(super) const USER_PREFIX: &str = "consumer";
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// Whether the last reply was the error that a member is not known to be upgraded.
-    pub(super) is_early: bool,
     pub(super) clients: Vec<QueueClient>,
     /// Indexes of the clients whose connection a node may still have.
     pub(super) connected: Vec<usize>,

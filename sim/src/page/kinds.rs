@@ -9,8 +9,8 @@ pub(super) fn group(kind: &str) -> usize {
     match kind {
         "Ack" | "Append" | "AppendAck" | "Begin" | "Durable" | "Flush" | "Logged" | "Part"
         | "Record" | "Watermark" => 0,
-        "Busy" | "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand"
-        | "Suggest" | "Transfer" | "Vote" => 1,
+        "Campaign" | "Heartbeat" | "Outdated" | "PreCampaign" | "PreVote" | "Stand" | "Suggest"
+        | "Transfer" | "Vote" => 1,
         "Answer" | "Answers" | "Ask" | "Clients" | "Forward" | "FullAnswers" | "Gone"
         | "ListClients" | "Locate" | "Located" | "Query" | "QueryFull" | "ReadIndex" | "Relay"
         | "Replies" | "Subscriptions" | "Used" | "Waits" => 2,

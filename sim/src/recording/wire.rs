@@ -257,9 +257,9 @@ mod tests {
     fn a_message_in_several_frames_is_named_by_the_last() {
         let parts = &mut Vec::new();
         let mut name_of = |is_last, part| name(&Frame::Strong { is_last, part }, parts);
-        // The byte for the kind `Busy`, followed by the term.
-        assert_eq!(name_of(false, &[4, 1, 0, 0]), "Part");
-        assert_eq!(name_of(true, &[0; 5]), "Busy");
+        // The byte for the kind `Declined`, followed by the number.
+        assert_eq!(name_of(false, &[8, 1, 0, 0]), "Part");
+        assert_eq!(name_of(true, &[0; 5]), "Declined");
         assert_eq!(name_of(true, &[0; 5]), "Broken");
     }
 

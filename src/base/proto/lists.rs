@@ -37,7 +37,7 @@ pub fn sizes_in_list(list: &[u8]) -> impl Iterator<Item = usize> {
 
 /// Cuts some elements out of a list, and returns the bytes before, between and after them. `is_left_out` says for each
 /// element whether to cut it out. Returns `None` unless each of those elements is the simple reply `QUEUED`, which no
-/// plain value can look like. In RESP it may also be an error, which a leader of protocol 18 writes for bad arguments.
+/// plain value can look like.
 pub fn around_queued(
     list: &[u8],
     is_left_out: impl Iterator<Item = bool>,
@@ -54,8 +54,7 @@ pub fn around_queued(
                 rest = split_line(rest)?.1;
             }
             parts.push(part.get(..part.len() - rest.len())?);
-            let is_error = style != Style::Plain && rest.starts_with(b"-");
-            rest = if is_error { split_line(rest)?.1 } else { rest.strip_prefix(queued)? };
+            rest = rest.strip_prefix(queued)?;
             part = rest;
         } else if style != Style::Plain {
             rest = skip_reply(rest)?;
@@ -106,8 +105,6 @@ mod tests {
         assert_eq!(resp.as_deref(), Some("*3\r\n+QUEUED\r\n||"));
         let plain = cut("\"QUEUED\"\nEND\nQUEUED\nQUEUED\nEND\n", Style::Plain);
         assert_eq!(plain.as_deref(), Some("\"QUEUED\"\nEND\n||END\n"));
-        let refused = cut("*3\r\n:1\r\n+QUEUED\r\n-ERR no\r\n", Style::Resp);
-        assert_eq!(refused.as_deref(), Some("*3\r\n:1\r\n||"));
         assert_eq!(cut("*3\r\n:1\r\n+QUEUED\r\n:2\r\n", Style::Resp), None);
     }
 

@@ -2,6 +2,7 @@
 
 use base::{
     members::{Members, Votes},
+    protocol::Protocol,
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -44,7 +45,8 @@ impl Member {
         let name = |index: usize| format!("localhost:{}", 9000 + index);
         let others = Vec::from_iter((0..count).filter(|other| *other != index).map(name));
         let members = Members::form(&name(index), &others).expect("valid addresses");
-        let mut cluster = Cluster::new(&members, startup.directory_id, Millis(500));
+        let mut cluster =
+            Cluster::new(&members, startup.directory_id, Millis(500), Protocol::NEWEST);
         if let Some(directory_ids) = &logged {
             cluster.replay(&Entry::Formed { directory_ids });
         }

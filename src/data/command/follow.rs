@@ -52,7 +52,6 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
             && !text.contains(|it: char| it.is_control() || it == '@')
     };
     let source = str::from_utf8(word(args, 2)).ok().filter(is_fit).ok_or(Fixed(BAD_SOURCE))?;
-    tx.check_upgraded()?;
     if !tx.tables().shard_state().is_none_or(is_settled) {
         return Err(Fixed(SLOTS_MOVE));
     }

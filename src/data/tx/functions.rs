@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::access::{Mode, NEEDS_UPGRADE, Options, Tx};
+use super::access::Tx;
 use crate::{
     command::{
         CommandError::{self, Fixed},
@@ -12,13 +12,9 @@ use crate::{
     },
     lua::{Engine, Header},
     rdb,
-    store::strong::{LIBRARIES_SIZE_MAX, Libraries, Library, Tables},
+    store::strong::{LIBRARIES_SIZE_MAX, Libraries, Library},
 };
-use base::{
-    limits::Limits,
-    proto::{Args, reply::ReplyWriter},
-    rng::Rng,
-};
+use base::proto::{Args, reply::ReplyWriter};
 
 const ENGINE: &[u8] = b"LUA";
 
@@ -60,8 +56,6 @@ pub(super) fn run(
     reply: &mut ReplyWriter<'_>,
 ) {
     let outcome = match called.name {
-        // A node of another shard can't see that this leader has a member or an origin with protocol 18.
-        _ if called.is("denyoom") && tx.limits.is_mixed => Err(Fixed(NEEDS_UPGRADE).into()),
         "function|delete" => delete(tx, word(args, 2)).map(|()| reply.ok()),
         "function|dump" => return dump(tx, reply),
         "function|flush" => flush(tx, args).map(|()| reply.ok()),
@@ -77,16 +71,6 @@ pub(super) fn run(
     }
     // Loading and matching can take long, and a transaction may have many such commands.
     tx.check_time();
-}
-
-/// Answers a subcommand in a cluster that can't have libraries yet, because a member runs protocol 18.
-pub fn answer_without_libraries(called: &Spec, args: Args<'_>, reply: &mut ReplyWriter<'_>) {
-    if matches!(called.name, "function|load" | "function|restore") {
-        return reply.error(NEEDS_UPGRADE);
-    }
-    let (tables, changes, rng) = (&mut Tables::new(1, 0), &mut Vec::new(), &mut Rng::new(0));
-    let tx = &mut Tx::new(tables, changes, rng, Options::new(Mode::Copy, 0));
-    run((called, args), tx, &mut Engine::new(&Limits::DEFAULT), reply);
 }
 
 fn load<'a>(

@@ -42,14 +42,12 @@ mod timing;
 mod waiters;
 
 pub use access::{
-    Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Performed, Records, Rights,
-    Tx,
+    Expired, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use executor::RecordExecutor;
-pub use functions::answer_without_libraries;
 pub use listing::Listing;
 pub use removal::Removal;
 pub use replies::{Apart, Replies};

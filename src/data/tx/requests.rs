@@ -4,7 +4,7 @@
 //!   database u8, style u8, flags u8, user, shortage      the last two each after their size u32
 //!   the reader u64, if flag 2 is set; flag 1 says that all databases are strong
 //!   a set of slots, if flag 8 is set; flag 4 says that the extent is one shard
-//!   the author after its size u16, if flag 16 is set (protocol 19)
+//!   the author after its size u16, if flag 16 is set
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
@@ -56,8 +56,7 @@ pub struct Context {
     /// The id by which the client's node knows the client, if that caches what its scripts read (CLIENT TRACKING).
     pub reader: Option<u64>,
     pub extent: Extent,
-    /// The client, for the audit trail. Set only for requests that may flush a database, and never for a leader of
-    /// protocol 18.
+    /// The client, for the audit trail. Set only for requests that may flush a database.
     pub author: Option<Signature>,
 }
 

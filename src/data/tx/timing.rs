@@ -26,7 +26,7 @@ const NANOS_MAX: u64 = MANTISSA_MAX << 31;
 const QUEUED_KEPT_MAX: usize = 1024;
 
 /// Execution times in nanoseconds, by the index of the reply. There are none if the node that ran the requests has no
-/// clock, or runs the previous release.
+/// clock.
 #[derive(Clone, Debug, Default)]
 pub struct Timing {
     requests: Vec<u64>,

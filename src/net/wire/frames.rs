@@ -102,16 +102,16 @@ frames! {
         62 Relay { id: u64, key: &'a [u8] as Rest },
         /// Asks for the clients that have a name.
         80 ListClients { id: u64 },
-        /// CLIENT PAUSE, in protocol 19: the receiver is to hold its clients' writes, or `all` their requests.
+        /// CLIENT PAUSE: the receiver is to hold its clients' writes, or `all` their requests.
         93 Pause { id: u64, ms: u64, all: bool },
-        /// CLIENT UNPAUSE, in protocol 19.
+        /// CLIENT UNPAUSE.
         94 Unpause { id: u64 },
-        /// For the receiver's statistics, in protocol 19: the length of the sender's turn if it leads and the turn is
+        /// For the receiver's statistics: the length of the sender's turn if it leads and the turn is
         /// long, and the time that its disk takes for a write. It gets no answer.
         120 Delays { turn_us: u32, disk_us: u32 },
-        /// CLIENT KILL with SCOPE CLUSTER, in protocol 19. `options` are encoded as a [`Stored`](base::proto::Stored).
+        /// CLIENT KILL with SCOPE CLUSTER. `options` are encoded as a [`Stored`](base::proto::Stored).
         96 Kill { id: u64, options: &'a [u8] as Rest },
-        /// The sender's load and problems for the status page, in protocol 19. It gets no answer.
+        /// The sender's load and problems for the status page. It gets no answer.
         113 Bulletin { bulletin: &'a [u8] as Rest },
     }
 
@@ -179,7 +179,7 @@ frames! {
         67 Address { member: NodeId, address: &'a [u8] as Rest },
         /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
         75 AllStrong,
-        /// Before a `Welcome`, in protocol 19: the sender has not decided yet whether the numbers 1 and 2 name strong
+        /// Before a `Welcome`: the sender has not decided yet whether the numbers 1 and 2 name strong
         /// databases, and takes the value of a member that has.
         76 Undecided,
         /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach

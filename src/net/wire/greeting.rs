@@ -1,4 +1,4 @@
-//! The versions of the protocol, and the greeting: the last part of a hello, which announces the dialer's version.
+//! The greeting: the last part of a hello, which announces the dialer's version.
 //!
 //! ```text
 //!  the names of the members, one per line
@@ -13,23 +13,20 @@
 
 use base::{
     members::{ClusterIdentity, Configuration, MemberAddress, Members, Provenance},
+    protocol::Protocol,
     record::fields::Fields,
 };
 
 /// The number that every hello carries. It identifies the layout of a hello; the greeting announces the version.
 pub const PROTOCOL: u16 = 13;
-/// The version of the previous release, which is the oldest that this one talks to.
-pub const PROTOCOL_PREVIOUS: u16 = 18;
-/// Adds [`Busy`](super::Frame::Busy) frames, entries in pieces, and values above 16 MiB.
-pub const PROTOCOL_NEWEST: u16 = 19;
 /// The versions of the two releases before Raft. Their hellos are decoded only to explain the refusal.
-pub const PROTOCOL_OLDEST: u16 = 9;
+pub const PROTOCOL_FIRST: Protocol = Protocol(9);
 const PROTOCOL_WITH_CONFIGURATIONS: u16 = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Greeting {
     /// The newest version that the dialer speaks.
-    pub newest: u16,
+    pub newest: Protocol,
     /// The address at which the dialer can be reached.
     pub address: Option<MemberAddress>,
     /// The names of the members of the dialer's cluster, for error messages.
@@ -41,7 +38,7 @@ pub struct Greeting {
 
 impl Greeting {
     /// Encodes the last part of this node's hello.
-    pub fn encode(members: &Members, provenance: &Provenance) -> Vec<u8> {
+    pub fn encode(newest: Protocol, members: &Members, provenance: &Provenance) -> Vec<u8> {
         let identity = provenance.identity.map_or(0, ClusterIdentity::to_bits);
         let numbers: Vec<String> = std::iter::once(&identity)
             .chain(&provenance.directory_ids)
@@ -50,10 +47,9 @@ impl Greeting {
         let (names, numbers, address) =
             (members.names().join("\n"), numbers.join(" "), members.address(members.me()));
         if members.configuration().is_first() {
-            return format!("{names}\n#{numbers}\n\n{PROTOCOL_NEWEST} {address}").into();
+            return format!("{names}\n#{numbers}\n\n{newest} {address}").into();
         }
-        [format!("\n\n{PROTOCOL_NEWEST} {address}\0").into(), members.configuration().encode()]
-            .concat()
+        [format!("\n\n{newest} {address}\0").into(), members.configuration().encode()].concat()
     }
 
     pub fn decode(version: u16, bytes: &[u8]) -> Option<Self> {
@@ -74,7 +70,7 @@ impl Greeting {
         let identity = ClusterIdentity::from_bits(numbers.next()??);
         Some(Self {
             provenance: Provenance { identity, directory_ids: numbers.collect::<Option<_>>()? },
-            newest,
+            newest: Protocol(newest),
             address: MemberAddress::decode(address.as_bytes()),
             names: names.split('\n').map(str::to_owned).collect(),
             configuration: None,
@@ -88,7 +84,7 @@ impl Greeting {
             directory_ids: Vec::new(),
         };
         Some(Self {
-            newest,
+            newest: Protocol(newest),
             address: MemberAddress::decode(address),
             names: configuration.names(),
             configuration: Some(configuration),

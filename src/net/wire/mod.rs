@@ -28,7 +28,7 @@ pub use frames::{Frame, Hello, Watermark, Welcome};
 
 pub use crate::frame_error::FrameError;
 pub use frames::FrameStep;
-pub use greeting::{Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_PREVIOUS};
+pub use greeting::{Greeting, PROTOCOL, PROTOCOL_FIRST};
 pub use lists::{
     applied_clocks, bit, directory_ids, incarnations, keys, offers, push_applied_clock,
     push_directory_id, push_incarnation, push_key, push_offer, push_record, push_state, records,

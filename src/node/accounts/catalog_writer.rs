@@ -23,10 +23,8 @@ use data::{
         script,
     },
     messages::Events,
-    tx::NEEDS_UPGRADE,
 };
 use leaderless::Replica;
-use strong::protocol18;
 
 /// Key of a record in the first shard whose version is that of the last SCRIPT FLUSH.
 pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
@@ -81,8 +79,6 @@ pub(crate) struct CatalogWriter<'a> {
     pub(crate) accounts: &'a mut Accounts,
 
     pub(crate) replica: &'a mut Replica,
-    /// Whether all members run a release that knows the setting `strong-databases`.
-    pub(crate) all_are_upgraded: bool,
     pub(crate) settings: &'a mut Settings,
     /// How full the disk is, which decides whether scripts are stored as records.
     pub(crate) fullness: Fullness,
@@ -120,9 +116,6 @@ impl CatalogWriter<'_> {
             return refusal;
         }
         let rules = user.rules();
-        if !self.all_are_upgraded && !protocol18::can_read_rules(&rules) {
-            return Answer::Error(NEEDS_UPGRADE.into());
-        }
         if (name.len() + rules.len()).saturating_sub(size_before) > room {
             return Answer::Error(NO_ROOM.into());
         }
@@ -173,9 +166,6 @@ impl CatalogWriter<'_> {
     }
 
     fn set_strong_databases(&mut self, all_are_strong: bool) -> Answer<'static> {
-        if !self.all_are_upgraded {
-            return Answer::Error(NEEDS_UPGRADE.into());
-        }
         let op = Op::set(numbering::SWITCHED_KEY, numbering::name(all_are_strong).as_bytes());
         self.accounts.change_refusal(self.replica).unwrap_or_else(|| self.write(&op))
     }

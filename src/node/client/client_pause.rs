@@ -219,11 +219,10 @@ impl ClientPause {
         frame: impl FnOnce(u64) -> Frame<'static>,
     ) -> PendingCommand {
         self.last_id += 1;
-        let (frame, are_upgraded) = (frame(self.last_id), peers.all_have_keepalive);
+        let frame = frame(self.last_id);
         let (mut awaited, mut unreached) = (Votes::default(), Votes::default());
         for peer in peers.iter_mut() {
-            // A member announces its protocol on the link that it dials.
-            if are_upgraded && peer.links.is_live() && peer.links.accepted().is_some() {
+            if peer.links.is_live() && peer.links.accepted().is_some() {
                 peer.ask(&frame);
                 awaited.add(peer.id);
             } else {

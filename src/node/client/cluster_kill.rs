@@ -76,14 +76,11 @@ impl ClusterKills {
         Parts { members, peers, shards }: &mut Parts<'_>,
     ) {
         self.last_id += 1;
-        let (id, are_upgraded) = (self.last_id, peers.all_have_keepalive);
+        let id = self.last_id;
         let (mut awaited, mut missed) = (Votes::default(), Vec::new());
         for peer in peers.iter_mut() {
-            // A member announces its protocol on the link that it dials.
             if !peer.links.is_live() || peer.links.accepted().is_none() {
                 missed.push(format!("{} (unreachable)", members.name(peer.id)));
-            } else if !are_upgraded {
-                missed.push(format!("{} (not all members are upgraded)", members.name(peer.id)));
             } else {
                 peer.ask(&Frame::Kill { id, options });
                 awaited.add(peer.id);

@@ -15,7 +15,6 @@ use data::{
         script,
     },
     lua,
-    tx::NEEDS_UPGRADE,
 };
 
 /// The commands that no pause holds: those of `quorate status` and of the container's health check, and their login.
@@ -34,7 +33,6 @@ pub(super) fn pause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -
         Some(Ok(ms)) if ms.saturating_add(call.now.wall_ms) > i64::MAX as u64 => {
             Err("ERR timeout is out of range")
         }
-        Some(Ok(_)) if !call.node.peers.all_have_keepalive => Err(NEEDS_UPGRADE),
         Some(Ok(ms)) => Ok(Millis(ms)),
     };
     let span = span.map_err(Fixed)?;

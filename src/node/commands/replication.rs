@@ -29,12 +29,9 @@ use base::{
     record::NodeId,
     time::{Instant, Millis},
 };
-use data::{
-    command::{
-        CommandError::{self, Fixed},
-        args::{checked_key, number, word},
-    },
-    tx::NEEDS_UPGRADE,
+use data::command::{
+    CommandError::{self, Fixed},
+    args::{checked_key, number, word},
 };
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
@@ -152,7 +149,7 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
     let is_monitor = call.node.monitoring.observer.monitors.is_monitor(call.link);
     let (speaks_cluster, has_pushes) =
         (call.connection().speaks_cluster(), call.connection().has_pushes());
-    let (is_mixed, Node { clients, strong, .. }) = (call.node.is_mixed(), &mut *call.node);
+    let Node { clients, strong, .. } = &mut *call.node;
     let handshake = clients.replicas.handshake(call.link);
     if is_monitor || has_pushes {
         return Err(Fixed("ERR SYNC and PSYNC are invalid with pending output"));
@@ -160,8 +157,6 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
         return Err(Fixed("ERR Filtered replica requires EOF capability"));
     } else if strong.is_sharded() && !speaks_cluster {
         return Err(Fixed(HAS_SHARDS));
-    } else if is_mixed {
-        return Err(Fixed(NEEDS_UPGRADE));
     } else if !strong.is_whole() {
         return Err(Fixed(INCOMPLETE));
     }

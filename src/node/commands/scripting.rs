@@ -18,7 +18,6 @@ use data::command::{
     script::{self, Hash},
     spec::Run,
 };
-use strong::protocol18;
 
 /// The hash and the text of a script.
 type Resolved = (Hash, Arc<[u8]>);
@@ -54,9 +53,7 @@ pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
             reply,
         );
     }
-    let fits =
-        if call.node.peers.all_have_keepalive { Ok(()) } else { protocol18::check_script(text) };
-    match fits.and_then(|()| call.node.strong.lua_mut().compile(text)) {
+    match call.node.strong.lua_mut().compile(text) {
         Ok(hash) if !call.node.catalog_writer(call.now).can_load(&hash, text) => {
             reply.error(NO_DISK);
         }

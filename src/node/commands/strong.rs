@@ -22,9 +22,9 @@ use base::{
 use data::{
     command::{Spec, Subscribe, op::Answer, spec::Run, table::lookup},
     store::PREFETCH_MAX,
-    tx::{Context, Watched, answer_without_libraries},
+    tx::{Context, Watched},
 };
-use strong::{Address, Rollback, protocol18};
+use strong::{Address, Engine, Rollback};
 
 /// Bytes that a request counts for in its connection's output limit, in addition to its own size.
 const REQUEST_COST: usize = 64;
@@ -90,8 +90,7 @@ pub(super) fn submit_run<'a>(
         requests.next();
     }
     let Some((&(called, args), more)) = run.split_first() else { return 0 };
-    let (is_forgotten, is_mixed) =
-        (call.node.strong.is_forgotten(), !call.node.peers.all_have_keepalive);
+
     let client = call.node.clients.table.current();
     let connection = &mut client.connection;
     connection.begin_reply();
@@ -114,7 +113,7 @@ pub(super) fn submit_run<'a>(
         ticket,
         after: After::Nothing,
     };
-    if let Err(error) = check(&submission, is_forgotten, is_mixed) {
+    if let Err(error) = check_shard(&call.node.strong) {
         run.iter().for_each(|&(called, args)| call.fail(Request { called, args, style }, &error));
         return taken;
     }
@@ -137,25 +136,10 @@ pub(super) fn submit(call: &mut Call<'_>, request: Request<'_>, after: After) ->
         if after == After::Watch {
             call.connection().multi.on_refused();
         }
-    } else if matches!(request.called.run, Run::Libraries)
-        && lacks_libraries(call.node, request.called)
-    {
-        call.answer(request, |_, reply| {
-            answer_without_libraries(request.called, request.args, reply);
-            Ok(())
-        });
     } else {
         submit_admitted(call, request, None, request.called.may_flush, after);
     }
     true
-}
-
-/// Whether the cluster can't have libraries yet. The leader may then not know the subcommands of FUNCTION.
-/// With shards, a change may concern libraries that this shard has not been able to copy.
-fn lacks_libraries(node: &Node, called: &Spec) -> bool {
-    let tables = &node.replica.store.strong;
-    let may_be_elsewhere = called.may_write && tables.sharded().is_some();
-    !node.peers.all_have_keepalive && !tables.has_had_libraries() && !may_be_elsewhere
 }
 
 /// Submits a request or a transaction that has passed [`access::admit`]. If it `may_flush`, the leader is told its
@@ -168,7 +152,7 @@ pub(super) fn submit_admitted(
     after: After,
 ) {
     let Request { called, args, style } = request;
-    let author = (may_flush && !call.node.is_mixed()).then(|| audit::signature(call.client()));
+    let author = may_flush.then(|| audit::signature(call.client()));
     let (connection, is_alone) = (call.connection(), after != After::Nothing);
     let context = Context {
         // The node itself parses the reply to WATCH, so that is always in RESP.
@@ -206,24 +190,20 @@ pub(super) fn submit_admitted(
     }
 }
 
-/// Returns the error for a request that this node can't pass on. `is_forgotten` is whether its shard has lost its
-/// place in the cluster, and `is_mixed` whether a member runs the previous release.
+/// Returns the error for all requests if this node's shard has lost its place in the cluster.
 #[inline(always)]
-fn check(request: &Submission<'_>, is_forgotten: bool, is_mixed: bool) -> Result<(), String> {
-    if is_forgotten {
-        Err(format!("NOREPLICAS {}", Rollback::OF_THIS_CLUSTER))
-    } else if is_mixed {
-        protocol18::check_request(request)
-    } else {
-        Ok(())
+fn check_shard(strong: &Engine) -> Result<(), String> {
+    if strong.is_forgotten() {
+        return Err(format!("NOREPLICAS {}", Rollback::OF_THIS_CLUSTER));
     }
+    Ok(())
 }
 
 fn enqueue(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
     if access::refusal(call).is_some() {
         return Err(NO_USERS.to_owned());
     }
-    check(&request, call.node.strong.is_forgotten(), !call.node.peers.all_have_keepalive)?;
+    check_shard(&call.node.strong)?;
     if request.may_write || request.transaction.is_some() {
         call.client().wrote.note(Db::STRONG);
     }

@@ -8,6 +8,7 @@ use crate::{
 use base::{
     limits::{Limits, Timing},
     members::Members,
+    protocol::Protocol,
     record::Version,
     time::Now,
 };
@@ -30,6 +31,7 @@ impl Talk {
         let config = NodeConfig {
             members: Members::form("localhost:9000", &[]).expect("valid"),
             incarnation: 1,
+            protocol: Protocol::NEWEST,
             slots: 16,
             limits: Limits { held_max: 0, ..limits },
             timing: Timing::default(),

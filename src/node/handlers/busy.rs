@@ -86,8 +86,8 @@ impl Node {
     /// Reports that the previous turn took longer than a heartbeat. The driver calls this first in the next turn.
     pub fn handle_long_turn(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
-        let until = self.with_strong(now, Engine::handle_long_turn);
-        self.extend_silence_timeout(until, self.members.peers().collect());
+        self.with_strong(now, Engine::handle_long_turn);
+        self.extend_silence_timeout(now.mono, self.members.peers().collect());
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);
         }
@@ -161,7 +161,7 @@ impl Node {
         self.find_disk_majority();
         let in_reach = self.peers.in_reach().iter(self.peers.ids);
         for member in in_reach {
-            let is_wanted = self.strong.hooks().clock.is_some() && self.has_keepalive(member);
+            let is_wanted = self.strong.hooks().clock.is_some();
             if let Some(peer) = self.peers.get_mut(member).filter(|_| is_wanted) {
                 peer.ask(report);
             }

@@ -19,7 +19,6 @@ macro_rules! catalog_writer {
             accounts: &mut $node.clients.accounts,
 
             replica: &mut $node.replica,
-            all_are_upgraded: $node.peers.all_have_keepalive,
             settings: &mut $node.monitoring.observer.settings,
             fullness: $node.capacity.disk.space.fullness,
         }

@@ -18,7 +18,6 @@ use crate::{
     wire::{Frame, PEER_BYTE},
 };
 use base::{
-    members::Votes,
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
     record::{Db, NodeId, Version},
@@ -112,8 +111,7 @@ impl Node {
         let load = stats.overview.count(Counters { at, requests, latencies });
         let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
         own.encode(&mut encoded);
-        let upgraded: Votes = self.members.ids().filter(|id| self.has_keepalive(*id)).collect();
-        for peer in self.peers.iter_mut().filter(|peer| upgraded.contains(peer.id)) {
+        for peer in self.peers.iter_mut() {
             peer.ask(&Frame::Bulletin { bulletin: &encoded });
         }
         self.monitoring.stats.overview.on_member(at, own);
@@ -383,7 +381,7 @@ impl Node {
     /// Passes what was committed in this turn to the Redis replicas.
     pub(crate) fn run_replicas(&mut self, now: Now) {
         let mut source = Source {
-            may_serve: self.peers.service == Service::Full && !self.is_mixed(),
+            may_serve: self.peers.service == Service::Full,
             strong: &mut self.strong,
             tables: &mut self.replica.store.strong,
             table: &mut self.clients.table,

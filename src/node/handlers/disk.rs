@@ -218,7 +218,6 @@ impl Node {
             || tables.has_followed()
             || tables.has_copied_strings()
             || self.strong.raft().has_stored_lease();
-        self.peers.need_keepalive |= has_pieces || is_newest;
         let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
             (has_shards, _) if is_newest => Format::FieldExpiryOrLibraries { has_shards },
             (has_shards, _) if has_pieces => Format::Pieces { has_shards },

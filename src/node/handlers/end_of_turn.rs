@@ -26,7 +26,7 @@ use data::command::{
 };
 use leaderless::{OldTableMerged, Outcome, Stream};
 use raft::DataLoss;
-use strong::{Engine, Turn, protocol18};
+use strong::{Engine, Turn};
 
 /// Maximum number of slots of the old (pre-Raft) table that one turn drops.
 const SLOTS_PER_TURN: u32 = 32;
@@ -479,7 +479,6 @@ impl Node {
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
-        let is_mixed = self.is_mixed();
         let limits = self.monitoring.observer.settings.requests;
         let Self { setup, members, cluster, monitoring, peers, .. } = self;
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
@@ -488,9 +487,8 @@ impl Node {
         let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
         let turn = &mut Turn {
             now,
-            is_mixed,
             is_paused: self.clients.client_pause.is_on(),
-            limits: if is_mixed { protocol18::limits_while_mixed(limits) } else { limits },
+            limits,
             clock: self.strong.hooks().clock,
             tables: &mut self.replica.store.strong,
             rng: &mut self.rng,
@@ -501,13 +499,6 @@ impl Node {
             usage: Some(&usage),
         };
         work(&mut self.strong, turn)
-    }
-
-    /// Whether a member, or a node of another shard, runs protocol 18.
-    #[inline]
-    pub(crate) fn is_mixed(&self) -> bool {
-        !self.peers.all_have_keepalive
-            || self.shards.as_ref().is_some_and(|shards| shards.has_old_origins())
     }
 
     /// Whether this node and the members that have dialed it form a quorum. Followers send their requests on links that

@@ -49,7 +49,6 @@ impl Node {
             timing: self.setup.timing,
             leader,
             is_served: self.raft().is_serving(),
-            has_old_leader: leader.is_some_and(|id| id != me && !self.has_keepalive(id)),
             candidates: voting.among(staying),
             can_elect: self.peers.quorums.is_met(voting) && self.stopping.draining.is_none(),
         }

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 use base::{
-    members::{Configuration, MemberAddress, Votes},
+    members::{Configuration, MemberAddress},
     probe::{Hook, reached},
     record::{Db, NodeId, Record},
     time::{Millis, Now},
@@ -223,9 +223,6 @@ impl Node {
         self.note_links();
         let heard = self.with_strong(now, |strong, turn| strong.handle_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
-            Notification::Busy(span) => {
-                self.extend_silence_timeout(now.mono + span, Votes::from_iter([from.0]))
-            }
             Notification::Limit(limit, policy) => {
                 if self.capacity.lowest.on_heard(
                     now.mono,

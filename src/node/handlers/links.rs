@@ -36,10 +36,9 @@ impl Node {
     ) -> Result<(), Hangup> {
         let caller = Caller::new(hello).ok_or(Hangup::Unexpected)?;
         let (greeting, from) = (&caller.greeting, hello.from);
-        let (slots, needs_newest) = (self.setup.slots, self.peers.need_keepalive);
-        let mismatch = self.with_cluster(now, |cluster, _, _| {
-            cluster.handle_caller(&caller, slots, needs_newest, now.wall_ms)
-        });
+        let slots = self.setup.slots;
+        let mismatch = self
+            .with_cluster(now, |cluster, _, _| cluster.handle_caller(&caller, slots, now.wall_ms));
         if let Some(reason) = mismatch {
             self.refuse_caller(link, 0, &reason);
             return Ok(());
@@ -135,9 +134,7 @@ impl Node {
         if let Some(horizon) = self.replica.horizon_greeting() {
             self.links.write(link, |out| out.extend(horizon));
         }
-        self.with_cluster(now, |cluster, _, _| {
-            cluster.handle_protocol(from, greeting.newest.into())
-        });
+        self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
         if let Some(identity) = self.cluster_identity() {
             self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
         }
@@ -149,7 +146,7 @@ impl Node {
         if self.strong.all_are_strong() {
             self.links.send(link, &Frame::AllStrong);
         }
-        if self.numbering.is_undecided() && self.has_keepalive(from) {
+        if self.numbering.is_undecided() {
             self.links.send(link, &Frame::Undecided);
         }
         let incarnation = self.replica.incarnation();
@@ -217,6 +214,12 @@ impl Node {
         to: NodeId,
         welcome: &Welcome,
     ) -> Result<(), Hangup> {
+        // An older release welcomes this node, but could not read what it sends. If the peer has been upgraded, its
+        // next hello says so, and this node dials again.
+        if self.cluster.is_outdated(to) {
+            self.close(now, link);
+            return Ok(());
+        }
         let incarnation = welcome.incarnation;
         self.on_link_changed(now, to);
         let asked_ms = self.links.peer(link).map_or(0, |open| millis(open.opened_at()));
@@ -246,11 +249,7 @@ impl Node {
             cluster.handle_connected(to, incarnation, batch)
         });
         self.with_quorum(|quorum, replica| quorum.on_live(now, replica, to, is_resumed));
-        // If the peer's hello has not arrived yet, its protocol version is unknown here. The peer will then already
-        // know this node's version, and dials the keepalive connection instead.
-        if self.has_keepalive(to) {
-            self.actions.push_back(Action::DialKeepalive(link, Target::Member(to)));
-        }
+        self.actions.push_back(Action::DialKeepalive(link, Target::Member(to)));
         Ok(())
     }
 }
@@ -365,8 +364,7 @@ impl Node {
             }
         }
         let health = self.health();
-        if self.has_keepalive(from)
-            && let Some(peer) = self.peers.get_mut(from)
+        if let Some(peer) = self.peers.get_mut(from)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {
             self.links.send(link, &health.frame());
@@ -447,7 +445,8 @@ impl Node {
         if !is_member || self.peers.get(to).is_none() {
             return self.actions.push_back(Action::Close(link));
         }
-        let greeting = Greeting::encode(&self.members, &self.provenance());
+        let greeting =
+            Greeting::encode(self.cluster.own_protocol(), &self.members, &self.provenance());
         let hello = Hello {
             protocol: PROTOCOL,
             cluster: self.members.cluster_id(),

@@ -19,7 +19,7 @@ use base::{
 };
 use cluster::{NotVoting, Objection, Pending, Report};
 use log::{Batch, Entry};
-use net::wire::{Frame, PROTOCOL_NEWEST};
+use net::wire::Frame;
 use raft::DataLoss;
 use serde_json::{Value, json};
 
@@ -378,11 +378,11 @@ impl Node {
     }
 
     /// Returns the newest protocol version that a member supports, if this node has ever received its hello.
-    fn protocol_of(&self, member: NodeId) -> Option<u64> {
+    fn protocol_of(&self, member: NodeId) -> Option<u16> {
         if member == self.members.me() {
-            return Some(PROTOCOL_NEWEST.into());
+            return Some(self.cluster.own_protocol().0);
         }
-        self.cluster.protocol_of(member)
+        self.cluster.protocol_of(member).map(|protocol| protocol.0)
     }
 
     fn has_vote(&self, member: &Member) -> bool {

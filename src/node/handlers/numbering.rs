@@ -9,7 +9,7 @@ use crate::{
     numbering::{self, Contents, INITIAL_KEY, Proposal},
 };
 use base::{record::Db, time::Now};
-use data::{command::op::Op, tx::NEEDS_UPGRADE};
+use data::command::op::Op;
 use log::Loss;
 
 impl Node {
@@ -76,7 +76,6 @@ impl Node {
         self.numbering.on_all_reported();
         if self.numbering.wants_to_store()
             && self.shards.is_none()
-            && self.peers.all_have_keepalive
             && self.peers.iter().all(|peer| peer.all_are_strong)
             && self.clients.accounts.admission.stage() == Stage::Current
         {
@@ -89,9 +88,6 @@ impl Node {
     /// Handles STRONGDATABASES.
     pub(crate) fn switch_numbering(&mut self, now: Now, caller: Caller, all_are_strong: bool) {
         let change = Change::StrongDatabases(all_are_strong);
-        if !self.peers.all_have_keepalive {
-            return self.reply(caller.0, caller.1, |reply| reply.error(NEEDS_UPGRADE));
-        }
         if self.clients.accounts.catalog().is_some()
             || self.replica.store.strong.sharded().is_some()
         {

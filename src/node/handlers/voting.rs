@@ -12,7 +12,7 @@ use base::{
 use cluster::{Cluster, NotVoting, Output};
 use leaderless::Stream;
 use log::{Batch, Entry, Seq};
-use net::wire::{Frame, PROTOCOL_NEWEST};
+use net::wire::Frame;
 use raft::DataLoss;
 
 /// The cluster's inputs and outputs.
@@ -25,7 +25,6 @@ impl Node {
         input: impl FnOnce(&mut Cluster, Batch, &mut Rng) -> T,
     ) -> T {
         let result = input(&mut self.cluster, self.replica.group_commit.gathering(), &mut self.rng);
-        self.peers.all_have_keepalive = self.cluster.protocol() >= PROTOCOL_NEWEST.into();
         for peer in self.peers.iter_mut() {
             let known = self.cluster.peer(peer.id);
             peer.votes = known.is_some_and(cluster::Peer::votes);
@@ -111,11 +110,6 @@ impl Node {
         } else {
             Seq(0)
         }
-    }
-
-    /// Whether a member supports [`crate::Busy`] frames, according to its last hello.
-    pub(crate) fn has_keepalive(&self, member: NodeId) -> bool {
-        self.cluster.protocol_of(member) >= Some(PROTOCOL_NEWEST.into())
     }
 }
 

@@ -1,7 +1,7 @@
 //! What members report to each other about their ability to store writes.
 //!
 //! A member reports each change before its next answer to a heartbeat. A member that has answered a heartbeat without a
-//! report is healthy and reaches all others. Releases before protocol 19 never report.
+//! report is healthy and reaches all others.
 
 use crate::wire::Frame;
 use base::members::Votes;

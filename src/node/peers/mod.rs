@@ -180,10 +180,6 @@ impl Peer {
 /// All other members, in the order of their ids.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peers {
-    /// Whether no member is known to lack [`crate::wire::PROTOCOL_NEWEST`].
-    pub(crate) all_have_keepalive: bool,
-    /// Whether the log has contained pieces or large values, which need `PROTOCOL_NEWEST`.
-    pub(crate) need_keepalive: bool,
     /// Until when some peer counts as busy, according to its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,
     all: Vec<Peer>,
@@ -212,8 +208,6 @@ impl Peers {
             quorums,
             service: Service::Full,
 
-            all_have_keepalive: true,
-            need_keepalive: false,
             busy_until: Instant::ZERO,
 
             refuses_writes: false,

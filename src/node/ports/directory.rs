@@ -1,7 +1,7 @@
 //! How clients reach the members: their sentinel ports and cluster ports, and the addresses that they advertise.
 //!
 //! A member sends these to each peer that dials it, before the welcome. Host names are passed on unresolved, because
-//! certificates refer to them. Members that run earlier releases, or have no such port, send nothing.
+//! certificates refer to them. Members without such a port send nothing.
 
 use std::collections::BTreeMap;
 

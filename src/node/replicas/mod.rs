@@ -74,7 +74,7 @@ pub(crate) struct Source<'a> {
     pub(crate) rng: &'a mut Rng,
     pub(crate) settings: &'a Settings,
     pub(crate) stats: &'a mut Stats,
-    /// False while the node is leaving or fenced, or a member runs protocol 18.
+    /// False while the node is leaving or fenced.
     pub(crate) may_serve: bool,
 }
 

@@ -3,6 +3,7 @@
 use super::{
     levels::{self, Mail},
     message::{Answer, LONG_SIZE, MESSAGE_SIZE_MAX, Question, State},
+    origins::AcceptedLink,
     pubsub::message::{PubSubRequest, PubSubResponse},
     report::{Pace, slots_left},
     shard_link::ShardLink,
@@ -14,6 +15,7 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
+    protocol::Protocol,
     shards::{Phase, ShardId, TargetAssignment},
     time::Instant,
 };
@@ -204,10 +206,6 @@ impl Shards {
     pub(crate) fn take_held_up(&mut self) -> bool {
         std::mem::take(&mut self.has_held_up_shard)
     }
-
-    pub(crate) fn has_old_origins(&self) -> bool {
-        self.origins.has_old()
-    }
 }
 
 /// Messages.
@@ -220,18 +218,10 @@ impl Shards {
         question: Question<'_>,
         (strong, tables): (&mut Engine, &Tables),
     ) -> Option<()> {
-        let cluster = self.origins.get(origin)?.cluster;
+        let AcceptedLink { cluster, is_greeted, .. } = *self.origins.get(origin)?;
         let is_own =
             strong.committed_shard_state().is_some_and(|own| own.assignment.cluster == cluster);
-        // An origin reveals its protocol version only once it knows that this node belongs to the intended shard.
-        if is_own
-            && !matches!(
-                question,
-                Question::Ping | Question::Invite { .. } | Question::Numbering(_)
-            )
-        {
-            self.origins.on_question(origin, question == Question::Keepalive);
-        }
+
         match question {
             Question::Keepalive => self.greet_origin(origin, is_own),
             Question::Ping => self.origins.on_ping(origin),
@@ -243,6 +233,13 @@ impl Shards {
             }
             Question::Numbering(proposal) => self.proposed_numbering = Some(proposal),
             _ if !is_own => return None,
+            Question::Relay { .. } | Question::Transfer { .. } if !is_greeted => {
+                let advice = Protocol::way_to_upgrade();
+                tracing::warn!(
+                    "refused a node of another shard, whose release is too old; {advice}"
+                );
+                return None;
+            }
             Question::Catalog(query) => self.catalog_sync.leader.queries.push((origin, query)),
             Question::Crossings(count) => {
                 self.survey.on_count(count);
@@ -282,10 +279,11 @@ impl Shards {
         Some(())
     }
 
-    /// Answers an origin that speaks protocol 19. `is_own` is whether it belongs to the same cluster as this node.
+    /// Answers [`Question::Keepalive`]. `is_own` is whether the origin belongs to the same cluster as this node.
     fn greet_origin(&mut self, origin: OriginId, is_own: bool) {
         self.origins.send(origin, &Answer::Keepalive);
         if is_own {
+            self.origins.on_greeted(origin);
             self.library_sync.greet(origin, &mut self.origins);
         }
     }
@@ -315,10 +313,8 @@ impl Shards {
             }
             Answer::Catalog(_) => {}
             Answer::Bulletin(bulletin) => _ = self.bulletins.insert(shard, bulletin),
-            Answer::Busy(span) => shard_link.on_silence_announced(now, span),
+            Answer::Notice(_) => {}
             Answer::Keepalive => {
-                shard_link.is_upgraded = true;
-                self.router.retry_stalled();
                 self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)));
             }
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {

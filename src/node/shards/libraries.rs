@@ -53,7 +53,7 @@ impl LibrarySync {
         if stamps == Stamps::default() {
             return;
         } else if is_new {
-            origins.send_to_upgraded(&Answer::Stamps(stamps));
+            origins.send_to_greeted(&Answer::Stamps(stamps));
         }
         // The tables of a leader also contain its uncommitted changes.
         if !self.waiting.is_empty() && stamps.logged == stamps.committed {

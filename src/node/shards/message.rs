@@ -36,8 +36,8 @@ net::messages! {
         60 Crossings(count: CrossSlotCount),
         /// Unblocks the blocking command with this number.
         4 EndWait { number: u64 },
-        /// The origin speaks protocol 19. To a serving node of protocol 18 this is a `Gone` for requests that were
-        /// never sent.
+        /// The first question once the origin knows that it has reached the intended shard. An origin that omits it
+        /// runs a release that is too old.
         5 [u64::MAX] Keepalive,
         /// Cancels the batch with this number, because its replies are not needed.
         5 Gone { number: u64 },
@@ -47,15 +47,14 @@ net::messages! {
         /// The first shard asks an empty cluster to become the shard with this ID. With the ID of the first shard, the
         /// message is a [reminder](super::rollback) of the assignment instead.
         7 Invite { id: ShardId, assignment: TargetAssignment },
-        /// CLIENT KILL for all members of the serving node's shard, in protocol 19. Any member accepts it.
+        /// CLIENT KILL for all members of the serving node's shard. Any member accepts it.
         61 Kill { id: u64, options: &'a [u8] as Rest },
         20..=29 PubSub(request: PubSubRequest<'a>),
         /// About databases 1 and 2. Any member accepts it.
         40 Levels(question: levels::Question),
         /// Asks a leader that has sent [`Answer::Stamps`] for its committed libraries.
         9 Libraries,
-        /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it. A serving
-        /// node of protocol 18 closes the link.
+        /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it.
         8 Numbering(proposal: Proposal),
         /// Asks for the serving node's state.
         1 Ping,
@@ -66,11 +65,11 @@ net::messages! {
     /// A message from a serving node.
     #[derive(Clone, Debug)]
     pub(super) enum Answer {
-        /// The serving node may be silent for this long. Used in rolling upgrades: see `strong::protocol18`.
-        4 Busy(span: Millis),
-        /// To [`Question::Keepalive`]: the serving node speaks protocol 19 too.
+        /// Ignored. A leader of protocol 19 sends it while it remembers an older node.
+        4 Notice(span: Millis),
+        /// To [`Question::Keepalive`]: the origin may dial its keepalive connection.
         9 Keepalive,
-        /// The load and the problems of the shard's members, for the status page. Sent to origins of protocol 19.
+        /// The load and the problems of the shard's members, for the status page.
         19 Bulletin(bulletin: Bulletin),
         30..=39 Catalog(reply: Reply),
         /// The number of the assignment that the serving node's shard uses, and its committed slot ownership.
@@ -81,7 +80,7 @@ net::messages! {
         40 Levels(answer: levels::Answer),
         /// To [`Question::Libraries`]: all libraries with their stamp, encoded.
         11 Libraries(encoded: Vec<u8> as Rest),
-        /// Sent by a leader to origins of protocol 19, whenever the stamps change.
+        /// Sent by a leader whenever the stamps change.
         10 Stamps(stamps: Stamps),
         /// The assignment, sent by a member of the first shard.
         3 TargetAssignment(assignment: TargetAssignment),
@@ -93,7 +92,7 @@ net::messages! {
             8 (number, progress) => Answer::Response(number, Response::Moved(progress)),
         },
         /// Sent when the link opens, with each change of the leader, and in answer to each ping.
-        1 State(state: State as Protocol18),
+        1 State(state: State as WithTrailer),
     }
 
     /// The state of a node and its shard, as reported to origins.
@@ -133,9 +132,9 @@ net::messages! {
         /// Whether the shard is joining and some member may still have the users of the empty cluster (S7). Before the
         /// cluster has agreed to join: whether some member is unreachable, and may be accepting writes (S8).
         pub(super) lacks_users: bool,
-        /// The kind of rollback that the shard is in, if any. See [`Protocol18`].
+        /// The kind of rollback that the shard is in, if any. See [`WithTrailer`].
         pub(super) rollback: Option<Rollback> as Omitted,
-        /// The members that the node can't reach. Only for origins of protocol 19: see [`Protocol18`].
+        /// The members that the node can't reach. See [`WithTrailer`].
         pub(super) reach: Reach as Omitted,
     }
 
@@ -177,14 +176,14 @@ impl State {
     }
 }
 
-/// A state as protocol 18 reads it. After the fields of the table come a flag that is always set, the obstacle, and the
+/// The encoding of a state. After the fields of the table come a flag that is always set, the obstacle, and the
 /// unreachable members if there are any. A rollback is sent as an obstacle between the shard and itself.
-struct Protocol18;
+struct WithTrailer;
 /// An optional number for which one value, which it never has, stands for `None`.
 struct Reserved;
 
 net::encodings! {
-    State as Protocol18:
+    State as WithTrailer:
         |state, out| {
             let obstacle = match state.role.rollback {
                 Some(Rollback::Orphans) => Some((state.role.shard, Obstacle::Misfit)),
@@ -280,7 +279,7 @@ mod tests {
                 ShardState::new(ShardId::FIRST, 2, TargetAssignment::first(3, 16)).holding,
             ),
             Answer::TargetAssignment(TargetAssignment::first(1, 16)),
-            Answer::Busy(Millis(1)),
+            Answer::Notice(Millis(1)),
             Answer::Response(1, Response::Replies(replies)),
             Answer::Response(1, Response::Unknown),
             Answer::Response(1, Response::Blocked(b"state".to_vec())),

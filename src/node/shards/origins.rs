@@ -1,6 +1,6 @@
 //! The links that nodes of any shard (*origins*) have dialed to this node, and what each origin has been sent.
 
-use super::message::{Answer, Reach, Role, State};
+use super::message::{Answer, Role, State};
 use crate::LinkId;
 use base::{
     limits::Timing,
@@ -9,10 +9,7 @@ use base::{
     time::{Instant, Millis},
 };
 use net::Link;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 use strong::OriginId;
 
 /// Maximum number of origins: one for each node of the largest cluster.
@@ -31,8 +28,6 @@ pub(super) struct Origins {
     shard_state: Option<Arc<ShardState>>,
     /// Links that have new output since this list was last drained.
     pub(super) written: Vec<LinkId>,
-    /// Origins that run protocol 18.
-    old: BTreeSet<OriginId>,
     /// When to check next for silent origins.
     pub(super) check_at: Option<Instant>,
 }
@@ -46,8 +41,8 @@ pub(super) struct AcceptedLink {
     /// The number of the newest assignment that the origin has.
     assignment: u64,
     has_holding: bool,
-    /// Whether the origin has sent [`Question::Keepalive`](super::message::Question::Keepalive).
-    has_keepalive: bool,
+    /// Whether the origin is of this cluster, and has sent `Question::Keepalive`.
+    pub(super) is_greeted: bool,
 }
 
 impl Origins {
@@ -82,7 +77,7 @@ impl Origins {
                 cluster,
                 assignment,
                 has_holding: false,
-                has_keepalive: false,
+                is_greeted: false,
             },
         );
         self.pinged.push(origin);
@@ -90,32 +85,13 @@ impl Origins {
     }
 
     pub(super) fn remove(&mut self, origin: OriginId) -> Option<LinkId> {
-        self.old.remove(&origin);
         self.all.remove(&origin).map(|accepted| accepted.id)
     }
 
-    /// Infers the protocol of an origin of this cluster from one of its questions. An origin of protocol 19 sends
-    /// `Keepalive` before any other.
-    #[inline]
-    pub(super) fn on_question(&mut self, origin: OriginId, is_keepalive: bool) {
-        let Some(accepted) = self.all.get_mut(&origin).filter(|accepted| !accepted.has_keepalive)
-        else {
-            return;
-        };
-        accepted.has_keepalive = is_keepalive;
-        if is_keepalive {
-            self.old.remove(&origin);
-            // The states sent to this origin so far lack the unreachable members.
-            if self.role.reach != Reach::default() {
-                self.on_ping(origin);
-            }
-        } else {
-            self.old.insert(origin);
+    pub(super) fn on_greeted(&mut self, origin: OriginId) {
+        if let Some(accepted) = self.all.get_mut(&origin) {
+            accepted.is_greeted = true;
         }
-    }
-
-    pub(super) fn has_old(&self) -> bool {
-        !self.old.is_empty()
     }
 
     /// Resets the silence timers, because this node was too busy to read from its origins.
@@ -140,9 +116,9 @@ impl Origins {
         Vec::from_iter(self.ids()).into_iter().for_each(|origin| self.send(origin, answer));
     }
 
-    /// Sends an answer that only protocol 19 has to the origins that speak it.
-    pub(super) fn send_to_upgraded(&mut self, answer: &Answer) {
-        for accepted in self.all.values_mut().filter(|accepted| accepted.has_keepalive) {
+    /// Sends an answer to the origins that know which shard they have reached.
+    pub(super) fn send_to_greeted(&mut self, answer: &Answer) {
+        for accepted in self.all.values_mut().filter(|accepted| accepted.is_greeted) {
             accepted.link.send(|out| answer.encode(out));
             self.written.push(accepted.id);
         }
@@ -165,15 +141,9 @@ impl Origins {
         if self.pinged.is_empty() {
             return;
         }
-        let state = state(role);
-        let for_old = (state.role.reach != Reach::default()).then(|| {
-            let role = Role { reach: Reach::default(), ..state.role.clone() };
-            Answer::State(State { role, ..state.clone() })
-        });
-        let state = Answer::State(state);
+        let state = Answer::State(state(role));
         for origin in std::mem::take(&mut self.pinged) {
-            let may_be_old = self.all.get(&origin).is_some_and(|accepted| !accepted.has_keepalive);
-            self.send(origin, for_old.as_ref().filter(|_| may_be_old).unwrap_or(&state));
+            self.send(origin, &state);
             let Some((accepted, shard_state)) = self.all.get_mut(&origin).zip(shard_state) else {
                 continue;
             };
@@ -204,32 +174,5 @@ impl Origins {
             accepted.link.poll_silent(now, timeout).then_some(*origin)
         });
         silent.collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An origin of protocol 18 closes the link if a state contains bytes that it does not know.
-    #[test]
-    fn an_origin_hears_of_unreachable_members_only_when_it_has_said_its_protocol() {
-        let (mut origins, origin) = (Origins::default(), OriginId(1));
-        let reach = Reach { missed: 0b110, is_cut_off: true };
-        let told = |origins: &mut Origins| {
-            origins.send_updates(Role { reach, ..Role::default() }, None, |role| State {
-                role,
-                ..State::default()
-            });
-            let link = &mut origins.get_mut(origin).unwrap().link;
-            let answer = Answer::decode(&link.poll_output()[size_of::<u32>()..]);
-            link.handle_written(link.unsent().len());
-            let Some(Answer::State(state)) = answer else { panic!("{answer:?}") };
-            state.role.reach
-        };
-        origins.insert(Instant::ZERO, (origin, LinkId(1)), (7, 0));
-        assert_eq!(told(&mut origins), Reach::default());
-        origins.on_question(origin, true);
-        assert_eq!(told(&mut origins), reach);
     }
 }

@@ -21,8 +21,8 @@ const LACKS_USERS: &str =
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
 const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both are up and have their data; \
     start or remove the missing ones";
-const MISFIT: &str = "their logs contradict each other; one of them may have been set back to earlier data. Or the \
-    slots have a value above 16 MiB, which moves only when all nodes are upgraded";
+const MISFIT: &str =
+    "their logs contradict each other; one of them may have been set back to earlier data";
 
 /// When this node first saw the current moves, and when it last saw one end; each with the number of slots left then.
 #[derive(Clone, Copy, Debug, Hash)]

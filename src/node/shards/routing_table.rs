@@ -40,11 +40,6 @@ impl RoutingTable<'_> {
         }
     }
 
-    /// Whether the shard's leader may speak only protocol 18. That is so for one round trip on every new link.
-    pub(super) fn may_be_old(&self, shard: ShardId) -> bool {
-        self.shard_links.get(&shard).is_some_and(|shard_link| !shard_link.is_upgraded)
-    }
-
     /// Returns the error for a request that a shard has not executed.
     pub(super) fn refusal(&self, shard: ShardId, may_write: bool) -> String {
         let outcome = if may_write { "not written" } else { "nothing read" };
@@ -130,15 +125,6 @@ pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
     let outcome = if may_write { "not written" } else { "nothing read" };
     format!(
         "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
-    )
-}
-
-/// Returns the error for a command of protocol 19, if the shard's leader is old or has fallen silent on a new link.
-pub(super) fn not_upgraded(shard: ShardId, may_write: bool) -> String {
-    let outcome = if may_write { "not written" } else { "nothing read" };
-    format!(
-        "NOREPLICAS the leader of shard {shard} has not confirmed that it knows this command; upgrade that shard if it \
-         runs an earlier release; {outcome}"
     )
 }
 

@@ -6,7 +6,7 @@
 
 use super::{
     message::Stamps,
-    routing_table::{Destination, RoutingTable, in_doubt, not_copied, not_upgraded, unreached},
+    routing_table::{Destination, RoutingTable, in_doubt, not_copied, unreached},
     split::{Share, SplitRequest, step},
 };
 use base::{
@@ -22,7 +22,7 @@ use base::{
 };
 use data::tx::{Context, Extent, Lookups, Replies, Requests, Route, Timing};
 use std::collections::{BTreeMap, VecDeque};
-use strong::{Batch, Routed, protocol18};
+use strong::{Batch, Routed};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Scatter {
@@ -158,9 +158,7 @@ impl Scatter {
     ) -> Vec<(Part, Requests)> {
         let mut parts = BTreeMap::<ShardId, (Part, Requests)>::new();
         let count = if self.size > size_max { 1 } else { self.items.len() };
-        let mut routed = self.routed(requests, routing, count);
-        routed.truncate(first_too_new(&routed, requests, routing).unwrap_or(routed.len()));
-        for (destination, at, share) in routed {
+        for (destination, at, share) in self.routed(requests, routing, count) {
             let shard = match destination {
                 Destination::Waiting(_) => continue,
                 Destination::Down(shard) => {
@@ -320,13 +318,6 @@ impl Scatter {
             return true;
         }
         let mut routed = self.routed(requests, routing, self.items.len());
-        if let Some(place) = first_too_new(&routed, requests, routing)
-            && let (Destination::To(shard), at, share) = &routed[place]
-        {
-            let why = not_upgraded(*shard, requests.may_write(*at));
-            self.fail((*at, share.as_ref()), &why, requests);
-            return true;
-        }
         routed.retain(|(destination, ..)| all || !matches!(destination, Destination::To(_)));
         for (
             Destination::Waiting(shard) | Destination::Down(shard) | Destination::To(shard),
@@ -372,19 +363,6 @@ impl Item {
     }
 }
 
-/// Returns the position of the first request at which a leader of protocol 18 would close the link, if its shard may
-/// have such a leader. That request and all later ones wait.
-fn first_too_new(
-    routed: &[RoutedRequest],
-    requests: &Requests,
-    routing: &RoutingTable<'_>,
-) -> Option<usize> {
-    routed.iter().position(|(destination, at, _)| {
-        matches!(destination, Destination::To(shard) if routing.may_be_old(*shard))
-            && protocol18::is_too_new(requests, *at)
-    })
-}
-
 /// Whether a request must be sent alone, because its shares need a different context than the requests around it, or
 /// because it changes the functions that those call.
 fn is_alone(route: Route, context: &Context) -> bool {
@@ -402,7 +380,6 @@ fn context(
     // Clear `reader`, or another shard would mistake the client for one of its own.
     let mut context = Context { reader: None, ..requests.context.clone() };
     context.shortage.take_if(|_| shard != routing.me);
-    context.author.take_if(|_| routing.may_be_old(shard));
     if share.is_some() && context.style == Style::Plain {
         context.style = Style::Resp;
     }

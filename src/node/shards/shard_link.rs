@@ -32,14 +32,10 @@ pub(super) struct ShardLink {
     leader: Option<(Term, Index)>,
     /// When the leader was lost, or when a follower last reported that the leader is busy.
     lost_at: Instant,
-    /// The end of the period of silence that the leader has announced.
-    silent_until: Instant,
     pub(super) deadlines: Deadlines,
     /// The state and the slot ownership last received from the shard. The number is that of the shard's assignment.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
-    /// Whether the other end of the current link has shown that it speaks protocol 19.
-    pub(super) is_upgraded: bool,
     /// The stamps of the shard's libraries, as reported on the current or last link.
     pub(super) stamps: Stamps,
     /// Whether a joining cluster has owned slots under an earlier shard ID. `None` until it has reported that.
@@ -128,11 +124,9 @@ impl ShardLink {
             dialer: Dialer::new(now),
             leader: None,
             lost_at: now,
-            silent_until: Instant::ZERO,
             deadlines: Deadlines::default(),
             state: None,
             holding: None,
-            is_upgraded: false,
             stamps: Stamps::default(),
             has_had_slots: None,
             refusal: None,
@@ -240,7 +234,7 @@ impl ShardLink {
         self.dialer.is_connecting().then_some(())?;
 
         self.opened += 1;
-        (self.is_upgraded, self.stamps) = (false, Stamps::default());
+        self.stamps = Stamps::default();
         self.dialer.handle_open(Connection {
             id,
             link: Link::new(now),
@@ -293,7 +287,7 @@ impl ShardLink {
 
     fn lose_leader(&mut self, now: Instant) {
         let Some((_, committed)) = self.leader.take() else { return };
-        (self.lost_at, self.silent_until) = (now, Instant::ZERO);
+        self.lost_at = now;
         self.deadlines.observe(now, false, committed.0);
         self.events.push(LinkEvent::Reach(false));
         self.pending.retain(|number, pending| {
@@ -344,7 +338,6 @@ impl ShardLink {
         if self.term() != hosts {
             self.lose_leader(now);
         }
-        self.silent_until = Instant::ZERO;
         if hosts.is_some() {
             self.deadlines.observe(now, true, state.committed.0);
         }
@@ -403,12 +396,6 @@ impl ShardLink {
         }
     }
 
-    /// Handles the leader's announcement that it may be silent for `span`.
-    pub(super) fn on_silence_announced(&mut self, now: Instant, span: Millis) {
-        self.silent_until = now + span;
-        self.deadlines.expect_progress_at(now + span);
-    }
-
     /// Resets the timeouts, because one end of the link has been busy until `now`. `running` is the number of the batch
     /// that the leader is executing.
     pub(super) fn on_busy(&mut self, now: Instant, running: Option<u64>) {
@@ -446,7 +433,7 @@ impl ShardLink {
                 if connection.link.partial_size().max(connection.link.unsent().len()) > LONG_SIZE {
                     self.deadlines.on_progress(connection.link.poll_alive_at(now));
                 }
-                let heard = connection.link.poll_alive_at(now).max(self.silent_until);
+                let heard = connection.link.poll_alive_at(now);
                 let silent_at = connection
                     .awaits_since
                     .map_or(Instant::FAR, |since| since.max(heard) + timing.silence);

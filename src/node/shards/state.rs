@@ -283,7 +283,7 @@ impl Shards {
 
     /// Sends the bulletin of this node's shard to the nodes that have a link to this one.
     pub(crate) fn send_bulletin(&mut self, bulletin: Bulletin) {
-        self.origins.send_to_upgraded(&Answer::Bulletin(bulletin));
+        self.origins.send_to_greeted(&Answer::Bulletin(bulletin));
     }
 
     fn report_on<'a>(
@@ -371,14 +371,11 @@ impl Shards {
         let (me, mut asked) = (self.me(), BTreeSet::new());
         let listed = self.assignment.iter().flat_map(|assignment| &assignment.shards);
         for shard in listed.map(|listed| listed.id).filter(|shard| *shard != me) {
-            let link = self.shard_links.get(&shard).filter(|shard_link| shard_link.is_known());
-            match link.map(|shard_link| shard_link.is_upgraded) {
-                None => missed.push(format!("shard {shard} (unreachable)")),
-                Some(false) => missed.push(format!("shard {shard} (not upgraded)")),
-                Some(true) => {
-                    self.shard_links.ask(shard, &Question::Kill { id, options });
-                    asked.insert(shard);
-                }
+            if self.shard_links.get(&shard).is_some_and(|shard_link| shard_link.is_known()) {
+                self.shard_links.ask(shard, &Question::Kill { id, options });
+                asked.insert(shard);
+            } else {
+                missed.push(format!("shard {shard} (unreachable)"));
             }
         }
         self.is_dirty = true;

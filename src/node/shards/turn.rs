@@ -217,9 +217,6 @@ impl Shards {
         self.origins.send_updates(local_status.role(strong), self.shard_state.as_ref(), |role| {
             local_status.state(role, strong)
         });
-        if let Some(span) = strong.poll_announced_silence() {
-            self.origins.send_to_all(&Answer::Busy(span));
-        }
         self.origins.written.drain(..).for_each(|link| self.links.mark_dirty(link));
     }
 

@@ -9,7 +9,6 @@ use crate::{
         state::Leader,
     },
     message::{BlockProgress, Message, decode_replies},
-    protocol18,
     pubsub::notices::Interest,
     replication::snapshots::Content,
     request_id::{OriginId, RequestId},
@@ -27,7 +26,7 @@ use base::{
     rng::Rng,
     shards::{ShardId, ShardState},
     slot::Slot,
-    time::{Instant, Millis},
+    time::Instant,
 };
 use data::{
     command::eviction::Policy,
@@ -43,8 +42,6 @@ const MALFORMED: &str = "a message about the strong databases can't be read";
 /// What the node must do about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notification {
-    /// The sender may be silent for this long.
-    Busy(Millis),
     /// The data exceeds the sender's memory limit, given here with its eviction policy. A limit of 0 means that the
     /// data is within it again.
     Limit(u64, Policy),
@@ -114,14 +111,10 @@ impl Engine {
         }
     }
 
-    /// Handles the end of a long turn on this node. Returns the time until which the other members may be silent.
-    pub fn handle_long_turn(&mut self, turn: &mut Turn<'_>) -> Instant {
+    /// Handles the end of a long turn on this node.
+    pub fn handle_long_turn(&mut self, turn: &mut Turn<'_>) {
         self.log.on_long_turn();
-        // A follower with protocol 18 is silent while it applies what took this leader so long.
-        let is_awaited = turn.is_mixed && self.log.raft.leads().is_some();
-        let until = turn.now.mono + if is_awaited { protocol18::FIXED_NOTICE } else { Millis(0) };
-        self.log.raft.on_long_turn(until, turn.rng);
-        until
+        self.log.raft.on_long_turn(turn.now.mono, turn.rng);
     }
 
     /// Restarts the deadlines and retention times, because this node, or one that it may be waiting for, has been busy
@@ -186,7 +179,7 @@ impl Engine {
         (is_last, part): (bool, &[u8]),
     ) -> Result<Notification, &'static str> {
         let is_request = !is_answer && self.log.raft.leads().is_some();
-        if is_request && !turn.is_mixed && self.post.has_received_much(from, part.len()) {
+        if is_request && self.post.has_received_much(from, part.len()) {
             self.post.send(from, &Message::Receiving);
         }
         if !is_last {
@@ -243,11 +236,7 @@ impl Engine {
                 let replies = decode_replies(replies).ok_or(MALFORMED)?;
                 check(self.sessions.on_replies(number, replies, self.log.now))?;
             }
-            Message::Busy { term } | Message::Holds { term, .. } if term != own_term => {}
-            Message::Busy { .. } => {
-                return Ok(self.on_notice(turn, from, protocol18::FIXED_NOTICE));
-            }
-            Message::Holds { span, .. } => return Ok(self.on_notice(turn, from, span)),
+            Message::Notice { .. } => {}
             Message::Receiving => self.sessions.deadlines.on_progress(now),
             Message::Suggest(configuration) => self
                 .log
@@ -270,14 +259,6 @@ impl Engine {
             Message::Declined { number } => self.snapshots.on_declined(now, from, number),
         }
         Ok(Notification::Nothing)
-    }
-
-    /// Handles the leader's notice that it may be silent for `span`.
-    fn on_notice(&mut self, turn: &mut Turn<'_>, leader: NodeId, span: Millis) -> Notification {
-        let span = span.min(protocol18::LONG_NOTICE);
-        self.log.raft.expect_at(turn.now.mono + span, leader, turn.rng);
-        self.sessions.deadlines.expect_progress_at(turn.now.mono + span);
-        Notification::Busy(span)
     }
 
     fn on_raft_message(
@@ -482,12 +463,6 @@ impl Engine {
     pub fn poll_keys_used_by_origins(&mut self, is_wanted: bool) -> Option<Vec<u8>> {
         std::mem::replace(&mut self.leader.as_mut()?.origins.used, is_wanted.then(Vec::new))
     }
-
-    /// Returns for how long this leader has announced in this turn that it may be silent, for nodes with protocol 18.
-    #[inline]
-    pub fn poll_announced_silence(&mut self) -> Option<Millis> {
-        self.leader.as_mut()?.notices.announced.take()
-    }
 }
 
 /// The router, which sends the requests of this node's clients to other shards.
@@ -594,7 +569,7 @@ impl Engine {
     /// this node can't do so at the moment.
     pub fn copy_libraries(&mut self, turn: &mut Turn<'_>, encoded: &[u8]) -> bool {
         self.follow_log(turn);
-        if turn.is_mixed || self.log.writing_mode().is_none() {
+        if self.log.writing_mode().is_none() {
             return false;
         }
         match Libraries::decode(encoded) {

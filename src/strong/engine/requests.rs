@@ -199,7 +199,7 @@ impl Engine {
         else {
             return false;
         };
-        let (waiters, propagates) = (Some(&mut leader.blocked.queues), self.log.propagates(turn));
+        let (waiters, propagates) = (Some(&mut leader.blocked.queues), self.log.propagates());
         let options = Options { waiters, propagates, ..turn.options(mode) };
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
         tx.select(db);
@@ -218,11 +218,10 @@ impl Engine {
     /// batches of other nodes and those of its own clients, and then does its background work.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
         let budget = &mut Budget::default();
-        let may_run = self.has_given_notice(turn);
         let queued = self.sessions.queued().len();
         let has_requests = queued > 0 || self.has_remote_jobs();
         let mut own = queued;
-        while may_run && self.serve_due_blocked(turn, budget) {
+        while self.serve_due_blocked(turn, budget) {
             let runs_remote = self.has_remote_jobs()
                 && self.log.takes_writes()
                 && !Shard::is_unverified(&self.log, turn.tables);
@@ -266,15 +265,6 @@ impl Engine {
 
     fn has_remote_jobs(&self) -> bool {
         self.leader.as_ref().is_some_and(|leader| !leader.inbox.is_empty())
-    }
-
-    /// Warns the nodes with protocol 18 of queued requests that may take long. Returns false if the requests must wait
-    /// until that notice has been sent.
-    fn has_given_notice(&mut self, turn: &Turn<'_>) -> bool {
-        let Some(leader) = &mut self.leader else { return true };
-        let own = self.sessions.queued_batches().map(|batch| &batch.requests);
-        let queued = own.chain(leader.inbox.requests());
-        leader.notices.give(turn, queued, &self.log, &mut self.post)
     }
 
     /// Decides where a client's first batch runs, and starts that. If it can't run yet, it stays queued.
@@ -380,7 +370,7 @@ impl Engine {
     /// way. Returns what the batch waits for if it blocks.
     fn run_batch(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
         let mode = self.log.leader_mode()?;
-        let mut path = ReplyPath::of(job, turn.is_mixed);
+        let mut path = ReplyPath::of(job);
         let is_relayed = matches!(path, ReplyPath::Origin { .. });
         let (leader, (requests, _)) = (self.leader.as_mut()?, job.requests(&self.sessions)?);
         if is_relayed {
@@ -403,7 +393,7 @@ impl Engine {
                 block_state: job.block.as_ref().and_then(|block| block.saved.as_deref()),
                 shortage: self.shard.shortage_for(is_relayed),
                 is_relayed,
-                propagates: self.log.propagates(turn),
+                propagates: self.log.propagates(),
                 shares_values: matches!(path, ReplyPath::Client(_)),
                 whole_size_max: path.whole_size_max(&self.log.limits),
                 ..turn.options(mode)

@@ -210,7 +210,7 @@ impl Engine {
         self.log.raft.advance();
         self.follow_log(turn);
         self.sessions.follow_leader(&self.log, &mut self.post);
-        self.share_subscriptions(turn.is_mixed);
+        self.share_subscriptions();
         self.serve(turn);
 
         let was_serving = self.log.is_serving();
@@ -247,7 +247,6 @@ impl Engine {
         due.now_if(self.wants_turn);
         due.maybe(self.sessions.next_timer());
         if let Some(leader) = &self.leader {
-            due.maybe(leader.notices.next_timer(&self.log));
             due.maybe(leader.expiry.due_at);
             due.maybe(leader.blocked.next_timer().filter(|_| self.log.takes_writes()));
             due.maybe(leader.moves.next_timer());
@@ -293,11 +292,11 @@ impl Engine {
     }
 
     /// Sends this node's subscription changes and, on a leader, logs those received.
-    fn share_subscriptions(&mut self, is_mixed: bool) {
+    fn share_subscriptions(&mut self) {
         if self.subscriptions.has_unsent() && self.log.is_started() {
             let members =
                 self.log.raft.configuration().those(|member| self.connected.contains(member.id));
-            self.subscriptions.send(members, is_mixed, &mut self.post);
+            self.subscriptions.send(members, &mut self.post);
         }
         if self.subscriptions.has_unlogged() && self.log.writing_mode().is_some() {
             let waiting = self.subscriptions.log(self.log.me, &mut self.log.entry);

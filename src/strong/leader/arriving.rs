@@ -7,7 +7,6 @@
 use super::origins::{Due, Origins, Response};
 use crate::{
     format::pieces::{ChangePiece, Joiner},
-    protocol18,
     pubsub::backlog::Succession,
     replication::raft_log::RaftLog,
     request_id::OriginId,
@@ -162,8 +161,7 @@ impl Arrival {
     /// Imports changes, or a piece of a large one. Returns false at the first change that does not fit.
     fn import(&mut self, changes: &[u8], turn: &mut Turn<'_>, log: &mut RaftLog) -> bool {
         let joined = match Change::all(changes).next().flatten() {
-            // A note carries a piece of a large change, which a node with protocol 18 could not accept.
-            Some(Change::Note(_)) if turn.is_mixed => return false,
+            // A note carries a piece of a large change.
             Some(Change::Note(piece)) => {
                 match ChangePiece::decode(piece).map(|piece| self.joiner.take(piece)) {
                     Some(Ok(change)) => Some(change.unwrap_or_default()),
@@ -172,10 +170,9 @@ impl Arrival {
             }
             _ => None,
         };
-        let (slots, is_mixed) = (turn.tables.slots(), turn.is_mixed);
+        let slots = turn.tables.slots();
         let is_meant = |change: &Change<'_>| {
-            (!is_mixed || protocol18::can_store(change))
-                && change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
+            change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
         };
         log.change_silently(turn, |tx| {
             Change::all(joined.as_deref().unwrap_or(changes))

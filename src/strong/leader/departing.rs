@@ -111,10 +111,9 @@ impl Departures {
         match progress {
             Progress::Owned => departure.stage = MoveStage::Owned,
             Progress::Refused(obstacle) => {
-                let has_pieces = departure.pieces_end.is_some();
                 let pause =
                     if obstacle == Obstacle::Disturbed { log.timing.redial_min } else { RETRY };
-                self.on_refused(from, obstacle, has_pieces, now + pause);
+                self.on_refused(from, obstacle, now + pause);
             }
             Progress::Taken(size) => {
                 departure.taken = Some(size.min(departure.sent));
@@ -132,9 +131,8 @@ impl Departures {
         all.find(|(_, obstacle)| *obstacle != Obstacle::Disturbed)
     }
 
-    /// Fails the move, and delays the next one to that shard. `has_pieces` means that the attempt has sent a piece of a
-    /// large change.
-    fn on_refused(&mut self, to: ShardId, obstacle: Obstacle, has_pieces: bool, retry_at: Instant) {
+    /// Fails the move, and delays the next one to that shard.
+    fn on_refused(&mut self, to: ShardId, obstacle: Obstacle, retry_at: Instant) {
         self.fail();
         let before = self.refused.insert(to, (obstacle, retry_at));
         match obstacle {
@@ -142,9 +140,6 @@ impl Departures {
             Obstacle::Disturbed | Obstacle::Incomplete => {}
             Obstacle::Full => {
                 tracing::warn!(shard = %to, "slots can't move: that shard has no room for them")
-            }
-            Obstacle::Misfit if has_pieces => {
-                tracing::warn!(shard = %to, "slots with a value above 16 MiB can't move until all nodes are upgraded")
             }
             Obstacle::Misfit => {
                 tracing::error!(shard = %to, "slots can't move: that shard's log contradicts this one's")
@@ -188,7 +183,7 @@ impl Departures {
             }
             // The other shard can't own slots that were never released, unless one of the two shards was rolled back.
             Some(Departure { stage: MoveStage::Owned, release, .. }) => {
-                self.on_refused(release.to.shard, Obstacle::Misfit, false, turn.now.mono + RETRY);
+                self.on_refused(release.to.shard, Obstacle::Misfit, turn.now.mono + RETRY);
             }
             Some(Departure { release, .. })
                 if released.is_none()

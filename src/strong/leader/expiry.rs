@@ -37,7 +37,7 @@ impl Expiry {
             let is_done = turn.tables.find_expired(turn.now.wall_ms, RECORDS_PER_TURN, &mut found);
             let options = Options {
                 waiters: Some(waiters),
-                propagates: log.propagates(turn),
+                propagates: log.propagates(),
                 ..turn.options(mode)
             };
             let mut tx = Tx::new(turn.tables, &mut log.entry, turn.rng, options);

@@ -74,10 +74,6 @@ impl Inbox {
         true
     }
 
-    pub(crate) fn requests(&self) -> impl Iterator<Item = &Requests> {
-        self.waiting.iter().filter_map(Job::remote_requests)
-    }
-
     pub(crate) fn find(&mut self, id: JobId) -> Option<&mut Job> {
         self.waiting.iter_mut().find(|job| job.id() == id)
     }

@@ -39,8 +39,8 @@ pub(crate) enum ReplyPath {
         is_behind: bool,
         /// Whether the batch is a blocking command.
         blocks: bool,
-        /// The last note on reads. `None` while a member has protocol 18, which needs a note for each read.
-        reads: Option<ReadsNote>,
+        /// The last note on reads.
+        reads: ReadsNote,
     },
     Origin {
         origin: OriginId,
@@ -75,12 +75,12 @@ impl ReadsNote {
 
 impl ReplyPath {
     #[inline]
-    pub(crate) fn of(job: &Job, is_mixed: bool) -> Self {
+    pub(crate) fn of(job: &Job) -> Self {
         match job.source {
             Source::Client(client) => Self::Client(client),
             Source::Remote { id, is_behind, ref requests } => match id.sender {
                 Sender::Follower { member, .. } => {
-                    let reads = (!is_mixed).then(ReadsNote::default);
+                    let reads = ReadsNote::default();
                     Self::Follower { id, member, is_behind, blocks: job.block.is_some(), reads }
                 }
                 Sender::Origin(origin) => Self::Origin {
@@ -135,10 +135,10 @@ impl ReplyPath {
                     if is_costly { FOLLOWER_COSTLY_READ_SIZE_MAX } else { FOLLOWER_READ_SIZE_MAX };
                 let is_recomputed = (reply.len() > size_max && !requests.may_write(at))
                     || replies.apart().last().is_some_and(|(last, _)| *last == at);
-                match reads {
-                    _ if !is_recomputed => Note::Reply(reply).encode(tx.entry()),
-                    Some(reads) => reads.add(tx.entry()),
-                    None => Note::Reads(1).encode(tx.entry()),
+                if is_recomputed {
+                    reads.add(tx.entry());
+                } else {
+                    Note::Reply(reply).encode(tx.entry());
                 }
             }
             Self::Origin { last_write, logged, .. } if Some(at) <= *last_write => {
@@ -162,12 +162,11 @@ impl ReplyPath {
         }
     }
 
-    /// Prepares the execution times of a batch for its client's node. A node of protocol 18 gets none.
+    /// Prepares the execution times of a batch for its client's node.
     #[inline]
-    pub(crate) fn prepare_timing(&self, replies: &mut Replies, turn: &Turn<'_>) {
+    pub(crate) const fn prepare_timing(&self, replies: &mut Replies, turn: &Turn<'_>) {
         match self {
             Self::Client(_) => {}
-            Self::Follower { .. } | Self::Origin { .. } if turn.is_mixed => replies.timing.clear(),
             Self::Follower { .. } | Self::Origin { .. } => replies.timing.ran_at = turn.now.mono,
         }
     }

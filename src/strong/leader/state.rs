@@ -12,7 +12,6 @@ use crate::{
     client::{session::BlockState, sessions::Sessions},
     message::Message,
     post::Post,
-    protocol18::Notices,
     replication::raft_log::RaftLog,
     request_id::{OriginId, RequestId, Sender},
     shard::state::Shard,
@@ -38,7 +37,6 @@ pub(crate) struct Leader {
     pub(crate) origins: Origins,
     pub(crate) expiry: Expiry,
     pub(crate) moves: Moves,
-    pub(crate) notices: Notices,
     /// An empty buffer for the replies to the next batch of another node.
     pub(crate) spare_replies: Replies,
     /// The cursor of the initial import, once this leader has appended an entry of it.
@@ -55,7 +53,6 @@ impl Leader {
             origins: Origins::default(),
             expiry: Expiry::default(),
             moves: Moves::new(slots),
-            notices: Notices::default(),
             spare_replies: Replies::default(),
             importer: None,
         }

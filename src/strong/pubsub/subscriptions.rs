@@ -173,16 +173,10 @@ impl Subscriptions {
         self.has_unlogged = true;
     }
 
-    /// Sends the changed counts to these members, or all counts to those that need them. `is_mixed` is whether a member
-    /// runs protocol 18, which knows no replicas.
-    pub(crate) fn send(
-        &mut self,
-        members: impl Iterator<Item = NodeId>,
-        is_mixed: bool,
-        post: &mut Post,
-    ) {
+    /// Sends the changed counts to these members, or all counts to those that need them.
+    pub(crate) fn send(&mut self, members: impl Iterator<Item = NodeId>, post: &mut Post) {
         let Member { incarnation, number, counts: all, has_replicas, .. } = &self.own;
-        let counts: &[u8] = if *has_replicas && !is_mixed { &[HAS_REPLICAS] } else { &[] };
+        let counts: &[u8] = if *has_replicas { &[HAS_REPLICAS] } else { &[] };
         let (unsent, lacking) =
             (std::mem::take(&mut self.unsent), std::mem::take(&mut self.lacking));
         for member in members {

@@ -80,8 +80,6 @@ pub(crate) struct RaftLog {
     /// The bytes to allocate for the next entry. That is more than the last one had, because an entry that outgrows its
     /// allocation is copied.
     size_hint: usize,
-    /// Whether large entries are split into pieces, which protocol 18 can't read.
-    splits_entries: bool,
 
     /// Whether an entry could not be decoded, and Raft has not been given `DataLoss::Lost` for that yet.
     is_unreadable: bool,
@@ -122,7 +120,6 @@ impl RaftLog {
             followed: Votes::default(),
             propagates_until: None,
             size_hint: 0,
-            splits_entries: true,
             is_unreadable: false,
             unwritten_since: None,
         }
@@ -197,8 +194,6 @@ impl RaftLog {
     /// Notes the time and the state of the disk, and tells Raft whether this node should lead.
     pub(crate) fn on_turn(&mut self, turn: &Turn<'_>) {
         self.now = turn.now.mono;
-        self.splits_entries = !turn.is_mixed;
-        self.raft.set_upgraded(!turn.is_mixed);
         self.propagates_until.take_if(|until| *until <= self.now);
         let durable = self.raft.durable();
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
@@ -351,8 +346,8 @@ impl RaftLog {
 
     /// Returns the value for [`Options::propagates`].
     #[inline]
-    pub(crate) const fn propagates(&self, turn: &Turn<'_>) -> bool {
-        self.propagates_until.is_some() && !turn.is_mixed
+    pub(crate) const fn propagates(&self) -> bool {
+        self.propagates_until.is_some()
     }
 
     /// Returns the position that the entry which is being built will have.
@@ -380,7 +375,7 @@ impl RaftLog {
         let mode = self.leader_mode().expect("only a leader makes changes");
         self.wall_ms = turn.now.wall_ms;
         let options =
-            Options { propagates: self.propagates(turn), ..Options::new(mode, turn.now.wall_ms) };
+            Options { propagates: self.propagates(), ..Options::new(mode, turn.now.wall_ms) };
         work(&mut Tx::new(turn.tables, &mut self.entry, turn.rng, options))
     }
 
@@ -408,7 +403,7 @@ impl RaftLog {
         }
         let time_ms = self.note_time(&mut entry);
         self.size_hint = with_slack(entry.len().min(ENTRY_SIZE_MAX));
-        let is_whole = entry.len() <= 4 * self.limits.entry_piece || !self.splits_entries;
+        let is_whole = entry.len() <= 4 * self.limits.entry_piece;
         let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
         if is_whole {
             // The entry may stay in memory for a while, and is accounted by its length, not its capacity.

@@ -20,8 +20,7 @@ net::messages! {
         /// The receiver is to own these slots in this epoch. If they are released, nobody serves them until it does.
         1 Begin { slots: Slots, epoch: u32 where epoch < u32::MAX / 2, is_released: bool },
         /// A part of the snapshot of the slots' keys, or of the changes committed since. A single note is a piece of a
-        /// large change ([`crate::format::pieces`]). A leader that runs a release before protocol 19 answers a
-        /// note with [`Obstacle::Misfit`], and keeps the link.
+        /// large change ([`crate::format::pieces`]).
         2 Changes(changes: Vec<u8> as Rest),
         /// The release of the slots is committed, and all changes before it were sent. The fields are the sending
         /// shard, and an index after which its log has no Pub/Sub messages for channels in these slots.
@@ -45,8 +44,7 @@ net::messages! {
         0 Disturbed,
         /// The receiver has no room in memory or on disk.
         1 Full,
-        /// A change does not fit its key, or the two shards disagree about an epoch. It is also the answer to a large
-        /// value while the receiver knows of a node that runs a release before protocol 19.
+        /// A change does not fit its key, or the two shards disagree about an epoch.
         2 Misfit,
         /// A member is missing: databases 1 and 2 move only if all members of both shards take part.
         3 Incomplete,

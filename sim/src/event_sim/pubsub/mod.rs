@@ -11,7 +11,6 @@ use super::{
 use crate::{
     case::{ClientKind, Form, PubSubConnection, PubSubOp},
     dialect::{
-        NOT_UPGRADED,
         messages::{self, Frame},
         values::Reply,
     },
@@ -159,7 +158,6 @@ impl World<'_> {
 
     fn is_turned_away(&self, node: usize, error: &str) -> bool {
         self.turns_away(node, error.as_bytes())
-            || (self.case.config.upgraded && error.contains(NOT_UPGRADED))
     }
 
     /// Reacts to a push message: looks up a published message in the journal, or reads invalidated keys again.

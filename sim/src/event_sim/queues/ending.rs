@@ -75,10 +75,6 @@ impl World<'_> {
                     return Ok(());
                 };
                 if self.net.now_us > until_us {
-                    // Lists and the other types are refused until every member is known to be upgraded.
-                    if self.queues.is_early && self.case.config.core.len() < self.hosts.len() {
-                        return Ok(());
-                    }
                     let detail = format!("n{node} leads, but nobody can {op}");
                     return Err(Failure::new(Kind::Liveness, "service", &detail));
                 }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     case::{Dialect, Leaving, QUEUE_DB, QueueConnection, QueueOp},
-    dialect::{self, NOT_UPGRADED, queues},
+    dialect::{self, queues},
     oracle::queue::{Answer, Request},
     trace::EventKind,
 };
@@ -138,13 +138,10 @@ impl World<'_> {
         let decoded = queues::decode(&self.queues.requests[at].op, commands, &client.received);
         let Some((answer, size)) = decoded else { return false };
         let reply = client.received[..size].to_vec();
-        let is_early =
-            self.case.config.upgraded && String::from_utf8_lossy(&reply).contains(NOT_UPGRADED);
-        self.queues.is_early = is_early;
         // In a transaction some commands may have been rejected and others executed.
         let is_clear = commands == 1 && answer == Answer::Refused;
         let is_denied = client.has_user && String::from_utf8_lossy(&reply).contains("-NOPERM ");
-        if is_early || is_denied || (!is_clear && self.turns_away(client.node, &reply)) {
+        if is_denied || (!is_clear && self.turns_away(client.node, &reply)) {
             self.close_queue_client(id);
             return false;
         }

@@ -89,7 +89,7 @@ impl Base {
     }
 }
 
-/// What a [`Change::Copy`] finds at its source. Protocol 18 has only `Collection`.
+/// What a [`Change::Copy`] finds at its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copied {
     /// A collection at this version.

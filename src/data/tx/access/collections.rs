@@ -282,7 +282,7 @@ impl Tx<'_> {
     pub(super) fn log_copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>), is_move: bool) {
         let Some((found, held)) = self.tables.find_record(self.db, from) else { return };
         let (own, end, is_collection) = (self.db, held.expires_at_ms, held.is_collection);
-        let is_whole = is_collection || self.limits.is_mixed || !self.tables.is_large(own, found);
+        let is_whole = is_collection || !self.tables.is_large(own, found);
         if let Some(value) = Tables::portable_value(&held).filter(|_| is_whole) {
             let shared = self.tables.share(own, found);
             let owned = if shared.is_none() { value.to_vec() } else { Vec::new() };

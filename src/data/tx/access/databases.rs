@@ -71,9 +71,9 @@ impl Tx<'_> {
         self.db = own;
     }
 
-    /// Logs who has sent the flush or swap whose changes follow. Protocol 18 does not have this note.
+    /// Logs who has sent the flush or swap whose changes follow.
     pub(crate) fn sign(&mut self, kind: FlushKind) {
-        if let Some(signature) = self.author.filter(|_| self.leads() && !self.limits.is_mixed) {
+        if let Some(signature) = self.author.filter(|_| self.leads()) {
             Flush { kind, wall_ms: self.wall_ms, author: signature.author() }.encode(self.changes);
             self.has_signed = true;
         }

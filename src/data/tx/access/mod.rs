@@ -38,7 +38,7 @@ mod records;
 mod shards;
 
 pub(super) use options::ShardScope;
-pub use options::{Expired, Lookups, Mode, NEEDS_UPGRADE, NodeInfo, Options, Outcome, Rights};
+pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 
@@ -557,11 +557,6 @@ impl<'a> Tx<'a> {
             offset: offset as u32,
             bytes,
         });
-    }
-
-    /// Checks that no member runs the previous release, for a command that needs that.
-    pub(crate) const fn check_upgraded(&self) -> Result<(), CommandError<'static>> {
-        if self.limits.is_mixed { Err(CommandError::Fixed(NEEDS_UPGRADE)) } else { Ok(()) }
     }
 
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {

@@ -15,9 +15,6 @@ use base::{
     time::Clock,
 };
 
-pub const NEEDS_UPGRADE: &str =
-    "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
-
 /// The conditions under which requests run.
 #[derive(Debug)]
 pub struct Options<'a> {

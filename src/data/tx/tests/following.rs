@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     store::strong::{Following, STREAMS_MAX, Tables},
-    tx::{Mode, NEEDS_UPGRADE, Stop},
+    tx::{Mode, Stop},
 };
 
 const READONLY: &str = "READONLY this cluster follows redis://old and takes no other writes";
@@ -170,8 +170,6 @@ fn arguments_are_limited() {
     for source in ["", "redis://:secret@old", "two\nlines", &"s".repeat(513)] {
         assert!(host.tell(&format!("FOLLOW START {source}")).starts_with("-ERR a source"));
     }
-    host.limits.is_mixed = true;
-    assert_eq!(host.tell("FOLLOW START old"), format!("-{NEEDS_UPGRADE}"));
     let mut host = following();
     for rest in ["4 s  1", "0   1", "0 s  \u{e9}", &format!("0 s  {}", "1".repeat(257))] {
         assert!(host.tell(&format!("FOLLOW APPLY {rest}")).starts_with("-ERR"), "{rest}");

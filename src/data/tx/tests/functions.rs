@@ -2,22 +2,16 @@
 
 use super::{
     contents, eval,
-    host::{Ask, Host, store},
-    multi, one, words,
+    host::{Ask, Host},
+    multi, one,
 };
 use crate::{
-    command::Spec,
     lua::Engine,
     rdb,
     store::strong::{Change, LIBRARY_SIZE_MAX, Libraries, Tables},
-    tx::{Mode, NEEDS_UPGRADE, Options, Stop, Tx, answer_without_libraries},
+    tx::{Mode, Options, Stop, Tx},
 };
-use base::{
-    buffer::OutBuf,
-    limits::Limits,
-    proto::{Stored, Style, reply::ReplyWriter},
-    record::Version,
-};
+use base::{limits::Limits, record::Version};
 
 /// Returns the code of a library with one function.
 fn code(library: &str, function: &str, body: &str) -> Vec<u8> {
@@ -173,21 +167,5 @@ fn libraries_are_copied_with_their_stamp_and_only_differences_are_logged() {
         Tx::new(&mut host.tables, &mut changes, &mut host.rng, options).set_libraries(wanted);
         assert_eq!(Change::all(&changes).flatten().count(), count);
         assert_eq!(host.tables.libraries().encode(), wanted.encode());
-    }
-}
-
-#[test]
-fn during_an_upgrade_nothing_can_be_loaded_but_the_other_subcommands_work() {
-    for (line, expected) in [
-        ("FUNCTION FLUSH", "+OK"),
-        ("FUNCTION LIST", "*0"),
-        ("FUNCTION DELETE a", "-ERR Library not found"),
-        ("FUNCTION LOAD code", &format!("-{NEEDS_UPGRADE}")),
-    ] {
-        let (mut stored, mut out) = (Stored::default(), OutBuf::new());
-        store(&words(line), &mut stored);
-        let (args, reply) = (stored.get(0), &mut ReplyWriter::new(&mut out, Style::Resp));
-        answer_without_libraries(Spec::of(args).unwrap(), args, reply);
-        assert_eq!(out.pending().trim_ascii_end(), expected.as_bytes());
     }
 }

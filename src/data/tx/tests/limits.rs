@@ -90,19 +90,16 @@ fn a_request_past_a_limit_leaves_nothing() {
 }
 
 #[test]
-fn a_large_string_is_logged_again_only_for_the_last_release() {
-    for is_mixed in [false, true] {
-        let mut host = with_large();
-        let mut follower = host.tables.clone();
-        host.limits.is_mixed = is_mixed;
-        for line in ["RENAME large a", "COPY a b", "RENAMENX b c", "RENAME c a", "MOVE a 3"] {
-            let changes = host.lead(&one(line)).changes;
-            assert_eq!(changes.len() > 100, is_mixed, "{line}");
-            assert!(follower.apply_all(&changes, |_, _| {}));
-            assert_eq!(follower.digest(), host.tables.digest());
-        }
-        assert_eq!((follower.has_copied_strings(), follower.keys_and_bytes().0), (!is_mixed, 1));
+fn a_large_string_is_not_logged_again_when_it_is_renamed_or_copied() {
+    let mut host = with_large();
+    let mut follower = host.tables.clone();
+    for line in ["RENAME large a", "COPY a b", "RENAMENX b c", "RENAME c a", "MOVE a 3"] {
+        let changes = host.lead(&one(line)).changes;
+        assert!(changes.len() <= 100, "{line}");
+        assert!(follower.apply_all(&changes, |_, _| {}));
+        assert_eq!(follower.digest(), host.tables.digest());
     }
+    assert_eq!((follower.has_copied_strings(), follower.keys_and_bytes().0), (true, 1));
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use super::message::{Query, Reply};
 use crate::{
     accounts::{
-        catalog_writer::{CatalogWriter, Change, FLUSHED},
+        catalog_writer::{CatalogWriter, FLUSHED},
         script_records::Text,
     },
     shards::{message::Answer as ShardAnswer, origins::Origins},
@@ -18,10 +18,7 @@ use base::{
     shards::{CATALOG_SIZE_MAX, Catalog, TargetAssignment},
     time::{Instant, Millis},
 };
-use data::{
-    command::{op::Answer, script::Hash},
-    tx::NEEDS_UPGRADE,
-};
+use data::command::{op::Answer, script::Hash};
 use std::collections::BTreeMap;
 use strong::OriginId;
 
@@ -105,9 +102,6 @@ impl CatalogLeader {
             let reply = match query {
                 Query::Change(number, _) if self.changes.len() >= CHANGES_MAX => {
                     Reply::Changed(number, Answer::Error(TOO_MANY.into()))
-                }
-                Query::Change(number, Change::StrongDatabases(_)) if origins.has_old() => {
-                    Reply::Changed(number, Answer::Error(NEEDS_UPGRADE.into()))
                 }
                 Query::Change(number, change) => {
                     let room = CATALOG_SIZE_MAX.saturating_sub(assignment.catalog.size());

@@ -232,7 +232,6 @@ impl Cluster {
             tables: &mut store.strong,
             rng: &mut self.rng,
             is_reluctant: false,
-            is_mixed: false,
             is_paused: false,
             limits: RequestLimits::DEFAULT,
             clock: None,

@@ -108,9 +108,6 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
             return Err(Fixed("ERR DUMP payload version or checksum are wrong"));
         }
     };
-    if value.has_expiring_fields() {
-        tx.check_upgraded()?;
-    }
     tx.charge(0, value.size());
     let longest = match &value {
         Value::Hash(all, _) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {

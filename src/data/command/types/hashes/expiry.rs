@@ -35,7 +35,6 @@ pub(super) fn hexpire<'a>(
     (name, time): (&'static str, Time),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    tx.check_upgraded()?;
     let (key, (wall_ms, due_ms), room) = (key(tx, args, 1)?, tx.times(), tx.changes_room());
     let current = Members::of(tx.collection(key, Hash)?, Hash);
     let at_ms = time.parse((args, 2), name, wall_ms)?;
@@ -98,7 +97,6 @@ pub(super) fn hgetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let key = key(tx, args, 1)?;
     tx.collection(key, Hash)?;
     let Options { fields, expiry, .. } = Options::parse(args, false, tx.wall_ms)?;
-    tx.check_upgraded()?;
     get_and_change(tx, (key, fields), expiry, reply)
 }
 
@@ -111,7 +109,6 @@ pub(super) fn hgetdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 pub(super) fn hsetex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, due_ms, limit) = (key(tx, args, 1)?, tx.due_ms, tx.limits.value_size_max);
     let Options { fields, expiry, must_exist } = Options::parse(args, true, tx.wall_ms)?;
-    tx.check_upgraded()?;
     if let Some(size) = fields.iter().map(<[u8]>::len).find(|size| *size > limit) {
         return Err(CommandError::ValueSize { size, limit });
     }

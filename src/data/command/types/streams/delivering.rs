@@ -33,7 +33,7 @@ use crate::{
         sequence::Edit,
         strong::{Collection, Kind},
     },
-    tx::{NEEDS_UPGRADE, Need, Tx},
+    tx::{Need, Tx},
 };
 use base::proto::Args;
 
@@ -83,10 +83,6 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let (group, consumer) =
         request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
     let Request { count_max, needs_ack, idle_min_ms, .. } = request;
-    // A node of protocol 18 finds no keys after CLAIM, so it forwards the request without checking access to them.
-    if idle_min_ms.is_some() && tx.limits.is_mixed {
-        return Err(Fixed(NEEDS_UPGRADE));
-    }
     let mut delivery =
         Delivery { group, consumer, count_max, needs_ack, idle_min_ms, wall_ms: tx.wall_ms };
     let (mut found, mut recheck_ms) = (SmallVec::<[_; 2]>::new(), u64::MAX);

@@ -53,17 +53,6 @@ pub(crate) use whole::{
 };
 
 use crate::command::spec::{Group, Spec, count, joined, rows, specs};
-use base::proto::Args;
-
-/// Whether a request for the command `name` has a stream option that a node of protocol 18 does not know.
-#[must_use]
-pub fn has_new_stream_option(name: &str, args: Args<'_>) -> bool {
-    match name {
-        "xadd" | "xtrim" => writing::has_policy(args, name == "xadd"),
-        "xread" | "xreadgroup" => request::has_claim_or_plus(args),
-        _ => false,
-    }
-}
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
     "xadd" -5 [1 0 1 Change] "write denyoom fast" "stream"

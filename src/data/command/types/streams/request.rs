@@ -103,13 +103,6 @@ pub fn may_block(called: &Spec, args: Args<'_>) -> bool {
     called.blocks && (!called.name.starts_with("xread") || has_block())
 }
 
-/// Whether the request has the option CLAIM or the ID `+`.
-pub(super) fn has_claim_or_plus(args: Args<'_>) -> bool {
-    let keys = find_keys(args).len();
-    options(args).any(|(keyword, _)| keyword == Keyword::Claim)
-        || args.from(args.len() - keys).iter().any(|id| id == b"+")
-}
-
 /// Writes the header of a reply that covers this many streams.
 pub(super) fn begin_reply(streams: usize, reply: Reply<'_, '_>) {
     if reply.style() == Style::Resp3 { reply.map(streams) } else { reply.array(streams) }

@@ -179,11 +179,6 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     Ok(())
 }
 
-/// Whether an XADD (if `adds` is set) or an XTRIM has KEEPREF, DELREF or ACKED.
-pub(super) fn has_policy(args: Args<'_>, adds: bool) -> bool {
-    Options::parse(args, adds).is_ok_and(|options| options.policy.is_some())
-}
-
 /// Parses the argument at `index` as an integer. `error` is returned if it is negative.
 fn unsigned<'a>(args: Args<'_>, index: usize, error: &'static str) -> Checked<'a, usize> {
     usize::try_from(number(args, index)?).map_err(|_| Fixed(error))

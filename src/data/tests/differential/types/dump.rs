@@ -239,15 +239,12 @@ fn expiring_fields_are_read_in_all_encodings() {
 }
 
 #[test]
-fn restored_fields_expire_and_need_an_upgraded_cluster() {
+fn restored_fields_expire() {
     let (host, mut expiries) = (&mut Host::new(4, 1), Expiries::default());
     expiries.set(0, 5);
     expiries.set(1, 4_102_444_800_000);
     let payload = rdb::dump(&Value::Hash(b"a1b2c3".chunks(1).collect(), expiries));
     let restore = with_payload("RESTORE h 0 <p>", &payload);
-    host.limits.is_mixed = true;
-    assert!(ours(host, &restore).starts_with("-"));
-    host.limits.is_mixed = false;
     assert!(ours(host, &restore).starts_with("+OK"));
     let payload = body(&ours(host, &words("DUMP h")));
     assert!(ours(host, &with_payload("RESTORE copy 0 <p>", &payload)).starts_with("+OK"));

@@ -197,18 +197,6 @@ fn many_fields_expire_at_once_and_are_removed_in_slices() {
 }
 
 #[test]
-fn no_field_gets_an_expiry_time_while_a_member_cannot_store_it() {
-    let host = &mut Host::new(4, 1);
-    ask(host, "HSET h f 1");
-    host.limits.is_mixed = true;
-    for line in ["HEXPIRE h 9 FIELDS 1 f", "HGETEX h EX 9 FIELDS 1 f", "HSETEX h EX 9 FIELDS 1 f 2"]
-    {
-        assert!(text(&ask(host, line)).contains("all members to be upgraded"), "{line}");
-    }
-    assert!(!host.tables.has_had_deadlines());
-}
-
-#[test]
 fn a_deadline_at_which_no_field_expires_aborts_no_transaction() {
     let host = &mut Host::new(4, 1);
     ask(host, "HSETEX h PX 10 FIELDS 1 f v");
