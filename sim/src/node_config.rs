@@ -3,7 +3,6 @@
 use base::{
     limits::{Limits, Timing},
     members::{Configuration, MemberAddress, Members},
-    protocol::Protocol,
     time::Millis,
 };
 use node::{Access, NodeConfig};
@@ -63,7 +62,7 @@ pub fn member_config(case: &Case, id: usize, members: Members, incarnation: u64)
     NodeConfig {
         members,
         incarnation: EPOCH_MS + incarnation,
-        protocol: Protocol::NEWEST,
+        protocol: config.protocol(id, incarnation),
         slots: config.slots,
         // Runs are short and should contain many checkpoints, so there is no rest period after one.
         limits: Limits { checkpoint_rest: Millis(0), ..config.limits },

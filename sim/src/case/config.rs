@@ -3,6 +3,7 @@
 use super::bounds;
 use base::{
     limits::{Limits, Timing},
+    protocol::Protocol,
     time::Millis,
 };
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,9 @@ pub struct Config {
     pub has_cluster_ports: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_sentinel_ports: bool,
+    /// For each node, how many of its first incarnations speak only the oldest supported protocol. If empty, none do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_incarnations: Vec<u64>,
 }
 
 /// Read leases, and what endangers them. Both lists repeat if they are too short.
@@ -136,6 +140,17 @@ impl Config {
     /// Returns the longest read lease of any node.
     pub fn lease_ms(&self) -> u64 {
         self.leases.iter().flat_map(|leases| &leases.durations_ms).copied().max().unwrap_or(0)
+    }
+
+    /// Returns the newest protocol that a node speaks in its run number `incarnation`, counted from 1.
+    pub fn protocol(&self, node: usize, incarnation: u64) -> Protocol {
+        let is_old = self.old_incarnations.get(node).is_some_and(|count| incarnation <= *count);
+        if is_old { Protocol::OLDEST } else { Protocol::NEWEST }
+    }
+
+    /// Whether some node starts with an older protocol.
+    pub fn has_old_nodes(&self) -> bool {
+        self.old_incarnations.iter().any(|count| *count > 0)
     }
 
     /// Whether nodes compare their data periodically.
@@ -231,6 +246,9 @@ impl fmt::Display for Config {
         }
         if let Some(Leases { durations_ms, drifts_ppm, .. }) = &self.leases {
             write!(f, "leases {durations_ms:?} ms, drifts {drifts_ppm:?} ppm, ")?;
+        }
+        if self.has_old_nodes() {
+            write!(f, "starts with the oldest protocol {:?}, ", self.old_incarnations)?;
         }
         let Disks { batch_us: (fast, slow), everysec, segment_size } = self.disks;
         let fsync = if everysec { "everysec" } else { "always" };

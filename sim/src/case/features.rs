@@ -41,6 +41,7 @@ features! {
     KeyspaceEvents => "keyspace-events", 0;
     Leases => "leases", 15;
     Members => "members", 8;
+    MixedVersions => "mixed-versions", 20;
     PubSub => "pubsub", 30;
     Queues => "queues", 30;
     ReadOnly => "readonly", 20;

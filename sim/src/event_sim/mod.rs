@@ -309,6 +309,7 @@ impl<'c> World<'c> {
         running.for_each(|node| self.commands.extend(node.claims().commands()));
         self.sessions.tasks.used.iter().for_each(|feature| self.features.add(feature));
         self.features.add_if(Feature::Leases, self.case.config.lease_ms() > 0);
+        self.features.add_if(Feature::MixedVersions, self.case.config.has_old_nodes());
         self.features.add_if(Feature::Restore, !self.case.config.restored.is_empty());
         Report {
             replicas: if is_looked_at { self.replicas() } else { Vec::new() },
@@ -442,7 +443,7 @@ impl<'c> World<'c> {
         let nodes = self.hosts.iter().enumerate().map(view).collect();
         let has_lost = self.disaster_loss.last_start_us().is_some();
         let view = View { now_us: self.net.now_us, nodes, has_lost };
-        let judged = self.sessions.wake(id, &mut self.net, &view);
+        let judged = self.sessions.wake(id, &mut self.net, &mut self.trace, &view);
         self.note_claim(judged);
     }
 

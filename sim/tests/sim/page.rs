@@ -220,7 +220,18 @@ fn every_kind_of_message_is_in_a_group_that_fits() {
         kinds.iter().filter(|(_, group)| group == "links").map(|(kind, _)| &kind[..]).collect();
     assert_eq!(
         links,
-        ["Cluster", "Health", "Hello", "Ping", "Pong", "Refuse", "Users", "Welcome"],
+        [
+            "Cluster",
+            "ClusterPort",
+            "Health",
+            "Hello",
+            "Ping",
+            "Pong",
+            "Refuse",
+            "Sentinel",
+            "Users",
+            "Welcome"
+        ],
         "{kinds:?}"
     );
 }

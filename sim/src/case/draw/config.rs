@@ -124,6 +124,7 @@ impl Config {
             leases: None,
             has_cluster_ports: false,
             has_sentinel_ports: false,
+            old_incarnations: Vec::new(),
         };
         config.adapt(seed, plan);
         config

@@ -34,6 +34,7 @@ mod sizes;
 mod style;
 mod unrelated;
 mod users;
+mod versions;
 mod waits;
 mod workload;
 
@@ -87,6 +88,9 @@ impl Case {
         }
         if operations.is_none() && features.has(Feature::RedisReplicas) {
             redis_replicas::add(&mut case);
+        }
+        if features.has(Feature::MixedVersions) {
+            versions::add(&mut case);
         }
         if features.has(Feature::Leases) {
             leases::add(&mut case);

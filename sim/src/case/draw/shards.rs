@@ -154,6 +154,7 @@ pub(super) fn plain_config(nodes: usize) -> Config {
         leases: None,
         has_cluster_ports: false,
         has_sentinel_ports: false,
+        old_incarnations: Vec::new(),
     }
 }
 

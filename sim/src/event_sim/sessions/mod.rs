@@ -10,6 +10,7 @@ use crate::{
     case::{Case, Port, Session},
     node_config::port_of,
     oracle::Failure,
+    trace::{EventKind, Trace},
 };
 use tasks::{Next, Progress};
 pub(super) use tasks::{NodeView, Tasks, View};
@@ -58,11 +59,19 @@ impl<'c> Sessions<'c> {
     }
 
     /// Begins the session `id`, or polls its connection.
-    pub(super) fn wake(&mut self, id: usize, net: &mut Net, view: &View) -> Result<(), Failure> {
+    pub(super) fn wake(
+        &mut self,
+        id: usize,
+        net: &mut Net,
+        trace: &mut Trace,
+        view: &View,
+    ) -> Result<(), Failure> {
         self.all[id] = match std::mem::replace(&mut self.all[id], State::Done) {
             State::Done => State::Done,
-            State::Open(progress, connection) => self.poll(progress, connection, net, view)?,
-            State::Planned(session) => self.begin(session, net, view),
+            State::Open(progress, connection) => {
+                self.poll(progress, connection, net, trace, view)?
+            }
+            State::Planned(session) => self.begin(session, net, trace, view),
         };
         if matches!(self.all[id], State::Open(..)) {
             let interval_us = 1000 + self.case.config.slowest_ms() * 500;
@@ -71,13 +80,13 @@ impl<'c> Sessions<'c> {
         Ok(())
     }
 
-    fn begin(&mut self, session: Session, net: &mut Net, view: &View) -> State {
+    fn begin(&mut self, session: Session, net: &mut Net, trace: &mut Trace, view: &View) -> State {
         let count = view.nodes.len();
         let mut nodes = (0..count).map(|step| (session.node + step) % count);
         let Some(node) = nodes.find(|node| view.nodes[*node].listens) else { return State::Done };
         let mut connection = self.connect(node, session.port, net, view);
         let (progress, commands) = self.tasks.begin(Session { node, ..session }, view);
-        connection.send(net, &commands);
+        connection.send(net, trace, &commands);
         State::Open(Box::new(progress), connection)
     }
 
@@ -86,9 +95,10 @@ impl<'c> Sessions<'c> {
         mut progress: Box<Progress>,
         mut connection: Connection,
         net: &mut Net,
+        trace: &mut Trace,
         view: &View,
     ) -> Result<State, Failure> {
-        let next = match connection.receive(net) {
+        let next = match connection.receive(net, trace) {
             Some(answers) => self.tasks.on_answers(&mut progress, &answers, view)?,
             None if net.is_dead(connection.end) || net.now_us > connection.until_us => Next::Close,
             None => return Ok(State::Open(progress, connection)),
@@ -98,11 +108,11 @@ impl<'c> Sessions<'c> {
                 net.close(connection.end);
                 return Ok(State::Done);
             }
-            Next::Send(commands) => connection.send(net, &commands),
+            Next::Send(commands) => connection.send(net, trace, &commands),
             Next::SendTo(node, commands) => {
                 net.close(connection.end);
                 connection = self.connect(node, Port::Main, net, view);
-                connection.send(net, &commands);
+                connection.send(net, trace, &commands);
             }
         }
         Ok(State::Open(progress, connection))
@@ -119,7 +129,7 @@ impl<'c> Sessions<'c> {
 }
 
 impl Connection {
-    fn send(&mut self, net: &mut Net, commands: &[String]) {
+    fn send(&mut self, net: &mut Net, trace: &mut Trace, commands: &[String]) {
         let mut bytes = Vec::new();
         for command in commands {
             append_header(b'*', command.split(' ').count() as u64, &mut bytes);
@@ -130,15 +140,18 @@ impl Connection {
             }
         }
         self.awaited = commands.len();
+        trace.record(net.now_us, net.place(self.end), EventKind::Request, self.end as u32, &bytes);
         net.transmit(self.end, Segment::Bytes(bytes));
     }
 
     /// Returns the replies, once all have arrived.
-    fn receive(&mut self, net: &mut Net) -> Option<Vec<Answer<'static>>> {
+    fn receive(&mut self, net: &mut Net, trace: &mut Trace) -> Option<Vec<Answer<'static>>> {
         if net.ends[self.end].inbox.is_empty() {
             return None;
         }
-        self.received.extend(net.read(self.end, usize::MAX));
+        let bytes = net.read(self.end, usize::MAX);
+        trace.record(net.now_us, net.place(self.end), EventKind::Reply, self.end as u32, &bytes);
+        self.received.extend(bytes);
         let mut rest = &self.received[..];
         let answers = (0..self.awaited).map(|_| parse_reply(&mut rest)).collect::<Option<_>>()?;
         self.received.clear();
