@@ -8,6 +8,8 @@ use base::proto::{Args, reply::ReplyWriter};
 
 /// The Redis version that the server reports, and whose commands it implements.
 pub const REDIS_VERSION: &str = "7.4.0";
+/// The version of quorate that introduced a command, for COMMAND DOCS. So far it is the same for all commands.
+const SINCE: &str = "0.1.0";
 
 /// Writes the names of the wanted commands and subcommands.
 pub fn list(wanted: impl Fn(&Spec) -> bool, reply: &mut ReplyWriter<'_>) {
@@ -112,7 +114,7 @@ pub fn docs(spec: &Spec, reply: &mut ReplyWriter<'_>) {
     let arguments = if plain { arguments(spec.usage) } else { Vec::new() };
     reply.bulk(spec.name.as_bytes());
     reply.map(3 + usize::from(!subs.is_empty() || !arguments.is_empty()));
-    for (name, text) in [("summary", spec.summary), ("since", env!("CARGO_PKG_VERSION"))] {
+    for (name, text) in [("summary", spec.summary), ("since", SINCE)] {
         reply.bulk(name.as_bytes());
         reply.bulk(text.as_bytes());
     }
