@@ -12,38 +12,29 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import subprocess
 import sys
-import tempfile
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
-sys.path.append(str(HERE.parent / "bench"))
-import packages  # noqa: E402
-from servers import Program, Server, Settings, ask  # noqa: E402
+sys.path.append(str(HERE.parent))
+import packages
+from support.cluster import Cluster, Failed, temporary_machine, until
+from support.redis_server import recent_redis
+from support.resp import ask
+from support.skip import installed
 
 TITLE = "moving from Redis and back"
-REDIS_VERSION_MIN = 8
 STEP_SECONDS = 90
 # How many more jobs each application must add, and run, between two steps.
 JOBS_PER_STEP = 10
 
 
-class Failure(Exception):
-    """A step of the move has failed."""
-
-
 def wait(what: str, is_done: Callable[[], object]) -> None:
-    deadline = time.monotonic() + STEP_SECONDS
-    while not is_done():
-        if time.monotonic() > deadline:
-            raise Failure(f"waited {STEP_SECONDS} s for {what}")
-        time.sleep(0.05)
+    until(is_done, what, STEP_SECONDS)
 
 
 @contextmanager
@@ -84,7 +75,7 @@ class Application:
         acknowledged = set(self.jobs("acknowledged"))
         try:
             wait("the acknowledged jobs", lambda: acknowledged <= set(self.jobs("done")))
-        except Failure:
+        except Failed:
             lost = sorted(acknowledged - set(self.jobs("done")))
             return f"FAILED {TITLE}: {self.name} lost {len(lost)} of {len(acknowledged)} jobs, such as {lost[:5]}"
         done = self.jobs("done")
@@ -102,7 +93,7 @@ class Move:
     def tool(self, *words: str) -> None:
         done = subprocess.run([self.quorate, *words], capture_output=True, text=True, timeout=STEP_SECONDS)
         if done.returncode:
-            raise Failure(f"`quorate {' '.join(words)}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
+            raise Failed(f"`quorate {' '.join(words)}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
 
     def work(self, stage: str) -> None:
         for application in self.applications:
@@ -152,33 +143,24 @@ class Move:
             self.to_redis()
             with self.stage("back", self.redis, ["now", "later"]):
                 return [application.verdict() for application in self.applications]
-        except (Failure, subprocess.TimeoutExpired) as failure:
+        except (Failed, subprocess.TimeoutExpired) as failure:
             for log in self.place.glob("*.log"):
                 print(f"{log.name}:\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
             return [f"FAILED {TITLE}: {failure}"]
 
 
-def find_redis() -> str | None:
-    path = shutil.which(os.environ.get("QUORATE_REDIS_SERVER", "redis-server"))
-    found = re.match(r"Redis server v=(\d+)", subprocess.check_output([path, "--version"], text=True)) if path else None
-    return os.path.abspath(path) if path and found and int(found[1]) >= REDIS_VERSION_MIN else None
-
-
 def checks(quorate: str) -> list[str]:
-    redis_server = find_redis()
-    if not redis_server:
-        return [f"SKIPPED {TITLE}: set QUORATE_REDIS_SERVER to Redis {REDIS_VERSION_MIN} or newer"]
-    if not shutil.which("sidekiq"):
-        return [f"SKIPPED {TITLE}: sidekiq is not installed"]
-    with (
-        tempfile.TemporaryDirectory() as place,
-        Server(Program("redis", "redis", redis_server), Settings()) as redis,
-        Server(Program("quorate", "quorate", quorate), Settings(3, "always")) as cluster,
-    ):
-        packages.for_node(Path(place), HERE / "moving.mjs")
-        redis.start()
+    redis_server = recent_redis()
+    if not redis_server or not installed("sidekiq"):
+        return []
+    with temporary_machine() as machine:
+        packages.for_node(machine.folder, HERE / "moving.mjs")
+        redis, cluster = machine.port(), Cluster(machine, quorate)
+        flags = ["--bind", "127.0.0.1", "--save", "", "--repl-diskless-sync-delay", 0]
+        machine.start(redis, redis_server, "--port", redis, *flags)
         cluster.start()
-        return Move(quorate, Path(place), redis.ports[0], cluster.ports).run()
+        wait("Redis answers", lambda: ask(redis, "PING") == "+PONG\r\n")
+        return Move(quorate, machine.folder, redis, cluster.ports).run()
 
 
 if __name__ == "__main__":

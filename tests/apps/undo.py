@@ -13,16 +13,16 @@ import re
 import shlex
 import subprocess
 import sys
-import tempfile
 from contextlib import AbstractContextManager
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
-sys.path.append(str(HERE.parent / "bench"))
-import packages  # noqa: E402
-from moving import STEP_SECONDS, Failure, running, wait  # noqa: E402
-from servers import Program, Server, Settings, ask  # noqa: E402
+sys.path.append(str(HERE.parent))
+import packages
+from moving import STEP_SECONDS, running, wait
+from support.cluster import Cluster, Failed, temporary_machine
+from support.resp import ask
 
 TITLE = "undoing a flush"
 PAGE = HERE.parent.parent / "docs" / "operate" / "undo.md"
@@ -42,11 +42,11 @@ class Recovery:
         """Runs the page's next command, which must contain `part`. Returns its output."""
         command = re.sub(r"--before \S+", f"--before {before}", self.commands.pop(0))
         if part not in command:
-            raise Failure(f"the page has `{command}` in place of a command with {part}")
+            raise Failed(f"the page has `{command}` in place of a command with {part}")
         words = [self.quorate, *shlex.split(command)]
         done = subprocess.run(words, cwd=self.place, capture_output=True, text=True, timeout=STEP_SECONDS)
         if done.returncode:
-            raise Failure(f"`quorate {command}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
+            raise Failed(f"`quorate {command}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
         return done.stdout
 
     def application(self, name: str, ports: list[int], **variables: str) -> AbstractContextManager[object]:
@@ -90,27 +90,26 @@ class Recovery:
             ):
                 try:
                     wait("the acknowledged jobs", lambda: not lost())
-                except Failure:
-                    raise Failure(f"BullMQ lost {len(lost())} of {len(acknowledged)} jobs") from None
+                except Failed:
+                    raise Failed(f"BullMQ lost {len(lost())} of {len(acknowledged)} jobs") from None
         self.step("FLUSHDB")
         recovered = self.jobs("done", "extra").keys() - self.jobs("done", "slow", "fast").keys()
         reused = len(acknowledged) - len(set(acknowledged.values()))
         counts = f"{len(recovered)} were recovered, {reused} ids were used twice"
         if not (recovered and reused):
-            raise Failure(f"the flush did no harm: {counts}")
+            raise Failed(f"the flush did no harm: {counts}")
         return f"BullMQ ran all {len(acknowledged)} acknowledged jobs; {counts}"
 
 
 def check(quorate: str) -> str:
-    program = Program("quorate", "quorate", quorate)
-    with tempfile.TemporaryDirectory() as place, Server(program, Settings(3, "always")) as cluster:
-        packages.for_node(Path(place), HERE / "undo.mjs")
+    with temporary_machine() as machine:
+        cluster = Cluster(machine, quorate)
+        packages.for_node(machine.folder, HERE / "undo.mjs")
         cluster.start()
         try:
-            return f"ok {TITLE}: {Recovery(quorate, Path(place), cluster.ports).run()}"
-        except (Failure, subprocess.TimeoutExpired) as failure:
-            for log in Path(place).glob("*.log"):
-                print(f"{log.name}:\n{log.read_text(errors='replace')[-2000:]}", file=sys.stderr)
+            return f"ok {TITLE}: {Recovery(quorate, machine.folder, cluster.ports).run()}"
+        except (Failed, subprocess.TimeoutExpired) as failure:
+            print(machine.log_tails(), file=sys.stderr)
             return f"FAILED {TITLE}: {failure}"
 
 

@@ -7,13 +7,16 @@ import re
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parent.parent))
+from support.resp import LOOPBACK, ask
+
 KINDS = ("quorate", "redis", "redis-aof", "valkey", "valkey-aof", "pogocache", "etcd")
-LOOPBACK = "127.0.0.1"
 START_SECONDS = 300
 CORES = sorted(os.sched_getaffinity(0))
 
@@ -55,17 +58,6 @@ def free_ports(count: int) -> list[int]:
     for one in held:
         one.close()
     return ports
-
-
-def ask(port: int, *words: str, address: str = LOOPBACK) -> str:
-    """The reply to one request, if it is short; empty if the server does not answer."""
-    request = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
-    try:
-        with socket.create_connection((address, port), 30) as link:
-            link.sendall(request.encode())
-            return link.recv(1 << 16).decode()
-    except OSError:
-        return ""
 
 
 class Server:

@@ -1,11 +1,10 @@
-// Helpers for the checks in JavaScript: each prints one line, and is skipped if the node lacks a command.
+// Helpers for the checks in JavaScript: each prints one line.
 
 export const PORTS = process.env.QUORATE_PORTS.split(' ').map(Number);
-const STRICT = !['', '0', undefined].includes(process.env.QUORATE_CLIENTS_STRICT);
 // The timeout of a check, far longer than any takes. It ends a client that would wait forever.
 const TIMEOUT_MS = 15_000;
 
-export async function check(name, body, needs) {
+export async function check(name, body) {
   const slow = new Promise((_, fail) => {
     setTimeout(() => fail(new Error(`no end after ${TIMEOUT_MS} ms`)), TIMEOUT_MS).unref();
   });
@@ -15,11 +14,7 @@ export async function check(name, body, needs) {
   } catch (error) {
     // The errors of a batch are nested inside its error.
     const text = [error, error?.errors?.[0], ...(error?.replies ?? [])].map(String).join(' ');
-    if (needs && !STRICT && /unknown (sub)?command/i.test(text)) {
-      console.log(`SKIPPED ${name}: the node has no ${needs}: ${text}`);
-    } else {
-      console.log(`FAILED ${name}: ${text}`);
-      console.error(error);
-    }
+    console.log(`FAILED ${name}: ${text}`);
+    console.error(error);
   }
 }

@@ -5,9 +5,8 @@ import time
 
 import django
 import django_redis
-from django.conf import settings
-
 from checks import PORTS, check, raises, same
+from django.conf import settings
 
 NODE = f"redis://localhost:{PORTS[0]}"
 settings.configure(
@@ -32,7 +31,7 @@ settings.configure(
 )
 django.setup()
 
-from django.core.cache import caches  # noqa: E402  (after the settings)
+from django.core.cache import caches  # This import needs the settings.
 
 
 def single(cache):
@@ -123,13 +122,13 @@ names = {
     "django-redis": f"django-redis {django_redis.__version__}",
     "eventual": f"django {django.__version__} on the eventual database",
 }
-for alias, body, needs in (
-    ("default", single, None), ("default", ending, None), ("default", numbers, None),
-    ("default", many, "MULTI"), ("default", clear, None),
-    ("django-redis", single, None), ("django-redis", ending, None), ("django-redis", script_numbers, "EVAL"),
-    ("django-redis", many, "MULTI"), ("django-redis", patterns, "MULTI"),
-    ("django-redis", many_by_pattern, "MULTI"),
-    ("django-redis", lock, "EVALSHA"), ("django-redis", clear, None),
-    ("eventual", clear, None),
+for alias, body in (
+    ("default", single), ("default", ending), ("default", numbers),
+    ("default", many), ("default", clear),
+    ("django-redis", single), ("django-redis", ending), ("django-redis", script_numbers),
+    ("django-redis", many), ("django-redis", patterns),
+    ("django-redis", many_by_pattern),
+    ("django-redis", lock), ("django-redis", clear),
+    ("eventual", clear),
 ):
-    check(f"{names[alias]} {body.__name__}", lambda: body(caches[alias]), needs)
+    check(f"{names[alias]} {body.__name__}", lambda: body(caches[alias]))

@@ -8,7 +8,7 @@ import { PORTS, check } from './checks.mjs';
 const Redis = ioredis.Redis ?? ioredis.default;
 const { version } = createRequire(import.meta.url)('ioredis/package.json');
 
-async function run(what, work, needs, options = {}) {
+async function run(what, work, options = {}) {
   await check(`ioredis ${version} ${what}`, async () => {
     const client = new Redis({ port: PORTS[1], maxRetriesPerRequest: 1, ...options });
     client.on('error', () => {});
@@ -17,7 +17,7 @@ async function run(what, work, needs, options = {}) {
     } finally {
       client.disconnect();
     }
-  }, needs);
+  });
 }
 
 await run('strings', async (c) => {
@@ -55,7 +55,7 @@ await run('pipeline', async (c) => {
 await run('automatic pipelining', async (c) => {
   const answers = await Promise.all(Array.from({ length: 300 }, (_, n) => c.set(`a:${n}`, n)));
   assert.ok(answers.every((answer) => answer === 'OK'));
-}, undefined, { enableAutoPipelining: true });
+}, { enableAutoPipelining: true });
 await run('scan', async (c) => {
   await c.mset(Object.fromEntries(Array.from({ length: 200 }, (_, n) => [`io:${n}`, 'x'])));
   const found = new Set();
@@ -66,12 +66,12 @@ await run('scan', async (c) => {
 await run('multi', async (c) => {
   const answers = await c.multi().set('{m}i', '1').incr('{m}i').exec();
   assert.deepEqual(answers, [[null, 'OK'], [null, 2]]);
-}, 'MULTI');
+});
 await run('the quorum database', async (c) => {
   assert.equal(await c.set('level', 'x'), 'OK');
   assert.equal(await c.get('level'), 'x');
   await assert.rejects(c.incr('n'), /strong database/);
-}, undefined, { db: 1 });
+}, { db: 1 });
 await run('about the server', async (c) => {
   assert.match(await c.info(), /redis_version:7/);
   assert.equal(await c.ping(), 'PONG');
@@ -84,7 +84,7 @@ await run('locks by script', async (c) => {
   assert.equal(await c.eval(script, 1, 'lock', 'mine'), 1);
   c.defineCommand('unlock', { numberOfKeys: 1, lua: script });
   assert.equal(await c.unlock('lock', 'mine'), 0);
-}, 'EVAL');
+});
 
 // What docs/develop/weaker-databases.md says of a connection that breaks before the answer.
 for (const [what, options, count] of [
@@ -104,5 +104,5 @@ for (const [what, options, count] of [
     } finally {
       other.disconnect();
     }
-  }, undefined, options);
+  }, options);
 }

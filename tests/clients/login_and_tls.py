@@ -1,14 +1,14 @@
-"""redis-cli and redis-py with a user, a password and TLS. `run` has made the user ann, who may use keys named ann:..."""
+"""redis-cli and redis-py with a user, a password and TLS. `run` has made the user ann, who may use the keys ann:*."""
 
 import os
 import ssl
 import subprocess
 
 import redis
+from checks import PORTS, check, raises, same
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-
-from checks import PORTS, check, raises, same
+from support.skip import installed
 
 CA = os.environ["QUORATE_CA"]
 USER, PASSWORD = "ann", "p@ss:w/rd"
@@ -62,5 +62,5 @@ def redis_cli():
 check(f"redis-py {redis.__version__} with user, password and TLS at each node", every_node)
 check(f"redis-py {redis.__version__} is refused what ann may not do", refusals)
 check(f"redis-py {redis.__version__} with a rediss:// URL", url)
-if subprocess.run(["sh", "-c", "command -v redis-cli"], capture_output=True).returncode == 0:
+if installed("redis-cli"):
     check("redis-cli with user, password and TLS", redis_cli)

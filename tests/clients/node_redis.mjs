@@ -20,8 +20,8 @@ async function connected(RESP, work, path = '') {
 
 for (const RESP of [2, 3]) {
   const named = (what) => `node-redis ${version} RESP${RESP} ${what}`;
-  const run = (what, work, needs, path) =>
-    check(named(what), () => connected(RESP, work, path), needs);
+  const run = (what, work, path) =>
+    check(named(what), () => connected(RESP, work, path));
 
   await run('strings', async (c) => {
     await c.del(['j', 'n']);
@@ -64,12 +64,12 @@ for (const RESP of [2, 3]) {
       if (/unknown/i.test(String(error))) throw error;
       return error.constructor.name === 'WatchError';
     });
-  }, 'MULTI');
+  });
   await run('the eventual database', async (c) => {
     assert.equal(await c.set('level', 'x'), 'OK');
     assert.equal(await c.get('level'), 'x');
     await assert.rejects(c.incr('n'), /strong database/);
-  }, undefined, '/2');
+  }, '/2');
   await run('about the server', async (c) => {
     assert.match(await c.info('server'), /redis_version:7/);
     assert.equal((await c.configGet('databases')).databases, '16');
@@ -79,5 +79,5 @@ for (const RESP of [2, 3]) {
   });
   await run('client list', async (c) => {
     assert.ok((await c.clientList()).length > 0);
-  }, 'CLIENT LIST');
+  });
 }

@@ -77,7 +77,7 @@ def by_hand():
 def hints():
     """redis-cli hints at what COMMAND DOCS tells of a command's arguments."""
     if "arguments" not in cli("COMMAND", "DOCS", "expire"):
-        raise RuntimeError("unknown command arguments")
+        raise RuntimeError("COMMAND DOCS lists no arguments")
     session = Terminal("redis-cli", "-p", PORT)
     session.expect("> ")
     session.send("EXPIRE ")
@@ -106,7 +106,8 @@ def scan():
 
 
 def pipe():
-    words = lambda *args: b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in args)
+    def words(*args):
+        return b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in args)
     many = b"".join(words(b"SET", b"piped:%d" % n, b"%d" % n) for n in range(10_000))
     printed = cli("--pipe", stdin=many)
     assert "errors: 0, replies: 10000" in printed, printed
@@ -167,16 +168,19 @@ def has(*command):
 
 
 check("redis-cli by hand", by_hand)
-check("redis-cli hints", hints, "arguments in COMMAND DOCS")
+check("redis-cli hints", hints)
 check("redis-cli -3", resp3)
 check("redis-cli --scan", scan)
 check("redis-cli --pipe of 10,000 commands", pipe)
-check("redis-cli --stat", lambda: endless("--stat", "-i", "1", pattern=r"keys[^\n]*\n\d+ +[0-9.]+[BKMG] +\d+ +\d+ +\d+ \(\+0\) +\d+"))
+check(
+    "redis-cli --stat",
+    lambda: endless("--stat", "-i", "1", pattern=r"keys[^\n]*\n\d+ +[0-9.]+[BKMG] +\d+ +\d+ +\d+ \(\+0\) +\d+"),
+)
 check("redis-cli --latency", latency)
 check("redis-cli --bigkeys", big_keys)
 check("redis-cli --hotkeys", hot_keys)
-check("redis-cli --memkeys", lambda: (has("MEMORY", "USAGE", "the-biggest"), memory_keys()), "MEMORY USAGE")
-check("redis-cli monitor", monitor, "MONITOR")
-check("redis-cli CLIENT LIST", lambda: same("addr=" in has("CLIENT", "LIST"), True), "CLIENT LIST")
-check("redis-cli SLOWLOG", lambda: has("SLOWLOG", "GET"), "SLOWLOG")
-check("redis-cli LATENCY", lambda: has("LATENCY", "LATEST"), "LATENCY")
+check("redis-cli --memkeys", lambda: (has("MEMORY", "USAGE", "the-biggest"), memory_keys()))
+check("redis-cli monitor", monitor)
+check("redis-cli CLIENT LIST", lambda: same("addr=" in has("CLIENT", "LIST"), True))
+check("redis-cli SLOWLOG", lambda: has("SLOWLOG", "GET"))
+check("redis-cli LATENCY", lambda: has("LATENCY", "LATEST"))

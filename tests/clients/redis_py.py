@@ -6,7 +6,6 @@ import time
 
 import redis
 import redis.asyncio
-
 from checks import PORTS, check, raises, same
 
 
@@ -209,11 +208,9 @@ def rename(p):
 
 
 for protocol in (2, 3):
-    for body, needs in (
-        (strings, None), (expiry, None), (scan, None), (pipeline, None), (transaction, "MULTI"),
-        (lock, "EVALSHA"), (threads, None), (levels, None), (server, None), (asynchronous, None),
-        (rename, "RENAME"), (clients_list, "CLIENT LIST"), (slow_log, "SLOWLOG"),
-        (monitor, "MONITOR"),
+    for body in (
+        strings, expiry, scan, pipeline, transaction, lock, threads, levels, server, asynchronous, rename,
+        clients_list, slow_log, monitor,
     ):
         name = f"redis-py {redis.__version__} RESP{protocol} {body.__name__}"
-        check(name, lambda body=body: body(protocol), needs)
+        check(name, lambda body=body: body(protocol))

@@ -3,13 +3,13 @@
 A program prints `acknowledged N` for each number that it has written or added as a job, and `done N` for each job
 that has run.
 
-The libraries for Java, PHP and Ruby are not installed here. They are used if CLASSPATH, PHP_AUTOLOAD (the path of an
-`autoload.php`) and Ruby's load path have them.
+go-redis and the libraries for Java, PHP and Ruby run only with --all or --only. The latter are not installed here, but
+found through CLASSPATH, PHP_AUTOLOAD (the path of an `autoload.php`) and Ruby's load path.
 """
 
 from __future__ import annotations
 
-import functools
+import argparse
 import os
 import re
 import shutil
@@ -17,12 +17,14 @@ import signal
 import subprocess
 import threading
 import time
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import packages
-from cluster import FAULTS, Cluster
+from faults import FAULTS, FailingCluster
+from support.cluster import Machine
+from support.skip import installed, skip
 
 HERE = Path(__file__).resolve().parent
 PAGES = [
@@ -49,17 +51,32 @@ class Application:
     # In Java, the expression that appends `value` to the list `key`.
     appends: str = ""
 
-    def missing(self) -> str | None:
-        """The name of what it needs and is not installed."""
-        if not shutil.which(self.needs):
-            return self.needs
-        return self.library if self.library and not has_library(self.needs, self.library) else None
+    def runs_by_default(self) -> bool:
+        return self.needs != "go" and not self.library
 
     def is_installed(self) -> bool:
-        return self.missing() is None
+        """Whether the application can run. If not, this reports a skip."""
+        if not installed(self.needs):
+            return False
+        if self.library and not has_library(self.needs, self.library):
+            skip(f"{self.library} is not installed")
+            return False
+        return True
 
 
-@functools.cache
+def add_choice(parser: argparse.ArgumentParser, applications: list[Application]) -> None:
+    choice = parser.add_mutually_exclusive_group()
+    extras = ", ".join(one.name for one in applications if not one.runs_by_default())
+    choice.add_argument("--all", action="store_true", help=f"also {extras}")
+    choice.add_argument("--only", nargs="+", choices=[one.name for one in applications], metavar="APPLICATION")
+
+
+def choose(options: argparse.Namespace, applications: list[Application]) -> list[Application]:
+    """The applications that the options ask for, and that are installed."""
+    names = options.only or [one.name for one in applications if options.all or one.runs_by_default()]
+    return [one for one in applications if one.name in names and one.is_installed()]
+
+
 def has_library(program: str, library: str) -> bool:
     check = {
         "javac": ["javap", library],
@@ -111,11 +128,12 @@ class Place:
     prefix: str = ""
 
     @staticmethod
-    def of(cluster: Cluster) -> Place:
+    def of(cluster: FailingCluster) -> Place:
         ports = dict(zip(NODE_PORTS, (node.port for node in cluster.nodes)))
-        ports |= dict(zip(SENTINEL_PORTS, (node.sentinel_port for node in cluster.nodes)))
+        ports |= dict(zip(SENTINEL_PORTS, (cluster.sentinel_ports[node] for node in cluster.nodes)))
         ports |= {PROXY_PORT: cluster.machine.port(), SHARED_PORT: cluster.shared_port}
-        return Place(ports, dict(ADDRESSES=" ".join(node.ip for node in cluster.nodes)), authority=cluster.authority)
+        addresses = " ".join(cluster.ips[node] for node in cluster.nodes)
+        return Place(ports, dict(ADDRESSES=addresses), authority=cluster.authority)
 
 
 def section_below(heading: str) -> str:
@@ -139,8 +157,8 @@ def examples(heading: str, place: Place) -> dict[str, str]:
 class Running:
     """A running application and its output. Its processes end when the stack exits."""
 
-    def __init__(self, stack: ExitStack, folder: Path, application: Application, place: Place) -> None:
-        self.stack, self.application, self.home = stack, application, folder / application.name
+    def __init__(self, machine: Machine, application: Application, place: Place) -> None:
+        self.stack, self.application, self.home = machine.stack, application, machine.folder / application.name
         self.acknowledged: list[int] = []
         self.done: list[int] = []
         self.steps: list[float] = []

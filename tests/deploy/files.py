@@ -2,13 +2,13 @@
 
 import json
 import re
-import shutil
 import sys
 import tempfile
 import tomllib
 from pathlib import Path
 
 from nodes import DEPLOY, ROOT, run
+from support.skip import installed
 
 
 def check_configuration(program: str, place: Path) -> None:
@@ -28,8 +28,8 @@ def check_unit(program: str, place: Path) -> None:
     unit = unit.replace("/usr/bin/quorate", program).replace("/etc/quorate", str(DEPLOY))
     start, reload, _signal = (line.split() for line in re.findall(r"(?m)^Exec\w+=(.*)", unit))
     assert run(program, "config", *start[1:]) == run(*reload), "a reload checks what a start reads"
-    if not shutil.which("systemd-analyze"):
-        return print("SKIPPED: what needs systemd-analyze")
+    if not installed("systemd-analyze"):
+        return
     path = place / "quorate.service"
     path.write_text(unit)
     warnings = run("systemd-analyze", "verify", "--man=no", path)

@@ -8,11 +8,11 @@ import posixpath
 import re
 import sys
 import tempfile
-from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import quote
 
-from nodes import DEPLOY, ROOT, Node, cluster, get, reserve_port, run, start, wait
+from nodes import DEPLOY, ROOT, Node, cluster, get, run, wait
+from support.cluster import temporary_machine
 
 ALERTS = DEPLOY / "alerts.yml"
 MINUTES = 70
@@ -116,10 +116,10 @@ def scrape(place: Path, nodes: list[Node], queries: list[str]) -> None:
     targets = [{"targets": [f"127.0.0.1:{node.http}" for node in nodes]}]
     job = {"job_name": "quorate", "scrape_interval": "1s", "static_configs": targets}
     config = written(place / "prometheus.yml", {"scrape_configs": [job]})
-    with ExitStack() as stack:
-        port = reserve_port(stack)
-        start(stack, "prometheus", f"--config.file={config}", f"--storage.tsdb.path={place}/tsdb",
-              f"--web.listen-address=127.0.0.1:{port}", "--log.level=error")
+    with temporary_machine() as machine:
+        port = machine.port()
+        machine.start(port, "prometheus", f"--config.file={config}", f"--storage.tsdb.path={place}/tsdb",
+                      f"--web.listen-address=127.0.0.1:{port}", "--log.level=error")
 
         def has_data(query: str) -> bool:
             nodes[0].ask("INCR visits")
@@ -146,7 +146,7 @@ def main(program: str, place: Path) -> None:
     text = text.replace("$job", "quorate").replace("$instance", ".+").replace("$__rate_interval", "1m")
     queries = [target["expr"] for panel in json.loads(text)["panels"] for target in panel["targets"]]
     check_rules(place, queries)
-    with cluster(program, place, "--max-memory=1gb", *certificate_flags(place)) as nodes:
+    with cluster(program, "--max-memory=1gb", *certificate_flags(place)) as nodes:
         for node in nodes:
             node.ask("SELECT 2", "SET name john")
             wait("clocks are compared", lambda: "clock_offset_seconds{" in get(node.http, "/metrics"))

@@ -1,14 +1,17 @@
-"""Three live nodes, and what else the tests of this folder share."""
+"""Three live nodes, and what else the tests of this folder share. Importing it makes `support` importable."""
 
 import json
-import socket
 import subprocess
+import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parent.parent))
+from support.cluster import Cluster, temporary_machine
 
 ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "src/deploy"
@@ -37,20 +40,6 @@ def wait(what: str, holds: Callable[[], object]) -> None:
     raise AssertionError(f"never true: {what}")
 
 
-def reserve_port(stack: ExitStack) -> int:
-    """While the socket is bound, Linux picks its port for nobody else, but lets a server listen on it."""
-    holder = stack.enter_context(socket.socket())
-    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind(("127.0.0.1", 0))
-    return int(holder.getsockname()[1])
-
-
-def start(stack: ExitStack, *words: object) -> subprocess.Popen[bytes]:
-    process = stack.enter_context(subprocess.Popen(list(map(str, words)), stdout=subprocess.DEVNULL))
-    stack.callback(process.kill)
-    return process
-
-
 @dataclass
 class Node:
     program: str
@@ -67,14 +56,13 @@ class Node:
 
 
 @contextmanager
-def cluster(program: str, place: Path, *flags: str) -> Iterator[list[Node]]:
-    with ExitStack() as stack:
-        ports = [reserve_port(stack) for _ in range(3)]
-        peers = ",".join(f"localhost:{port}" for port in ports)
-        nodes = []
-        for port in ports:
-            http = reserve_port(stack)
-            own = [port, "--peers", peers, "--http", http, "--data", place / str(port), "--log=error"]
-            nodes.append(Node(program, port, http, start(stack, program, *own, "--suspect-timeout=2000", *flags)))
+def cluster(program: str, *flags: str) -> Iterator[list[Node]]:
+    with temporary_machine() as machine:
+        members = Cluster(machine, program, "--suspect-timeout=2000", *flags)
+        http_ports = {node: machine.port() for node in members.nodes}
+        for node, http in http_ports.items():
+            node.flags += ["--http", http]
+        members.start()
+        nodes = [Node(program, node.port, http, node.process) for node, http in http_ports.items()]
         wait("the cluster forms", lambda: all(node.is_settled() for node in nodes))
         yield nodes

@@ -24,6 +24,7 @@ from typing import Any, BinaryIO
 from containers import Container, Engine, NameServer
 from nodes import PATIENCE_S, run, wait
 from platforms import Address, Compose, Kubernetes, Platform
+from support.skip import skip
 
 # The platform's waits pass so much faster. A name is then still late for longer than a request waits for a leader.
 HASTE = 10
@@ -323,7 +324,7 @@ def main(program: str, kind: str, place: str = "") -> int:
         return 0
     probe = [*ALONE, "sh", "-c", "ip link add hub type bridge && ip link add type veth && setpriv --reuid 10001 true"]
     if not shutil.which("unshare") or subprocess.run(probe, capture_output=True).returncode != 0:
-        print(f"SKIPPED: the replay of {kind}, which needs root, namespaces, iproute2 and util-linux")
+        skip(f"the replay of {kind} needs root, namespaces, iproute2 and util-linux")
         return 0
     # The test is the first process of its namespaces, so whatever it starts ends with it.
     with tempfile.TemporaryDirectory() as folder:

@@ -2,7 +2,6 @@
 
 import json
 import sys
-import tempfile
 from contextlib import closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -115,8 +114,8 @@ def check_losses(browser: Browser, nodes: list[Node], shots: Path | None) -> Non
     look(browser, shots, "dead")
 
 
-def main(program: str, place: Path, shots: Path | None) -> None:
-    with closing(Browser("chromium")) as browser, cluster(program, place) as nodes, cluster(program, place) as added:
+def main(program: str, shots: Path | None) -> None:
+    with closing(Browser("chromium")) as browser, cluster(program) as nodes, cluster(program) as added:
         check_healthy(browser, nodes)
         check_focus(browser)
         look(browser, shots, "healthy")
@@ -130,5 +129,4 @@ def main(program: str, place: Path, shots: Path | None) -> None:
     print("ok  status page")
 
 
-with tempfile.TemporaryDirectory() as folder:
-    main(sys.argv[1], Path(folder), Path(sys.argv[2]) if sys.argv[2:] else None)
+main(sys.argv[1], Path(sys.argv[2]) if sys.argv[2:] else None)

@@ -78,7 +78,11 @@ def check_page(reader, data):
     faults = len(data["faults"])
     check("it says how much there is", reader.said().startswith(
         f"{len(ops):,} requests, {len(messages):,} messages, {faults} fault"), reader.said())
-    check("the run is large enough to tell", len(ops) + len(messages) > 2000 and data["nodes"] >= 5, (len(messages), data["nodes"]))
+    check(
+        "the run is large enough to tell",
+        len(ops) + len(messages) > 2000 and data["nodes"] >= 5,
+        (len(messages), data["nodes"]),
+    )
     check("something is drawn", reader.ink() > 5000, reader.ink())
     check_zoom(reader)
     check_filters(reader, data)
@@ -159,7 +163,9 @@ def check_table(reader, data, key):
                 held[f"n{change[1]}"] = "nothing" if len(change) < 4 else change[4] or "a tombstone"
         table = reader.table()
         values |= set(held.values())
-        wrong += [(cursor, name, row) for name, row in table.items() if not row[0].startswith(held.get(name, "nothing"))]
+        wrong += [
+            (cursor, name, row) for name, row in table.items() if not row[0].startswith(held.get(name, "nothing"))
+        ]
         wrong += [] if sorted(table) == [f"n{node}" for node in range(data["nodes"])] else [table]
     check("the table says what each node holds at the cursor", wrong == [] and len(values) > 1, (wrong, values))
 

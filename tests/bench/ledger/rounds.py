@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import systems
-from systems import SYSTEMS, Failed, Group, Machine, System, sleep, until
+from support.cluster import Failed, Machine, sleep, until
+from systems import SYSTEMS, Group, System
 
 JOBS_PER_SECOND = 200
 BEFORE_SECONDS, AFTER_SECONDS = 3, 3
@@ -148,9 +149,8 @@ def measure(machine: Machine, programs: Programs, name: str, fault: str) -> Resu
 
 def play(programs: Programs, name: str, fault: str) -> Result:
     with tempfile.TemporaryDirectory(prefix="quorate-ledger-") as folder, ExitStack() as stack:
+        machine = Machine(stack, Path(folder))
         try:
-            return measure(Machine(stack, Path(folder)), programs, name, fault)
+            return measure(machine, programs, name, fault)
         except Failed as failure:
-            logs = sorted(Path(folder).glob("*.log"))
-            ends = [f"  {log.stem}: {line}" for log in logs for line in log.read_text().splitlines()[-3:]]
-            raise Failed("\n".join([str(failure), *ends])) from failure
+            raise Failed(f"{failure}\n{machine.log_tails(3)}") from failure

@@ -2,25 +2,13 @@
 
 from __future__ import annotations
 
-import socket
 import subprocess
-import threading
-import time
 from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import dataclass
-from pathlib import Path
 
 from relay import Relay
-from servers import ask
-
-START_SECONDS = 60
-# Set when the script is to end. Every round notices that when it next sleeps.
-INTERRUPTED = threading.Event()
-
-
-class Failed(Exception):
-    """Raised if a round has no result."""
+from support.cluster import Cluster, Machine, Node, until
+from support.resp import ask
 
 
 @dataclass(frozen=True)
@@ -58,75 +46,34 @@ class Group:
     recovered: Callable[[], bool]
 
 
-def sleep(seconds: float) -> None:
-    if INTERRUPTED.wait(seconds):
-        raise Failed("interrupted")
-
-
-def until(holds: Callable[[], bool], what: str, seconds: float = START_SECONDS) -> None:
-    end = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > end:
-            raise Failed(f"not within {seconds} s: {what}")
-        sleep(0.1)
-
-
 def takes_writes(port: int) -> bool:
     return ask(port, "SET", "ready", "yes") == "+OK\r\n"
 
 
-class Machine:
-    """The ports, processes and folder of a round. They are released when the stack exits."""
-
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
-        self.stack, self.folder = stack, folder
-
-    def port(self) -> int:
-        """Reserves a port. It stays bound, so that no other round gets the port of a killed server."""
-        held = self.stack.enter_context(socket.socket())
-        held.bind(("127.0.0.1", 0))
-        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        return int(held.getsockname()[1])
-
-    def relay(self, target: int) -> Relay:
-        relay = Relay(target)
-        self.stack.callback(relay.close)
-        return relay
-
-    def start(self, port: int, *command: object) -> subprocess.Popen[bytes]:
-        home = self.folder / str(port)
-        home.mkdir()
-        with open(self.folder / f"{port}.log", "wb") as log:
-            process = subprocess.Popen([str(word) for word in command], cwd=home, stdout=log, stderr=log)
-        self.stack.enter_context(process)
-        self.stack.callback(process.kill)
-        return process
+def start_relay(machine: Machine, target: int) -> Relay:
+    relay = Relay(target)
+    machine.stack.callback(relay.close)
+    return relay
 
 
 def quorate(machine: Machine, program: str, system: System, relayed: bool) -> Group:
-    ports = [machine.port() for _ in range(3)]
-    relays = [machine.relay(port) for port in ports if relayed]
-    names = [f"127.0.0.1:{port}" for port in [relay.port for relay in relays] or ports]
-    nodes = {
-        port: machine.start(port, program, port, "--peers", ",".join(names), "--advertise", name)
-        for port, name in zip(ports, names)
-    }
+    cluster = Cluster(machine, program)
+    relays = [start_relay(machine, port) for port in cluster.ports if relayed]
+    for node, relay in zip(cluster.nodes, relays):
+        node.name = f"127.0.0.1:{relay.port}"
+    cluster.start()
 
     def serve() -> bool:
-        return all(takes_writes(port) for port, node in nodes.items() if node.returncode is None)
+        return all(takes_writes(node.port) for node in cluster.nodes if node.process.returncode is None)
 
-    def leads(port: int) -> bool:
-        return "slots_led:0" not in ask(port, "INFO")
-
-    until(serve, "the nodes form a cluster")
-    ports.sort(key=leads, reverse=not system.follower_fails)
-    return Group(ports, nodes[ports[0]], relays, serve)
+    cluster.nodes.sort(key=Node.leads, reverse=not system.follower_fails)
+    return Group(cluster.ports, cluster.nodes[0].process, relays, serve)
 
 
 def redis(machine: Machine, program: str, system: System, relayed: bool) -> Group:
     primary, *replicas = (machine.port() for _ in range(3))
     sentinels = [machine.port() for _ in range(3)]
-    relays = [machine.relay(primary)] if relayed else []
+    relays = [start_relay(machine, primary)] if relayed else []
     words = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always"]
     words += ["--repl-diskless-sync-delay", "0"]
     if system.guarded:

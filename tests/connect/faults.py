@@ -6,15 +6,13 @@ import argparse
 import os
 import signal
 import socket
-import subprocess
 import time
-from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from contextlib import suppress
 from pathlib import Path
 
 from relay import Relay, end
-from servers import ask
-from systems import Failed, Machine, takes_writes, until
+from support.cluster import Cluster, Failed, Machine, Node
+from support.resp import ask
 
 FAULTS = ["kill", "freeze", "cut"]
 # The time after which a partitioned node has noticed the partition.
@@ -25,16 +23,6 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--follower", action="store_true", help="a follower fails, not the leader")
     parser.add_argument("--late", action="store_true", help="the applications start after the fault")
     parser.add_argument("--flags", default="", help="more flags for the nodes, such as --flags=--sentinel-replicas")
-
-
-@dataclass(frozen=True)
-class Node:
-    port: int
-    sentinel_port: int
-    cluster_port: int
-    # It has the port that all nodes share at this address.
-    ip: str
-    process: subprocess.Popen[bytes]
 
 
 def has_socket(process_id: int, port: int) -> bool:
@@ -65,34 +53,33 @@ class MemberRelay(Relay):
         end(sink)
 
 
-class Cluster:
+class FailingCluster(Cluster):
     """Clients reach the nodes directly, also if the members talk through relays."""
 
-    def __init__(self, stack: ExitStack, folder: Path, options: argparse.Namespace, fault: str) -> None:
-        self.machine = machine = Machine(stack, folder)
+    def __init__(self, machine: Machine, options: argparse.Namespace, fault: str) -> None:
+        super().__init__(machine, options.quorate, *options.flags.split())
         self.fault, self.of_follower, self.is_late = fault, options.follower, options.late
-        quorate, relayed = options.quorate, fault == "cut"
-        secret, self.authority = folder / "secret", folder / "ca.pem"
-        secret.touch(0o600)
-        secret.write_bytes(subprocess.check_output([quorate, "secret"]))
-        self.authority.write_bytes(subprocess.check_output([quorate, "ca", "--secret-file", secret]))
-        ports, self.shared_port = [machine.port() for _ in range(3)], machine.port()
-        self.relays = [MemberRelay(port) for port in ports if relayed]
-        for relay in self.relays:
-            stack.callback(relay.close)
-        names = [f"127.0.0.1:{port}" for port in [relay.port for relay in self.relays] or ports]
-        self.nodes = []
-        for at, (port, name) in enumerate(zip(ports, names)):
-            sentinel_port, cluster_port, ip = machine.port(), machine.port(), f"127.0.0.{at + 2}"
-            flags = ["--peers", ",".join(names), "--advertise", name, "--secret-file", secret]
-            flags += ["--listen", f"{ip}:{self.shared_port}", "--sentinel-port", str(sentinel_port)]
-            flags += ["--cluster-port", str(cluster_port), *options.flags.split()]
-            flags += ["--sentinel-advertise", "localhost"] if relayed else []
-            self.nodes.append(Node(port, sentinel_port, cluster_port, ip, machine.start(port, quorate, port, *flags)))
-        until(lambda: all(takes_writes(port) for port in ports), "the nodes form a cluster")
-        ask(ports[0], "ACL", "SETUSER", "ann", "on", ">sesame", "~*", "+@all")
+        self.authority = self.add_secret()
+        self.sentinel_ports = {node: machine.port() for node in self.nodes}
+        self.cluster_ports = {node: machine.port() for node in self.nodes}
+        # Each node also listens on the shared port, at an address of its own.
+        self.shared_port = machine.port()
+        self.ips = {node: f"127.0.0.{at + 2}" for at, node in enumerate(self.nodes)}
+        self.relays: list[MemberRelay] = []
+        for node in self.nodes:
+            node.name = f"127.0.0.1:{node.port}"
+            node.flags += ["--listen", f"{self.ips[node]}:{self.shared_port}"]
+            node.flags += ["--sentinel-port", self.sentinel_ports[node], "--cluster-port", self.cluster_ports[node]]
+            if fault == "cut":
+                relay = MemberRelay(node.port)
+                machine.stack.callback(relay.close)
+                self.relays.append(relay)
+                node.name = f"127.0.0.1:{relay.port}"
+                node.flags += ["--sentinel-advertise", "localhost"]
+        self.start()
+        ask(self.ports[0], "ACL", "SETUSER", "ann", "on", ">sesame", "~*", "+@all")
         # The node that fails is first in every list of addresses, which is the worst case for clients.
-        self.nodes.sort(key=leads, reverse=not self.of_follower)
+        self.nodes.sort(key=Node.leads, reverse=not self.of_follower)
         if self.is_late:
             self.fail()
             time.sleep(NOTICED_SECONDS)
@@ -104,7 +91,7 @@ class Cluster:
 
     def fail(self) -> None:
         victim, fault = self.nodes[0], self.fault
-        if leads(victim) == self.of_follower:
+        if victim.leads() == self.of_follower:
             raise Failed("the leader has changed before the fault")
         if fault == "cut":
             for relay in self.relays:
@@ -117,7 +104,3 @@ class Cluster:
         with socket.create_connection(("127.0.0.1", self.nodes[1].port), 30) as link:
             link.sendall(f"LRANGE {key} 0 -1\nQUIT\n".encode())
             return [int(line) for line in link.makefile() if line.strip().isdigit()]
-
-
-def leads(node: Node) -> bool:
-    return "slots_led:0" not in ask(node.port, "INFO")
