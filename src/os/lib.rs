@@ -37,3 +37,7 @@ pub use startup::{
     access::AccessOptions,
     recovery::{DataOptions, NodeError, Recovered, Recovering},
 };
+
+#[cfg(test)]
+#[path = "../../tests/support/skip.rs"]
+mod skip;

@@ -95,7 +95,7 @@ fn completion_scripts_have_the_subcommands() {
         std::fs::write(&file, script).expect("it can be written");
         match Command::new(check).arg("-n").arg(&file).output() {
             Ok(output) => assert!(output.status.success(), "{shell}: {}", stderr(&output)),
-            Err(_) => eprintln!("SKIPPED: {shell} is not installed"),
+            Err(_) => crate::skip::skip(&format!("{shell} is not installed")),
         }
     }
 }

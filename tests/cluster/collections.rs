@@ -12,7 +12,9 @@ use serde_json::json;
 
 use super::{
     backups::{PROGRAM, address, json_of, path},
-    common::{Nodes, Process, free_ports, installed, quorate, run_with_input, wait_until},
+    common::{
+        Nodes, Process, free_ports, installed, program_in, quorate, run_with_input, wait_until,
+    },
     copies::run,
     directory::expect_refusal,
     formats::fixture,
@@ -235,7 +237,7 @@ pub(crate) fn start_server(program: &str, folder: &Path) -> (u16, Process) {
 
 #[test]
 fn all_types_are_imported_from_servers_and_their_files() {
-    let named = ["QUORATE_REDIS_SERVER", "QUORATE_VALKEY_SERVER"].map(std::env::var);
+    let named = ["QUORATE_REDIS_SERVER", "QUORATE_VALKEY_SERVER"].map(program_in);
     for program in named
         .into_iter()
         .flatten()

@@ -496,14 +496,23 @@ impl Client {
     }
 }
 
-/// Whether a program is installed. If not, this prints that the test is skipped.
+/// Whether a program is installed. If not, this reports a skip.
 pub(crate) fn installed(program: &str) -> bool {
     let found = Command::new("sh").args(["-c", &format!("command -v {program}")]).output();
     let found = found.is_ok_and(|output| output.status.success());
     if !found {
-        eprintln!("SKIPPED: {program} is not installed");
+        crate::skip::skip(&format!("{program} is not installed"));
     }
     found
+}
+
+/// Returns the program that an environment variable names. If there is none, this reports a skip.
+pub(crate) fn program_in(variable: &str) -> Option<String> {
+    let Ok(program) = std::env::var(variable) else {
+        crate::skip::skip(&format!("{variable} is not set"));
+        return None;
+    };
+    installed(&program).then_some(program)
 }
 
 /// Runs a program with input to its end, or until `timeout` ends it. Returns its output.

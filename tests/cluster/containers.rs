@@ -23,7 +23,7 @@ fn run_in_container(namespaces: &[&str], setup: &str, args: &[String]) -> Option
         command
     };
     if !unshare().arg("true").output().is_ok_and(|output| output.status.success()) {
-        eprintln!("SKIPPED: unshare {namespaces:?} does not work here");
+        crate::skip::skip(&format!("unshare {namespaces:?} does not work here"));
         return None;
     }
     let mut command = unshare();

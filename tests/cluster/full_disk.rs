@@ -43,7 +43,7 @@ impl Mounted {
         fs::create_dir_all(&path).expect("a place for tests");
         let mounted = mount(&["-t", "tmpfs", "-o", "size=8m", "none"], &path);
         if !mounted {
-            eprintln!("SKIPPED: no right to mount a small file system");
+            crate::skip::skip("no right to mount a small file system");
         }
         mounted.then(|| Self(path))
     }

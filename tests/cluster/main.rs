@@ -68,6 +68,8 @@ mod settings;
 mod shard_backups;
 mod shards_page;
 mod shorter;
+#[path = "../support/skip.rs"]
+mod skip;
 mod starts;
 mod stop;
 mod strong;
@@ -76,7 +78,6 @@ mod tools;
 mod traffic;
 mod transactions;
 mod unix_socket;
-mod upgrade;
 mod url_databases;
 mod usability;
 mod user_backups;

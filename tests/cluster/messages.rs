@@ -11,7 +11,7 @@ use std::{
 
 use super::{
     collections::start_server,
-    common::{Nodes, Process, installed, quorate, wait_for_strong, wait_until},
+    common::{Nodes, Process, program_in, quorate, wait_for_strong, wait_until},
 };
 
 /// Each line has a connection, `a` or `b`, and requests separated by `;`. `$a` is the ID of `a`.
@@ -61,10 +61,7 @@ fn transcript(port: u16, version: u8, dialogue: &str) -> Vec<String> {
 
 #[test]
 fn messages_events_and_invalidations_are_those_of_redis() {
-    let Some(program) = std::env::var("QUORATE_REDIS_SERVER").ok().filter(|name| installed(name))
-    else {
-        return println!("skipped: QUORATE_REDIS_SERVER names no server");
-    };
+    let Some(program) = program_in("QUORATE_REDIS_SERVER") else { return };
     let nodes = Nodes::start(3);
     let (port, _redis) = start_server(&program, nodes.data.path());
     let follower = nodes.ports[(nodes.leader() + 1) % 3];

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{
     backups::{PROGRAM, address, json_of, path},
     collections::{ask, connect, expect_keys, fill, fill_huge, keys_at, start_server},
-    common::{Nodes, installed, quorate, wait_until},
+    common::{Nodes, installed, program_in, quorate, wait_until},
     copies::run,
     directory::expect_refusal,
     formats::fixture,
@@ -77,7 +77,7 @@ fn servers_start_from_a_converted_backup() {
     for (name, flags) in
         [("QUORATE_REDIS_SERVER", &[][..]), ("QUORATE_VALKEY_SERVER", &["--valkey"])]
     {
-        let Ok(program) = std::env::var(name) else { continue };
+        let Some(program) = program_in(name) else { continue };
         let times = expect_loaded(&program, &nodes, flags, "HPEXPIRETIME huge:hash FIELDS 2 7 8");
         assert_eq!(times, [4_102_444_800_007, -1], "{program}");
     }

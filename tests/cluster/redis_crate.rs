@@ -17,18 +17,6 @@ fn connect(nodes: &Nodes, node: usize, db: u8, protocol: &str) -> Connection {
     Client::open(url).and_then(|client| client.get_connection()).expect("it connects")
 }
 
-/// Commands that the node does not know are skipped with a message.
-fn unless_unknown<T>(what: &str, outcome: RedisResult<T>) -> Option<T> {
-    match outcome {
-        Ok(value) => Some(value),
-        Err(error) if error.to_string().to_lowercase().contains("unknown command") => {
-            eprintln!("SKIPPED: {what}: {error}");
-            None
-        }
-        Err(error) => panic!("{what}: {error}"),
-    }
-}
-
 #[test]
 fn values_numbers_and_expiries() -> RedisResult<()> {
     let nodes = Nodes::start(3);
@@ -84,23 +72,16 @@ fn pipelines_scans_and_levels() -> RedisResult<()> {
         assert!(error.to_string().contains("needs the strong database"), "{error}");
         let told: String = redis::cmd("INFO").arg("server").query(&mut client)?;
         assert!(told.contains("redis_version:7"), "{told}");
-        // Probe for MULTI first, because the crate can't continue after an error in reply to it.
-        let multi = redis::cmd("MULTI").exec(&mut client);
-        if unless_unknown("MULTI", multi).is_some() {
-            redis::cmd("DISCARD").exec(&mut client)?;
-            let mut atomic = redis::pipe();
-            atomic.atomic().set("{a}n", 1).ignore().incr("{a}n", 1);
-            assert_eq!(atomic.query::<(i64,)>(&mut client)?, (2,));
-        }
+        let mut atomic = redis::pipe();
+        atomic.atomic().set("{a}n", 1).ignore().incr("{a}n", 1);
+        assert_eq!(atomic.query::<(i64,)>(&mut client)?, (2,));
         let unlock = redis::Script::new(
             "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) \
              else return 0 end",
         );
         let _: () = client.set("lock", "mine")?;
         let mut ask = |who: &str| unlock.key("lock").arg(who).invoke::<i64>(&mut client);
-        if let Some(gone) = unless_unknown("EVALSHA", ask("other")) {
-            assert_eq!((gone, ask("mine")?, ask("mine")?), (0, 1, 0));
-        }
+        assert_eq!((ask("other")?, ask("mine")?, ask("mine")?), (0, 1, 0));
     }
     Ok(())
 }

@@ -137,7 +137,7 @@ fn production_cluster(count: usize) -> Option<Network> {
         .run("command -v curl && ls /usr/lib/*/faketime/libfaketimeMT.so.1")
         .is_err()
     {
-        eprintln!("SKIPPED: curl or libfaketime is not installed");
+        crate::skip::skip("curl or libfaketime is not installed");
         return None;
     }
     for number in 1..=count {

@@ -44,8 +44,7 @@ pub(crate) fn is_inside_for(name: &str, time_max: Duration) -> bool {
     let probe = unshare(Path::new("sh"), &["-c", probe]).output().expect("timeout is installed");
     if !probe.status.success() {
         let why = String::from_utf8_lossy(&probe.stderr);
-        // Write directly, so that the test harness does not capture the line.
-        let _ = writeln!(std::io::stderr(), "SKIPPED {name}: no network namespaces here: {why}");
+        crate::skip::skip(&format!("no network namespaces here: {why}"));
         return false;
     }
     let own = env::current_exe().expect("it runs");

@@ -3,6 +3,8 @@
 mod handbook;
 mod machines;
 mod shards;
+#[path = "../support/skip.rs"]
+mod skip;
 
 use std::time::Instant;
 
@@ -74,7 +76,7 @@ fn the_docs_lead_to_the_first_set() {
         // The cluster may still be forming.
         while let Err(error) = network.machine(1).run(line).map(|text| printed = text) {
             if error.contains("redis-cli: not found") {
-                return eprintln!("SKIPPED: redis-cli is not installed");
+                return skip::skip("redis-cli is not installed");
             }
             assert!(start.elapsed() < PATIENCE, "{line}: {error}");
         }

@@ -71,7 +71,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn sources(under: &[&str]) -> Vec<(PathBuf, String)> {
+fn files(under: &[&str]) -> Vec<PathBuf> {
     fn walk(path: &Path, found: &mut Vec<PathBuf>) {
         if path.file_name().is_some_and(|name| name == "target") {
             return;
@@ -80,13 +80,19 @@ fn sources(under: &[&str]) -> Vec<(PathBuf, String)> {
             for entry in fs::read_dir(path).expect("a readable folder") {
                 walk(&entry.expect("a readable entry").path(), found);
             }
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+        } else {
             found.push(path.to_owned());
         }
     }
     let mut found = Vec::new();
     under.iter().for_each(|folder| walk(&root().join(folder), &mut found));
     found.sort();
+    found
+}
+
+fn sources(under: &[&str]) -> Vec<(PathBuf, String)> {
+    let mut found = files(under);
+    found.retain(|path| path.extension().is_some_and(|extension| extension == "rs"));
     let read = |path: PathBuf| {
         let text = fs::read_to_string(&path).expect("a readable source");
         let path = path.strip_prefix(root()).expect("below the root").to_owned();
@@ -211,6 +217,26 @@ fn nothing_unfinished_or_banned() {
             if line.chars().count() > 120 {
                 complaints.push(format!("{}:{}: line too long", path.display(), number + 1));
             }
+        }
+    }
+    report(&complaints);
+}
+
+/// A test that reported a skip by itself would pass in CI without its tool.
+#[test]
+fn tests_skip_only_through_the_helpers() {
+    let mut complaints = Vec::new();
+    for path in files(&["src", "sim", "tests"]) {
+        if path.ends_with(file!()) || path.with_extension("").ends_with("tests/support/skip") {
+            continue;
+        }
+        let bytes = fs::read(&path).expect("a readable file");
+        let text = String::from_utf8_lossy(&bytes);
+        if ["\"SKIPPED", "'SKIPPED", "`SKIPPED", "\"skipped:"]
+            .iter()
+            .any(|word| text.contains(word))
+        {
+            complaints.push(format!("{}: use tests/support/skip.rs or skip.py", path.display()));
         }
     }
     report(&complaints);

@@ -256,7 +256,7 @@ mod tests {
             let (memory, data, page) = fixture();
             let other = memory.path().join("quorate-x");
             if !plant(kind, &other) || !plant(kind, &page) {
-                eprintln!("SKIPPED: only root can make another user's file");
+                crate::skip::skip("only root can make another user's file");
                 continue;
             }
             let (done, outcome) = mpsc::channel();

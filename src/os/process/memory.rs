@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_process_has_some_memory() {
         let (Some(bytes), Some(peak)) = resident_bytes() else {
-            return eprintln!("SKIPPED: the system has no /proc/self/status");
+            return crate::skip::skip("the system has no /proc/self/status");
         };
         let (machine, allowed) = limits();
         assert!(bytes <= peak && Some(peak) < allowed && allowed <= machine, "{peak} {allowed:?}");

@@ -47,7 +47,7 @@ fn start(name: &str) -> Option<Server> {
     let info = text(&redis.ask(&[words("INFO server")]));
     let is_right = info.contains(&format!("redis_version:{VERSION}."));
     if !is_right {
-        eprintln!("SKIPPED: the comparison of command tables, which needs Redis {VERSION}");
+        crate::skip::skip(&format!("the comparison of command tables needs Redis {VERSION}"));
     }
     is_right.then_some(redis)
 }

@@ -18,6 +18,8 @@ mod host;
 mod propagation;
 mod replica;
 mod server;
+#[path = "../../../../tests/support/skip.rs"]
+mod skip;
 mod types;
 
 use std::time::{SystemTime, UNIX_EPOCH};

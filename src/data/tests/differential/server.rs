@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::host::Words;
+use crate::{host::Words, skip::skip};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -90,7 +90,7 @@ impl Server {
         let mut server = Self::start_as(&program, name)?;
         let is_recent = !server.ask(&[crate::words("INCREX key UBOUND 0")]).starts_with("-");
         if !is_recent {
-            eprintln!("SKIPPED: the comparison of replies, for {program} is older than 8.8");
+            skip(&format!("{program} is older than Redis 8.8"));
         }
         is_recent.then_some(server)
     }
@@ -102,8 +102,8 @@ impl Server {
         command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&socket);
         let process = match command.current_dir(&folder).stdout(Stdio::null()).spawn() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                eprintln!("SKIPPED: redis-server is not installed");
                 fs::remove_dir(folder).expect("an empty folder");
+                skip(&format!("{program} is not installed"));
                 return None;
             }
             child => Process { child: child.expect("a Redis"), folder },
