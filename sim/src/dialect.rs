@@ -7,6 +7,7 @@ use crate::{
 use wire::line;
 pub(crate) use wire::words;
 
+pub mod bursts;
 mod fields;
 pub mod messages;
 mod pages;

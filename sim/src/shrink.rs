@@ -34,6 +34,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.drop_pubsub_clients();
         shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
         shrinker.drop_sessions();
+        shrinker.consider(Case { oversized: None, ..shrinker.best.clone() });
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.reduce_shards();

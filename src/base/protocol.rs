@@ -13,6 +13,8 @@ pub struct Protocol(pub u16);
 /// Something that not every supported version has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Members report their free disk space.
+    DiskSpace,
     /// A busy leader says what it runs, and other members can stop its script.
     ScriptKill,
 }
@@ -21,6 +23,7 @@ impl Feature {
     /// Returns the version that has introduced the feature.
     const fn since(self) -> Protocol {
         match self {
+            Self::DiskSpace => Protocol(20),
             Self::ScriptKill => Protocol(20),
         }
     }

@@ -11,7 +11,7 @@ use data::{
     lua,
     messages::Events,
     store::strong::Tables,
-    tx::{Mode, NodeInfo, Options, Outcome, Replies},
+    tx::{Headroom, Mode, NodeInfo, Options, Outcome, Replies},
 };
 
 /// The budget of one turn, in requests and in bytes of replies and changes: a few milliseconds of work.
@@ -37,6 +37,8 @@ pub struct Turn<'a> {
     pub info: Option<&'a dyn NodeInfo>,
     /// What OBJECT FREQ and OBJECT IDLETIME read.
     pub usage: Option<&'a dyn KeyUsage>,
+    /// What the requests of this turn may still add to memory and disks, if this node leads.
+    pub headroom: Option<Headroom>,
 }
 
 impl Turn<'_> {

@@ -160,6 +160,19 @@ fn a_disk_that_is_full_of_data_takes_writes_again_when_some_keys_are_deleted() {
 }
 
 #[test]
+fn a_value_that_is_larger_than_the_disk_is_refused() {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let Some(_disk) = Mounted::new(nodes.directory(0)) else { return };
+    nodes.start_all();
+    let (mut client, writer) = (nodes.client(0), nodes.client(0));
+    assert!(client.ask("SETRANGE large 9000000 x").starts_with("MISCONF "));
+    let value = "x".repeat(5_000_000);
+    writer.send(format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$5000000\r\n{value}\r\n").as_bytes());
+    assert!(writer.finish().starts_with(b"-MISCONF "), "no checkpoint would fit beside it");
+    assert_eq!(["SET small 1", "SAVE", "DBSIZE"].map(|line| client.ask(line)), ["OK", "OK", "1"]);
+}
+
+#[test]
 fn history_is_given_up_before_anybody_is_warned() {
     let mut nodes = Nodes::prepare(1, &[]);
     let Some(disk) = Mounted::new(nodes.directory(0)) else { return };
@@ -253,8 +266,13 @@ fn a_node_whose_write_waits_for_room_can_be_stopped() {
     nodes.start_all();
     let (mut reader, writer) = (nodes.client(0), nodes.client(0));
     assert_eq!(reader.ask("SET before 1"), "OK");
-    let value = "x".repeat(9_000_000);
-    writer.send(format!("*3\r\n$3\r\nSET\r\n$5\r\nlarge\r\n$9000000\r\n{value}\r\n").as_bytes());
+    // A full disk refuses new data, but not this deletion, which logs more than the ballast file frees.
+    let keys = Vec::from_iter((0..30).map(|key| format!("{key:060000}")));
+    keys.iter().for_each(|key| assert_eq!(reader.ask(&format!("SET {key} 1")), "OK"));
+    disk.fill_up();
+    let words = String::from_iter(keys.iter().map(|key| format!("$60000\r\n{key}\r\n")));
+    writer.send(format!("*31\r\n$3\r\nDEL\r\n{words}").as_bytes());
+    wait_until("the deletion", || reader.info("keyspace").contains("keys=1,"));
     wait_until("a full disk", || reader.info("persistence").contains("aof_last_write_status:err"));
     assert_eq!(reader.ask("GET before"), "1");
     nodes.process(0).signal("TERM");
@@ -262,5 +280,5 @@ fn a_node_whose_write_waits_for_room_can_be_stopped() {
     assert_eq!(writer.finish(), b"");
     disk.enlarge();
     nodes.restart(0);
-    assert_eq!(nodes.client(0).ask("EXISTS before large"), "1");
+    assert_eq!(nodes.client(0).ask("DBSIZE"), "31");
 }

@@ -32,6 +32,7 @@ mod quorum;
 mod redis_replicas;
 mod replies;
 mod revoked_users;
+mod room;
 mod script_surroundings;
 mod scripts;
 mod seeds;

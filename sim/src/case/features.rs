@@ -42,6 +42,7 @@ features! {
     Leases => "leases", 15;
     Members => "members", 8;
     MixedVersions => "mixed-versions", 20;
+    Oversized => "oversized", 15;
     PubSub => "pubsub", 30;
     Queues => "queues", 30;
     ReadOnly => "readonly", 20;

@@ -9,7 +9,7 @@ use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 11] = [
+const ORDER: [&str; 12] = [
     "version",
     "why",
     "seed",
@@ -19,6 +19,7 @@ const ORDER: [&str; 11] = [
     "parties",
     "redis_replicas",
     "sessions",
+    "oversized",
     "shards",
     "faults",
 ];

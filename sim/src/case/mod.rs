@@ -12,6 +12,7 @@ pub use fields::{FIELD_DB, FIELD_TTL_MAX_MS, Target};
 pub use members::Command;
 pub use messages::{Channel, ClientKind, Form, Mode, PUBSUB_DB, PubSubConnection, PubSubOp, Topic};
 pub use ops::{Abort, Condition, Op, Part};
+pub use oversized::{Burst, Grouping, LargeWrite, Oversized, Resource};
 pub use queues::{Leaving, QUEUE_DB, Queue, QueueConnection, QueueOp};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,7 @@ mod file;
 mod members;
 mod messages;
 mod ops;
+mod oversized;
 mod queues;
 mod restored;
 mod sessions;
@@ -64,6 +66,9 @@ pub struct Case {
     /// In order of time. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sessions: Vec<Session>,
+    /// Large writes into little room, at the end of the run. Event simulator only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oversized: Option<Oversized>,
     /// The clusters and the clients of a case with shards, which has no `workload`, `queues` or `pubsub`.
     /// Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -164,6 +169,7 @@ impl Case {
         self.queues.clear();
         self.pubsub.clear();
         self.redis_replicas.clear();
+        self.oversized = None;
         self.sessions.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
@@ -271,6 +277,9 @@ impl fmt::Display for Case {
         }
         if !self.sessions.is_empty() {
             writeln!(f, "  sessions  {}", self.sessions.len())?;
+        }
+        if let Some(Oversized { resource, room, bursts, .. }) = &self.oversized {
+            writeln!(f, "  oversized {} bursts into {room} bytes of {resource:?}", bursts.len())?;
         }
         if faults.is_empty() {
             return write!(f, "  faults    none");

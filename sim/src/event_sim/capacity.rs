@@ -1,4 +1,5 @@
-//! Faults that leave nodes short of memory or disk space, as their driver would report it.
+//! Faults that leave nodes short of memory or disk space, as their driver would report it, and the oracle for
+//! writes that are larger than the room.
 
 use data::command::{
     eviction::{Order, Policy},
@@ -6,11 +7,27 @@ use data::command::{
 };
 use node::{Fullness, Measured, Space};
 
-use super::{World, host::MemoryLimit};
-use crate::case::Room;
+use super::{
+    World,
+    host::MemoryLimit,
+    net::{Owner, Segment},
+};
+use crate::{
+    case::{Feature, Oversized, Resource, Room},
+    dialect::bursts,
+    oracle::{Failure, Kind},
+};
 
 /// The number of bytes that [`Room::Little`] leaves.
 const LITTLE_BYTES: u64 = 500;
+/// The [`Settings::memory_excess`] during oversized writes.
+const EXCESS: u64 = 1024;
+/// The size of a disk during oversized writes.
+const DISK_SIZE: u64 = 64 << 20;
+/// Number of round trips for which the nodes are watched after oversized writes.
+const ROUND_TRIPS: u64 = 20;
+/// Bytes of the small writes that nodes make by themselves, or that were on their way when the room was set.
+const SMALL_WRITES: u64 = 256;
 
 impl World<'_> {
     /// Sets `max-memory` at all members of the cluster of `node`, or removes the limit if `room` is `None`.
@@ -61,5 +78,70 @@ impl World<'_> {
             let space = Space { fullness, bytes: None };
             node.handle_measured(now, Measured { space, ..Measured::default() });
         }
+    }
+}
+
+/// Oversized writes.
+impl World<'_> {
+    /// Sends the oversized writes of the case, and checks that no node gets more data than it has room for. This is the
+    /// last step of a run, because the other oracles don't know these writes.
+    pub(super) fn write_oversized(&mut self) -> Result<(), Failure> {
+        let Some(oversized) = &self.case.oversized else { return Ok(()) };
+        self.features.add(Feature::Oversized);
+        let bounds = Vec::from_iter((0..self.hosts.len()).map(|id| self.leave_room(id, oversized)));
+        let mut ends = Vec::new();
+        for (tag, burst) in oversized.bursts.iter().enumerate() {
+            if let Some((_, end, _)) = self.call_any(burst.node, Owner::Nobody) {
+                self.net.transmit(end, Segment::Bytes(bursts::encode(burst, tag)));
+                ends.push(end);
+            }
+        }
+        let mut step_ms = 2 * self.case.config.slowest_ms() + 5;
+        if let Some(after_ms) = oversized.failover_after_ms {
+            self.advance(after_ms)?;
+            for id in 0..self.hosts.len() {
+                if self.node(id).is_some_and(|node| node.raft().leads().is_some()) {
+                    self.end_incarnation(id, true);
+                }
+            }
+            step_ms += 2 * self.case.config.timing.silence.0 / ROUND_TRIPS;
+        }
+        for _ in 0..ROUND_TRIPS {
+            self.advance(step_ms)?;
+            ends.iter().for_each(|end| _ = self.net.read(*end, usize::MAX));
+            for (id, bound) in bounds.iter().enumerate() {
+                let used = self.node(id).map_or(0, |node| node.store().memory().0);
+                if used > *bound {
+                    let detail =
+                        format!("n{id} has {used} bytes of data, and had room for {bound}");
+                    return Err(Failure::new(Kind::Safety, "room", &detail));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves a node little memory or disk space. Returns how many bytes of data it may hold from then on.
+    fn leave_room(&mut self, id: usize, &Oversized { resource, room, .. }: &Oversized) -> u64 {
+        let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
+        let used = members.map(|node| node.store().memory().0).max().unwrap_or(0);
+        let (now, host) = (self.now(id), &mut self.hosts[id]);
+        let Some(node) = host.node.as_mut() else { return u64::MAX };
+        node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
+        let slack = match resource {
+            Resource::Disk => {
+                // The room that the node wants includes a quarter of its data for growth.
+                let free = Space::reserve(DISK_SIZE) + node.disk_room_wanted() + room;
+                let space = Space { fullness: Fullness::Fine, bytes: Some((free, DISK_SIZE)) };
+                node.handle_measured(now, Measured { space, ..Measured::default() });
+                used / 4
+            }
+            Resource::Memory => {
+                host.memory_limit = MemoryLimit { bytes: used + room, evicts: false };
+                EXCESS
+            }
+        };
+        self.on_capacity_changed(id);
+        used + room + slack + SMALL_WRITES
     }
 }

@@ -277,6 +277,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_fields())
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.check_histories())
+                .and_then(|()| self.write_oversized())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(

@@ -176,6 +176,7 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::PausesAlone, "pause"),
         (Mutant::ReadOnlyStays, "counter"),
         (Mutant::NamesFirstMember, "sentinel"),
+        (Mutant::KeepsOversizedWrite, "room"),
         (Mutant::StallUnnoticed, "health"),
         (Mutant::HidesFieldAlone, "linear"),
         (Mutant::OverlooksDeadlines, "expired fields"),

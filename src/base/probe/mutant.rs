@@ -268,6 +268,8 @@ named! {
         RedirectsToFirst => "redirects_to_first",
         /// S4: a leader executes relayed writes that add data, although its shard is full.
         HostsWhenFull => "hosts_when_full",
+        /// A write that is far larger than the free memory or disk space is kept.
+        KeepsOversizedWrite => "keeps_oversized_write",
         /// S7: a node outside the first shard fetches scripts only on a new link.
         IgnoresRounds => "ignores_rounds",
         /// S5: a shard's versions stay below those of the previous owner of its slots.

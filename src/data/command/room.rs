@@ -5,7 +5,7 @@
 //! because the reply and the changes of every request are measured again after it has run.
 
 use super::error::CommandError;
-use crate::tx::Tx;
+use crate::tx::{EXCEEDS_MEMORY, Tx};
 
 /// The minimum number of bytes that RESP writes around a string.
 pub(super) const FRAMING_SIZE: usize = 6;
@@ -17,7 +17,15 @@ type Checked = Result<(), CommandError<'static>>;
 pub(super) struct Room {
     left: usize,
     limit: usize,
-    is_reply: bool,
+    bound: Bound,
+}
+
+/// Where the limit of a [`Room`] comes from.
+#[derive(Clone, Copy, Debug)]
+enum Bound {
+    Changes,
+    Memory,
+    Reply,
 }
 
 impl Tx<'_> {
@@ -25,13 +33,16 @@ impl Tx<'_> {
     #[inline]
     pub(super) const fn reply_room(&self) -> Room {
         let limit = self.limits.reply_size_max;
-        Room { left: limit, limit, is_reply: true }
+        Room { left: limit, limit, bound: Bound::Reply }
     }
 
     /// Returns the size budget for the changes of one command.
-    pub(super) const fn changes_room(&self) -> Room {
-        let limit = self.limits.changes_size_max;
-        Room { left: limit, limit, is_reply: false }
+    pub(super) fn changes_room(&self) -> Room {
+        let (limit, bound) = match self.memory_for_result() {
+            Some(limit) => (limit, Bound::Memory),
+            None => (self.limits.changes_size_max, Bound::Changes),
+        };
+        Room { left: limit, limit, bound }
     }
 }
 
@@ -68,10 +79,10 @@ impl Room {
 
     const fn error(self) -> CommandError<'static> {
         let limit = self.limit;
-        if self.is_reply {
-            CommandError::ReplySize { limit }
-        } else {
-            CommandError::ChangesSize { limit }
+        match self.bound {
+            Bound::Changes => CommandError::ChangesSize { limit },
+            Bound::Memory => CommandError::Fixed(EXCEEDS_MEMORY),
+            Bound::Reply => CommandError::ReplySize { limit },
         }
     }
 }

@@ -40,11 +40,8 @@ pub use key::{Key, PREFETCH_MAX};
 use occupancy::Occupancy;
 use strong::StrongDb;
 pub use sweep::{Found, Search};
+pub use table::RECORD_COST;
 use table::Table;
-
-/// Number of bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
-/// and three quarters full, and the unused rest of its cell.
-pub const RECORD_COST: usize = 20;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Store {
@@ -288,9 +285,7 @@ impl Store {
 
     /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
     pub fn memory(&self) -> (u64, u64) {
-        let (keys, bytes) = self.strong.keys_and_bytes();
-        let bytes = bytes + self.strong.libraries().size() as u64;
-        Db::ALL.into_iter().fold((bytes + keys * RECORD_COST as u64, 0), |(values, dead), db| {
+        Db::ALL.into_iter().fold((self.strong.memory(), 0), |(values, dead), db| {
             let Counts { live, tombstones, bytes, dead_bytes, .. } = self.database(db).counts;
             let cost = RECORD_COST as u64;
             (values + bytes - dead_bytes + live * cost, dead + dead_bytes + tombstones * cost)

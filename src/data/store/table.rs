@@ -12,6 +12,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::arena::Handle;
 
+/// Number of bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
+/// and three quarters full, and the unused rest of its cell.
+pub const RECORD_COST: usize = 20;
 const EMPTY: u64 = 0;
 /// Marks a bucket whose record was removed. A search must continue past it.
 const REMOVED: u64 = 1;

@@ -191,7 +191,7 @@ impl Batch<'_, '_> {
             (Ok(called), _) => self.call(called, args),
             (Err(error), _) => Err(error.to_string()),
         };
-        let tx = &*self.tx;
+        let tx = &mut *self.tx;
         if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
             return Err(Halt::Limit);
         }

@@ -1,7 +1,7 @@
 //! Executes requests. Each takes effect completely or not at all: a request that exceeds a limit is undone.
 
 use super::{
-    access::{Rights, TURN_KEYS, Tx},
+    access::{Before, Lookups, Rights, TURN_KEYS, Tx},
     follow, follow_checks, functions,
     judge::Judge,
     replies::Replies,
@@ -46,6 +46,7 @@ pub enum Stop {
 
 /// Why a request is undone.
 pub(super) enum Failure {
+    /// The changes exceed their limit, or the headroom.
     Changes,
     Reply,
     Stop(Stop),
@@ -162,16 +163,34 @@ impl Requests {
             }
         };
         tx.deadline = None;
-        let Err(failure) = outcome else {
-            if !tx.excerpts.is_empty() {
-                replies.add_excerpts(&mut tx.excerpts);
-            }
-            replies.end(tx.shared.take());
-            return Ok(());
-        };
+        if let Err(failure) = outcome {
+            return self.undo(failure, before, lookups, tx, replies);
+        }
+        if self.may_write(at) {
+            tx.take_room(before.changes, reply.size() - size);
+        }
+        if !tx.excerpts.is_empty() {
+            replies.add_excerpts(&mut tx.excerpts);
+        }
+        replies.end(tx.shared.take());
+        Ok(())
+    }
+
+    /// Undoes a request, and answers it with an error unless it is to run again.
+    #[cold]
+    fn undo(
+        &self,
+        failure: Failure,
+        before: Before,
+        lookups: Lookups,
+        tx: &mut Tx<'_>,
+        replies: &mut Replies,
+    ) -> Result<(), Stop> {
         if !planted(Mutant::HalfARequest) {
             tx.undo_to(before);
         }
+        tx.take_room(before.changes, 0);
+        let lack_of_room = tx.lack_of_room.take();
         replies.retract();
         tx.excerpts.clear();
         (tx.is_overdue, tx.shared) = (false, None);
@@ -187,8 +206,13 @@ impl Requests {
                 return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
             }
         };
-        ReplyWriter::new(&mut replies.bytes, style)
-            .error(format_args!("ERR an atomic request can {exceeded}; nothing written"));
+        let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
+        match lack_of_room {
+            Some(error) => reply.error(error),
+            None => {
+                reply.error(format_args!("ERR an atomic request can {exceeded}; nothing written"))
+            }
+        }
         replies.end(None);
         Ok(())
     }
@@ -246,7 +270,7 @@ impl Requests {
     fn check(
         &self,
         at: usize,
-        tx: &Tx<'_>,
+        tx: &mut Tx<'_>,
         changes: usize,
         reply_size: usize,
     ) -> Result<(), Failure> {
@@ -258,7 +282,9 @@ impl Requests {
             Err(Failure::Time)
         } else if reply_size > tx.limits.reply_size_max {
             Err(Failure::Reply)
-        } else if size > tx.limits.changes_size_max && self.may_write(at) {
+        } else if self.may_write(at)
+            && (size > tx.limits.changes_size_max || !tx.has_room(changes, reply_size))
+        {
             Err(Failure::Changes)
         } else {
             Ok(())

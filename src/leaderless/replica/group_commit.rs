@@ -43,6 +43,8 @@ pub struct GroupCommit {
     sync: bool,
     /// Bytes logged in this incarnation.
     logged: u64,
+    /// The part of `logged` that is durable.
+    stored: u64,
     /// The number of the first batch's frame in the log; 0 if the driver has no log.
     first: Seq,
 }
@@ -124,6 +126,7 @@ impl GroupCommit {
             all_frames_wait: Batch(0),
             sync: false,
             logged: 0,
+            stored: 0,
             first: Seq(0),
         }
     }
@@ -301,6 +304,11 @@ impl GroupCommit {
         self.logged
     }
 
+    /// Returns the part of [`GroupCommit::logged`] that is durable.
+    pub const fn stored(&self) -> u64 {
+        self.stored
+    }
+
     /// Returns the latest bound, whether or not it is durable.
     pub const fn latest_bound(&self) -> u64 {
         self.bound
@@ -325,6 +333,9 @@ impl GroupCommit {
     pub fn on_durable(&mut self, batch: Batch) {
         debug_assert!(batch <= self.handed.batch, "durable before it was handed over");
         self.durable = self.durable.max(batch);
+        if batch == self.handed.batch {
+            self.stored = self.logged;
+        }
         if self.is_durable(self.bound_batch) {
             self.bound_durable = self.bound;
         }

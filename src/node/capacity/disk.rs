@@ -7,14 +7,18 @@
 //! Only a checkpoint frees the space of deleted keys, and it is written beside the files that it replaces. So the data
 //! may grow only as long as a checkpoint still fits.
 
-use crate::checkpoint::Checkpoint;
+use std::collections::BTreeMap;
+
+use super::gauge::Gauge;
+use crate::{checkpoint::Checkpoint, peers::Peers};
 use base::{
-    record::Db,
+    record::{Db, NodeId},
     time::{Instant, Millis, Now},
 };
-use data::store::Store;
+use data::{store::Store, tx::checkpoint_room};
 use leaderless::Replica;
 use log::ENTRY_HEAD_SIZE;
+use raft::Raft;
 
 /// Time after which the writes that were in flight when the disk stalled have arrived.
 const SETTLING: Millis = Millis(1000);
@@ -24,8 +28,12 @@ const GROWTH_MAX: usize = 64 * 1024;
 const SAVE_PAUSE: Millis = Millis(10_000);
 /// Upper bound on the bytes of a checkpoint besides its records.
 const CHECKPOINT_MIN: u64 = 64 * 1024;
-/// More bytes than clients can write between two measurements of the disk.
-const AMPLE: u64 = 1 << 30;
+/// More bytes than the largest request needs, or than clients can write between two measurements of the disk.
+const AMPLE: i64 = 5 << 29;
+/// The reserve is 1/`RESERVE_PART` of the disk, up to `RESERVE_MAX`. It fits the largest batch, unless the disk is
+/// small.
+const RESERVE_PART: u64 = 32;
+const RESERVE_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fullness {
@@ -45,6 +53,14 @@ pub struct Space {
     pub bytes: Option<(u64, u64)>,
 }
 
+impl Space {
+    /// Returns the bytes that a node leaves free on a disk of `total` bytes.
+    #[must_use]
+    pub fn reserve(total: u64) -> u64 {
+        RESERVE_MAX.min(total / RESERVE_PART)
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) space: Space,
@@ -54,9 +70,12 @@ pub(crate) struct Disk {
     pub(crate) is_cut_off: bool,
     /// When to retry a checkpoint that has failed.
     save_at: Option<Instant>,
-    /// Free bytes at the last measurement with no checkpoint in progress, and the bytes logged by then.
-    seen: Option<(u64, u64)>,
-    /// Bytes logged so far. Between measurements this is updated only while `is_tight` is set.
+    /// This node's disk, as of the last measurement with no checkpoint in progress.
+    own: Gauge,
+    /// The disks of the peers in reach that have reported theirs.
+    peers: BTreeMap<NodeId, Gauge>,
+    majority: Gauge,
+    /// Bytes that are in the log or on their way to it.
     logged: u64,
     /// Whether the disk is full, or may become full before the next measurement.
     pub(super) is_tight: bool,
@@ -69,12 +88,46 @@ impl Disk {
 
     /// Whether writes that add data will be refused once the data have grown by a tenth.
     pub(crate) fn is_low(&self, store: &Store) -> bool {
-        self.space.fullness >= Fullness::Low || self.free() < room_wanted(store)
+        self.space.fullness >= Fullness::Low || self.usable() < room_wanted(store) as i64
     }
 
     /// Whether writes that add data are refused.
     pub(crate) fn is_full(&self, store: &Store) -> bool {
-        self.space.fullness >= Fullness::Full || self.free() < room_kept(store)
+        self.space.fullness >= Fullness::Full || self.usable() < room_kept(store)
+    }
+
+    /// Returns the free bytes above the reserve, as if no checkpoint were in progress and all writes were done.
+    pub(crate) const fn usable(&self) -> i64 {
+        self.own.free(self.logged)
+    }
+
+    /// Like `usable`, for the disks of a majority.
+    pub(super) const fn usable_at_majority(&self) -> i64 {
+        self.majority.free(self.logged)
+    }
+
+    /// Handles a peer's report of its [`Disk::usable`] bytes. It may not have got the uncommitted entries by then.
+    pub(crate) fn on_reported(&mut self, peer: NodeId, usable: i64, raft: &Raft) {
+        let committed = self.logged.saturating_sub(raft.size_after(raft.commit()));
+        self.peers.entry(peer).or_default().on_measured(usable, committed..=self.logged);
+    }
+
+    /// Finds the room of a majority among the members in reach. One that reports nothing is taken to be like this node.
+    pub(crate) fn compare(&mut self, me: NodeId, peers: &Peers) {
+        let in_reach = peers.in_reach();
+        self.peers.retain(|peer, _| in_reach.contains(*peer));
+        let gauge_of = |member| (self.peers.get(&member).copied().unwrap_or(self.own), member);
+        let members = in_reach.iter(peers.ids).chain([me]).map(gauge_of).collect();
+        self.majority = Gauge::of_majority(members, &peers.quorums).unwrap_or(self.own);
+    }
+
+    /// Updates the number of bytes that are in the log or on their way to it.
+    #[inline]
+    pub(crate) fn count_logged(&mut self, replica: &Replica, raft: &Raft) {
+        let log = &replica.group_commit;
+        // Entries of the strong databases wait in Raft's memory until the disk takes more.
+        let with_entries = log.stored() + raft.size_after(raft.durable());
+        self.logged = with_entries.max(log.logged() + log.gathered() as u64);
     }
 
     /// Handles the driver's measurement of the disk. `waiting` is the number of bytes that wait to be logged.
@@ -98,26 +151,38 @@ impl Disk {
         &mut self,
         now: Now,
         replica: &Replica,
+        raft: &Raft,
         checkpoint: &mut Checkpoint,
         delay: Millis,
     ) {
-        self.logged = replica.group_commit.logged();
-        if checkpoint.is_idle() {
-            self.seen = self.space.bytes.map(|(free, _)| (free, self.logged));
+        self.count_logged(replica, raft);
+        let log = &replica.group_commit;
+        match self.space.bytes {
+            Some((free, total)) if checkpoint.is_idle() || self.own == Gauge::default() => {
+                let usable = i64::try_from(free).unwrap_or(i64::MAX) - Space::reserve(total) as i64;
+                self.own.on_measured(usable, log.stored()..=log.logged());
+            }
+            Some(_) => {}
+            None => self.own = Gauge::default(),
         }
         self.is_tight = self.space.fullness >= Fullness::Full
-            || self.free() < room_kept(&replica.store) + AMPLE;
+            || self.usable().min(self.usable_at_majority()) < room_kept(&replica.store) + AMPLE;
         self.plan_checkpoint(now, replica, checkpoint);
         let delay = if self.is_low(&replica.store) { Millis(0) } else { delay };
-        checkpoint.follow_size(now.mono, entries_size(&replica.store), self.logged, delay);
+        checkpoint.follow_size(now.mono, entries_size(&replica.store), log.logged(), delay);
     }
 
-    /// Called at the end of a turn. If space is tight, accounts for what the log has used. Overwrites fill the disk
-    /// too.
+    /// Called at the end of a turn. Accounts for what the log has used, because overwrites fill the disk too.
     #[inline]
-    pub(crate) fn watch(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
+    pub(crate) fn watch(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        raft: &Raft,
+        checkpoint: &mut Checkpoint,
+    ) {
+        self.count_logged(replica, raft);
         if self.is_tight {
-            self.logged = replica.group_commit.logged();
             self.plan_checkpoint(now, replica, checkpoint);
         }
     }
@@ -126,9 +191,10 @@ impl Disk {
         self.save_at = Some(now.mono + SAVE_PAUSE);
     }
 
-    /// Returns the free bytes, as if no checkpoint were in progress.
+    /// Like `usable`, but includes the reserve.
     fn free(&self) -> u64 {
-        self.seen.map_or(u64::MAX, |(free, logged)| free.saturating_sub(self.logged - logged))
+        let reserve = self.space.bytes.map_or(0, |(_, total)| Space::reserve(total));
+        reserve.saturating_add_signed(self.usable())
     }
 
     /// Allows a checkpoint only if it fits, and starts one early if space is scarce and the checkpoint would free much
@@ -139,13 +205,14 @@ impl Disk {
             return;
         }
         let (size, entries) = (checkpoint_estimate(store), entries_size(store));
-        let (free, save_at) = (self.free(), &mut self.save_at);
+        let (free, usable, save_at) = (self.free(), self.usable(), &mut self.save_at);
         checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
         let files = checkpoint.files_size(replica.group_commit.logged());
         // A checkpoint would soon not fit any more.
         let is_last_chance = free < 2 * size && files > size + size / 4;
         // Writes are being refused, and the files contain much deleted data.
-        let is_needed = free < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
+        let is_needed =
+            usable < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
         let pays = is_last_chance || is_needed || files > free.max(2 * size);
         if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
             checkpoint.want();
@@ -159,16 +226,15 @@ pub(crate) fn checkpoint_estimate(store: &Store) -> u64 {
     records + records / 8 + CHECKPOINT_MIN
 }
 
-/// Returns the bytes to keep free: enough for a checkpoint, and an eighth more for deletions and the writes of other
-/// members.
-fn room_kept(store: &Store) -> u64 {
-    checkpoint_estimate(store) / 8 * 9
+/// Returns the bytes to keep free for a checkpoint, besides the reserve.
+pub(super) fn room_kept(store: &Store) -> i64 {
+    checkpoint_room((records_size(store) + CHECKPOINT_MIN) as i64)
 }
 
 /// Returns the free bytes below which the disk is low.
 pub(crate) fn room_wanted(store: &Store) -> u64 {
     // A tenth more data takes its own size in the log, and more than that in a checkpoint.
-    room_kept(store) + records_size(store) / 4
+    room_kept(store) as u64 + records_size(store) / 4
 }
 
 /// Returns the size in bytes of all records when they are written as entries of a file.

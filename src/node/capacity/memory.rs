@@ -12,11 +12,16 @@ pub(crate) fn counted(store: &Store) -> u64 {
     values + tombstones.saturating_sub(TOMBSTONES_FREE)
 }
 
-/// Returns the bytes that eviction must free. Tombstones crowd out at most half of a cache: each eviction creates
-/// another tombstone, so evicting further would only empty the cache.
+/// Returns the bytes that eviction must free.
 pub(super) fn excess(store: &Store, settings: &Settings) -> u64 {
-    let (limit, (values, _)) = (settings.memory_max, store.memory());
-    if limit == 0 { 0 } else { counted(store).min(values + limit / 2).saturating_sub(limit) }
+    let limit = settings.memory_max;
+    if limit == 0 { 0 } else { charged(store, limit).saturating_sub(limit) }
+}
+
+/// Like `counted`, but tombstones crowd out at most half of `limit`: each eviction creates another tombstone, so
+/// evicting further would only empty a cache.
+pub(super) fn charged(store: &Store, limit: u64) -> u64 {
+    counted(store).min(store.memory().0 + limit / 2)
 }
 
 /// Whether the limit is exceeded because tombstones take more than half of it.

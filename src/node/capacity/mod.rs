@@ -1,22 +1,20 @@
 //! What a node does when memory or disk run out: it evicts keys, or refuses writes while reads go on.
 //!
-//! Only requests of this node's own clients are refused. What peers have acknowledged must be kept.
+//! A node checks the requests of its own clients when they arrive. A leader checks all requests again when it runs
+//! them, against its [`Headroom`]. What peers have acknowledged is never refused.
 
 use std::hash::{Hash, Hasher};
 
-use base::{
-    proto::{Args, Stored},
-    shards::ShardState,
-    slot::Slot,
-    time::Instant,
-};
+use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
     store::{RECORD_COST, Store},
+    tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom, checkpoint_room},
 };
 
 pub(crate) mod disk;
 pub(crate) mod eviction;
+mod gauge;
 mod lowest;
 pub(crate) mod memory;
 pub(crate) mod stall;
@@ -27,10 +25,10 @@ pub(crate) use eviction::{Cache, Candidate};
 pub(crate) use memory::counted;
 
 use base::record::Db;
-use disk::Disk;
+use disk::{Disk, room_kept};
 use eviction::Eviction;
 use lowest::Lowest;
-use memory::{excess, has_too_many_tombstones};
+use memory::{charged, excess, has_too_many_tombstones};
 use usage::{Usage, UsageView};
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -40,9 +38,8 @@ const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'm
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 pub(crate) const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
-
-/// Eviction may fall behind the writes by an eighth of the limit, or by this many bytes if that is more.
-const EXCESS_MIN: u64 = 32 << 20;
+const NO_DISKS: &str =
+    "MISCONF no majority of the members has disk space left; not written. Free some space";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Capacity {
@@ -65,15 +62,16 @@ impl Capacity {
         settings.memory_max > 0 || self.disk.is_tight || tracks_usage(settings)
     }
 
-    /// Checks that there is memory and disk space for a request.
+    /// Checks that there is memory and disk space for a request. `of_size` is the error that its size has caused.
     pub(crate) fn admit(
         &mut self,
         (store, settings): (&Store, &Settings),
         called: &Spec,
         args: Args<'_>,
+        of_size: Option<&'static str>,
     ) -> Result<(), &'static str> {
         let shortage = self.shortage(store, settings);
-        if let Some(error) = shortage.or_else(|| shortage_for(store, settings, args.size()))
+        if let Some(error) = shortage.or(of_size)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
             && !is_for_other_shards(store, called, args)
@@ -110,6 +108,75 @@ impl Capacity {
         if self.disk.is_full(store) {
             return Some(NO_DISK);
         }
+        self.memory_shortage(store, settings)
+    }
+
+    /// Returns what the requests that this node runs as the leader may add, to its memory and to a majority's disks.
+    pub(crate) fn headroom(&self, store: &Store, settings: &Settings) -> Headroom {
+        let disk_free = self.disk.usable_at_majority();
+        let disk_left = disk_free - room_kept(store);
+        let mut headroom = Headroom {
+            shortage: (disk_left < 0).then_some(NO_DISKS),
+            memory: store.strong.memory() as i64,
+            memory_max: Headroom::UNLIMITED,
+            memory_left: Headroom::UNLIMITED,
+            excess: settings.memory_excess as i64,
+            evicts: false,
+            disk_free,
+            disk_left,
+        };
+        if let limit @ 1.. = settings.memory_max.min(Headroom::UNLIMITED as u64) {
+            let shortage = self.memory_shortage(store, settings);
+            let has_candidates = eviction::has_candidates(store, settings);
+            let lag = if has_candidates { eviction_lag_max(settings) } else { 0 };
+            headroom.shortage = headroom.shortage.or(shortage);
+            headroom.memory_max = limit as i64;
+            headroom.memory_left = (limit + lag) as i64 - charged(store, limit) as i64;
+            headroom.evicts = has_candidates && shortage.is_none();
+        }
+        headroom
+    }
+
+    /// Returns the error for a request of `size` bytes that adds data, if its size alone shows that this node has no
+    /// room for it.
+    pub(crate) fn shortage_for(
+        &self,
+        store: &Store,
+        settings: &Settings,
+        size: usize,
+    ) -> Option<&'static str> {
+        if Headroom::is_small(size as i64, settings.memory_excess as i64) {
+            return None;
+        } else if size as i64 > self.disk.usable() - room_kept(store) {
+            return Some(EXCEEDS_DISK);
+        }
+        let (size, limit) = (size as u64, settings.memory_max);
+        if size <= settings.memory_excess || limit == 0 {
+            return None;
+        }
+        let kept = if eviction::has_candidates(store, settings) { 0 } else { counted(store) };
+        (kept + size > limit).then_some(EXCEEDS_MEMORY)
+    }
+
+    /// Like `shortage_for`, in database 1 or 2. Nothing is undone there, so all bytes count as new data, and so do the
+    /// `pending` bytes of the operations that have not stored their records yet.
+    pub(crate) fn shortage_for_records(
+        &self,
+        store: &Store,
+        settings: &Settings,
+        size: usize,
+        pending: usize,
+    ) -> Option<&'static str> {
+        let all = (size + pending) as i64;
+        let left = self.disk.usable().min(self.disk.usable_at_majority()) - room_kept(store);
+        let is_small = Headroom::is_small(all, settings.memory_excess as i64);
+        if !is_small && all + checkpoint_room(all) > left {
+            return Some(EXCEEDS_DISK);
+        }
+        self.shortage_for(store, settings, size)
+    }
+
+    fn memory_shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
         self.is_out_of_memory(store, settings).then(|| {
             if has_too_many_tombstones(store, settings) {
                 TOO_MANY_TOMBSTONES
@@ -124,42 +191,20 @@ impl Capacity {
     pub(crate) fn is_out_of_memory(&self, store: &Store, settings: &Settings) -> bool {
         let excess = excess(store, settings);
         let is_over = excess > 0
-            && (!eviction::has_candidates(store, settings)
-                || excess > EXCESS_MIN.max(settings.memory_max / 8));
+            && (!eviction::has_candidates(store, settings) || excess > eviction_lag_max(settings));
         let fits_no_key = (1..RECORD_COST as u64).contains(&settings.memory_max);
         is_over || fits_no_key || has_too_many_tombstones(store, settings)
     }
 }
 
-/// Returns the error for a write of `size` bytes, if it would take the data far beyond the limit. A write of at most
-/// [`EXCESS_MIN`] bytes is refused only when the limit is already exceeded.
-pub(crate) fn shortage_for(
-    store: &Store,
-    settings: &Settings,
-    size: usize,
-) -> Option<&'static str> {
-    let (size, limit) = (size as u64, settings.memory_max);
-    if size <= EXCESS_MIN || limit == 0 {
-        return None;
-    }
-    let kept = if eviction::has_candidates(store, settings) { 0 } else { counted(store) };
-    (kept + size > limit).then_some(NO_MEMORY)
+/// Returns the bytes by which eviction may fall behind the writes.
+fn eviction_lag_max(settings: &Settings) -> u64 {
+    settings.memory_excess.max(settings.memory_max / 8)
 }
 
-/// Like `shortage_for`, for all writes of a transaction together.
-pub(crate) fn shortage_for_all(
-    store: &Store,
-    settings: &Settings,
-    requests: &Stored,
-) -> Option<&'static str> {
-    if settings.memory_max == 0 {
-        return None;
-    }
-    let adds_data = |args: &Args<'_>| {
-        Spec::of(*args)
-            .is_ok_and(|called| called.is("denyoom") && !is_for_other_shards(store, called, *args))
-    };
-    shortage_for(store, settings, requests.iter().filter(adds_data).map(Args::size).sum())
+/// Whether a request may add data to this shard.
+pub(crate) fn adds_data(store: &Store, called: &Spec, args: Args<'_>) -> bool {
+    called.is("denyoom") && !is_for_other_shards(store, called, args)
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {

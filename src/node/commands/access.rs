@@ -8,13 +8,14 @@ use super::{
 use crate::{
     Node, Proof,
     accounts::{GUESS_PAUSE, entrance::NO_USERS},
-    capacity::{shortage_for_all, tracks_usage},
+    capacity::{adds_data, tracks_usage},
     client::sleep::Delayed,
     connections::{list, state::Caller},
     peers::Service,
 };
 use base::{
     proto::{Args, Stored, http::Get},
+    record::Db,
     time::Instant,
 };
 use data::{
@@ -91,8 +92,14 @@ pub(super) fn check_again(call: &mut Call<'_>, queued: &Stored) -> Result<(), St
         db = connection.selected_by(called, args).unwrap_or(db);
         check_room(call.node, call.now.mono, called, args)?;
     }
-    let shortage = shortage_for_all(call.node.store(), call.node.settings(), queued);
-    shortage.map_or(Ok(()), |error| Err(error.to_owned()))
+    if !call.node.capacity.is_watchful(call.node.settings()) {
+        return Ok(());
+    }
+    let store = call.node.store();
+    let adds =
+        |args: &Args<'_>| Spec::of(*args).is_ok_and(|called| adds_data(store, called, *args));
+    let size = queued.iter().filter(adds).map(Args::size).sum();
+    shortage_for(call.node, size).map_or(Ok(()), |error| Err(error.to_owned()))
 }
 
 /// Checks the credentials, and if they are right makes them the login of the connection. Without a user name they are
@@ -175,8 +182,9 @@ fn check_limits(
     called: &'static Spec,
     args: Args<'_>,
 ) -> Result<(), &'static str> {
+    let of_size = if called.may_write { shortage_for(node, args.size()) } else { None };
     let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
-    node.capacity.admit((store, settings), called, args)?;
+    node.capacity.admit((store, settings), called, args, of_size)?;
     let connection = &node.clients.table.current().connection;
     // EXEC checks the queued requests again, and only then are their keys used.
     if tracks_usage(settings)
@@ -187,6 +195,16 @@ fn check_limits(
         node.capacity.touch(now, (store, connection.db()), called, args);
     }
     Ok(())
+}
+
+/// Returns the error for a write of `size` bytes by the current client, if it is too large for the room that is left.
+fn shortage_for(node: &mut Node, size: usize) -> Option<&'static str> {
+    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
+    if node.clients.table.current().connection.db() == Db::STRONG {
+        return node.capacity.shortage_for(store, settings, size);
+    }
+    node.capacity.disk.count_logged(&node.replica, node.strong.raft());
+    node.capacity.shortage_for_records(store, settings, size, node.quorum.load().1)
 }
 
 /// Returns whether the client's user may make a request. If not, answers it with the reason.

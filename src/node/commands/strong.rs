@@ -12,7 +12,6 @@ use super::{
 use crate::{
     Node,
     accounts::entrance::NO_USERS,
-    capacity::shortage_for,
     conn::{After, Submission},
 };
 use base::{
@@ -242,7 +241,8 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
     let node = &mut *call.node;
     let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
     let shortage = node.capacity.shortage(store, settings);
-    let shortage = shortage.or_else(|| shortage_for(store, settings, request.args.size()));
+    let shortage =
+        shortage.or_else(|| node.capacity.shortage_for(store, settings, request.args.size()));
     let address = Address { member: node.members.me(), link: call.link };
     let context = &Context {
         shortage: shortage.map(Cow::Borrowed),

@@ -119,7 +119,12 @@ impl Node {
         let observer = &self.monitoring.observer;
         self.strong.slow_commands.least = observer.slow_from();
         self.strong.lua_mut().set_monitored(observer.monitors.is_on());
-        self.with_strong(now, Engine::end_turn);
+        let headroom =
+            self.raft().leads().map(|_| self.capacity.headroom(self.store(), self.settings()));
+        self.with_strong(now, |strong, turn| {
+            turn.headroom = headroom;
+            strong.end_turn(turn);
+        });
         if !self.strong.slow_commands.found.is_empty() {
             self.log_slow_commands_of_others(now);
         }

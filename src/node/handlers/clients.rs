@@ -20,6 +20,7 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
+    protocol::Feature,
     record::{Db, NodeId, Version},
     time::Now,
 };
@@ -90,12 +91,41 @@ impl Node {
         }
         let files = self.checkpoint.files_size(self.replica.group_commit.logged());
         let delay = measured.history.map(|history| history.delay(files)).unwrap_or_default();
-        self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint, delay);
+        self.capacity.disk.measure(
+            now,
+            &self.replica,
+            self.strong.raft(),
+            &mut self.checkpoint,
+            delay,
+        );
+        self.report_disk_space();
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);
         self.watch_stalls(now);
         let found = diagnosis::problems_to_log(self, now);
         self.monitoring.stats.problem_log.note(now.mono, found);
         self.exchange_bulletins(now);
+    }
+
+    /// Tells the peers how much this node's disk can still take, and compares that with their reports.
+    fn report_disk_space(&mut self) {
+        let disk = &mut self.capacity.disk;
+        disk.compare(self.members.me(), &self.peers);
+        if disk.space.bytes.is_none() {
+            return;
+        }
+        let frame = Frame::DiskSpace { usable: disk.usable().max(0) as u64 };
+        for peer in self.peers.iter_mut() {
+            if self.cluster.protocol_of(peer.id).is_some_and(|it| it.has(Feature::DiskSpace)) {
+                peer.ask(&frame);
+            }
+        }
+    }
+
+    pub(crate) fn on_disk_space(&mut self, from: NodeId, usable: u64) {
+        let disk = &mut self.capacity.disk;
+        disk.count_logged(&self.replica, self.strong.raft());
+        disk.on_reported(from, i64::try_from(usable).unwrap_or(i64::MAX), self.strong.raft());
+        disk.compare(self.members.me(), &self.peers);
     }
 
     /// Takes the bulletins of other shards. When a sample of the load is due, takes it and sends this node's bulletins.

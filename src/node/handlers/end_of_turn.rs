@@ -67,7 +67,7 @@ impl Node {
     fn update_status(&mut self, now: Now) {
         self.monitoring.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
-        self.capacity.disk.watch(now, &self.replica, &mut self.checkpoint);
+        self.capacity.disk.watch(now, &self.replica, self.strong.raft(), &mut self.checkpoint);
         self.maybe_start_voting(now);
         if self.membership.due_at.is_some() {
             self.run_membership(now);
@@ -497,6 +497,7 @@ impl Node {
             events: monitoring.observer.settings.events,
             info: Some(&info),
             usage: Some(&usage),
+            headroom: None,
         };
         work(&mut self.strong, turn)
     }

@@ -322,6 +322,7 @@ impl Node {
                 self.on_locate(from, id, (db, strong), key);
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
+            Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::Kill { id, options } => self.on_kill(now, (from, id), options)?,

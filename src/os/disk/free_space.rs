@@ -23,10 +23,6 @@ use node::{Fullness, Space};
 /// Space is low when less than a tenth is left, and less than [`LOW_MAX`].
 const LOW_PART: u64 = 10;
 const LOW_MAX: u64 = 4 << 30;
-/// The reserve is 1/`RESERVE_PART` of the disk, up to `RESERVE_MAX`. It fits the largest batch, unless the disk is
-/// small.
-const RESERVE_PART: u64 = 32;
-const RESERVE_MAX: u64 = 64 << 20;
 /// The pause between retries of a write to a full disk. The system has no event for space becoming free.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -68,7 +64,7 @@ impl FreeSpace {
         self.has_changed.store(false, Ordering::Relaxed);
         let bytes = free_and_total(&self.path);
         let (mut free, total) = bytes.unwrap_or((u64::MAX, u64::MAX));
-        let (mut state, reserve) = (self.lock(), reserve(total));
+        let (mut state, reserve) = (self.lock(), Space::reserve(total));
         let mut lacks_ballast = state.ballast.is_none();
         if lacks_ballast && state.waiting == 0 && free >= 2 * reserve {
             let taken = self.take_ballast(reserve);
@@ -181,13 +177,9 @@ fn low(total: u64) -> u64 {
     LOW_MAX.min(total / LOW_PART)
 }
 
-fn reserve(total: u64) -> u64 {
-    RESERVE_MAX.min(total / RESERVE_PART)
-}
-
 /// Classifies the free space, with hysteresis: a state is left only at 1.5 times the free space at which it is entered.
 fn classify(was: Fullness, free: u64, total: u64) -> Fullness {
-    let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, low(total))];
+    let bounds = [(Fullness::Full, Space::reserve(total)), (Fullness::Low, low(total))];
     let holds =
         |(state, bound): &(Fullness, u64)| free < bound + if was >= *state { bound / 2 } else { 0 };
     bounds.into_iter().find(holds).map_or(Fullness::Fine, |(state, _)| state)

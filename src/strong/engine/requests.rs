@@ -218,6 +218,10 @@ impl Engine {
     /// batches of other nodes and those of its own clients, and then does its background work.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
         let budget = &mut Budget::default();
+        if let Some(headroom) = &mut turn.headroom {
+            // Entries may have been applied since the turn began.
+            headroom.take(turn.tables.memory() as i64, 0);
+        }
         let queued = self.sessions.queued().len();
         let has_requests = queued > 0 || self.has_remote_jobs();
         let mut own = queued;
@@ -384,6 +388,7 @@ impl Engine {
         // Each pass runs requests until one of them unblocks a client, which is then served before the next request.
         let (stop, wait) = loop {
             let (requests, first) = job.requests(&self.sessions)?;
+            let common = turn.options(mode);
             let options = Options {
                 audience: Some(&self.subscriptions.audience),
                 info: turn.info,
@@ -391,12 +396,14 @@ impl Engine {
                 waiters: Some(&mut self.leader.as_mut()?.blocked.queues),
                 may_block: job.block.as_ref().is_some_and(|block| !block.is_expired),
                 block_state: job.block.as_ref().and_then(|block| block.saved.as_deref()),
-                shortage: self.shard.shortage_for(is_relayed),
+                shortage: self.shard.shortage_for(is_relayed, turn.headroom.as_ref()),
+                headroom: turn.headroom.as_mut(),
+                logs_replies: !begin.is_empty(),
                 is_relayed,
                 propagates: self.log.propagates(),
                 shares_values: matches!(path, ReplyPath::Client(_)),
                 whole_size_max: path.whole_size_max(&self.log.limits),
-                ..turn.options(mode)
+                ..common
             };
             let version = turn.tables.version();
             let attribution = path.attribute(requests, &mut self.log.entry);
@@ -432,10 +439,7 @@ impl Engine {
         }
         let logged_size = self.log.entry.len() - begin.start;
         budget.add(&replies, logged_size);
-        self.slow_commands.note(job, &replies);
-        path.prepare_timing(&mut replies, turn);
-        path.log_end(&replies, &mut self.log.entry);
-        self.return_replies(path, replies, (logged_size == 0).then_some(saw));
+        self.return_replies(turn, job, path, replies, (logged_size == 0).then_some(saw));
         None
     }
 
@@ -455,9 +459,20 @@ impl Engine {
         }
     }
 
-    /// Holds the replies until the next entry is committed. If the batch has logged nothing, `only_saw` is the newest
-    /// version that it has seen: the replies then wait for the commit of that, and for a confirmation (L3, L4).
-    fn return_replies(&mut self, path: ReplyPath, mut replies: Replies, only_saw: Option<Version>) {
+    /// Ends a batch's notes, and holds its replies until the next entry is committed. If the batch has logged nothing,
+    /// `only_saw` is the newest version that it has seen: the replies then wait for the commit of that, and for a
+    /// confirmation (L3, L4).
+    fn return_replies(
+        &mut self,
+        turn: &Turn<'_>,
+        job: &Job,
+        path: ReplyPath,
+        mut replies: Replies,
+        only_saw: Option<Version>,
+    ) {
+        self.slow_commands.note(job, &replies);
+        path.prepare_timing(&mut replies, turn);
+        path.log_end(&replies, &mut self.log.entry);
         let Some(leader) = &mut self.leader else { return };
         let at = self.log.next_position();
         match path {

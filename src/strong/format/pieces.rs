@@ -86,6 +86,11 @@ pub(crate) struct Joiner {
 }
 
 impl Joiner {
+    /// Returns the whole size of the change whose pieces are being added, or 0 if there is none.
+    pub(crate) const fn awaited_size(&self) -> usize {
+        if self.begun.is_empty() { 0 } else { self.size }
+    }
+
     /// Adds the next piece, and returns the encoded change if that completes it. The first piece of a change replaces
     /// an incomplete change, so a reader must also check [`Joiner::is_empty`] or count the pieces.
     pub(crate) fn take(&mut self, piece: ChangePiece<'_>) -> Result<Option<Vec<u8>>, MissingPiece> {

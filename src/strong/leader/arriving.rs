@@ -22,7 +22,10 @@ use base::{
     shards::{Owner, ShardState, Slots},
     slot::Slot,
 };
-use data::store::strong::{Change, Tables};
+use data::{
+    store::strong::{Change, Tables},
+    tx::{Demand, Headroom},
+};
 use std::collections::VecDeque;
 
 /// Maximum bytes of received changes that wait to be imported: far more than the sender's window and the largest
@@ -86,6 +89,13 @@ impl Arrival {
 
     pub(super) const fn is_overfull(&self) -> bool {
         self.waiting_size > WAITING_SIZE_MAX
+    }
+
+    /// Whether the next message fits, or the large value of which it is a piece.
+    pub(super) fn fits(&self, headroom: &Headroom) -> bool {
+        let next = self.waiting.front().map_or(0, |next| size_of_step(&next.step));
+        let demand = Demand::of_new(next.max(self.joiner.awaited_size()));
+        headroom.shortage.is_none() && headroom.refusal(demand).is_none()
     }
 
     pub(super) fn has_work(&self) -> bool {

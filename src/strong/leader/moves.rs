@@ -122,6 +122,7 @@ impl Moves {
     ) {
         for _ in 0..self.arrivals.len() {
             let Some(mut arrival) = self.arrivals.pop_front() else { return };
+            let is_full = is_full || turn.headroom.is_some_and(|room| !arrival.fits(&room));
             let progress = arrival.check(is_full, turn.tables).or_else(|| arrival.step(turn, log));
             if let Some(progress) = progress {
                 arrival.report(progress, log, origins);

@@ -16,7 +16,7 @@ use base::{
     record::Version,
     shards::{ShardId, ShardState},
 };
-use data::store::strong::Tables;
+use data::{store::strong::Tables, tx::Headroom};
 use raft::{DataLoss, TERMS_SKIPPED, Term};
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -66,13 +66,19 @@ impl Shard {
         self.committed_shard_state().is_some_and(|shard_state| shard_state.is_sharded())
     }
 
-    /// Returns the error for writes that add data, if this leader is full. An origin node can't see that. A member can,
-    /// but with several shards it does not check for room if it believes that another shard owns the key.
-    pub(crate) fn shortage_for(&self, is_relayed: bool) -> Option<&'static str> {
-        self.shortage.filter(|_| match is_relayed {
-            true => !planted(Mutant::HostsWhenFull),
-            false => self.is_one_of_several(),
-        })
+    /// Returns the error for writes that add data. Besides the headroom, this leader's own disk counts for requests
+    /// that no member has admitted: those of an origin node, and with several shards those of a member that believes
+    /// that another shard owns the key.
+    pub(crate) fn shortage_for(
+        &self,
+        is_relayed: bool,
+        headroom: Option<&Headroom>,
+    ) -> Option<&'static str> {
+        if is_relayed && planted(Mutant::HostsWhenFull) {
+            return None;
+        }
+        let own = self.shortage.filter(|_| is_relayed || self.is_one_of_several());
+        own.or_else(|| headroom?.shortage)
     }
 
     /// Returns why this shard does not serve its slots, if it does not. Only a leader reports `Orphans`.

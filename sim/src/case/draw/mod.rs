@@ -20,6 +20,7 @@ mod messages;
 mod mixed;
 mod near;
 mod outages;
+mod oversized;
 mod plan;
 mod queues;
 mod redis_replicas;
@@ -92,6 +93,9 @@ impl Case {
         if features.has(Feature::MixedVersions) {
             versions::add(&mut case);
         }
+        if operations.is_none() && features.has(Feature::Oversized) {
+            oversized::add(&mut case);
+        }
         if features.has(Feature::Leases) {
             leases::add(&mut case);
         }
@@ -126,6 +130,7 @@ impl Case {
             pubsub: Vec::new(),
             redis_replicas: Vec::new(),
             sessions: Vec::new(),
+            oversized: None,
             shards: None,
             faults,
         }

@@ -232,6 +232,7 @@ impl Run<'_> {
             Some(run.world.compare_redis_replicas().err()?.to_string())
         })?;
         self.world.check_histories()?;
+        self.world.write_oversized()?;
         Ok(settled_ms)
     }
 

@@ -29,6 +29,8 @@ const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
 /// Number of bytes that a request may always write, however low `client-query-buffer-limit` is. A short request can
 /// have a large result.
 const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
+/// See [`Settings::memory_excess`].
+const MEMORY_EXCESS: u64 = 32 << 20;
 /// The longest `script-timeout` in milliseconds: a day.
 const SCRIPT_TIMEOUT_MAX: u64 = 24 * 3_600_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -79,6 +81,9 @@ macro_rules! settings {
         pub struct Settings {
             $($(#[doc = $help] pub $field: $type,)?)*
             pub requests: RequestLimits,
+            /// Bytes by which a write may exceed `max-memory`, and by which eviction may always fall behind. Only tests
+            /// change it.
+            pub memory_excess: u64,
             /// The highest value allowed for `maxclients`: its default, or less if the limit on open files at startup
             /// was too low.
             pub clients_ceiling: usize,
@@ -101,6 +106,7 @@ macro_rules! settings {
                         ..RequestLimits::DEFAULT
                     },
                     clients_ceiling: $limits.clients_max,
+                    memory_excess: MEMORY_EXCESS,
                     has_file: false,
                     has_password: false,
                     synced,

@@ -14,7 +14,7 @@ use crate::{
         sequence::{Edit, Steps},
         strong::{
             Base, Change, Collection, CollectionHeader, Copied, EditTarget, Found, Kind, StrongDb,
-            Tables,
+            Tables, stored_size,
         },
     },
     tx::{
@@ -295,7 +295,12 @@ impl Tx<'_> {
             } else if is_move {
                 Copied::MovedString
             } else {
-                self.work.1 += held.encoded_size();
+                let size = held.encoded_size();
+                let freed = self.tables.record_of(db, to).map_or(0, |old| stored_size(&old));
+                if !self.may_allocate(size, freed as usize) {
+                    return;
+                }
+                self.work.1 += size;
                 Copied::String
             };
             let from = (own, from.bytes, copied);

@@ -5,6 +5,7 @@
 
 use super::{
     excerpt::Excerpt,
+    headroom::{Demand, Headroom},
     removal::Removal,
     waiters::{Wait, Waiters},
 };
@@ -99,6 +100,8 @@ pub struct Tx<'a> {
     pub(crate) whole_size_max: usize,
     propagates: bool,
     pub(crate) scope: ShardScope<'a>,
+    headroom: Option<&'a mut Headroom>,
+    logs_replies: bool,
 
     /// The selected database.
     pub(crate) db: StrongDb,
@@ -117,6 +120,10 @@ pub struct Tx<'a> {
     pub(super) deadline: Option<Deadline>,
     /// Whether the running request has passed its deadline. If so, it is undone and its reply is replaced by an error.
     pub(super) is_overdue: bool,
+    /// The error for the running request, if it does not fit into the headroom. It is then undone.
+    pub(super) lack_of_room: Option<&'static str>,
+    /// Bytes that the running request has written without logging them: the padding and the copies of strings.
+    unlogged: usize,
     /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
     /// meaningless.
     pub(super) needs_leader: bool,
@@ -172,6 +179,8 @@ impl<'a> Tx<'a> {
             whole_size_max: options.whole_size_max,
             propagates: options.propagates,
             scope: ShardScope::new(tables, options.shortage, options.is_relayed),
+            headroom: options.headroom,
+            logs_replies: options.logs_replies,
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
@@ -180,6 +189,8 @@ impl<'a> Tx<'a> {
             hint: None,
             deadline: None,
             is_overdue: false,
+            lack_of_room: None,
+            unlogged: 0,
             needs_leader: false,
             is_unrepeatable: false,
             subscribed: None,
@@ -454,12 +465,6 @@ impl<'a> Tx<'a> {
         self.work.0 > TURN_KEYS || self.work.1 > TURN_BYTES
     }
 
-    /// Whether the changes from byte `start` of the log entry on exceed the limit for one request.
-    #[inline]
-    pub(super) const fn has_too_many_changes(&self, start: usize) -> bool {
-        self.changes.len() - start > self.limits.changes_size_max
-    }
-
     /// Sets a string that does not expire, whatever the key holds.
     #[inline(always)]
     pub(crate) fn overwrite(&mut self, key: Key<'_>, value: &[u8]) {
@@ -548,6 +553,9 @@ impl<'a> Tx<'a> {
     /// Overwrites a part of a string that was just looked up and has `size` bytes. The part must end within the size
     /// limit for values.
     pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
+        if self.lack_of_room.is_some() || (offset > size && !self.may_allocate(offset - size, 0)) {
+            return;
+        }
         self.work.1 += offset.saturating_sub(size) + bytes.len();
         self.notify_if_new(key);
         self.change(Some(key), |db, version| Change::Splice {
@@ -751,6 +759,65 @@ impl<'a> Tx<'a> {
         self.work.0 += 1;
         self.saw = Version::from_bits(self.tables.version().max(floor).to_bits() + 1);
         Some(self.saw)
+    }
+}
+
+/// The room for the running request. Its changes start at byte `start` of the log entry.
+impl Tx<'_> {
+    /// Whether the changes exceed the limit for one request, or the headroom.
+    #[inline]
+    pub(super) fn has_too_many_changes(&mut self, start: usize) -> bool {
+        self.changes.len() - start > self.limits.changes_size_max || !self.has_room(start, 0)
+    }
+
+    /// Checks the request so far against the headroom, and sets `lack_of_room` if it does not fit.
+    #[inline(always)]
+    pub(super) fn has_room(&mut self, start: usize, reply_size: usize) -> bool {
+        let Some(headroom) = &self.headroom else { return true };
+        let demand = Demand {
+            growth: self.tables.memory() as i64 - headroom.memory,
+            logged: self.logged(start, reply_size),
+            written: (self.changes.len() - start + self.unlogged) as i64,
+        };
+        if let Some(error) = headroom.refusal(demand) {
+            self.lack_of_room = Some(error);
+        }
+        self.lack_of_room.is_none()
+    }
+
+    /// Subtracts a write that has ended from the headroom, and ends the turn if it has crossed a limit.
+    #[inline(always)]
+    pub(super) fn take_room(&mut self, start: usize, reply_size: usize) {
+        let logged = self.logged(start, reply_size);
+        self.unlogged = 0;
+        if let Some(headroom) = &mut self.headroom
+            && headroom.take(self.tables.memory() as i64, logged)
+        {
+            self.charge(TURN_KEYS + 1, 0);
+        }
+    }
+
+    /// Returns the size of the largest result that `max-memory` lets a command build, if that is less than the limit on
+    /// changes.
+    pub(crate) fn memory_for_result(&self) -> Option<usize> {
+        let size = usize::try_from(self.headroom.as_ref()?.written_max()).ok()?;
+        (size < self.limits.changes_size_max).then_some(size)
+    }
+
+    /// Checks, before they are allocated, that there is room for `size` bytes that are not logged and that replace
+    /// `freed` bytes. If not, the caller must skip its change, and the request will be undone.
+    fn may_allocate(&mut self, size: usize, freed: usize) -> bool {
+        let Some(headroom) = &self.headroom else { return true };
+        self.unlogged += size;
+        let growth = self.tables.memory() as i64 - headroom.memory + size as i64 - freed as i64;
+        let demand = Demand { growth, logged: 0, written: self.unlogged as i64 };
+        self.lack_of_room = self.lack_of_room.or_else(|| headroom.refusal(demand));
+        self.lack_of_room.is_none()
+    }
+
+    #[inline(always)]
+    const fn logged(&self, start: usize, reply_size: usize) -> i64 {
+        (self.changes.len() - start + if self.logs_replies { reply_size } else { 0 }) as i64
     }
 }
 

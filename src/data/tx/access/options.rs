@@ -4,7 +4,10 @@ use crate::{
     command::usage::KeyUsage,
     messages::{Audience, Events},
     store::strong::{StrongDb, Tables},
-    tx::waiters::{Wait, Waiters},
+    tx::{
+        headroom::Headroom,
+        waiters::{Wait, Waiters},
+    },
 };
 use base::{
     limits::RequestLimits,
@@ -41,6 +44,10 @@ pub struct Options<'a> {
     pub block_state: Option<&'a [u8]>,
     /// If set, requests that add data fail with this error, and so do such commands inside scripts.
     pub shortage: Option<&'static str>,
+    /// What the requests may add to memory and disks. Their writes are subtracted from it.
+    pub headroom: Option<&'a mut Headroom>,
+    /// Whether the replies to writes are logged too.
+    pub logs_replies: bool,
     /// Whether the requests come from the shard router of a node.
     pub is_relayed: bool,
     /// Whether a large value may become a whole reply without being copied.
@@ -69,6 +76,8 @@ impl Options<'_> {
             may_block: true,
             block_state: None,
             shortage: None,
+            headroom: None,
+            logs_replies: false,
             is_relayed: false,
             shares_values: false,
             whole_size_max: usize::MAX,
@@ -155,8 +164,7 @@ pub struct Lookups {
 pub(crate) struct ShardScope<'a> {
     /// Whether this shard is one of several.
     pub(crate) is_sharded: bool,
-    /// The error for requests that add data while this shard is full. Set for requests from a node that can't see how
-    /// full this shard is.
+    /// The error for requests that add data while this shard is full.
     pub(crate) shortage: Option<&'static str>,
     /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`, or because the shard
     /// follows a source.

@@ -49,9 +49,12 @@ impl IncomingMove {
 
     /// Writes received values. The move must be committed and still open.
     pub(super) fn on_values(&mut self, context: &mut LevelsContext<'_>, values: &[u8]) {
+        let (capacity, store, settings) =
+            (&context.capacity, &context.replica.store, context.settings);
+        let of_size = || capacity.shortage_for_records(store, settings, values.len(), 0);
         if !matches!(self.state, ReceiveState::Writing) {
             return;
-        } else if context.capacity.shortage(&context.replica.store, context.settings).is_some() {
+        } else if capacity.shortage(store, settings).or_else(of_size).is_some() {
             return self.end(context, Progress::Refused(Obstacle::Full));
         }
         let (mut fields, slots) = (Fields::of(values), context.replica.store.slots());

@@ -171,8 +171,11 @@ impl ServedPart {
         let LevelsContext { now, replica, capacity, settings, quorum, .. } = context;
         let store = &replica.store;
         if self.requester != Requester::Own {
+            let pending = quorum.load().1 + replica.group_commit.gathered();
+            let of_size =
+                || capacity.shortage_for_records(store, settings, op.value.len(), pending);
             if matches!(op.action, Action::Set { .. })
-                && let Some(shortage) = capacity.shortage(store, settings)
+                && let Some(shortage) = capacity.shortage(store, settings).or_else(of_size)
             {
                 return Answer::Error(shortage.into());
             }

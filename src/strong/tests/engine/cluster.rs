@@ -238,6 +238,7 @@ impl Cluster {
             events: Events::NONE,
             info: None,
             usage: None,
+            headroom: None,
         };
         work(engine, turn)
     }

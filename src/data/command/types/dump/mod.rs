@@ -18,7 +18,7 @@ use crate::{
     },
     rdb::{self, BadPayload, Unfit, Value},
     store::strong::{Collection, Kind},
-    tx::Tx,
+    tx::{EXCEEDS_MEMORY, Tx},
 };
 use base::proto::Args;
 
@@ -99,9 +99,11 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
 }
 
 fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
-    let value = match rdb::load(payload, tx.limits.changes_size_max as u64) {
+    let memory = tx.memory_for_result();
+    let value = match rdb::load(payload, memory.unwrap_or(tx.limits.changes_size_max) as u64) {
         Ok(Ok(value)) => value,
         Ok(Err(Unfit::Empty)) | Err(BadPayload::Malformed) => return Err(Fixed(MALFORMED)),
+        Ok(Err(Unfit::TooLarge)) if memory.is_some() => return Err(Fixed(EXCEEDS_MEMORY)),
         Ok(Err(Unfit::TooLarge)) => return Err(Fixed(TOO_LARGE)),
         Ok(Err(Unfit::Type(_))) | Err(BadPayload::UnknownType(_)) => return Err(Fixed(OTHER_TYPE)),
         Err(BadPayload::Checksum) => {

@@ -26,7 +26,7 @@ use crate::store::{
     garbage::Garbage,
     key::{Key, PREFETCH_MAX},
     sequence::Tree,
-    table::Table,
+    table::{RECORD_COST, Table},
 };
 use base::{
     buffer::Shared,
@@ -402,6 +402,14 @@ impl Tables {
         self.keys_and_bytes
     }
 
+    /// Returns the bytes that the keys and the libraries count against the memory limit.
+    #[inline(always)]
+    #[must_use]
+    pub const fn memory(&self) -> u64 {
+        let (keys, bytes) = self.keys_and_bytes;
+        bytes + keys * RECORD_COST as u64 + self.libraries.size() as u64
+    }
+
     /// Whether any key or field has an expiry time.
     #[must_use]
     pub fn has_expiring(&self) -> bool {
@@ -480,16 +488,16 @@ impl Tables {
     #[must_use]
     pub fn digest_of(&self, db: StrongDb, slot: u32, size_max: usize) -> (Option<u128>, usize) {
         /// The cost of a cache miss, in bytes that could be hashed in that time.
-        const RECORD_COST: usize = 256;
+        const MISS_COST: usize = 256;
         /// Maximum number of elements that are hashed per collection. The collection's size reveals most differences in
         /// the rest.
         const ELEMENTS_MAX: usize = 128;
-        if self.slot(db, slot).0 > size_max / RECORD_COST {
+        if self.slot(db, slot).0 > size_max / MISS_COST {
             return (None, 0);
         }
         let (database, mut sum, mut size) = (self.database(db), Some(0_u128), 0);
         database.page(slot, PageCursor::default(), |current| {
-            let cost = RECORD_COST + database.digest_cost(current, ELEMENTS_MAX);
+            let cost = MISS_COST + database.digest_cost(current, ELEMENTS_MAX);
             if size + cost > size_max {
                 sum = None;
                 return false;

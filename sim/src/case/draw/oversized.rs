@@ -1,0 +1,33 @@
+//! Clients whose writes are as large as the memory limit or the free disk space.
+
+use crate::{
+    case::{Burst, Case, Grouping, LargeWrite, Oversized, Resource},
+    chance::Chance,
+};
+
+/// Adds such clients to any case.
+pub(super) fn add(case: &mut Case) {
+    let mut chance = Chance::new(case.seed, "oversized", 0);
+    let (resource, room) =
+        (chance.pick(&[Resource::Disk, Resource::Memory]), chance.between(4000, 16_000));
+    let bursts =
+        (0..chance.between(1, 4)).map(|_| burst(&mut chance, case.config.nodes, room)).collect();
+    let failover_after_ms =
+        chance.percent(25).then(|| chance.below(4 * case.config.latency_ms.1 + 2));
+    case.oversized = Some(Oversized { resource, room, bursts, failover_after_ms });
+}
+
+fn burst(chance: &mut Chance, nodes: usize, room: u64) -> Burst {
+    use LargeWrite::{BitOp, Copy, Set, SetBit, SetRange, UnionStore};
+    let (node, db) = (chance.below(nodes as u64) as usize, chance.pick(&[1, 2, 9, 9, 9, 9, 9, 9]));
+    if db <= 2 {
+        // Each node decides alone in these databases, so writes that fit one by one can exceed a limit together.
+        let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Transaction]);
+        return Burst { node, db, write: Set, grouping, size: 3 * room, count: 1 };
+    }
+    let write = chance.pick(&[BitOp, Copy, Set, SetBit, SetRange, UnionStore]);
+    let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Script, Grouping::Transaction]);
+    let (size, count) =
+        chance.pick(&[(room / 16, 40), (room / 3, 9), (room / 3, 1), (room, 2), (3 * room, 1)]);
+    Burst { node, db, write, grouping, size, count }
+}

@@ -1,0 +1,52 @@
+//! Writes that are as large as the memory limit or the free disk space, or larger.
+
+use serde::{Deserialize, Serialize};
+
+/// After all other checks of a run, every node gets little room, and clients send bursts of large writes at once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Oversized {
+    pub resource: Resource,
+    /// The bytes that are left of the resource.
+    pub room: u64,
+    pub bursts: Vec<Burst>,
+    /// If set, the leaders are killed this long after the bursts were sent.
+    pub failover_after_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Resource {
+    Disk,
+    Memory,
+}
+
+/// What one client sends: `count` writes, each of which creates a key of `size` bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Burst {
+    /// Taken modulo the number of nodes.
+    pub node: usize,
+    pub db: u8,
+    pub write: LargeWrite,
+    pub grouping: Grouping,
+    pub size: u64,
+    pub count: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LargeWrite {
+    /// The first write is SETRANGE, and the others invert its key.
+    BitOp,
+    /// The first write is SETRANGE, and the others copy its key.
+    Copy,
+    Set,
+    SetBit,
+    SetRange,
+    /// The first write is SADD, and the others store the union of its set.
+    UnionStore,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Grouping {
+    Pipeline,
+    Script,
+    Transaction,
+}

@@ -1,0 +1,137 @@
+//! Requests that need more memory or disk space than is left. The limits are scaled down from MiB to KiB.
+
+use data::command::parameters::Settings;
+use node::{Fullness, Measured, Space};
+
+use crate::stage::Stage;
+
+const DISK_SIZE: u64 = 64 << 20;
+
+/// Gives each node a `max-memory` of `limit` bytes.
+fn with_memory(mut stage: Stage, limit: u64) -> Stage {
+    for id in 0..stage.cluster.len() {
+        let (node, _) = stage.cluster.drive(id).expect("the node is up");
+        node.set_settings(Settings {
+            memory_max: limit,
+            memory_excess: 32 << 10,
+            ..*node.settings()
+        });
+    }
+    stage
+}
+
+/// Tells a node that its disk has `room` bytes besides the reserve and the room for a checkpoint.
+fn leave_disk(stage: &mut Stage, id: usize, room: u64) {
+    let (node, now) = stage.cluster.drive(id).expect("the node is up");
+    let free = Space::reserve(DISK_SIZE) + node.disk_room_wanted() + room;
+    let space = Space { fullness: Fullness::Fine, bytes: Some((free, DISK_SIZE)) };
+    node.handle_measured(now, Measured { space, ..Measured::default() });
+    stage.run(100);
+}
+
+fn numbered(count: usize, request: &str) -> String {
+    Vec::from_iter((0..count).map(|at| request.replace('#', &at.to_string()))).join(";")
+}
+
+/// Checks that short requests with results of over 100 kB get `error` at `node`, and change nothing.
+fn refuses_large_results(stage: &mut Stage, node: usize, error: &str) {
+    let member = "m".repeat(5000);
+    let setup = format!("FLUSHDB;SETRANGE {{a}}s 4999 x;SADD {{a}}t {member}");
+    assert_eq!(stage.ask(node, &setup), "+OK :5000 :1");
+    let script = |calls: &str| format!("EVAL \"for i = 1, 40 do {calls} end\" 1 {{a}}");
+    for request in [
+        "SETBIT {a} 4294967295 1".to_owned(),
+        "SETRANGE {a}s 200000 x".to_owned(),
+        "BITFIELD {a} SET u8 4000000000 1 SET u8 3000000000 1".to_owned(),
+        format!("SORT {{a}}t BY nosort {}STORE {{a}}", "GET # ".repeat(60)),
+        format!("MULTI;{};EXEC", numbered(40, "COPY {a}s {a}#")),
+        format!("MULTI;{};EXEC", numbered(40, "SUNIONSTORE {a}# {a}t")),
+        script("redis.pcall('BITOP', 'NOT', '{a}' .. i, '{a}s')"),
+        script("redis.call('DEL', '{a}t') redis.pcall('SETRANGE', '{a}' .. i, 5000, 'x')"),
+    ] {
+        assert_eq!(stage.ask(node, &request).rsplit(' ').next(), Some(error), "{request}");
+        assert_eq!(stage.ask(node, "DBSIZE;STRLEN {a}s;SCARD {a}t"), ":2 :5000 :1", "{request}");
+    }
+}
+
+#[test]
+fn a_result_beyond_the_memory_limit_is_refused_at_any_node() {
+    for stage in [Stage::new(1, 3), Stage::balanced(2, 1)] {
+        let stage = &mut with_memory(stage, 100_000);
+        (0..stage.cluster.len()).for_each(|node| refuses_large_results(stage, node, "-OOM"));
+    }
+}
+
+#[test]
+fn a_result_beyond_the_free_disk_space_is_refused_at_any_node() {
+    for stage in [Stage::new(1, 3), Stage::balanced(2, 1)] {
+        let stage = &mut with_memory(stage, 0);
+        let nodes = 0..stage.cluster.len();
+        for node in nodes.clone() {
+            nodes.clone().for_each(|id| leave_disk(stage, id, 100_000));
+            refuses_large_results(stage, node, "-MISCONF");
+            for db in 0..3 {
+                let set = format!("SET large {}", "v".repeat(60_000));
+                assert_eq!(stage.ask_in(db, node, &set), "-MISCONF");
+                assert_eq!(stage.ask_in(db, node, "EXISTS large"), ":0");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_pipeline_stops_at_the_limit_and_goes_on_after_a_deletion() {
+    let stage = &mut with_memory(Stage::new(1, 3), 10_000);
+    for node in 0..3 {
+        let pipeline = numbered(5, "SETRANGE k# 3999 x") + ";DEL k0;SET small 1;FLUSHDB";
+        assert_eq!(stage.ask(node, &pipeline), ":4000 :4000 :4000 -OOM -OOM :1 +OK +OK");
+    }
+}
+
+#[test]
+fn a_pipeline_into_an_empty_cache_evicts() {
+    let stage = &mut with_memory(Stage::new(1, 1), 10_000);
+    assert_eq!(
+        stage.ask(0, "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0"),
+        "+OK"
+    );
+    assert_eq!(stage.ask(0, &numbered(50, "SETRANGE k# 3999 x")), [":4000"; 50].join(" "));
+    assert_eq!(stage.ask(0, "SETRANGE large 50000 x"), "-OOM");
+}
+
+#[test]
+fn what_a_script_writes_and_deletes_again_counts() {
+    let stage = &mut with_memory(Stage::new(1, 1), 100_000);
+    let calls = "redis.call('SETRANGE', 'k', 20000, 'x') redis.call('DEL', 'k')";
+    let script = |count| format!("EVAL \"for i = 1, {count} do {calls} end return 1\" 0");
+    assert_eq!(stage.ask(0, &[script(5), script(50), script(5)].join(";")), ":1 -OOM :1");
+}
+
+#[test]
+fn the_disks_of_a_majority_decide() {
+    let stage = &mut with_memory(Stage::new(1, 3), 0);
+    let (leader, [first, second]) = (stage.leader(0), stage.followers(0));
+    leave_disk(stage, leader, 10 << 20);
+    leave_disk(stage, first, 100_000);
+    assert_eq!(stage.ask(leader, "SETRANGE k 199999 x;DEL k"), ":200000 :1");
+    leave_disk(stage, second, 100_000);
+    assert_eq!(stage.ask(leader, "SETRANGE k 199999 x;SET k v"), "-MISCONF +OK");
+    // The reply to a follower's write travels in the log.
+    assert_eq!(
+        stage.ask(first, "EVAL \"redis.call('DEL', 'k') return ('x'):rep(200000)\" 0"),
+        "-MISCONF"
+    );
+    assert_eq!(stage.ask(leader, &numbered(3, "SETRANGE k# 29999 x")), ":30000 :30000 -MISCONF");
+    assert_eq!(stage.ask(leader, "DEL k k0 k1"), ":3");
+}
+
+#[test]
+fn a_pipeline_in_a_weaker_database_stops_before_the_disk_is_full() {
+    for db in [1, 2] {
+        let stage = &mut with_memory(Stage::new(1, 3), 0);
+        (0..3).for_each(|id| leave_disk(stage, id, 100_000));
+        let replies = stage.ask_in(db, 0, &numbered(20, &format!("SET k# {}", "v".repeat(10_000))));
+        assert!(replies.starts_with("+OK") && replies.ends_with("-MISCONF"), "{replies}");
+        assert_eq!(stage.ask_in(db, 0, "DBSIZE"), ":4");
+    }
+}
