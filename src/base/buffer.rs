@@ -56,6 +56,12 @@ impl Shared {
         self.whole.capacity()
     }
 
+    /// Returns a number that is equal for values that keep the same allocation alive. It differs from run to run, so
+    /// nothing may depend on its order.
+    pub fn address(&self) -> usize {
+        Arc::as_ptr(&self.whole).addr()
+    }
+
     /// Removes up to `count` bytes from the front, and returns how many.
     #[inline]
     pub fn consume(&mut self, count: usize) -> usize {

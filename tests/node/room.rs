@@ -1,5 +1,6 @@
 //! Requests that need more memory or disk space than is left. The limits are scaled down from MiB to KiB.
 
+use base::limits::Limits;
 use data::command::parameters::Settings;
 use node::{Fullness, Measured, Space};
 
@@ -133,5 +134,41 @@ fn a_pipeline_in_a_weaker_database_stops_before_the_disk_is_full() {
         let replies = stage.ask_in(db, 0, &numbered(20, &format!("SET k# {}", "v".repeat(10_000))));
         assert!(replies.starts_with("+OK") && replies.ends_with("-MISCONF"), "{replies}");
         assert_eq!(stage.ask_in(db, 0, "DBSIZE"), ":4");
+    }
+}
+
+#[test]
+fn used_memory_reaches_the_limit_when_writes_are_refused() {
+    let stage = &mut with_memory(Stage::new(1, 1), 10_000);
+    assert_eq!(stage.ask_in(2, 0, &format!("SET k {}", "v".repeat(2000))), "+OK");
+    for (size, percent, reply) in [(3000, 50..55, "+OK"), (8000, 100..105, "-OOM")] {
+        stage.ask(0, &format!("SETRANGE k {size} x"));
+        for request in ["INFO memory", "EVAL \"return redis.call('INFO', 'memory')\" 0"] {
+            let info = stage.ask(0, request);
+            let used = info.split(' ').find_map(|line| line.strip_prefix("used_memory:"));
+            assert!(percent.contains(&(used.unwrap().parse::<u64>().unwrap() / 100)), "{info}");
+        }
+        assert_eq!(stage.ask(0, "SET small 1"), reply);
+    }
+}
+
+#[test]
+fn a_value_counts_once_however_many_clients_read_it() {
+    let stage = &mut Stage::with(1, 1, Limits { buffers_total: 4 << 20, ..Limits::DEFAULT });
+    for (keys, are_all_served) in [(1, true), (10, false)] {
+        // All reads wait for this write, and so get their replies in one turn.
+        stage.cluster.stall_disk(0, true);
+        stage.send(0, &numbered(10, "SETRANGE k# 999999 x"));
+        stage.cluster.settle();
+        let clients = Vec::from_iter((0..10).map(|_| stage.cluster.connect(0)));
+        for (at, client) in clients.iter().enumerate() {
+            stage.send_more(*client, &format!("GET k{}", at % keys));
+        }
+        stage.cluster.settle();
+        stage.cluster.stall_disk(0, false);
+        stage.cluster.settle();
+        let is_served = |client: &usize| stage.cluster.peek_received(*client) > 1_000_000;
+        assert_eq!(clients.iter().all(is_served), are_all_served, "{keys} keys");
+        assert_eq!(stage.cluster.node(0).unwrap().miscounted(), 0);
     }
 }

@@ -5,9 +5,6 @@ pub const FREQUENCY_NEEDS_LFU: &str = "ERR An LFU maxmemory policy is not select
     adjust.";
 pub const IDLE_TIME_UNDER_LFU: &str = "ERR An LFU maxmemory policy is selected, idle time not tracked. \
     Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
-/// Redis has no such error, because it stores an access time in every key.
-pub const IDLE_TIME_NEEDS_LRU: &str = "ERR An LRU maxmemory policy is not selected, idle time not tracked. \
-    Without maxmemory, such a policy tracks keys and evicts none.";
 
 /// What OBJECT asks about the usage of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,12 +26,15 @@ pub trait KeyUsage: std::fmt::Debug {
 }
 
 impl Measure {
-    /// Returns the error under a policy that is neither LRU nor LFU.
-    #[must_use]
-    pub const fn untracked(self) -> &'static str {
+    /// Returns the answer under a policy that is neither LRU nor LFU. Any key may just have been used then, and an idle
+    /// time must never be too high, because scripts delete keys by it.
+    ///
+    /// # Errors
+    /// For the frequency, as in Redis.
+    pub const fn untracked(self) -> Estimate {
         match self {
-            Self::Frequency => FREQUENCY_NEEDS_LFU,
-            Self::IdleTime => IDLE_TIME_NEEDS_LRU,
+            Self::Frequency => Err(FREQUENCY_NEEDS_LFU),
+            Self::IdleTime => Ok(0),
         }
     }
 }

@@ -164,13 +164,13 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
 
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
     let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
-    node.monitoring.stats.load.write_memory(settings.memory_max, text);
+    let counted = capacity::counted(store);
+    node.monitoring.stats.load.write_memory(counted, settings.memory_max, text);
     let bytes: u64 = Db::ALL.into_iter().map(|db| store.bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
     line(text, format_args!("number_of_cached_scripts:{}", node.clients.accounts.scripts.len()));
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
-    let counted = capacity::counted(store);
     line(text, format_args!("mem_counted_for_evict:{counted}"));
     line(text, format_args!("mem_replication_backlog:{}", node.strong.entries_size()));
     line(text, format_args!("mem_undo:{}", store.strong.overhead()));

@@ -26,6 +26,8 @@ pub(crate) struct ScriptInfo<'a> {
     pub(crate) now: Now,
     pub(crate) process: Process<'a>,
     pub(crate) peers: &'a Peers,
+    /// The bytes of databases 1 and 2 that count against `max-memory`, if that is set.
+    pub(crate) leaderless_memory: u64,
 }
 
 impl NodeInfo for ScriptInfo<'_> {
@@ -42,7 +44,7 @@ impl NodeInfo for ScriptInfo<'_> {
         let (load, observer) = (&monitoring.stats.load, &monitoring.observer);
         let all: [Section<'_>; 9] = [
             ("Server", &|text| info::server(self.process, self.now, speaks_cluster, text)),
-            ("Memory", &|text| self.memory(text)),
+            ("Memory", &|text| self.memory(tables, text)),
             ("Replication", &|text| self.replication(text)),
             ("CPU", &|text| load.write_processor(text)),
             ("Cluster", &|text| info::cluster(speaks_cluster, text)),
@@ -56,10 +58,11 @@ impl NodeInfo for ScriptInfo<'_> {
 }
 
 impl ScriptInfo<'_> {
-    fn memory(&self, text: &mut String) {
+    fn memory(&self, tables: &Tables, text: &mut String) {
         let monitoring = self.process.monitoring;
         let settings = &monitoring.observer.settings;
-        monitoring.stats.load.write_memory(settings.memory_max, text);
+        let counted = self.leaderless_memory + tables.memory();
+        monitoring.stats.load.write_memory(counted, settings.memory_max, text);
         line(text, format_args!("maxmemory_policy:{}", settings.policy));
     }
 

@@ -97,7 +97,7 @@ impl KeyUsage for UsageView<'_> {
                 let used_at = tick.saturating_sub(idle.into());
                 Ok(timeline.as_ref().map_or(0, |line| line.seconds_since(used_at, self.now)))
             }
-            _ => Err(measure.untracked()),
+            _ => measure.untracked(),
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     Access, Addresses, LinkId, Proof, UnixSocketOptions,
     accounts::{Accounts, admission::Admission, events, is_local, is_user},
     conn::{Connection, Ticket},
+    connections::buffers::Counted,
     connections::{
         Connections, list,
         state::{Caller, Client, ClientInfo, Wrote},
@@ -151,7 +152,7 @@ impl Clients {
             proof: None,
             waits: false,
             is_sliced: false,
-            counted: 0,
+            counted: Counted::default(),
             wrote: Wrote::default(),
             client_info: ClientInfo::new(addresses, self.unix_socket.as_ref(), now, login),
             asked: Asked::default(),

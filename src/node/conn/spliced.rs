@@ -49,6 +49,10 @@ impl Spliced {
         self.memory
     }
 
+    pub(super) fn values(&self) -> impl Iterator<Item = &Shared> {
+        self.pieces.iter().filter_map(|piece| piece.ready.as_ref())
+    }
+
     /// Returns the bytes that count as unread output. This includes collections, so a client that keeps a large one
     /// alive gets nothing else until it has read it.
     pub(super) const fn size(&self) -> usize {

@@ -35,9 +35,9 @@ impl Connections {
     pub(crate) fn push(&mut self, link: LinkId, push: impl FnOnce(&mut Connection)) {
         self.close_above_limit(link, Output::Messages);
         let Some(client) = self.table.get_mut(link) else { return };
-        counting(&mut self.buffered, client, |client| push(&mut client.connection));
+        counting(&mut self.buffers, client, |client| push(&mut client.connection));
         self.table.mark_dirty(link);
-        if self.buffered > self.limits.buffers_total {
+        if self.buffers.total() > self.limits.buffers_total {
             self.free_buffers();
         }
     }
@@ -65,8 +65,9 @@ impl Connections {
 
     /// While the buffers of all clients together are over their limit, closes the client with the largest ones.
     pub(crate) fn free_buffers(&mut self) {
-        while self.buffered > self.limits.buffers_total {
-            let sizes = self.iter().map(|(link, client)| (client.connection.buffered(), link));
+        while self.buffers.total() > self.limits.buffers_total {
+            let sizes =
+                self.iter().map(|(link, client)| (self.buffers.part_of(&client.counted), link));
             let Some((_, link)) = sizes.max() else { return };
             self.unread.on_evicted();
             self.close_with_warning(

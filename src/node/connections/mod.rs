@@ -6,6 +6,7 @@
 //! the table at once. The node learns of it from [`Connections::poll_closed`], and then notifies its other parts and
 //! the driver.
 
+pub(crate) mod buffers;
 mod closing;
 pub(crate) mod list;
 pub(crate) mod state;
@@ -24,6 +25,7 @@ use base::{
     proto::reply::ReplyWriter,
     time::{Instant, Millis, Now},
 };
+use buffers::{Buffers, Counted};
 use data::{
     command::{op::Absence, parameters::Settings},
     tx::Excerpt,
@@ -42,8 +44,7 @@ const WATCH: Millis = Millis(1000);
 pub(crate) struct Connections {
     table: Table<Client>,
     pub(crate) limits: Limits,
-    /// Bytes in the buffers of all clients.
-    buffered: usize,
+    buffers: Buffers,
     /// Connections to the HTTP port. They don't count as clients, because they could otherwise keep clients out.
     for_pages: VecDeque<LinkId>,
     /// Clients that were answered since their finished requests were last counted.
@@ -124,12 +125,16 @@ impl Connections {
     }
 
     pub(crate) const fn buffered(&self) -> usize {
-        self.buffered
+        self.buffers.total()
     }
 
     /// Returns the difference in bytes between the tracked total of the buffers and their actual total.
     pub(crate) fn miscounted(&self) -> usize {
-        self.buffered.abs_diff(self.iter().map(|(_, client)| client.connection.buffered()).sum())
+        let mut actual = Buffers::default();
+        for (_, client) in self.iter() {
+            actual.update(&mut Counted::default(), &client.connection);
+        }
+        self.buffers.total().abs_diff(actual.total())
     }
 
     /// Whether any client has yet to get a reply.
@@ -145,7 +150,8 @@ impl Connections {
     /// double.
     pub(crate) fn takes_more(&self, connection: &Connection) -> bool {
         connection.wants_read()
-            || connection.reads_ahead(self.limits.buffers_total.saturating_sub(self.buffered) / 8)
+            || connection
+                .reads_ahead(self.limits.buffers_total.saturating_sub(self.buffers.total()) / 8)
     }
 
     pub(crate) fn insert(&mut self, link: LinkId, client: Client) {
@@ -171,7 +177,9 @@ impl Connections {
     /// Removes the connection of a link that is closed, or has turned out to be a member's.
     pub(crate) fn remove(&mut self, link: LinkId) {
         let Some(client) = self.table.remove(link) else { return };
-        self.buffered -= if planted(Mutant::BuffersKept) { 0 } else { client.counted };
+        if !planted(Mutant::BuffersKept) {
+            self.buffers.remove(client.counted);
+        }
         self.for_pages.retain(|open| *open != link);
         self.slow_readers.retain(|watched| watched.link != link);
         self.sliced.retain(|other| *other != link);
@@ -234,12 +242,12 @@ impl Connections {
         link: LinkId,
         change: impl FnOnce(&mut Client) -> T,
     ) -> Option<T> {
-        Some(counting(&mut self.buffered, self.table.get_mut(link)?, change))
+        Some(counting(&mut self.buffers, self.table.get_mut(link)?, change))
     }
 
     pub(crate) fn change_all(&mut self, mut change: impl FnMut(LinkId, &mut Client)) {
         for (link, client) in self.table.iter_mut() {
-            counting(&mut self.buffered, client, |client| change(link, client));
+            counting(&mut self.buffers, client, |client| change(link, client));
         }
     }
 
@@ -253,7 +261,7 @@ impl Connections {
     #[inline]
     pub(crate) fn begin_run(&mut self, link: LinkId) {
         self.current =
-            Some(ExecutingClient { link, buffered_before: self.buffered, is_closed: false });
+            Some(ExecutingClient { link, buffered_before: self.buffers.total(), is_closed: false });
     }
 
     /// Returns the current client.
@@ -277,7 +285,7 @@ impl Connections {
 
     /// Like `change`, for a change that may end the connection or pause it.
     pub(crate) fn run(&mut self, now: Now, link: LinkId, change: impl FnOnce(&mut Client)) {
-        let before = self.buffered;
+        let before = self.buffers.total();
         self.change(link, change);
         self.settle(now, link, before);
     }
@@ -287,11 +295,11 @@ impl Connections {
     #[inline]
     fn settle(&mut self, now: Now, link: LinkId, before: usize) {
         let Some(client) = self.table.get_mut(link) else { return };
-        counting(&mut self.buffered, client, |_| ());
+        counting(&mut self.buffers, client, |_| ());
         if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
             self.held.push(link);
         }
-        let (has_grown, stalls) = (self.buffered > before, client.connection.may_stall());
+        let (has_grown, stalls) = (self.buffers.total() > before, client.connection.may_stall());
         if stalls && client.connection.take_yielded() {
             self.resumable.push_back(link);
         }
@@ -300,7 +308,7 @@ impl Connections {
         } else if !client.connection.output().is_empty() {
             self.table.mark_dirty(link);
         }
-        if has_grown && self.buffered > self.limits.buffers_total {
+        if has_grown && self.buffers.total() > self.limits.buffers_total {
             self.free_buffers();
         }
         if stalls {
@@ -312,11 +320,11 @@ impl Connections {
     #[inline]
     pub(crate) fn give(&mut self, link: LinkId, give: impl FnOnce(&mut Client, &Limits) -> bool) {
         let Some(client) = self.table.get_mut(link) else { return };
-        let before = self.buffered;
-        if !counting(&mut self.buffered, client, |client| give(client, &self.limits)) {
+        let before = self.buffers.total();
+        if !counting(&mut self.buffers, client, |client| give(client, &self.limits)) {
             return;
         }
-        let all = self.buffered > self.limits.buffers_total && self.buffered > before;
+        let all = self.buffers.total() > self.limits.buffers_total && self.buffers.total() > before;
         if all || client.connection.is_paused() {
             // The client is not closed here, because the caller may have more replies for it.
             self.overfull.push(Overfull { link, all });
@@ -357,7 +365,7 @@ impl Connections {
             let Some(client) = self.table.get_mut(*link) else { return false };
             // Released replies move to another buffer.
             let released =
-                counting(&mut self.buffered, client, |client| client.connection.release(&is_over));
+                counting(&mut self.buffers, client, |client| client.connection.release(&is_over));
             let waits = client.connection.awaits_disk();
             client.waits = waits;
             self.answered.push(*link);
@@ -393,7 +401,7 @@ impl Connections {
         let client = self.table.get_mut(link)?;
         let waited = !client.connection.can_resume();
         // Replies that were held back may move into the output.
-        counting(&mut self.buffered, client, |client| client.connection.consume(count));
+        counting(&mut self.buffers, client, |client| client.connection.consume(count));
         note_sliced(&mut self.sliced, link, client);
         let connection = &client.connection;
         if waited && connection.can_resume() {
@@ -520,10 +528,9 @@ impl Connections {
 
 /// Applies `change` to a client, and adjusts `sum` by the change in the size of its buffers.
 #[inline(always)]
-fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Client) -> T) -> T {
+fn counting<T>(sum: &mut Buffers, client: &mut Client, change: impl FnOnce(&mut Client) -> T) -> T {
     let result = change(client);
-    let size = client.connection.buffered();
-    *sum = *sum + size - std::mem::replace(&mut client.counted, size);
+    sum.update(&mut client.counted, &client.connection);
     result
 }
 
@@ -561,7 +568,7 @@ mod tests {
                 ClientInfo::new(addresses, None, now, LoginFacts { at_ms: None, password: None });
             let (wrote, asked) = Default::default();
             let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
-            let (is_sliced, counted) = (false, 0);
+            let (is_sliced, counted) = Default::default();
             all.insert(
                 link,
                 Client {

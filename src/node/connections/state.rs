@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use super::buffers::Counted;
 use crate::{
     Addresses, LinkId, Proof, UnixSocketOptions,
     conn::{Connection, Ticket},
@@ -37,7 +38,7 @@ pub(crate) struct Client {
     /// Whether the client is in the list of those that need the next slice of a long reply.
     pub(crate) is_sliced: bool,
     /// The size of the connection's buffers, as it is included in the total of all clients.
-    pub(crate) counted: usize,
+    pub(crate) counted: Counted,
     /// The databases that the client has written to, for WAIT.
     pub(crate) wrote: Wrote,
     pub(crate) client_info: ClientInfo,

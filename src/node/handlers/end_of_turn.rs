@@ -6,7 +6,7 @@ use crate::{
     Node,
     accounts::catalog_writer::CATALOG,
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, disk::Fullness},
+    capacity::{Cache, Candidate, counted, disk::Fullness},
     client::{self, Clients, Input},
     peers::Service,
     refusal::Refusal,
@@ -483,7 +483,9 @@ impl Node {
         let Self { setup, members, cluster, monitoring, peers, .. } = self;
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
         let process = Process { setup, members, cluster, monitoring, clock, incarnation };
-        let info = ScriptInfo { now, process, peers };
+        let (store, has_limit) = (&self.replica.store, monitoring.observer.settings.memory_max > 0);
+        let leaderless_memory = if has_limit { counted(store) - store.strong.memory() } else { 0 };
+        let info = ScriptInfo { now, process, peers, leaderless_memory };
         let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
         let turn = &mut Turn {
             now,

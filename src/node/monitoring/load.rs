@@ -140,9 +140,9 @@ impl Load {
         line(text, format_args!("log_sync_us_max:{}", measured.log_syncs.max_us));
     }
 
-    /// Writes the memory fields of INFO. In Redis `used_memory` is what the allocator has handed out. Here it is the
-    /// resident memory of the process.
-    pub(crate) fn write_memory(&self, limit: u64, text: &mut String) {
+    /// Writes the memory fields of INFO. Alerts divide `used_memory` by `maxmemory`, so the two belong together: the
+    /// bytes that are `counted` against `limit`, or without a limit the resident memory and what the system allows.
+    pub(crate) fn write_memory(&self, counted: u64, limit: u64, text: &mut String) {
         let measured = self.measured.unwrap_or_default();
         let mut figure = |name: &str, bytes: Option<u64>| {
             if let Some(bytes) = bytes {
@@ -150,11 +150,11 @@ impl Load {
                 line(text, format_args!("{name}_human:{}", human(bytes)));
             }
         };
-        figure("used_memory", measured.resident_bytes);
+        let used = if limit > 0 { Some(counted) } else { measured.resident_bytes };
+        figure("used_memory", used);
         figure("used_memory_rss", measured.resident_bytes);
         figure("used_memory_peak", measured.peak_bytes);
         figure("total_system_memory", measured.system_bytes);
-        // Alerts compare the used memory with `maxmemory`, so if no limit is set it shows the system's limit.
         figure("maxmemory", measured.allowed_bytes.filter(|_| limit == 0).or(Some(limit)));
     }
 
@@ -352,7 +352,7 @@ mod tests {
         load.on_begun(Db::QUORUM, 1);
         text.clear();
         load.write(at(5), &mut text);
-        load.write_memory(0, &mut text);
+        load.write_memory(0, 0, &mut text);
         assert!(!text.contains("used_memory"), "nobody has told: {text}");
         assert!(
             text.contains("requests_quorum:1\r\n") && text.contains("log_syncs:3\r\n"),

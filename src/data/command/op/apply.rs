@@ -13,7 +13,7 @@ use super::{
     held::Held,
     options::Refusal,
 };
-use crate::command::usage::Measure;
+use crate::command::usage::{FREQUENCY_NEEDS_LFU, IDLE_TIME_UNDER_LFU};
 use base::proto::integer;
 
 /// The longest value that Redis stores in the `embstr` encoding.
@@ -25,8 +25,8 @@ impl Refusal {
     pub(in crate::command) const fn text(self) -> &'static str {
         match self {
             Self::ExpireTime => "ERR invalid expire time in 'getex' command",
-            Self::Frequency => Measure::Frequency.untracked(),
-            Self::IdleTime => Measure::IdleTime.untracked(),
+            Self::Frequency => FREQUENCY_NEEDS_LFU,
+            Self::IdleTime => IDLE_TIME_UNDER_LFU,
             Self::NotAnInteger => NOT_AN_INTEGER,
         }
     }

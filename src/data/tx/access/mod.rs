@@ -250,7 +250,7 @@ impl<'a> Tx<'a> {
         match (&self.records, self.usage) {
             (Some(access), _) => access.records.estimate(measure, key),
             (None, Some(usage)) => usage.estimate(measure, key),
-            (None, None) => Err(measure.untracked()),
+            (None, None) => measure.untracked(),
         }
     }
 

@@ -18,7 +18,7 @@ pub trait Records {
     /// # Errors
     /// If the eviction policy does not track the measure.
     fn estimate(&self, measure: Measure, _key: &[u8]) -> Estimate {
-        Err(measure.untracked())
+        measure.untracked()
     }
 }
 

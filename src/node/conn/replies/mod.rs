@@ -419,6 +419,16 @@ impl Replies {
         self.output.capacity() + self.fresh.capacity() + self.held + places + more + held
     }
 
+    /// Returns the values that are sent without a copy. Each counts fully in the connection's memory.
+    pub(crate) fn shared_values(&self) -> impl Iterator<Item = &Shared> {
+        self.spliced.values()
+    }
+
+    /// Whether there may be any [`Replies::shared_values`].
+    pub(crate) const fn may_share(&self) -> bool {
+        self.spliced.memory() > 0
+    }
+
     /// Checks the invariants of this module, and that the counters match the places.
     #[cfg(test)]
     pub(crate) fn check(&self) {
