@@ -86,3 +86,15 @@ fn a_sample_has_the_keys_of_scripts_and_transactions_and_ends_by_itself() {
     assert_eq!(sampled_keys(&mut stage, node), ":0 a :1 :32, :0 s :1 :47, :3 a :1 :25");
     assert_eq!(stage.ask(node, "HOTKEYS STOP;HOTKEYS RESET;HOTKEYS GET"), "$-1 +OK $-1");
 }
+
+#[test]
+fn a_user_sees_only_its_own_keys_in_a_sample() {
+    let mut stage = Stage::new(1, 1);
+    let start =
+        "ACL SETUSER ann on nopass ~app:* +@all;HOTKEYS START METRICS 2 CPU NET COUNT 1 DETAILS";
+    assert_eq!(stage.ask(0, start), "+OK +OK");
+    stage.ask(0, "SET secret 1;GET secret;GET secret;GET app:1");
+    assert!(stage.ask(0, "HOTKEYS GET").contains("secret"));
+    let sample = stage.ask(0, "AUTH ann x;HOTKEYS GET");
+    assert_eq!(["app:1", "secret"].map(|key| sample.matches(key).count()), [3, 0], "{sample}");
+}

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::call::{Call, Outcome, Reply, ok};
 use crate::monitoring::{
-    hot_keys::{HotKeys, Plan, Sample},
-    top_keys::Metric,
+    hot_keys::{HotKeys, Plan},
+    top_keys::{Metric, TopKeys},
 };
 use base::{
     proto::{Args, integer},
@@ -54,12 +54,15 @@ pub(super) fn reset<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn get<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let user = call.connection().limited_user();
     let (hot_keys, now) = (&call.node.monitoring.observer.hot_keys, call.now.mono);
     let Some(sample) = hot_keys.sample() else {
         reply.null();
         return Ok(());
     };
-    let Plan { shows_time, shows_bytes, shows_details, ratio, .. } = sample.plan;
+    let Plan { shows_time, shows_bytes, shows_details, ratio, count, .. } = sample.plan;
+    let seen = user.map(|user| sample.keys.seen_by(&user));
+    let keys = seen.as_ref().unwrap_or(&sample.keys);
     reply.array(1);
     reply.map(
         7 + 3 * usize::from(shows_time) + 2 * usize::from(shows_bytes) + usize::from(shows_details),
@@ -84,13 +87,13 @@ pub(super) fn get<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) ->
         field("total-net-bytes", sample.key_bytes, reply);
     }
     if shows_time {
-        ranking("by-cpu-time-us", sample, (Metric::Nanos, 1000), reply);
+        ranking("by-cpu-time-us", &keys.top_names(Metric::Nanos, count), 1000, reply);
     }
     if shows_bytes {
-        ranking("by-net-bytes", sample, (Metric::Bytes, 1), reply);
+        ranking("by-net-bytes", &keys.top_names(Metric::Bytes, count), 1, reply);
     }
     if shows_details {
-        details(sample, reply);
+        details(keys, count, reply);
     }
     Ok(())
 }
@@ -101,8 +104,7 @@ fn field(name: &str, value: u64, reply: Reply<'_, '_>) {
 }
 
 /// Writes the keys that are highest in a metric, each with its figure in multiples of `unit`.
-fn ranking(name: &str, sample: &Sample, (metric, unit): (Metric, u64), reply: Reply<'_, '_>) {
-    let top = sample.keys.top_names(metric, sample.plan.count);
+fn ranking(name: &str, top: &[(&[u8], u64)], unit: u64, reply: Reply<'_, '_>) {
     reply.bulk(name.as_bytes());
     reply.array(2 * top.len());
     for (key, figure) in top {
@@ -112,8 +114,8 @@ fn ranking(name: &str, sample: &Sample, (metric, unit): (Metric, u64), reply: Re
 }
 
 /// Writes the database, name, requests, bytes and microseconds of each key that is among the highest in any metric.
-fn details(sample: &Sample, reply: Reply<'_, '_>) {
-    let top = |metric| sample.keys.top(metric, sample.plan.count);
+fn details(keys: &TopKeys, count: usize, reply: Reply<'_, '_>) {
+    let top = |metric| keys.top(metric, count);
     let keys = BTreeSet::from_iter(Metric::ALL.into_iter().flat_map(top));
     reply.bulk(b"keys");
     reply.array(keys.len());

@@ -7,6 +7,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use data::acl::User;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// At this many keys, the table is pruned.
@@ -63,6 +64,15 @@ impl TopKeys {
             Counted { db, name, figures: Figures::default(), missed: self.floor }
         });
         counted.figures.iter_mut().zip(figures).for_each(|(sum, more)| *sum += more);
+    }
+
+    /// Returns the keys whose names `user` may see. A name that may have been cut can't be matched with its patterns.
+    pub(crate) fn seen_by(&self, user: &User) -> Self {
+        let mut seen = self.clone();
+        seen.keys.retain(|_, Counted { db, name, .. }| {
+            user.sees_all(*db) || (name.len() < NAME_SIZE_MAX && user.sees(*db, name))
+        });
+        seen
     }
 
     /// Returns up to `count` keys, the highest first.
