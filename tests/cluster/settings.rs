@@ -321,3 +321,14 @@ fn a_policy_that_evicts_from_no_strong_database_is_warned_of() {
         assert_eq!(node.logged().contains("applies to no strong database"), warns, "{flags:?}");
     }
 }
+
+#[test]
+fn a_history_that_may_be_meant_in_months_is_warned_of() {
+    let mut nodes = Nodes::start_with(1, &["--keep-history", "1M"]);
+    for value in ["2m", "3M"] {
+        assert_eq!(nodes.client(0).ask(&format!("CONFIG SET keep-history {value}")), "OK");
+    }
+    let mut warns = |value| nodes.process(0).logged().contains(&format!("{value} is in minutes"));
+    wait_until("the warning", || warns("3M"));
+    assert!(warns("1M") && !warns("2m"));
+}

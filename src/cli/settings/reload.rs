@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 
 use base::record::Db;
-use data::command::parameters::{SETTINGS, Settings};
+use data::command::parameters::{SETTINGS, Settings, warn_if_ambiguous};
 use node::Node;
 use os::{Configuration, config::Password};
 use tracing::{error, info, warn};
@@ -53,6 +53,7 @@ impl LiveSettings {
         let Some(spec) = spec_of(name) else {
             return name == PASSWORD_FILE && !value.is_empty();
         };
+        warn_if_ambiguous(name.as_bytes(), value.as_bytes());
         for settings in [settings, &mut self.saved] {
             // The value is valid, but the system may allow fewer clients. The node reported that when it started.
             if spec.set_from_flag(settings, &value).is_err() {

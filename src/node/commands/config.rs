@@ -16,7 +16,7 @@ use data::{
         CommandError::{Fixed, Syntax},
         args::word,
         op::Answer,
-        parameters::Parameters,
+        parameters::{Parameters, warn_if_ambiguous},
     },
     crossings::Crossings,
 };
@@ -64,6 +64,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         undo(&mut call.node.monitoring.observer);
         return fail(error, reply);
     }
+    pairs.pairs().for_each(|(name, value)| warn_if_ambiguous(name, value));
     let limits_before = *call.node.clients.table.limits();
     call.node.set_settings(*call.node.settings());
     if let Some(password) = password {

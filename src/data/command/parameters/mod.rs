@@ -8,7 +8,7 @@ pub(super) mod values;
 
 use std::{fmt, net::SocketAddr, path::Path};
 
-pub use settings::{SETTINGS, SettingSpec, Settings, TCP_KEEPALIVE_SECONDS};
+pub use settings::{SETTINGS, SettingSpec, Settings, TCP_KEEPALIVE_SECONDS, warn_if_ambiguous};
 pub use values::{NO_MEMORY_VALUE, NOT_A_SIZE, Reason, bytes};
 
 use super::{

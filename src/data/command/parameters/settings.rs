@@ -352,6 +352,16 @@ fn keep_history(text: &[u8]) -> Result<Millis, Reason> {
     Ok(Millis(seconds.ok_or("it must be 0 or a time like 24h, in s, m, h or d")? * 1000))
 }
 
+/// Logs a warning if the valid value of a setting may have been meant otherwise. To other programs `1M` is a month.
+pub fn warn_if_ambiguous(name: &[u8], value: &[u8]) {
+    if name.eq_ignore_ascii_case(b"keep-history") && value.trim_ascii_end().ends_with(b"M") {
+        tracing::warn!(
+            "keep-history {} is in minutes, not months; write 30d for a month, or m for minutes",
+            value.escape_ascii()
+        );
+    }
+}
+
 /// Formats whole seconds in the largest unit up to hours that fits.
 fn with_unit(Millis(ms): Millis) -> String {
     match ms {
