@@ -15,16 +15,16 @@ use base::{
 use data::{
     acl::User,
     command::glob,
-    store::{PageCursor, ScanCursor, Store},
+    store::{PageCursor, ScanCursor, ScanSource, Store},
 };
 
-/// Maximum number of records that one SCAN visits, regardless of COUNT. This many take one or two milliseconds.
-const SCANNED_MAX: u64 = 2048;
+/// A SCAN ends before COUNT once its pattern may have needed this many comparisons of bytes, which take seconds.
+const COMPARED_MAX: u64 = 1 << 32;
 /// Maximum number of records that KEYS or RANDOMKEY visits per turn. This many take less than a millisecond.
 const SEARCHED_PER_TURN: usize = 4096;
 /// Number of random records that RANDOMKEY tries before it searches.
 const DRAWS_MAX: usize = 32;
-/// Maximum size of a reply to KEYS, in bytes.
+/// Maximum size of a reply to KEYS, in bytes. A SCAN that has found as much ends before COUNT.
 pub const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
 
 /// Returns the error for a reply to KEYS that would exceed `FOUND_SIZE_MAX`.
@@ -51,23 +51,19 @@ impl Scan<'_> {
     /// Scans one page from the slots before `end`. Returns the next cursor, which is 0 once `end` is reached, and the
     /// keys.
     pub fn page(&self, store: &Store, (db, end): (Db, u32), wall_ms: u64) -> (u64, Vec<Vec<u8>>) {
-        let most = self.count.min(SCANNED_MAX);
-        let (mut found, mut seen) = (Vec::new(), 0);
-        let layout = |slot| store.layout(db, Slot(slot));
-        let slots = (layout, |from| store.occupied_slot(db, from));
-        let ScanCursor(next) = ScanCursor(self.cursor).advance(end, slots, |slot, page| {
-            store.page(db, Slot(slot), page, |record| {
-                seen += 1;
+        let (mut found, mut size, mut compared) = (Vec::new(), 0, 0);
+        let (next, _) =
+            ScanCursor(self.cursor).advance(&Slots { store, db }, end, self.count, |record| {
                 let fits = self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
-                let fits =
-                    fits && self.user.is_none_or(|user| user.sees(record.db.number(), record.key));
+                let fits = fits && self.user.is_none_or(|user| user.sees(db.number(), record.key));
                 if fits && !self.nothing && record.visible(wall_ms).is_some() {
                     found.push(record.key.to_vec());
+                    size += record.key.len();
                 }
-                seen < most
-            })
-        });
-        (next, found)
+                compared += (self.pattern.map_or(0, <[u8]>::len) * record.key.len()) as u64;
+                size < FOUND_SIZE_MAX && compared < COMPARED_MAX
+            });
+        (next.0, found)
     }
 
     pub fn write(next: u64, found: &[Vec<u8>], reply: &mut ReplyWriter<'_>) {
@@ -75,6 +71,25 @@ impl Scan<'_> {
         reply.bulk(next.to_string().as_bytes());
         reply.array(found.len());
         found.iter().for_each(|key| reply.key(key));
+    }
+}
+
+struct Slots<'a> {
+    store: &'a Store,
+    db: Db,
+}
+
+impl ScanSource for Slots<'_> {
+    fn occupied_slot(&self, from: u32) -> Option<u32> {
+        self.store.occupied_slot(self.db, from)
+    }
+
+    fn slot(&self, slot: u32) -> (usize, u64) {
+        (self.store.slot_len(self.db, Slot(slot)), self.store.layout(self.db, Slot(slot)))
+    }
+
+    fn read(&self, slot: u32, visit: impl FnMut(Record<'_>) -> bool) {
+        self.store.page(self.db, Slot(slot), PageCursor::default(), visit);
     }
 }
 
@@ -385,35 +400,6 @@ mod tests {
             let missed = (0..3000).find(|key| found.binary_search(&format!("k{key}")).is_err());
             assert_eq!(missed, None, "{slots} slots");
         }
-    }
-
-    #[test]
-    fn a_cursor_from_before_a_restart_begins_its_slot_again() {
-        // The tables have the same size and rehash count, but different hash seeds.
-        let mut stores = [7, 8].map(|seed| Store::new(4, 1, seed));
-        for store in &mut stores {
-            (0..1000).for_each(|key| put(store, key, Some(b"v")));
-        }
-        let [first, second] = stores;
-        let scan = Scan { cursor: 0, pattern: None, count: 100, nothing: false, user: None };
-        let mut out = OutBuf::new();
-        scan.run(&first, DB, 0, &mut ReplyWriter::new(&mut out, Style::Plain));
-        let text = String::from_utf8_lossy(out.pending()).into_owned();
-        let cursor = text.lines().next().and_then(|line| line.parse().ok()).expect("a cursor");
-        let place = |store: &Store| {
-            let mut place = None;
-            let _ = ScanCursor(cursor).advance(
-                4,
-                (|slot| store.layout(DB, Slot(slot)), |_| None),
-                |slot, page| {
-                    place = Some((slot, page));
-                    None
-                },
-            );
-            place.expect("a slot is read")
-        };
-        assert_ne!(place(&first).1, PageCursor::default());
-        assert_eq!(place(&second), (0, PageCursor::default()));
     }
 
     #[test]

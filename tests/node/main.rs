@@ -33,6 +33,7 @@ mod redis_replicas;
 mod replies;
 mod revoked_users;
 mod room;
+mod scans;
 mod script_surroundings;
 mod scripts;
 mod seeds;

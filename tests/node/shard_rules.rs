@@ -6,6 +6,7 @@ use base::{
     probe::{Mutant, plant},
     shards::{Phase, ShardId, ShardState},
 };
+use data::store::strong::StrongDb;
 
 #[track_caller]
 pub(crate) fn shows(scene: impl Fn() -> String, right: &str, mutants: &[(Mutant, &str)]) {
@@ -406,8 +407,14 @@ fn a_higher_rate_ends_the_pause_of_a_lower_one() {
 fn scanned_after(mut stage: Stage, node: usize, refill: impl Fn(&mut Stage)) -> usize {
     stage.ask(0, &(0..100).fold("MSET".to_owned(), |words, at| format!("{words} K2-{at} v")));
     let first = stage.ask(node, "SCAN 0 COUNT 50");
+    let layout = |stage: &Stage| {
+        stage.cluster.node(node).expect("it is up").store().strong.slot(StrongDb::FIRST, 2).1
+    };
+    let before = layout(&stage);
     refill(&mut stage);
-    let (mut cursor, mut found) = (first.split(' ').next().map(str::to_owned), 0);
+    assert_ne!(layout(&stage), before, "a cursor of RECORDS must begin the slot again");
+    let (mut cursor, mut found) =
+        (first.split(' ').next().map(str::to_owned), first.matches('-').count());
     while let Some(at) = cursor.filter(|at| at != "0") {
         let page = stage.ask(node, &format!("SCAN {at} COUNT 1000"));
         (cursor, found) =
@@ -416,9 +423,9 @@ fn scanned_after(mut stage: Stage, node: usize, refill: impl Fn(&mut Stage)) -> 
     found
 }
 
-/// The keys are in other buckets than before, so it would miss some.
+/// The keys are in other buckets than before.
 #[test]
-fn a_scan_begins_a_slot_anew_that_has_come_back_or_was_in_a_snapshot() {
+fn a_scan_goes_on_in_a_slot_that_has_come_back_or_was_in_a_snapshot() {
     let there_and_back = |stage: &mut Stage| {
         stage.add(1);
         stage.until_owned(1, 3);

@@ -120,7 +120,7 @@ pub enum Op {
         to: String,
     },
     Save,
-    /// SCAN, continued where the last one on this connection ended.
+    /// SCAN, continued where the client's last one ended. In turmoil, a new connection starts again.
     Scan {
         /// Filled in when the request is sent.
         #[serde(default, skip_serializing_if = "is_start")]

@@ -34,7 +34,7 @@ pub(super) struct SimClient {
     unsent: Vec<u8>,
     /// The second part of a torn step (one whose bytes are cut in two), held back until it is due.
     rest: Vec<u8>,
-    /// The cursor returned by the last SCAN on this connection.
+    /// The cursor returned by the last SCAN, at whichever node.
     cursor: u64,
     /// Outstanding replies to SELECT.
     pending_selects: usize,
@@ -347,7 +347,7 @@ impl World<'_> {
         let torn = !(sim_client.unsent.is_empty() && sim_client.rest.is_empty());
         sim_client.unsent.clear();
         sim_client.rest.clear();
-        (sim_client.pending_selects, sim_client.cursor) = (0, 0);
+        sim_client.pending_selects = 0;
         let backup = sim_client.backup.take();
         backup.into_iter().flat_map(|backup| backup.ends()).for_each(|end| self.net.close(end));
         let sim_client = &mut self.sim_clients[id];

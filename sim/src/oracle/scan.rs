@@ -1,8 +1,8 @@
 //! Checks that SCAN, KEYS and DBSIZE report the keys of one node, and miss none.
 //!
-//! An iteration of SCAN goes from cursor 0 to cursor 0 on one connection, and therefore within one incarnation of the
-//! node. It must return, at least once, each key that the node had from before the first request until after the last
-//! reply, and no key that nobody wrote. KEYS returns no key twice. DBSIZE counts at least the keys that existed
+//! An iteration of SCAN goes from cursor 0 through rising cursors to 0, and may change its node between two requests.
+//! It must return, at least once, each key that each of its nodes had for as long as the iteration stayed there,
+//! and no key that nobody wrote. KEYS returns no key twice. DBSIZE counts at least the keys that existed
 //! throughout, and at most those that were ever written.
 //!
 //! In the event simulator, [`Watches`] observes the replica during an iteration, in every database. In addition, as
@@ -50,15 +50,13 @@ impl Watches {
     pub fn on_asked(&mut self, index: usize, entry: &Entry, node: Option<&Node>) {
         let goes_on = match entry.op {
             Op::Scan { cursor: 0, .. } => true,
+            Op::Scan { .. } => return self.on_continued(entry, node),
             Op::DbSize | Op::Keys { .. } => false,
             _ => return,
         };
         self.open.retain(|watch| !(watch.client == entry.client && watch.goes_on && goes_on));
         let (Some(node), Some(db)) = (node, Db::ALL.get(usize::from(entry.db))) else { return };
-        // A leader's tables contain its uncommitted keys, which need not be listed.
-        let raft = node.raft();
-        let is_committed = |applied| raft.leads().is_none() || raft.last() == applied;
-        if *db == Db::STRONG && !node.raft_applied().is_some_and(is_committed) {
+        if !lists_its_tables(node, *db) {
             return;
         }
         let lasting = records(node.store(), *db).into_iter().filter(is_lasting);
@@ -68,24 +66,25 @@ impl Watches {
         self.open.push(Watch { begun, goes_on, client, node, db, digest, held });
     }
 
+    /// Moves a client's iteration to the node of its next request, if that is another one.
+    fn on_continued(&mut self, entry: &Entry, node: Option<&Node>) {
+        let moves = |watch: &&mut Watch| {
+            watch.client == entry.client && watch.goes_on && watch.node != entry.node
+        };
+        let Some(watch) = self.open.iter_mut().find(moves) else { return };
+        watch.node = entry.node;
+        match node.filter(|node| lists_its_tables(node, watch.db)) {
+            Some(node) => watch.compare(node.store()),
+            None => watch.held.clear(),
+        }
+    }
+
     /// Called after each turn of a node. Updates its open iterations for the keys that were removed or written.
     pub fn sample(&mut self, node: usize, store: &Store) {
         for watch in self.open.iter_mut().filter(|watch| watch.node == node) {
-            let digest = fingerprint(store, watch.db);
-            if digest == watch.digest {
-                continue;
+            if fingerprint(store, watch.db) != watch.digest {
+                watch.compare(store);
             }
-            watch.digest = digest;
-            watch.held.retain(|key, (version, written)| {
-                let record = match watch.db {
-                    Db::STRONG => store.strong.get(StrongDb::FIRST, key),
-                    db => store.get(db, key),
-                };
-                let Some(record) = record.filter(is_lasting) else { return false };
-                *written |= record.version != *version;
-                *version = record.version;
-                true
-            });
         }
     }
 
@@ -117,14 +116,14 @@ impl Watches {
         }
     }
 
-    /// Drops the open iterations of a client whose connection has closed, which invalidates its cursor.
+    /// Drops the KEYS and DBSIZE requests of a client whose connection has closed.
     pub fn on_disconnected(&mut self, client: usize) {
-        self.open.retain(|watch| watch.client != client);
+        self.open.retain(|watch| watch.goes_on || watch.client != client);
     }
 
-    /// Drops the open iterations at a node that has stopped.
+    /// Drops the KEYS and DBSIZE requests at a node that has stopped.
     pub fn on_ended(&mut self, node: usize) {
-        self.open.retain(|watch| watch.node != node);
+        self.open.retain(|watch| watch.goes_on || watch.node != node);
     }
 
     /// Removes and returns the keys that nodes had throughout each finished iteration, by the history index of its last
@@ -132,6 +131,30 @@ impl Watches {
     pub fn take(&mut self) -> BTreeMap<usize, Held> {
         std::mem::take(&mut self.done)
     }
+}
+
+impl Watch {
+    /// Drops the keys that `store` lacks, and marks those of which it has another version.
+    fn compare(&mut self, store: &Store) {
+        self.digest = fingerprint(store, self.db);
+        self.held.retain(|key, (version, written)| {
+            let record = match self.db {
+                Db::STRONG => store.strong.get(StrongDb::FIRST, key),
+                db => store.get(db, key),
+            };
+            let Some(record) = record.filter(is_lasting) else { return false };
+            *written |= record.version != *version;
+            *version = record.version;
+            true
+        });
+    }
+}
+
+/// Whether a node must list all keys in its tables. Those of a leader may contain uncommitted keys.
+fn lists_its_tables(node: &Node, db: Db) -> bool {
+    let raft = node.raft();
+    let is_committed = |applied| raft.leads().is_none() || raft.last() == applied;
+    db != Db::STRONG || node.raft_applied().is_some_and(is_committed)
 }
 
 fn records(store: &Store, db: Db) -> Vec<Record<'_>> {
@@ -171,7 +194,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
         let (Outcome::Count(count), Some(end_us)) = (&entry.outcome, entry.end_us) else {
             continue;
         };
-        let there = known.owed(observed, (index, index)).len() as i64;
+        let there = known.owed(observed, &[index]).len() as i64;
         let most = known.written_until(entry.db, end_us);
         if !(there..=most).contains(count) {
             let detail = format!(
@@ -192,12 +215,10 @@ fn iterations(history: &[Entry]) -> Vec<(Vec<usize>, bool)> {
     for (index, entry) in history.iter().enumerate() {
         match (&entry.op, &entry.outcome) {
             (Op::Keys { .. }, Outcome::Page { .. }) => found.push((vec![index], true)),
-            (Op::Scan { cursor, .. }, outcome) => {
+            // A request that has failed is repeated with the same cursor.
+            (Op::Scan { cursor, .. }, outcome @ Outcome::Page { .. }) => {
                 let begun = open.remove(&entry.client);
-                let goes_on = begun.as_ref().is_some_and(|(next, entries)| {
-                    let same = |last: &usize| history[*last].node == entry.node;
-                    *cursor != 0 && next == cursor && entries.last().is_some_and(same)
-                });
+                let goes_on = begun.as_ref().is_some_and(|(next, _)| next == cursor);
                 let mut entries = Vec::new();
                 match begun {
                     Some((_, before)) if goes_on => entries = before,
@@ -292,15 +313,16 @@ impl<'h> Known<'h> {
         of_db.filter(|(_, us)| **us <= until_us).count() as i64
     }
 
-    /// Returns the keys that an iteration must return, given the history indexes of its `first` and `last` request.
-    fn owed(&self, observed: &'h Observed, (first, last): (usize, usize)) -> BTreeSet<&'h [u8]> {
+    /// Returns the keys that an iteration must return, given the history indexes of its requests.
+    fn owed(&self, observed: &'h Observed, entries: &[usize]) -> BTreeSet<&'h [u8]> {
+        let (first, last) = (entries[0], entries[entries.len() - 1]);
         let (first, end) = (&observed.history[first], &observed.history[last]);
         let (db, node, until_us) = (end.db, end.node, end.end_us.unwrap_or(u64::MAX));
         let held = observed.held.get(&last).into_iter().flatten();
         // A key that was written during the iteration may have been missing for a moment.
         let held = held.filter(|(key, written)| !**written || !self.may_go(db, key, until_us));
         let mut owed: BTreeSet<&[u8]> = held.map(|(key, _)| key.as_slice()).collect();
-        if observed.no_data_lost {
+        if observed.no_data_lost && entries.iter().all(|at| observed.history[*at].node == node) {
             let there = self.there_us.get(&(db, node)).into_iter().flatten();
             let there = there.filter(|(_, us)| **us < first.start_us).map(|(key, _)| *key);
             // After a long absence a node drops the writes that no other node has, and saves them to a file.
@@ -321,7 +343,13 @@ impl<'h> Known<'h> {
             Err(Failure::of_key(ORACLE, entry.db, key, detail))
         };
         for entry in entries.iter().map(|index| &observed.history[*index]) {
-            let Outcome::Page { keys, .. } = &entry.outcome else { continue };
+            let Outcome::Page { keys, next } = &entry.outcome else { continue };
+            if let Op::Scan { cursor, .. } = entry.op
+                && (1..=cursor).contains(next)
+            {
+                let detail = format!("n{} went back from cursor {cursor} to {next}", entry.node);
+                return Err(Failure::new(super::Kind::Safety, ORACLE, &detail));
+            }
             for key in keys {
                 let asked = |us: &u64| entry.end_us.is_some_and(|end_us| *us <= end_us);
                 if !self.written_us.get(&(entry.db, key)).is_some_and(asked) {
@@ -339,7 +367,7 @@ impl<'h> Known<'h> {
             let mut prefixes = entries.iter().filter_map(|at| observed.history[*at].op.prefix());
             prefixes.all(|prefix| key.starts_with(prefix.as_bytes()))
         };
-        let owed = if *whole { self.owed(observed, (*first, *last)) } else { BTreeSet::new() };
+        let owed = if *whole { self.owed(observed, entries) } else { BTreeSet::new() };
         let missing = owed.into_iter().find(|key| !shown.contains(key) && wanted(key));
         let Some(key) = missing else { return Ok(()) };
         let (begin, end) = (&observed.history[*first], &observed.history[*last]);

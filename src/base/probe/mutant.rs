@@ -87,7 +87,7 @@ named! {
         RepliesSwapped => "replies_swapped",
         /// A backup of a running cluster uses the data of only one node.
         BackupOfOne => "backup_of_one",
-        /// A SCAN resumes at its old position although the table has moved its records.
+        /// The order of SCAN depends on the layout of a node's table.
         ScanSkips => "scan_skips",
         /// WAIT counts nodes that were sent the writes but have not acknowledged them.
         WaitCountsSent => "wait_counts_sent",

@@ -8,17 +8,7 @@ use super::{
     arena::Arena,
     table::{GROUP, Table},
 };
-use base::{
-    probe::{Mutant, planted},
-    record::Encoded,
-    slot::SLOTS_MAX,
-};
-
-/// A SCAN cursor holds, from the lowest bit: the bucket index together with a count of the table's rehashes, the size
-/// of the table, and the slot.
-const PLACE_BITS: u32 = 32;
-const SIZE_BITS: u32 = 5;
-const _: () = assert!(SLOTS_MAX as u64 <= 1 << (53 - PLACE_BITS - SIZE_BITS));
+use base::record::Encoded;
 
 /// Where to continue reading a slot. Valid only for the store that returned it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -69,78 +59,4 @@ impl PageCursor {
         }
         None
     }
-}
-
-/// The cursor of SCAN: a slot, a bucket in its table, and the table's layout. The value is below 2^53, because some
-/// clients store it as a double. 0 means both the start and the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScanCursor(pub u64);
-
-impl ScanCursor {
-    /// Returns the cursor at the start of a slot.
-    #[must_use]
-    pub const fn at(slot: u32) -> Self {
-        Self((slot as u64) << (PLACE_BITS + SIZE_BITS))
-    }
-
-    #[must_use]
-    pub const fn slot(self) -> u32 {
-        (self.0 >> (PLACE_BITS + SIZE_BITS)) as u32
-    }
-
-    /// Reads slot after slot from this cursor on, and returns the next cursor, which is 0 once slot `end` is reached.
-    /// `occupied` returns the first slot from a given one on that has records. `read` reads one slot from the given
-    /// position. It returns where it stopped, or `None` at the end of the slot.
-    #[must_use]
-    pub fn advance(
-        self,
-        end: u32,
-        (layout, occupied): (impl FnOnce(u32) -> u64, impl Fn(u32) -> Option<u32>),
-        mut read: impl FnMut(u32, PageCursor) -> Option<PageCursor>,
-    ) -> Self {
-        let (mut slot, mut page) = (self.slot(), self.place(layout(self.slot())));
-        while slot < end {
-            if let Some(rest) = read(slot, std::mem::take(&mut page)) {
-                return Self(cursor(slot, rest, end));
-            }
-            slot = occupied(slot + 1).unwrap_or(end);
-        }
-        Self(0)
-    }
-
-    /// Returns the position within the cursor's slot, or the start of the slot if the table's layout has changed.
-    fn place(self, layout: u64) -> PageCursor {
-        let within = self.0 & ((1 << (PLACE_BITS + SIZE_BITS)) - 1);
-        let place = within & ((1 << size_bits(layout)) - 1);
-        let moved = within - place != layout_bits(layout);
-        if within == 0 || (moved && !planted(Mutant::ScanSkips)) {
-            return PageCursor::default();
-        }
-        PageCursor::from_pair((layout, place))
-    }
-}
-
-/// Encodes a slot and a position in it as a SCAN cursor. 0 means both the start and the end.
-fn cursor(slot: u32, page: PageCursor, slots: u32) -> u64 {
-    let (layout, place) = page.to_pair();
-    let at = |slot: u32| ScanCursor::at(slot).0;
-    match place >> size_bits(layout) {
-        0 if place > 0 => at(slot) | layout_bits(layout) | place,
-        0 => at(slot),
-        // The position is past the end of the table.
-        _ if slot + 1 < slots => at(slot + 1),
-        _ => 0,
-    }
-}
-
-/// Returns the cursor bits that hold a table's size and rehash count. A larger table is rehashed less often, so fewer
-/// bits are enough for its count.
-const fn layout_bits(layout: u64) -> u64 {
-    let (size, renames) = (size_bits(layout), layout >> 32);
-    (size as u64) << PLACE_BITS | (renames << size) & u32::MAX as u64
-}
-
-/// Returns the number of bits in a bucket index of a table with this layout.
-const fn size_bits(layout: u64) -> u32 {
-    (layout as u32 | 1).ilog2()
 }

@@ -45,7 +45,7 @@ fn step(at_ms: u64, client: usize, node: usize, ops: Vec<Op>) -> Step {
     Step { at_ms, client, node, fresh: false, ops, db: None, torn: None }
 }
 
-/// Adds a series of listing requests at one node. Returns the time at which the series ends.
+/// Adds a series of listing requests, at one node or at changing ones. Returns the time at which the series ends.
 fn scan(
     seed: u64,
     client: usize,
@@ -55,7 +55,8 @@ fn scan(
     steps: &mut Vec<Step>,
 ) -> u64 {
     let mut chance = Chance::new(seed, "scan", round);
-    let node = chance.below(config.nodes as u64) as usize;
+    let mut node = chance.below(config.nodes as u64) as usize;
+    let moves_percent = chance.pick(&[0, 20, 100]);
     let prefix = chance.pick(&["", "", "", "hot", "cold", "{set"]);
     let count = chance.pick(&[1, 3, 10, 30]);
     // Requests are a round trip apart, so that the client keeps up.
@@ -76,6 +77,11 @@ fn scan(
         };
         steps.push(step(at_ms, client, node, vec![op]));
         at_ms += gap_ms;
+        if chance.percent(moves_percent) {
+            node = chance.below(config.nodes as u64) as usize;
+            // A new connection takes another round trip.
+            at_ms += gap_ms;
+        }
     }
     at_ms
 }

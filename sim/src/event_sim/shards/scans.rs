@@ -122,6 +122,9 @@ impl ScanClient {
                 *cursor = texts(answer).concat();
                 found.extend(texts(&pair[1]));
                 if cursor != "0" {
+                    if self.chance.percent(50) {
+                        self.connection = None;
+                    }
                     return Ok(());
                 }
                 found.iter().eq(&all)

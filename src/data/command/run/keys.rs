@@ -16,7 +16,7 @@ use crate::{
         usage::Measure,
     },
     store::{
-        Key, PageCursor, RECORD_COST, ScanCursor,
+        Key, PageCursor, RECORD_COST, ScanCursor, ScanSource,
         strong::{Kind, StrongDb, Tables, Watch, stored_size},
     },
     tx::Tx,
@@ -31,8 +31,6 @@ use base::{
 type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
 const SAME: &str = "ERR source and destination objects are the same";
-/// Maximum number of records that one SCAN examines, regardless of COUNT. That many take one or two milliseconds.
-const SCANNED_MAX: u64 = 2048;
 /// Maximum number of records that RANDOMKEY examines to find one that has not expired and that its user may see.
 const TRIED_MAX: usize = 1 << 20;
 /// RANDOMKEY gives up drawing after one draw for this many keys, which is a fraction of the time of reading them all.
@@ -250,41 +248,56 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
-    let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
-    let (has_slot, slots, cursor) = (shown_slots(tx), tx.tables().slots(), ScanCursor(cursor));
+    let (is_shown, db, size_max) = (viewer(tx), tx.db, tx.limits.reply_size_max);
+    let (shown, slots, cursor) = (tx.shown_slots(), tx.tables().slots(), ScanCursor(cursor));
     // If the request was routed here by its cursor, the scan stops at the first slot of another shard, so that the next
     // cursor leads to that shard.
-    let own = tx.shown_slots().filter(|_| tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
-    let mut ends = own.iter().flat_map(SlotSet::ranges).map(|range| range.end);
+    let own = shown.as_ref().filter(|_| tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
+    let mut ends = own.into_iter().flat_map(SlotSet::ranges).map(|range| range.end);
     let end = ends.find(|end| *end > cursor.slot()).unwrap_or(slots).min(slots);
     let mut limit = TimeLimit::of(tx, pattern.is_some());
-    let (tables, mut found, mut seen) = (tx.tables(), Vec::new(), 0);
-    let layout = |slot| tables.slot(db, slot).1;
-    let next =
-        cursor.advance(end, (layout, |from| tables.occupied_slot(db, from)), |slot, page| {
-            if !has_slot(slot) {
-                return None;
-            }
-            tables.page(db, slot, page, |record| {
-                seen += 1;
-                if kind.is_none_or(|kind| {
-                    kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes())
-                }) && is_shown(&record)
-                    && pattern.is_none_or(|pattern| limit.matches(pattern, record.key))
-                {
-                    found.push(record.key.to_vec());
-                }
-                seen < most
-            })
-        });
+    let source = ScannedSlots { tables: tx.tables(), db, shown: shown.as_ref() };
+    let (mut found, mut matches) = (OutBuf::new(), 0);
+    let (next, read) = cursor.advance(&source, end, count, |record| {
+        if kind
+            .is_none_or(|kind| kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes()))
+            && is_shown(&record)
+            && pattern.is_none_or(|pattern| limit.matches(pattern, record.key))
+        {
+            ReplyWriter::new(&mut found, reply.style()).key(record.key);
+            matches += 1;
+        }
+        found.len() < size_max / 2 && !limit.has_passed()
+    });
     let next = if next.0 == 0 && end < slots { ScanCursor::at(end) } else { next };
-    tx.charge(seen as usize, 0);
+    tx.charge(read, 0);
     limit.finish(tx)?;
     reply.array(2);
     reply.bulk(next.0.to_string().as_bytes());
-    reply.array(found.len());
-    found.iter().for_each(|key| reply.key(key));
+    reply.array_of(matches, found.pending());
     Ok(())
+}
+
+/// The slots of a database that a SCAN covers: those in `shown`, or all.
+struct ScannedSlots<'a> {
+    tables: &'a Tables,
+    db: StrongDb,
+    shown: Option<&'a SlotSet>,
+}
+
+impl ScanSource for ScannedSlots<'_> {
+    fn occupied_slot(&self, from: u32) -> Option<u32> {
+        occupied_slots(self.tables, self.db, from)
+            .find(|slot| self.shown.is_none_or(|shown| shown.contains(*slot)))
+    }
+
+    fn slot(&self, slot: u32) -> (usize, u64) {
+        self.tables.slot(self.db, slot)
+    }
+
+    fn read(&self, slot: u32, visit: impl FnMut(Record<'_>) -> bool) {
+        self.tables.page(self.db, slot, PageCursor::default(), visit);
+    }
 }
 
 /// Replies with one of the keys that the user is shown, each with the same probability. It draws from all keys until it

@@ -22,8 +22,8 @@ use base::{proto::Args, rng::Rng};
 pub(super) const HASH_SIZE: usize = 4;
 /// Maximum size of a member whose place is prefetched. A longer one takes longer to hash than to look up.
 pub(super) const PREFETCHED_SIZE_MAX: usize = 256;
-/// Maximum number of elements that one scan call examines, regardless of COUNT. That many take about a millisecond.
-const SCANNED_MAX: usize = 16 * 1024;
+/// A scan call with more elements than this ends before COUNT if its reply would otherwise get too large.
+const LONG_PAGE: usize = 16 * 1024;
 
 #[inline]
 pub(super) fn hash(seed: u64, member: &[u8]) -> [u8; HASH_SIZE] {
@@ -35,14 +35,22 @@ pub(super) struct Scan<'a> {
     cursor: u64,
     pattern: Option<&'a [u8]>,
     count: usize,
+    reply_size_max: usize,
     /// Whether the reply has the value of each field of a hash.
     pub(super) has_values: bool,
 }
 
 impl<'a> Scan<'a> {
     /// Parses only the cursor, which Redis validates before it looks up the key.
-    pub(super) fn new(args: Args<'a>) -> Checked<'a, Self> {
-        Ok(Self { cursor: cursor(word(args, 2))?, pattern: None, count: 10, has_values: true })
+    pub(super) fn new(tx: &Tx<'_>, args: Args<'a>) -> Checked<'a, Self> {
+        let reply_size_max = tx.limits.reply_size_max;
+        Ok(Self {
+            cursor: cursor(word(args, 2))?,
+            reply_size_max,
+            pattern: None,
+            count: 10,
+            has_values: true,
+        })
     }
 
     /// Parses the options, which Redis validates only if the key exists.
@@ -60,7 +68,7 @@ impl<'a> Scan<'a> {
                 Some(_) if is(option, "count") => {
                     let count =
                         usize::try_from(number(args, at + 1)?).ok().filter(|count| *count > 0);
-                    self.count = count.ok_or(CommandError::Syntax)?.min(SCANNED_MAX);
+                    self.count = count.ok_or(CommandError::Syntax)?;
                 }
                 _ => return Err(CommandError::Syntax),
             }
@@ -97,8 +105,11 @@ impl<'a> Scan<'a> {
                 .map_or(0, |hash| u32::from_be_bytes(*hash))
         };
         let mut page: Vec<&[u8]> = Vec::new();
+        let mut size = 0;
         for element in elements {
-            if page.len() >= self.count
+            size += element.len() + 2 * FRAMING_SIZE;
+            let is_large = page.len() >= LONG_PAGE && size > self.reply_size_max / 2;
+            if (page.len() >= self.count || is_large)
                 && page.last().is_some_and(|last| hash_of(last) != hash_of(element))
             {
                 return (page, hash_of(element).into());

@@ -12,7 +12,10 @@ use super::{
 use crate::{
     command::Spec,
     messages::Listening,
-    store::strong::{Change, Tables},
+    store::{
+        PageCursor,
+        strong::{Change, StrongDb, Tables},
+    },
     tx::{Mode, Options, Replies, Requests, Stop, Tx, parse_reply},
 };
 use base::{
@@ -168,20 +171,21 @@ fn a_snapshot_beside_requests_is_the_tables_at_its_beginning() {
 }
 
 #[test]
-fn scan_misses_no_key_whose_deletion_was_undone() {
+fn pages_miss_no_key_whose_deletion_was_undone() {
     for seed in 0..40 {
         let (mut host, mut rng, count) = (Host::new(1, seed), Rng::new(seed), 10 + seed);
         host.lead(&eval(&format!("for n = 0, {count} * 2 - 1 do redis.call('SET', n, 1) end")));
         host.lead(&eval(&format!("for n = {count}, {count} * 2 do redis.call('DEL', n) end")));
-        let (mut cursor, mut seen) = ("0".to_owned(), BTreeSet::new());
+        let (mut cursor, mut seen) = (PageCursor::default(), BTreeSet::new());
         for round in 0.. {
-            let reply = host.tell(&format!("SCAN {cursor} COUNT 2"));
-            let mut strings = reply.split(' ').filter(|word| !word.starts_with(['*', '$']));
-            cursor = strings.next().unwrap().to_owned();
-            seen.extend(strings.map(str::to_owned));
-            if cursor == "0" {
-                break;
-            }
+            let mut left = 2;
+            let rest = host.tables.page(StrongDb::FIRST, 0, cursor, |record| {
+                seen.insert(record.key.to_vec());
+                left -= 1;
+                left > 0
+            });
+            let Some(rest) = rest else { break };
+            cursor = rest;
             assert!(round < 1000, "seed {seed}: it never ends");
             let first = rng.below(count);
             host.lead(&eval(&format!(

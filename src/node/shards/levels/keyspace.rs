@@ -16,6 +16,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// Number of records from which RANDOMKEY picks.
 const DRAWN_FROM: u64 = 256;
+/// Number of records that KEYS asks a shard for at a time. This many take one or two milliseconds.
+const KEYS_PER_PAGE: u64 = 2048;
 const IN_PART: &str = "INDOUBT some shards have been flushed, and others may not have: ";
 
 #[derive(Clone, Debug, Hash)]
@@ -113,7 +115,7 @@ impl KeyspaceRequest {
             // This flush runs once, whichever slots the shard has by then.
             Operation::Flush { stays: true, .. } => return Task::Flush(SlotSet::of(0..SLOTS_MAX)),
             Operation::Flush { .. } => return Task::Flush(self.left.clone()),
-            Operation::Keys { .. } => u64::MAX,
+            Operation::Keys { .. } => KEYS_PER_PAGE,
             Operation::Random { .. } => DRAWN_FROM,
             Operation::Scan { count, .. } => count,
         };

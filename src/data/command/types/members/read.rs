@@ -126,7 +126,7 @@ pub(in crate::command::types) fn scan<'a>(
     (args, kind): (Args<'a>, Kind),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (mut scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
+    let (mut scan, key) = (Scan::new(tx, args)?, key(tx, args, 1)?);
     let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
     let current = Members::of(tx.read_collection(key, kind)?, kind);
     if !current.elements.is_empty() {

@@ -98,7 +98,7 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
 
 /// ZSCAN. A set in the small layout is returned as one page.
 pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
+    let (scan, key) = (Scan::new(tx, args)?, key(tx, args, 1)?);
     let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
     let set = SortedSet::read(tx, key)?;
     let scan = if set.is_empty() { scan } else { scan.with_options(args, Kind::SortedSet)? };
