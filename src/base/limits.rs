@@ -214,6 +214,8 @@ pub struct RequestLimits {
     pub reply_size_max: usize,
     /// Bytes of the changes that the request logs.
     pub changes_size_max: usize,
+    /// The setting `max-memory`, or 0. No value is much larger, so it bounds what a script needs.
+    pub memory_max: usize,
     /// How long a script or a transaction may run before it is undone: the setting `script-timeout`.
     pub time_max: Millis,
 }
@@ -228,6 +230,7 @@ impl RequestLimits {
         reply_size_max: (1024 + 64) * 1024 * 1024,
         // Twice the largest request, since each change is logged with its key and its version.
         changes_size_max: 2 << 30,
+        memory_max: 0,
         time_max: Millis(30_000),
     };
 }

@@ -172,3 +172,12 @@ fn a_value_counts_once_however_many_clients_read_it() {
         assert_eq!(stage.cluster.node(0).unwrap().miscounted(), 0);
     }
 }
+
+#[test]
+fn the_memory_limit_bounds_the_memory_of_a_script() {
+    let stage = &mut Stage::new(1, 1);
+    let script = "EVAL \"return #('x'):rep(10000):rep(7000)\" 0";
+    assert_eq!(stage.ask(0, &format!("{script};CONFIG SET maxmemory 10mb")), ":70000000 +OK");
+    let client = stage.send(0, script);
+    assert!(stage.heard_in_full(client).contains("max-memory"));
+}

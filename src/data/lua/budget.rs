@@ -37,7 +37,7 @@ const UNTIMED_FACTOR: u64 = 20;
 /// A script's memory limit as a multiple of the maximum value size, so that it can read one such value and compute
 /// another.
 const VALUES_HELD: usize = 4;
-/// A script may use this much memory, however small `proto-max-bulk-len` is.
+/// A script may use this much memory, however small the largest value is.
 const MEMORY_MIN: usize = 64 << 20;
 /// Garbage is collected when the heap has doubled, but not before it has grown by this many bytes.
 const GROWTH_MIN: usize = 32 << 20;
@@ -91,8 +91,8 @@ impl Budget {
         } else {
             self.steps_unit.saturating_mul(UNTIMED_FACTOR)
         };
-        self.memory_max =
-            (VALUES_HELD * limits.value_size_max).max(MEMORY_MIN).min(self.memory_ceiling);
+        let (value_size_max, _) = largest_value(limits);
+        self.memory_max = (VALUES_HELD * value_size_max).max(MEMORY_MIN).min(self.memory_ceiling);
         self.has_timed_out = false;
         self.before = self.used;
     }
@@ -232,6 +232,15 @@ pub(super) fn be_wary() {
     METER.with_borrow_mut(|meter| meter.is_wary = true);
 }
 
+/// Returns the size of the largest value that a script must be able to handle, and the setting that decides it.
+fn largest_value(limits: RequestLimits) -> (usize, &'static str) {
+    if (1..limits.value_size_max).contains(&limits.memory_max) {
+        (limits.memory_max, "max-memory")
+    } else {
+        (limits.value_size_max, "proto-max-bulk-len")
+    }
+}
+
 /// Starts metering a script. The memory that the interpreter already holds does not count against the script's limit.
 pub(super) fn begin_script(lua: &Lua, is_wary: bool) -> Result<()> {
     let memory = lua.used_memory();
@@ -346,7 +355,8 @@ pub(super) fn error() -> Option<String> {
     METER.with_borrow(|Meter { budget, exceeded, .. }| {
         let limit = match (*exceeded)? {
             Exceeded::Memory => {
-                format!("{} bytes of memory (four times proto-max-bulk-len)", budget.memory_max)
+                let (_, setting) = largest_value(budget.limits);
+                format!("{} bytes of memory (four times {setting})", budget.memory_max)
             }
             Exceeded::Steps => format!("{} instructions", budget.steps_max),
             Exceeded::Time => format!("{} ms (script-timeout)", budget.limits.time_max.0),

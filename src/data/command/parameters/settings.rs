@@ -297,6 +297,7 @@ impl SettingSpec {
     pub fn set(&self, settings: &mut Settings, value: &[u8]) -> Result<(), Reason> {
         (self.parse)(settings, value)?;
         settings.requests.changes_size_max = (2 * settings.request_size_max).max(CHANGES_SIZE_MIN);
+        settings.requests.memory_max = settings.memory_max as usize;
         Ok(())
     }
 
