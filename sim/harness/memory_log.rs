@@ -27,6 +27,8 @@ pub struct MemoryLog {
     loss: Loss,
     /// Whether the log was restored from a backup.
     restored: bool,
+    /// Whether the node has ever saved a format with shards.
+    had_shards: bool,
     /// The commands that the node has saved because it could not merge them.
     unmerged: Vec<u8>,
     /// The offset in `durable` at which the newest segment starts.
@@ -193,15 +195,27 @@ impl MemoryLog {
         if disaster {
             self.loss = self.loss.max(Loss::Tail);
         }
-        let (directory_id, loss, restored) = (self.directory_id, self.loss, self.restored);
+        let Self { directory_id, loss, restored, had_shards, .. } = *self;
         node.recovered(
             now,
-            Found { incarnation, directory_id, loss, restored, disaster, ..Found::default() },
+            Found {
+                incarnation,
+                directory_id,
+                loss,
+                restored,
+                had_shards,
+                disaster,
+                ..Found::default()
+            },
         );
     }
 }
 
 impl Storage for MemoryLog {
+    fn save_format(&mut self, format: log::Format) {
+        self.had_shards |= format.has_shards();
+    }
+
     fn is_idle(&self) -> bool {
         self.in_progress.is_none()
     }

@@ -240,6 +240,8 @@ pub struct Found {
     pub loss: Loss,
     /// Whether the directory was created from a backup.
     pub restored: bool,
+    /// Whether the directory has ever had a shard state, which its log may have lost since.
+    pub had_shards: bool,
     /// Whether the operator has requested a disaster recovery start.
     pub disaster: bool,
     /// The number of the first log frame of this incarnation; 0 if the driver keeps no log.
@@ -260,6 +262,7 @@ impl Found {
             log_size: report.bytes,
             loss: report.loss,
             restored: report.restored,
+            had_shards: report.format.is_some_and(log::Format::has_shards),
             disaster,
             next: *next,
             history: report.history.clone(),

@@ -1,8 +1,8 @@
 //! Databases 1 and 2 with several shards: any node serves them, and what clients see when a host fails.
 
-use base::time::Millis;
+use base::{probe::Mutant, time::Millis};
 
-use crate::shards::Shards;
+use crate::{shards::Shards, three::holds_but_not_with};
 
 impl Shards {
     /// The replies to some requests in a database.
@@ -220,4 +220,28 @@ fn a_node_that_has_lost_its_disk_does_not_take_itself_for_the_only_shard() {
             .await_reply(client, &format!("SET {key} v"))
             .starts_with("-NOREPLICAS this node does not know")
     );
+}
+
+#[test]
+fn a_node_that_has_lost_its_shard_state_and_reaches_nobody_accepts_no_write() {
+    holds_but_not_with(Mutant::ForgetsShards, || {
+        let mut shards = Shards::apart(2);
+        let [node, _] = shards.followers(1);
+        shards.0.mark_disk(node);
+        shards.add(1);
+        shards.balance();
+        let set = format!("SET {} v", shards.key_of(0));
+        shards.0.crash(node);
+        shards.0.lose_tail(node);
+        shards.part(node, 0..6);
+        shards.0.restart(node);
+        shards.0.advance(Millis(3000));
+        let client = shards.connect_to(2, node);
+        let is_refused = shards.await_reply(client, &set).starts_with("-NOREPLICAS");
+        shards.0.heal();
+        shards.0.advance(Millis(5000));
+        let client = shards.connect_to(2, node);
+        assert_eq!(shards.await_reply(client, &set), "+OK");
+        is_refused
+    });
 }

@@ -286,6 +286,8 @@ named! {
         DrainsTooLong => "drains_too_long",
         /// The other members confirm a CLIENT PAUSE, but hold no request.
         PausesAlone => "pauses_alone",
+        /// S8: a member whose log has lost the shard state serves database 2 as if there were no shards.
+        ForgetsShards => "forgets_shards",
         /// READWRITE does not end READONLY.
         ReadOnlyStays => "readonly_stays",
         /// A Sentinel port names the first member as the master, whichever one leads.

@@ -6,7 +6,7 @@ use crate::{
     checkpoint::CheckpointPart,
 };
 use base::{
-    probe::{Hook, reached},
+    probe::{Hook, Mutant, planted, reached},
     shards::ShardState,
     time::Now,
 };
@@ -83,6 +83,9 @@ impl Node {
         self.resume_strong(now, &found);
         if self.replica.store.strong.sharded().is_some() {
             self.expect_shards();
+        } else if lost && found.had_shards && !planted(Mutant::ForgetsShards) {
+            self.ensure_shards();
+            self.levels.iter_mut().for_each(|levels| levels.on_shard_state_lost());
         }
         let startup = Startup {
             directory_id: found.directory_id,

@@ -12,6 +12,9 @@ pub(super) struct Gate {
     /// Whether this node's disk or a peer has indicated that there are shards, while the node has no shard state yet
     /// that it could trust instead.
     pub(super) is_warned: bool,
+    /// Whether this node may have lost its shard state with its log, and has not recovered yet. Unlike `is_warned`,
+    /// this is not passed on to peers: that shard state may never have been committed.
+    pub(super) has_lost_state: bool,
     /// Whether this node's shard must serve nothing for the moment, even if it seems to be the only one (S11).
     pub(super) is_held: bool,
 }

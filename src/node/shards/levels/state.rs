@@ -39,6 +39,7 @@ impl Levels {
     pub(crate) fn is_on(&self) -> bool {
         self.has_shards()
             || self.gate.is_warned
+            || self.gate.has_lost_state
             || self.gate.is_held
             || !self.pending_requests.is_empty()
     }
@@ -107,6 +108,11 @@ impl Levels {
         self.gate.is_warned |= self.gate.own().is_none();
     }
 
+    /// Keeps this node from serving any slot until it has recovered its data.
+    pub(crate) const fn on_shard_state_lost(&mut self) {
+        self.gate.has_lost_state = true;
+    }
+
     /// Updates the committed shard state, and whether this node may serve by it.
     pub(crate) fn follow(
         &mut self,
@@ -116,6 +122,7 @@ impl Levels {
     ) {
         let (gate, is_fit) = (&mut self.gate, is_fit && !is_held);
         gate.is_held = is_held;
+        gate.has_lost_state &= !is_fit;
         if shard_state.map(Arc::as_ptr) != gate.shard_state.as_ref().map(Arc::as_ptr)
             || is_fit != gate.is_fit
         {
