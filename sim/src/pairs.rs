@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The features that are exercised if a node has run one of these commands. The simulator notes the others itself.
-const COMMANDS: [(Feature, &str); 14] = [
+const COMMANDS: &[(Feature, &str)] = &[
     (Feature::AllCommands, "geoadd hmset lmove sadd setbit setrange unlink xtrim zincrby"),
     (Feature::Backups, "records snapshot"),
     (Feature::Fields, "hpexpire hsetex"),
@@ -29,6 +29,7 @@ const COMMANDS: [(Feature, &str); 14] = [
     (Feature::Scans, "scan"),
     (Feature::Scripts, "eval evalsha"),
     (Feature::Shards, "shards|add"),
+    (Feature::StrongDatabases, "strongdatabases"),
     (Feature::Users, "acl|setuser"),
     (Feature::Wait, "wait"),
 ];
@@ -75,7 +76,6 @@ const UNSENT: &[(&str, &str)] = &[
     ("config|rewrite shutdown", "the reactor carries them out, and they change only one node"),
     ("follow|apply follow|start follow|stop", "the tool that sends them is not simulated"),
     ("shards|recover", "no simulated shard loses committed entries"),
-    ("strongdatabases", "the oracles assume that databases 1 and 2 keep their consistency levels"),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -88,7 +88,7 @@ pub struct Pairs {
 /// Returns the features that a run has exercised.
 pub fn features(report: &Report) -> Features {
     let mut features = report.coverage.features;
-    for (feature, names) in COMMANDS {
+    for &(feature, names) in COMMANDS {
         let has_run = names.split(' ').any(|name| report.coverage.commands.contains(name));
         features.add_if(feature, has_run);
     }

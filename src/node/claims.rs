@@ -2,7 +2,7 @@
 
 use crate::{
     LinkId, capacity::Capacity, membership::Membership, monitoring::observer::Observer,
-    peers::Peers,
+    numbering::SWITCHED_KEY, peers::Peers,
 };
 use base::record::{Db, NodeId};
 use cluster::Cluster;
@@ -26,6 +26,12 @@ impl Claims<'_> {
     /// Returns the names of the commands that this node has counted as run without an error.
     pub fn commands(&self) -> impl Iterator<Item = &'static str> {
         self.observer.succeeded()
+    }
+
+    /// Whether this node has the record that STRONGDATABASES writes.
+    #[must_use]
+    pub fn has_switched_databases(&self) -> bool {
+        self.replica.store.get(Db::USERS, SWITCHED_KEY).is_some()
     }
 
     /// Returns a description of an inconsistency within this node, if there is one.

@@ -52,6 +52,7 @@ features! {
     Scripts => "scripts", 40;
     SentinelPort => "sentinel-port", 20;
     Shards => "shards", 2;
+    StrongDatabases => "strong-databases", 12;
     Users => "users", 15;
     Wait => "wait", 15;
 }

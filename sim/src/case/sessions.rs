@@ -35,4 +35,6 @@ pub enum Task {
     ReadOnly,
     /// Copies the counter's slot with SNAPSHOT, as a backup of several shards does.
     Snapshot,
+    /// Sends STRONGDATABASES with the value that the cluster has, on which the other clients rely.
+    SwitchDatabases,
 }

@@ -439,6 +439,8 @@ impl<'c> World<'c> {
         let view = |(id, host): (usize, &Host)| NodeView {
             listens: host.node.is_some() && host.phase == Phase::Serving && self.open.contains(&id),
             incarnation: host.incarnation,
+            lacks_switch: !host.has_lost()
+                && host.node.as_ref().is_some_and(|node| !node.claims().has_switched_databases()),
             has_led: self.passed[id][Hook::Elected as usize] > 0,
         };
         let nodes = self.hosts.iter().enumerate().map(view).collect();

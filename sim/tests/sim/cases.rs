@@ -173,6 +173,7 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::SendsReplacedEntry, "convergence"),
         (Mutant::TakesCloneForMove, "convergence"),
         (Mutant::ServesRevokedUser, "access"),
+        (Mutant::SwitchesWithoutAll, "switch"),
         (Mutant::PausesAlone, "pause"),
         (Mutant::ReadOnlyStays, "counter"),
         (Mutant::NamesFirstMember, "sentinel"),

@@ -288,6 +288,8 @@ named! {
         PausesAlone => "pauses_alone",
         /// S8: a member whose log has lost the shard state serves database 2 as if there were no shards.
         ForgetsShards => "forgets_shards",
+        /// STRONGDATABASES is acknowledged although a member has not confirmed it.
+        SwitchesWithoutAll => "switches_without_all",
         /// READWRITE does not end READONLY.
         ReadOnlyStays => "readonly_stays",
         /// A Sentinel port names the first member as the master, whichever one leads.

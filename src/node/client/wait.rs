@@ -33,6 +33,9 @@ use log::Batch;
 use raft::{Index, Question};
 use strong::{Engine, Replication};
 
+const NOT_AT_ALL_MEMBERS: &str =
+    "INDOUBT not all members have confirmed the change; send it again when all are up";
+
 /// WAIT requests in progress. Each counts among its connection's open requests.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Waits {
@@ -65,7 +68,7 @@ struct Waiting {
     stream_ends: Vec<StreamEnd>,
 }
 
-/// An answer that waits for this node's log, and for a limited time for the connected peers.
+/// An answer that waits for this node's log, and for a limited time for peers.
 #[derive(Clone, Debug, Hash)]
 struct Replicating {
     caller: Caller,
@@ -73,7 +76,17 @@ struct Replicating {
     batch: Option<Batch>,
     /// The deadline for the peers. `None` once they have the writes or the deadline has passed.
     until: Option<Instant>,
+    awaited: Awaited,
     stream_ends: Vec<StreamEnd>,
+}
+
+/// The peers that an answer waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Awaited {
+    /// At the deadline the answer becomes INDOUBT.
+    All,
+    /// At the deadline the answer is sent nevertheless.
+    Connected,
 }
 
 /// The part of a WAITAOF that concerns this node's own disk.
@@ -240,6 +253,34 @@ impl Waiting {
     }
 }
 
+impl Replicating {
+    /// Ends the wait for the peers if it is over. Returns whether the answer can be sent.
+    fn advance(&mut self, status: Status, replica: &Replica) -> bool {
+        if let Some(until) = self.until {
+            let is_replicated =
+                !self.stream_ends.iter().any(|end| self.waits_for(end, status, replica));
+            if !is_replicated && status.now < until {
+                return false;
+            }
+            if !is_replicated && self.awaited == Awaited::All {
+                self.answer = Answer::Error(NOT_AT_ALL_MEMBERS.into());
+            }
+            self.until = None;
+        }
+        is_durable(replica, self.batch)
+    }
+
+    fn waits_for(&self, end: &StreamEnd, status: Status, replica: &Replica) -> bool {
+        let Some(stream) = replica.stream(end.peer) else { return false };
+        let is_in_flight =
+            stream.generation() == end.generation && stream.outbox().acked() < end.end;
+        match self.awaited {
+            Awaited::All => is_in_flight || !stream.is_whole(),
+            Awaited::Connected => is_in_flight && status.in_reach.contains(end.peer),
+        }
+    }
+}
+
 impl Waits {
     /// Starts a WAIT or WAITAOF.
     pub(crate) fn begin(
@@ -271,13 +312,14 @@ impl Waits {
         });
     }
 
-    /// Answers once the connected peers have all writes so far, or at `until`: a client may send its next request to
+    /// Answers once the `awaited` peers have all writes so far, or at `until`: a client may send its next request to
     /// another node.
     pub(crate) fn answer_when_replicated(
         &mut self,
         caller: Caller,
         answer: Answer<'static>,
         replica: &Replica,
+        awaited: Awaited,
         until: Instant,
     ) {
         let (batch, stream_ends) = (replica.group_commit.wait_for_all(), stream_ends(replica));
@@ -287,6 +329,7 @@ impl Waits {
             answer,
             batch,
             until: Some(until),
+            awaited,
             stream_ends,
         });
     }
@@ -337,17 +380,7 @@ impl Waits {
     }
 
     fn answer_replicated(&mut self, status: Status, replica: &Replica, table: &mut Connections) {
-        let lacks = |awaited: &StreamEnd| {
-            let is_live = status.in_reach.contains(awaited.peer);
-            replica.stream(awaited.peer).filter(|_| is_live).is_some_and(|stream| {
-                stream.generation() == awaited.generation && stream.outbox().acked() < awaited.end
-            })
-        };
-        let over =
-            self.replicating.extract_if(.., |Replicating { batch, until, stream_ends, .. }| {
-                until.take_if(|until| *until <= status.now || !stream_ends.iter().any(lacks));
-                until.is_none() && is_durable(replica, *batch)
-            });
+        let over = self.replicating.extract_if(.., |waiting| waiting.advance(status, replica));
         for Replicating { caller, answer, .. } in over {
             table.reply(caller, |writer| answer.write(writer));
         }

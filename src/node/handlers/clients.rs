@@ -488,7 +488,8 @@ impl Node {
         answer: Answer<'static>,
     ) {
         let until = now.mono + self.setup.timing.heartbeat;
-        self.clients.waits.answer_when_replicated(caller, answer, &self.replica, until);
+        let awaited = wait::Awaited::Connected;
+        self.clients.waits.answer_when_replicated(caller, answer, &self.replica, awaited, until);
     }
 
     /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.

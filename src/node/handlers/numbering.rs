@@ -5,11 +5,16 @@ use super::catalog::catalog_writer;
 use crate::{
     Found, Node, StrongDatabases,
     accounts::{admission::Stage, catalog_writer::Change},
+    client::wait::Awaited,
     connections::state::Caller,
     numbering::{self, Contents, INITIAL_KEY, Proposal},
 };
-use base::{record::Db, time::Now};
-use data::command::op::Op;
+use base::{
+    probe::{Mutant, planted},
+    record::Db,
+    time::Now,
+};
+use data::command::op::{Answer, Op};
 use log::Loss;
 
 impl Node {
@@ -85,16 +90,35 @@ impl Node {
         }
     }
 
-    /// Handles STRONGDATABASES.
+    /// Handles STRONGDATABASES. Database 2 is served without a majority, so a member that missed the switch would
+    /// acknowledge writes that no client finds afterwards.
     pub(crate) fn switch_numbering(&mut self, now: Now, caller: Caller, all_are_strong: bool) {
         let change = Change::StrongDatabases(all_are_strong);
+        let unreachable = self.peers.iter().find(|peer| !peer.links.is_live());
+        if let Some(peer) = unreachable {
+            let name = self.members.name(peer.id);
+            let error = format!(
+                "NOREPLICAS the switch needs all members, and {name} is unreachable; nothing changed"
+            );
+            return self.reply(caller.0, caller.1, |reply| reply.error(&error));
+        }
         if self.clients.accounts.catalog().is_some()
             || self.replica.store.strong.sharded().is_some()
         {
             return self.send_change(now, caller, change);
         }
         let answer = catalog_writer!(self, now).carry_out(&change, usize::MAX);
-        self.answer_when_replicated(now, caller, answer);
+        if answer != Answer::Ok || planted(Mutant::SwitchesWithoutAll) {
+            return self.answer_when_replicated(now, caller, answer);
+        }
+        let until = now.mono + self.setup.timing.request;
+        self.clients.waits.answer_when_replicated(
+            caller,
+            answer,
+            &self.replica,
+            Awaited::All,
+            until,
+        );
     }
 
     /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that

@@ -38,6 +38,9 @@ pub(super) fn add(case: &mut Case, features: Features) {
         if features.has(Feature::SentinelPort) {
             tasks.push((Port::Sentinel, Task::FindMaster));
         }
+        if features.has(Feature::StrongDatabases) {
+            tasks.push((Port::Main, Task::SwitchDatabases));
+        }
         if features.has(Feature::AllCommands) {
             let lines = chance.pick(&types);
             tasks.push((Port::Main, Task::Commands(pipeline(chance, lines, commands_max))));

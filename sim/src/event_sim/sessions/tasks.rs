@@ -37,6 +37,8 @@ pub(in crate::event_sim) struct NodeView {
     pub(in crate::event_sim) incarnation: u64,
     /// Whether the node has been a leader at some time.
     pub(in crate::event_sim) has_led: bool,
+    /// Whether the node runs without the record of STRONGDATABASES, although it has never lost data.
+    pub(in crate::event_sim) lacks_switch: bool,
 }
 
 /// What all sessions have learned so far.
@@ -104,6 +106,7 @@ impl<'c> Tasks<'c> {
                 [SELECT_COUNTER, "READONLY", get, "READWRITE", get].map(str::to_owned).to_vec()
             }
             Task::Snapshot => self.snapshot(),
+            Task::SwitchDatabases => vec!["STRONGDATABASES DEFAULT".to_owned()],
         };
         let (before, seen_before) = (view.clone(), self.seen);
         (Progress { session, before, seen_before, stage: Stage::Begun }, commands)
@@ -144,6 +147,7 @@ impl<'c> Tasks<'c> {
                 }
             }
             (Task::Snapshot, [Answer::Bulk(part)]) => return self.copy(progress, part, view),
+            (Task::SwitchDatabases, [Answer::Ok]) => self.check_switch(view)?,
             // Other replies are errors, or those to commands whose effects the oracles `log`, `replica` and `recovery`
             // check.
             _ => {}
@@ -200,6 +204,17 @@ impl<'c> Tasks<'c> {
         let detail =
             format!("n{asked} names port {port:?} as the master, whose node has never led");
         Err(Failure::new(Kind::Safety, "sentinel", &detail))
+    }
+
+    /// Checks that all members have an acknowledged STRONGDATABASES. With shards, a node does not promise that.
+    fn check_switch(&self, view: &View) -> Result<(), Failure> {
+        match view.nodes.iter().position(|node| node.lacks_switch) {
+            Some(node) if self.case.shards.is_none() && self.has_fixed_members() => {
+                let detail = format!("n{node} lacks an acknowledged STRONGDATABASES");
+                Err(Failure::new(Kind::Safety, "switch", &detail))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether each node keeps its address and stays a member.
