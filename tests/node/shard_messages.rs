@@ -529,3 +529,17 @@ fn wait_counts_a_relayed_write_at_a_majority_of_its_shard() {
     assert_eq!(shards.say(client, &requests), "+OK $-1 :2 :1 :2");
     assert_eq!(shards.say(client, &format!("SET {other} 1\r\n{waits}")), "+OK :1 :0 :1");
 }
+
+#[test]
+fn a_cluster_that_joins_does_not_wait_for_the_messages_of_a_shard_that_was_removed_before() {
+    let mut shards = Shards::apart(3);
+    shards.add(1);
+    assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");
+    shards.balance();
+    let node = shards.leader(2);
+    let client = subscriber(&mut shards, node, "SUBSCRIBE news");
+    shards.add(2);
+    assert_eq!(shards.heard(client, 3000), "");
+    assert_eq!(shards.ask(0, "PUBLISH news a"), ":1");
+    assert_eq!(shards.heard(client, 100), "message news a");
+}

@@ -110,7 +110,9 @@ impl IncomingStreams {
         (assignment, owners): (&TargetAssignment, &Owners),
         counts: &Subscriptions,
     ) {
-        if counts.last_number() == 0 {
+        // The subscribers and replicas of a cluster that joins need nothing from the shards that were removed earlier.
+        let is_joining = assignment.get(me).is_some_and(|own| own.phase == Phase::Joining);
+        if counts.last_number() == 0 || (is_joining && self.removed.listed.is_empty()) {
             self.removed.before = assignment.next_id();
             self.removed.listed = assignment.shards.iter().map(|shard| shard.id).collect();
         }
