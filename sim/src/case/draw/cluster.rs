@@ -88,14 +88,14 @@ impl Draft {
         if features.has(Feature::Scans) {
             scans::add(seed, config, workload);
         }
+        if features.has(Feature::Scripts) {
+            scripts::add(seed, config, workload);
+        }
         if features.has(Feature::Wait) || Scenario::draw(seed).is_some_and(Scenario::waits) {
             waits::add(seed, config, workload);
         }
         if features.has(Feature::Users) {
             users::add(seed, config, workload);
-        }
-        if features.has(Feature::Scripts) {
-            scripts::add(seed, config, workload);
         }
         unrelated::add(seed, workload);
         if features.has(Feature::Backups) {

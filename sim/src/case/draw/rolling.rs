@@ -173,9 +173,10 @@ mod tests {
         for seed in (0..4000).filter(|seed| is_drawn(*seed)) {
             let case = Case::draw(seed);
             let stops = case.faults.iter().filter_map(|fault| match fault.kind {
-                FaultKind::Kill { node } | FaultKind::Pause { node } | FaultKind::Stop { node } => {
-                    Some(node)
-                }
+                FaultKind::Failover { node, .. }
+                | FaultKind::Kill { node }
+                | FaultKind::Pause { node }
+                | FaultKind::Stop { node } => Some(node),
                 _ => None,
             });
             let mut stops: Vec<usize> = stops.collect();
