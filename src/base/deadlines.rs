@@ -48,6 +48,10 @@ impl Deadlines {
         self.on_progress(now);
     }
 
+    pub const fn has_majority(&self) -> bool {
+        self.has_majority
+    }
+
     /// Whether there is a majority, and it has made progress within the last `timing.request`.
     #[inline]
     pub fn is_progressing(&self, now: Instant, timing: &Timing) -> bool {

@@ -12,6 +12,7 @@
 //! | [`protocol`] | the versions of the protocol between nodes, and their features |
 //! | [`limits`] | every limit, with its reason |
 //! | [`deadlines`] | when a request that waits for a majority fails |
+//! | [`silence`], [`running`] | timeouts across long turns; what a long turn executes |
 //! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
 //!
 //! This crate knows nothing of commands, tables, files or nodes, and does no I/O.
@@ -27,6 +28,8 @@ pub mod proto;
 pub mod protocol;
 pub mod record;
 pub mod rng;
+pub mod running;
 pub mod shards;
+pub mod silence;
 pub mod slot;
 pub mod time;

@@ -15,8 +15,8 @@ pub struct Protocol(pub u16);
 pub enum Feature {
     /// Members report their free disk space.
     DiskSpace,
-    /// A busy leader says what it runs, and other members can stop its script.
-    ScriptKill,
+    /// A busy member says what it runs, and the others can kill its script or make it give up the leadership.
+    Interrupts,
 }
 
 impl Feature {
@@ -24,7 +24,7 @@ impl Feature {
     const fn since(self) -> Protocol {
         match self {
             Self::DiskSpace => Protocol(20),
-            Self::ScriptKill => Protocol(20),
+            Self::Interrupts => Protocol(20),
         }
     }
 }

@@ -3,6 +3,8 @@
 
 use std::ops::Add;
 
+use crate::running::Running;
+
 /// A point on a node's monotonic clock, in microseconds since an origin of the driver's choice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
@@ -128,37 +130,53 @@ impl Stopwatch {
 
 /// The time by which a running request must end.
 #[derive(Clone, Copy, Debug)]
-pub struct Deadline(Option<(Clock, u64)>);
+pub struct Deadline {
+    end: Option<(Clock, u64)>,
+    /// Tells whether the request's script was killed, which makes the deadline pass at once.
+    running: Option<&'static Running>,
+}
 
 impl Deadline {
-    pub const NEVER: Self = Self(None);
+    pub const NEVER: Self = Self { end: None, running: None };
 
     /// The deadline `span` from now. Without a clock it never passes.
     #[must_use]
     pub fn after(clock: Option<Clock>, span: Millis) -> Self {
-        Self(clock.map(|clock| (clock, clock().saturating_add(span.0.saturating_mul(1_000_000)))))
+        let nanos = span.0.saturating_mul(1_000_000);
+        Self { end: clock.map(|clock| (clock, clock().saturating_add(nanos))), running: None }
+    }
+
+    /// The same deadline, which also passes when the running script is killed.
+    #[must_use]
+    pub const fn or_kill(self, running: Option<&'static Running>) -> Self {
+        Self { running, ..self }
+    }
+
+    #[must_use]
+    pub fn is_killed(self) -> bool {
+        self.running.is_some_and(Running::is_killed)
     }
 
     /// The deadline `span` from now, by the same clock.
     #[must_use]
     pub fn renewed(self, span: Millis) -> Self {
-        Self::after(self.0.map(|(clock, _)| clock), span)
+        Self::after(self.end.map(|(clock, _)| clock), span)
     }
 
     #[must_use]
     pub const fn can_pass(self) -> bool {
-        self.0.is_some()
+        self.end.is_some()
     }
 
     /// Whether the deadline had passed at the last lap of `watch`.
     #[must_use]
     pub fn had_passed(self, watch: Stopwatch) -> bool {
-        self.0.is_some_and(|(_, at)| watch.reading > at)
+        self.end.is_some_and(|(_, at)| watch.reading > at)
     }
 
     /// Whether the deadline has passed. This reads the clock.
     #[must_use]
     pub fn has_passed(self) -> bool {
-        self.0.is_some_and(|(clock, at)| clock() > at)
+        self.end.is_some_and(|(clock, at)| clock() > at) || self.is_killed()
     }
 }

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use crate::frame_error::FrameError;
 use base::{
     buffer::OutBuf,
+    silence::Silence,
     time::{Instant, Millis},
 };
 
@@ -30,8 +31,7 @@ pub struct Link {
     held: usize,
     /// Since when output has been held back.
     held_since: Option<Instant>,
-    /// When the other side last showed that it is alive.
-    alive_at: Instant,
+    silence: Silence,
     /// Whether the last write left some of the released bytes unwritten.
     is_backed_up: bool,
     /// Whether the link was backed up, and has accepted more bytes since [`Link::poll_alive_at`] was last called.
@@ -66,7 +66,7 @@ impl Link {
             released: 0,
             held: 0,
             held_since: None,
-            alive_at: now,
+            silence: Silence::new(now),
             is_backed_up: false,
             has_progress: false,
         }
@@ -175,21 +175,21 @@ impl Link {
         self.is_backed_up = self.released > 0;
     }
 
-    /// Restarts the silence timeout, because the other side is known to be alive or this node was too busy to read.
+    /// Restarts the silence timeout, because the other side is known to be alive.
     #[inline]
     pub fn handle_alive(&mut self, now: Instant) {
-        self.alive_at = self.alive_at.max(now);
+        self.silence.on_sign_of_life(now);
     }
 
-    /// Sets the time from which silence is counted. It may be in the future, if the other side has announced a pause.
-    pub const fn set_alive_at(&mut self, time: Instant) {
-        self.alive_at = time;
+    /// See [`Silence::on_long_turn`].
+    pub fn handle_long_turn(&mut self, now: Instant) {
+        self.silence.on_long_turn(now);
     }
 
     /// Returns when the other side last showed that it is alive.
     #[must_use]
     pub const fn alive_at(&self) -> Instant {
-        self.alive_at
+        self.silence.since()
     }
 
     /// Like [`Link::alive_at`], but first counts it as a sign of life if a backed-up link has accepted more bytes. On a
@@ -199,7 +199,7 @@ impl Link {
         if std::mem::take(&mut self.has_progress) {
             self.handle_alive(now);
         }
-        self.alive_at
+        self.silence.since()
     }
 
     /// Returns whether the other side has shown no sign of life for `timeout`.

@@ -1,5 +1,7 @@
-//! The frame with which a driver reports that its node is in a long turn
+//! The frames with which a driver reports that its node is in a long turn, and with which others interrupt that turn
 //! (`docs/internals/peer-connections.md#busy-nodes`).
+
+use std::net::SocketAddr;
 
 use base::record::NodeId;
 use strong::RequestId;
@@ -15,4 +17,32 @@ pub struct Busy {
     pub origin_id: u64,
     /// The request of another node that the sender has been running for at least a heartbeat.
     pub request: Option<RequestId>,
+    /// What the sender executes. Sent only on the connections that it has dialed to [`crate::Node::task_readers`].
+    pub task: Option<Task>,
+}
+
+/// What a busy node executes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Task {
+    /// Identifies the turn within the node's incarnation.
+    pub turn: u64,
+    /// See [`base::running::Running::script`].
+    pub script: Option<u64>,
+    pub command: Option<&'static str>,
+    /// The address of the client, unless it is connected to another node.
+    pub client: Option<SocketAddr>,
+}
+
+/// A request to the driver of a busy member. It names what it is meant for, so one that comes late has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Interrupt {
+    KillScript {
+        incarnation: u64,
+        script: u64,
+    },
+    /// Send no more [`Busy`] frames in this turn. The other nodes then replace the member as if it had failed.
+    Resign {
+        incarnation: u64,
+        turn: u64,
+    },
 }

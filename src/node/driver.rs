@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use crate::busy::Interrupt;
 use base::{
     limits::{Limits, Timing},
     members::{self, MemberAddress, Members},
@@ -128,6 +129,8 @@ pub enum Action {
     /// Close this link for writing. The other side may still be sending, and must be able to read the
     /// last replies.
     HangUp(LinkId),
+    /// See [`crate::turn::Transport::interrupt`].
+    Interrupt(NodeId, Interrupt),
     /// The members or their addresses have changed.
     SetMembers,
     /// The members of other shards have changed.

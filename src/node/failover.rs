@@ -3,9 +3,12 @@
 //! Any member accepts such a request, one at a time. With each heartbeat it asks the leader for a Raft leadership
 //! transfer, until it sees the target lead or the request times out. Nothing here is needed for safety: a transfer is
 //! an ordinary election.
+//!
+//! A busy leader reads no request. With FORCE its driver is told to fall silent, so that the others elect a new leader
+//! as after a failure. That one then transfers the leadership to the target.
 
 use crate::{
-    LinkId,
+    Interrupt, LinkId,
     conn::Ticket,
     ports::directory::{Directory, Mode},
 };
@@ -52,6 +55,8 @@ pub(crate) struct Situation {
     pub(crate) leader: Option<NodeId>,
     /// Whether the leader is serving this node's requests.
     pub(crate) is_served: bool,
+    /// If the leader is busy: the request that makes it lose the leadership.
+    pub(crate) resignation: Option<Interrupt>,
     /// The reachable members that vote and are not leaving, including this node if it qualifies.
     pub(crate) candidates: Votes,
     /// Whether this node reaches a majority and is not stopping.
@@ -63,6 +68,8 @@ pub(crate) struct Situation {
 pub(crate) enum Step {
     /// Ask the leader to transfer the leadership to this member, or to any member if `None`.
     Ask(Option<NodeId>),
+    /// Send this request to the driver of the busy leader.
+    Depose(NodeId, Interrupt),
     /// The request has ended: the client to reply to, and the outcome. SENTINEL FAILOVER has no waiting client.
     End(Option<(LinkId, Ticket)>, Result<(), Failure>),
 }
@@ -81,6 +88,9 @@ struct Request {
     ask_at: Instant,
     until: Instant,
     was_asked: bool,
+    is_forced: bool,
+    /// Whether a busy leader was told to resign.
+    has_deposed: bool,
 }
 
 impl Failover {
@@ -104,9 +114,24 @@ impl Failover {
             Some(_) | None => {}
         }
         let until = now + timeout.unwrap_or_else(|| TIMEOUT.max(timing.request));
-        self.request =
-            Some(Request { client, to, from: leader, ask_at: now, until, was_asked: false });
+        self.request = Some(Request {
+            client,
+            to,
+            from: leader,
+            ask_at: now,
+            until,
+            was_asked: false,
+            is_forced: false,
+            has_deposed: false,
+        });
         Ok(())
+    }
+
+    /// Lets the request depose a busy leader.
+    pub(crate) const fn force(&mut self) {
+        if let Some(request) = &mut self.request {
+            request.is_forced = true;
+        }
     }
 
     /// Ends the request. A transfer that the leader has begun may still succeed.
@@ -137,11 +162,26 @@ impl Failover {
             request.ask_at = now + situation.timing.heartbeat;
             let asks = leader.is_some() && !has_moved;
             request.was_asked |= asks;
-            return asks.then_some(Step::Ask(request.to));
+            return asks.then(|| request.ask(situation));
         } else {
             return None;
         };
         self.request.take().map(|request| Step::End(request.client, outcome))
+    }
+}
+
+impl Request {
+    fn ask(&mut self, situation: &Situation) -> Step {
+        let busy = situation.leader.zip(situation.resignation);
+        let Some((leader, resignation)) = busy.filter(|_| self.is_forced) else {
+            return Step::Ask(self.to);
+        };
+        // As in Redis, the timeout of a forced failover limits only the wait for the old leader.
+        if !self.has_deposed {
+            self.has_deposed = true;
+            self.until = self.until.max(situation.now + TIMEOUT.max(situation.timing.request));
+        }
+        Step::Depose(leader, resignation)
     }
 }
 

@@ -34,7 +34,7 @@
 //! [`backup`] merges the data of a cluster's nodes into a backup.
 
 pub use crate::{
-    busy::Busy,
+    busy::{Busy, Interrupt, Task},
     capacity::disk::{Fullness, Space},
     checkpoint::CheckpointPart,
     claims::Claims,

@@ -4,7 +4,7 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so the
 //! simulators find its bugs.
 
-use crate::{Action, Append, CheckpointPart, LinkId, LogRead, Node, driver::route_of};
+use crate::{Action, Append, CheckpointPart, Interrupt, LinkId, LogRead, Node, driver::route_of};
 use base::{
     members::{Configuration, MemberAddress, Members},
     record::NodeId,
@@ -43,7 +43,7 @@ pub trait Transport {
     fn set_route(&mut self, _route: NodeId, _: &MemberAddress) {}
 
     /// Opens a second connection to the node that `link` reaches, which was dialed as `route`, and keeps one open for
-    /// as long as `link` is open. It carries only [`crate::Busy`] frames, in both directions.
+    /// as long as `link` is open. It carries [`crate::Busy`] frames and interrupts, in both directions.
     fn dial_keepalive(&mut self, _link: LinkId, _route: NodeId) {}
 
     /// Takes over an accepted link that the other side has opened with [`Transport::dial_keepalive`]. The node has
@@ -51,6 +51,9 @@ pub trait Transport {
     fn accept_keepalive(&mut self, link: LinkId) {
         self.close(link);
     }
+
+    /// Sends a request to the driver of a busy member, on the keepalive connection that this node has dialed to it.
+    fn interrupt(&mut self, _member: NodeId, _: Interrupt) {}
 
     /// Closes a link. [`Node::handle_close`] is not called for it.
     fn close(&mut self, link: LinkId);
@@ -172,6 +175,7 @@ where
             }
             Action::DialKeepalive(link, target) => transport.dial_keepalive(link, route_of(target)),
             Action::HangUp(link) => transport.hang_up(link),
+            Action::Interrupt(member, interrupt) => transport.interrupt(member, interrupt),
             Action::SetMembers => transport.set_members(node.members()),
             Action::SetShards => transport.set_shards(node.members_of_shards()),
             Action::SaveFormat(format) => storage.save_format(format),

@@ -22,13 +22,14 @@ use super::{
     inbox::Inbox,
     network::{
         encryption::Encryption,
-        keepalive::{self, Keepalive},
+        keepalive::{self, Keepalive, Template},
         listener::{ACCEPTS_MAX, Listeners, refuse},
         seeds::Seeds,
         sockets::{LinkEvent, Read, Sockets},
     },
     process::{
         clock::{self, Clock},
+        freeze::Freezes,
         memory,
         open_files::clients_max,
         service::{Configuration, Service},
@@ -77,16 +78,18 @@ const MEASURE_DELAY: Millis = Millis(750);
 
 /// A node with its sockets, disk, clocks and signals.
 pub struct Reactor {
+    /// Dropped first, so that after a panic the peers learn of the running request before their links close (L14).
+    keepalive: Keepalive,
     poll: Poll,
     clock: Clock,
     node: Node,
     sockets: Sockets,
     inbox: Inbox,
     disk: DiskThreads,
-    keepalive: Keepalive,
     heartbeat: Millis,
     /// How long the last turn took, if that was longer than a heartbeat.
     long_turn: Option<Millis>,
+    freezes: Freezes,
     recovered: Recovered,
     /// None once the reactor stops.
     listeners: Option<Listeners>,
@@ -172,6 +175,7 @@ impl Reactor {
             keepalive,
             heartbeat: timing.heartbeat,
             long_turn: None,
+            freezes: Freezes::new(timing.request),
             recovered: opened.recovered,
             listeners: Some(listeners),
             links_max,
@@ -225,7 +229,8 @@ impl Reactor {
         // A large recovery may have enabled huge pages.
         memory::avoid_huge_pages();
         let _purger = memory::Purger::start()?;
-        self.node.set_clock(clock::for_commands());
+        self.node.set_clock(Some(clock::for_commands()));
+        self.node.set_running(Some(self.keepalive.running()));
         self.keepalive.watch_this_thread();
         self.node.set_request_watcher(keepalive::watch_request);
 
@@ -235,11 +240,11 @@ impl Reactor {
         loop {
             let timeout = self.sleep_time();
             match self.poll.poll(&mut events, Some(timeout)) {
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => {
-                    return Err(error.into());
-                }
-                // A signal that interrupted the poll is delivered as an event.
-                Ok(()) | Err(_) => {}
+                Ok(()) => {}
+                // A signal is delivered as an event. After SIGCONT, no turn may run without the events that have come
+                // meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(error.into()),
             }
             if self.stopper.is_killed() {
                 break;
@@ -293,10 +298,16 @@ impl Reactor {
                 _ => {
                     let change = self.sockets.on_event(event);
                     self.handle_link_event(now, change);
+                    if let Some(link) = self.sockets.hang_up_in(event) {
+                        self.node.handle_hang_up(link);
+                    }
                 }
             }
         }
         self.sockets.begin_turn(now.mono);
+        if self.freezes.begin_turn(now.mono) {
+            self.wake_from_freeze(events);
+        }
         self.accept(now);
         self.read_ready(now);
         self.node.handle_inputs_received(self.clock.mono());
@@ -321,12 +332,27 @@ impl Reactor {
         Ok(())
     }
 
+    /// Tells the node of a freeze. That is repeated until the connections that came meanwhile have been accepted, and
+    /// their events have been seen.
+    #[cold]
+    fn wake_from_freeze(&mut self, events: &Events) {
+        self.node.handle_freeze();
+        let has_backlog = self.listeners.as_ref().and_then(Listeners::due_at).is_some();
+        if !has_backlog && events.iter().count() < EVENTS_MAX {
+            self.freezes.on_caught_up();
+        }
+    }
+
     /// Publishes the turn to the keepalive thread, and tells the node which nodes have been busy, before any timer
     /// runs.
     fn begin_turn(&mut self, now: Now) {
         self.node.begin_turn(now);
         self.keepalive.begin_turn(now.mono);
-        self.keepalive.set_frame(self.node.busy_frame(), self.node.busy_max());
+        self.keepalive.set_frame(Template {
+            frame: self.node.busy_frame(),
+            busy_max: self.node.busy_max(),
+            task_readers: self.node.task_readers(),
+        });
         if let Some(took) = self.long_turn.take() {
             self.sockets.postpone(took);
             self.node.handle_long_turn(now);
@@ -336,7 +362,9 @@ impl Reactor {
 
     fn end_turn(&mut self, began: Now) {
         self.keepalive.end_turn();
-        let took = self.clock.mono().since(began.mono);
+        let now = self.clock.mono();
+        let took = now.since(began.mono);
+        self.freezes.end_turn(now, took, memory::processor_us);
         if took > self.heartbeat {
             self.long_turn = Some(took);
         }
@@ -364,6 +392,7 @@ impl Reactor {
                 ..Measured::default()
             };
             self.disk.measure(&mut measured, self.node.disk_room_wanted());
+            self.freezes.on_measured(measured.processor_us);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
             if let Some(service) = &mut self.service {
@@ -418,6 +447,8 @@ impl Reactor {
             }
             match self.sockets.open(accepted) {
                 Ok((link, addresses)) => {
+                    self.keepalive
+                        .set_client(link, Some(addresses.from).filter(|_| !addresses.is_unix));
                     self.node.handle_open(now, link, Origin::Accepted(addresses));
                 }
                 // The client is gone already, or the event queue is full. Dropping the socket closes it.
@@ -493,7 +524,11 @@ impl Reactor {
 
     fn sleep_time(&self) -> Duration {
         let unread = self.sockets.all_ready().iter().any(|link| self.node.wants_read(*link));
-        if unread || self.sockets.has_failures() || self.long_turn.is_some() {
+        if unread
+            || self.sockets.has_failures()
+            || self.long_turn.is_some()
+            || self.freezes.is_waking()
+        {
             return Duration::ZERO;
         }
         let accept_at = self.listeners.as_ref().and_then(Listeners::due_at);

@@ -18,6 +18,8 @@ pub(crate) struct Follower {
     /// The leader. `None` until its first message arrives, and after it has timed out.
     pub(crate) leader: Option<NodeId>,
     pub(crate) last_received: Timer,
+    /// Whether a long turn has postponed the election since the leader was last heard.
+    pub(crate) has_postponed: bool,
     repeated: Timer,
     /// The index up to which this log is known to match the leader's.
     matched: Index,
@@ -49,9 +51,9 @@ impl Follower {
         self.commit
     }
 
-    /// Records that the leader was alive at `at`. Returns the time from which the election timeout counts, which may be
-    /// in the future while the leader is busy.
+    /// Records that the leader was alive at `at`. Returns the time from which the election timeout counts.
     pub(crate) fn on_leader_alive(&mut self, at: Instant, leader: NodeId) -> Instant {
+        self.has_postponed = false;
         (self.leader, self.last_received) = (Some(leader), Timer(at.max(self.last_received.0)));
         self.last_received.0
     }

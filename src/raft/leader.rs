@@ -257,12 +257,12 @@ impl Leader {
         self.lease.extend(Instant::from_micros(agreed));
     }
 
-    /// Treats a follower as alive until `until`. That keeps this member from stepping down, but promises nothing.
-    pub(crate) fn on_sign_of_life(&mut self, local: &Local, until: Instant, member: NodeId) {
+    /// Notes that a follower is alive. That keeps this member from stepping down, but promises nothing.
+    pub(crate) fn on_sign_of_life(&mut self, local: &Local, now: Instant, member: NodeId) {
         let Some(peer) = self.peer_mut(member) else { return };
-        peer.last_received = Timer(until.max(peer.last_received.0));
+        peer.silence.0.on_sign_of_life(now);
         if planted(Mutant::BusyRenewsLease) {
-            self.lease.extend(until + Millis(local.lease.0 / 2));
+            self.lease.extend(now + Millis(local.lease.0 / 2));
         }
     }
 
@@ -313,7 +313,7 @@ impl Leader {
     pub(crate) fn has_quorum(&self, now: Instant, local: &Local) -> bool {
         self.is_quorum(
             local,
-            self.tally(local, true, |peer| peer.last_received.0 + local.config.silence > now),
+            self.tally(local, true, |peer| peer.silence.0.since() + local.config.silence > now),
         )
     }
 
@@ -363,7 +363,11 @@ impl Leader {
                 || is_for_all
                 || is_overdue
                 || asked.with(renewed).contains(peer.id);
-            let entries = peer.take_entries(&local.log, local.config.window);
+            let mut window = local.config.window;
+            if is_for_all {
+                window = peer.window_at_heartbeat(&local.log, window);
+            }
+            let entries = peer.take_entries(&local.log, window);
             let lacks_commit = peer.is_replicating() && peer.known_commit() < commit;
             if is_urgent
                 || !entries.is_empty()
@@ -620,6 +624,6 @@ fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
         && !peer.lacks_dropped(&local.log)
         && local.connected.contains(peer.id)
         && local.voters.keeps(peer.id)
-        && peer.last_received.0 + Millis(2 * local.config.heartbeat.0) > now
+        && peer.silence.0.since() + Millis(2 * local.config.heartbeat.0) > now
         && local.log.size(peer.matched, local.log.commit()) <= local.config.window
 }

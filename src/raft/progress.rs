@@ -10,8 +10,12 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
+    silence::Silence,
     time::{Instant, Millis},
 };
+
+/// A follower that needs entries, and stores none for this many heartbeats, is sent them beyond its window.
+const STUCK_HEARTBEATS: u8 = 5;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
@@ -22,9 +26,9 @@ pub(crate) struct Progress {
     pub(crate) fitness: Fitness,
     /// The index up to which the follower is known to have the leader's log on disk.
     pub(crate) matched: Index,
-    /// The last confirmation round that the follower has answered. `last_received` is when its last answer arrived.
+    /// The last confirmation round that the follower has answered.
     pub(crate) round: Round,
-    pub(crate) last_received: Timer,
+    pub(crate) silence: Timer<Silence>,
     /// The time up to which the leader may rely on the follower's promise.
     pub(crate) promised: Timer,
     pub(crate) renewals: Renewals,
@@ -34,6 +38,10 @@ pub(crate) struct Progress {
     pub(crate) commit_sent: Index,
     /// The follower waits for the commit of this index, and is told without delay what brings that closer.
     pub(crate) awaited_commit: Index,
+    /// The follower needs the entries up to this index to answer its clients, whether or not its disk stores them.
+    pub(crate) needed: Index,
+    /// `matched` at the last heartbeat, and for how many heartbeats it has stayed there although entries were needed.
+    stuck: Timer<(Index, u8)>,
     /// The index of the last [`crate::Body::Durable`] message to the follower.
     pub(crate) announced: Index,
     /// The index of the `Payload::Name` entry for the follower's incarnation, and when it was appended. Reset to `None`
@@ -69,13 +77,15 @@ impl Progress {
             fitness: Fitness::Fit,
             matched: Index(0),
             round: Round(0),
-            last_received: Timer(now),
+            silence: Timer(Silence::new(now)),
             promised: Timer::default(),
             renewals: Renewals::default(),
             asked: Round(0),
             commit_sent: Index(0),
             awaited_commit: last.next(),
             announced: Index(0),
+            needed: Index(0),
+            stuck: Timer::default(),
             recovery_entry: None,
             pinned: None,
             next: last.next(),
@@ -123,7 +133,7 @@ impl Progress {
     /// recovering after that entry is committed and `timeout` has passed.
     pub(crate) fn needs_recovery_entry(&self, commit: Index, timeout: Millis) -> bool {
         let is_spent = |(index, at): (Index, Timer)| {
-            index <= commit.min(self.matched) && at.0 + timeout <= self.last_received.0
+            index <= commit.min(self.matched) && at.0 + timeout <= self.silence.0.since()
         };
         self.data_loss != DataLoss::None
             && self.is_replicating()
@@ -175,8 +185,8 @@ impl Progress {
             self.probe();
         }
         self.incarnation = self.incarnation.max(incarnation);
-        (self.data_loss, self.fitness, self.last_received) =
-            (ack.data_loss, ack.fitness, Timer(now.max(self.last_received.0)));
+        (self.data_loss, self.fitness) = (ack.data_loss, ack.fitness);
+        self.silence.0.on_sign_of_life(now);
         self.round = self.round.max(ack.round);
         self.matched = self.matched.max(ack.durable);
         match (self.flow, ack.rejected) {
@@ -235,6 +245,19 @@ impl Progress {
             self.flow = Flow::Probing { is_sent: true };
         }
         is_due
+    }
+
+    /// Returns the window for a heartbeat. A follower whose disk hangs acknowledges nothing, but can apply committed
+    /// entries from memory. It is sent another `window` with each heartbeat, until it has those that it needs.
+    pub(crate) fn window_at_heartbeat(&mut self, log: &Log, window: u64) -> u64 {
+        let (needed, (before, heartbeats)) = (self.needed.min(log.commit()), self.stuck.0);
+        let is_stuck = before == self.matched && self.next <= needed;
+        self.stuck.0 = (self.matched, if is_stuck { heartbeats.saturating_add(1) } else { 0 });
+        if !is_stuck || heartbeats < STUCK_HEARTBEATS {
+            return window;
+        }
+        let unacknowledged = log.size(self.matched, self.next.previous());
+        (unacknowledged + window).min(log.size(self.matched, needed))
     }
 
     /// Returns the entries to send now: all new ones, until `window` bytes are unacknowledged.

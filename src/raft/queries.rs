@@ -14,7 +14,7 @@ use base::{
     members::{Configuration, Votes},
     probe::{Mutant, planted},
     record::NodeId,
-    time::Millis,
+    time::{Instant, Millis},
 };
 
 impl Raft {
@@ -36,6 +36,14 @@ impl Raft {
             Role::Follower(follower) => follower.leader,
             Role::Leader(_) => Some(self.local.me),
         }
+    }
+
+    /// In a follower: whether it has heard from its leader within the last two heartbeats.
+    #[must_use]
+    pub fn hears_leader(&self, now: Instant) -> bool {
+        let Role::Follower(follower) = &self.role else { return false };
+        follower.leader.is_some()
+            && now.since(follower.last_received.0).0 < 2 * self.local.config.heartbeat.0
     }
 
     /// Returns the current term if this member is the leader.
@@ -101,22 +109,13 @@ impl Raft {
         Some(index)
     }
 
-    /// Returns a number that changes whenever more entries are committed, or a member has stored more pieces of a large
-    /// proposal.
+    /// Returns a number that changes whenever more entries are committed, or a member has stored more of what the next
+    /// commit may wait for: the committed entries that it lacks, and the pieces of a large proposal.
     #[must_use]
     pub fn progress(&self) -> u64 {
-        let last_piece = self.local.log.last_piece();
-        if !self.has_open_pieces() {
-            return self.commit().0;
-        }
+        let awaited = self.local.log.last_piece().max(self.commit());
         let disks = self.followers().map(|(_, matched, _)| matched).chain([self.durable()]);
-        disks.fold(self.commit().0, |sum, index| sum.wrapping_add(index.min(last_piece).0))
-    }
-
-    /// Whether the log contains uncommitted pieces of a large proposal.
-    #[must_use]
-    pub fn has_open_pieces(&self) -> bool {
-        self.local.log.last_piece() > self.commit()
+        disks.fold(self.commit().0, |sum, index| sum.wrapping_add(index.min(awaited).0))
     }
 
     /// Whether a piece has been appended since the log was last replaced.

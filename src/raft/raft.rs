@@ -168,24 +168,45 @@ impl Raft {
         }
     }
 
-    /// Treats a member as alive until `until`, which postpones its timeout. Called when a part of a long message has
-    /// arrived from it, or when it or this member will be busy until then.
-    pub fn on_sign_of_life(&mut self, until: Instant, member: NodeId, rng: &mut Rng) {
+    /// Restarts a member's timeout, because a `Busy` frame or a part of a long message has arrived from it.
+    pub fn on_sign_of_life(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(member) => {
-                let last_received = follower.on_leader_alive(until, member);
+                let last_received = follower.on_leader_alive(now, member);
                 follower.owe_ack();
                 self.wait(last_received, self.local.config.silence, rng);
             }
-            Role::Leader(leader) => leader.on_sign_of_life(&self.local, until, member),
+            Role::Leader(leader) => leader.on_sign_of_life(&self.local, now, member),
             Role::Candidate { .. } | Role::Follower(_) => {}
         }
     }
 
-    /// Restarts the timeouts of all other members at `now`, because this member has been too busy to read its messages.
+    /// Reports that this member has been too busy to read its messages until `now`. That is no sign of life from
+    /// anybody. A leader gives its followers time to answer. A follower hears from its leader without asking, so it
+    /// only takes the time to read what has arrived.
     pub fn on_long_turn(&mut self, now: Instant, rng: &mut Rng) {
-        let peers: Vec<NodeId> = self.local.peers().collect();
-        peers.into_iter().for_each(|peer| self.on_sign_of_life(now, peer, rng));
+        match &mut self.role {
+            Role::Follower(Follower { leader: Some(leader), .. })
+                if planted(Mutant::LongTurnIsSignOfLife) =>
+            {
+                let leader = *leader;
+                self.on_sign_of_life(now, leader, rng);
+            }
+            Role::Follower(follower) if follower.leader.is_some() => {
+                follower.owe_ack();
+                let earliest = now + self.local.config.heartbeat;
+                if !follower.has_postponed
+                    && self.election_deadline.is_some_and(|at| at.0 < earliest)
+                {
+                    follower.has_postponed = true;
+                    self.wait(earliest, Millis(0), rng);
+                }
+            }
+            Role::Leader(leader) => {
+                leader.peers.iter_mut().for_each(|peer| peer.silence.0.on_long_turn(now))
+            }
+            Role::Candidate { .. } | Role::Follower(_) => {}
+        }
     }
 
     /// Handles a message from another member.
@@ -413,6 +434,15 @@ impl Raft {
             .and_then(|leader| leader.peer_mut(member))
             .into_iter()
             .for_each(|peer| peer.awaited_commit = last);
+    }
+
+    /// In a leader: records that a follower must get all current entries once they are committed, even if its disk
+    /// hangs.
+    pub fn deliver_to(&mut self, member: NodeId) {
+        let last = self.local.log.last().index;
+        if let Some(peer) = self.as_leader_mut().and_then(|leader| leader.peer_mut(member)) {
+            peer.needed = last;
+        }
     }
 
     /// In a leader: returns the voter that could take over the leadership soonest.

@@ -7,8 +7,8 @@ use base::time::Instant;
 /// A point in time that is left out of the hash, so that the exhaustive search treats states that differ only in time
 /// as equal.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Timer(pub(crate) Instant);
+pub(crate) struct Timer<T = Instant>(pub(crate) T);
 
-impl Hash for Timer {
+impl<T> Hash for Timer<T> {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

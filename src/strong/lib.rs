@@ -23,6 +23,7 @@
 //! | `message`, `post` | the messages between members, and their framing |
 //! | `count`, `records` | a counter that is not hashed; the pages of the command RECORDS |
 //! | `digests` | the check that all members have the same keys |
+//! | `progress` | the steps toward a slow commit, for which requests wait |
 //! | `upgrade` | the import of the keys of a release before Raft |
 //! | `format` | the contents of entries, checkpoints and backups |
 //! | `replication` | Raft, the entries that are applied, the disk, and snapshots for followers |
@@ -40,6 +41,7 @@ mod format;
 mod leader;
 mod message;
 mod post;
+mod progress;
 mod pubsub;
 pub mod records;
 mod replication;

@@ -35,8 +35,9 @@ net::messages! {
         3 Replies { incarnation: u64, number: u64, replies: &'a [u8] as Rest },
         /// Ignored. A leader of protocol 19 sends it while it remembers an older member.
         13 Notice { term: Term, span: Millis },
-        /// The leader is receiving many bytes of requests, which may delay the pings of their sender.
-        16 Receiving,
+        /// There is [progress](crate::progress) without a commit. A leader also sends this while it receives many
+        /// bytes of requests, which may delay the pings of their sender.
+        16 Progress,
         /// An encoded configuration that the leader should append.
         5 Suggest(configuration: &'a [u8] as Rest),
         /// An operator asks the leader of `term` to transfer leadership to `to`, or to any member if that is None.
@@ -111,7 +112,7 @@ net::encodings! {
 impl Message<'_> {
     /// Whether the message is sent back on the link that its receiver has dialed. Such messages are short.
     pub(crate) const fn is_answer(&self) -> bool {
-        matches!(self, Self::SnapshotAck { .. } | Self::Declined { .. } | Self::Receiving)
+        matches!(self, Self::SnapshotAck { .. } | Self::Declined { .. } | Self::Progress)
     }
 }
 
@@ -142,7 +143,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Blocked { .. } => "Waits",
         Message::Gone { .. } => "Gone",
         Message::Notice { .. } => "Holds",
-        Message::Receiving => "Receiving",
+        Message::Progress => "Receiving",
         Message::Suggest(_) => "Suggest",
         Message::Transfer { .. } => "Transfer",
         Message::Snapshot { .. } => "Snapshot",
@@ -200,7 +201,7 @@ mod tests {
             Message::Gone { incarnation, number },
             Message::Replies { incarnation, number, replies: b"ok" },
             Message::Notice { term, span: Millis(4) },
-            Message::Receiving,
+            Message::Progress,
             Message::Suggest(b"map"),
             Message::Transfer { term, to: None },
             Message::Transfer { term, to: Some(NodeId(4)) },

@@ -4,6 +4,7 @@ use crate::request_id::RequestId;
 use base::{
     limits::RequestLimits,
     rng::Rng,
+    running::Running,
     time::{Clock, Now},
 };
 use data::{
@@ -13,6 +14,7 @@ use data::{
     store::strong::Tables,
     tx::{Headroom, Mode, NodeInfo, Options, Outcome, Replies},
 };
+use net::LinkId;
 
 /// The budget of one turn, in requests and in bytes of replies and changes: a few milliseconds of work.
 const REQUESTS_PER_TURN: usize = 16 * 1024;
@@ -31,6 +33,7 @@ pub struct Turn<'a> {
     pub limits: RequestLimits,
     /// The clock that times requests, and enforces the time limit of scripts and transactions.
     pub clock: Option<Clock>,
+    pub running: Option<&'static Running>,
     /// The enabled keyspace notifications.
     pub events: Events,
     /// What a script reads with INFO, if this node leads.
@@ -45,8 +48,16 @@ impl Turn<'_> {
     /// Returns the options that all requests of this turn have in common.
     #[inline]
     pub(crate) const fn options<'o>(&self, mode: Mode) -> Options<'o> {
-        let Self { limits, clock, events, .. } = *self;
-        Options { limits, clock, events, ..Options::new(mode, self.now.wall_ms) }
+        let Self { limits, clock, running, events, .. } = *self;
+        Options { limits, clock, running, events, ..Options::new(mode, self.now.wall_ms) }
+    }
+
+    /// Tells the driver whose requests run next: `None` for a client of another node.
+    #[inline]
+    pub(crate) fn set_client(&self, client: Option<LinkId>) {
+        if let Some(running) = self.running {
+            running.set_client(client.map(LinkId::index));
+        }
     }
 }
 
@@ -57,6 +68,7 @@ pub type RequestWatcher = fn(Option<RequestId>);
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Hooks {
     pub clock: Option<Clock>,
+    pub running: Option<&'static Running>,
     pub watcher: Option<RequestWatcher>,
 }
 

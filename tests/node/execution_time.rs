@@ -17,7 +17,7 @@ fn with_clocks() -> Three {
     let mut three = Three::new();
     for node in three.nodes {
         let (node, _) = three.cluster.drive(node).expect("it runs");
-        node.set_clock(|| NANOS.replace(NANOS.get() + 1000));
+        node.set_clock(Some(|| NANOS.replace(NANOS.get() + 1000)));
     }
     three.cluster.advance(Millis(2000));
     three

@@ -198,3 +198,16 @@ fn all_members_keep_one_replication_id_through_a_failover() {
         assert_eq!(id(&mut three, node), first);
     }
 }
+
+#[test]
+fn a_leader_that_lacks_the_link_to_a_follower_hands_over_to_the_member_that_reaches_both() {
+    let mut three = Three::new();
+    let [leader, follower, third] = three.nodes;
+    three.cluster.stall(leader, follower);
+    three.cluster.stall(follower, leader);
+    let client = three.wait(1, "INCR n");
+    assert_eq!(three.heard(client, 1500), ":1");
+    let term = three.raft(2).leads();
+    three.cluster.advance(Millis(10_000));
+    assert_eq!((three.cluster.leader(), three.raft(2).leads()), (Some(third), term));
+}

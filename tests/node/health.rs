@@ -68,11 +68,11 @@ fn no_node_can_be_stopped_until_a_restarted_one_has_caught_up() {
     three.cluster.crash(three.nodes[2]);
     assert_eq!(three.ask(0, "SET key value"), "+OK");
     assert!(objection(&mut three, 1).ends_with("is unreachable"));
-    // The restarted node reaches the other follower, but not the leader.
+    // The restarted node reaches the other follower, but not the leader, which has not handed over yet.
     let [leader, _, restarted] = three.nodes;
     three.cluster.stall(leader, restarted);
     three.cluster.restart(restarted);
-    three.cluster.advance(Millis(1000));
+    three.cluster.advance(Millis(400));
     assert!(objection(&mut three, 1).ends_with("is catching up"));
     three.cluster.heal();
     three.cluster.advance(Millis(3000));

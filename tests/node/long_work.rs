@@ -24,11 +24,11 @@ fn with_small_pieces() -> Three {
 }
 
 impl Three {
-    fn raft(&self, node: usize) -> &raft::Raft {
+    pub(crate) fn raft(&self, node: usize) -> &raft::Raft {
         self.cluster.node(self.nodes[node]).expect("it runs").raft()
     }
 
-    fn stall_disks(&mut self, nodes: &[usize], is_stalled: bool) {
+    pub(crate) fn stall_disks(&mut self, nodes: &[usize], is_stalled: bool) {
         nodes.iter().for_each(|node| self.cluster.stall_disk(self.nodes[*node], is_stalled));
     }
 
@@ -43,7 +43,7 @@ impl Three {
         self.cluster.heal();
     }
 
-    fn tell_busy(&mut self, busy: &Busy) {
+    pub(crate) fn tell_busy(&mut self, busy: &Busy) {
         for node in self.nodes {
             if let Some((node, now)) = self.cluster.drive(node) {
                 node.handle_busy(now, None, busy);
@@ -52,7 +52,7 @@ impl Three {
     }
 
     /// Some nodes take no turn for this long, and their drivers tell the others that they are busy.
-    fn be_busy(&mut self, nodes: &[usize], span: Millis) {
+    pub(crate) fn be_busy(&mut self, nodes: &[usize], span: Millis) {
         let frozen =
             Vec::from_iter(nodes.iter().map(|node| self.cluster.freeze(self.nodes[*node])));
         let heartbeat = Timing::DEFAULT.heartbeat;
@@ -241,4 +241,30 @@ fn a_write_to_database_1_waits_for_slow_disks_until_the_progress_timeout() {
         let heard = early + &three.heard(client, 10);
         assert!(heard.starts_with(reply), "{heard}");
     }
+}
+
+#[test]
+fn a_write_waits_while_the_only_other_voter_catches_up() {
+    let limits = Limits { entries_window: 1000, ..Limits::DEFAULT };
+    let mut three = Three::on(Setup { limits, ..Setup::default() });
+    three.stall_disks(&[2], true);
+    (0..10).for_each(|_| assert_eq!(three.ask(0, &format!("SET k {}", "v".repeat(1000))), "+OK"));
+    three.cluster.crash(three.nodes[1]);
+    let client = three.wait(0, "INCR n");
+    for _ in 0..3 {
+        assert_eq!(three.heard(client, 8000), "");
+        three.write_once();
+    }
+    three.stall_disks(&[2], false);
+    assert_eq!(three.heard(client, 100), ":1");
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_gets_the_reply_to_a_large_write() {
+    let mut three = with_small_pieces();
+    assert_eq!(three.ask(1, FILL), ":1");
+    three.cluster.advance(Millis(500));
+    three.stall_disks(&[1], true);
+    let client = three.wait(1, FILL);
+    assert_eq!(three.heard(client, 2000), ":2");
 }

@@ -209,7 +209,11 @@ fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
 #[test]
 fn a_node_that_has_lost_its_disk_does_not_take_itself_for_the_only_shard() {
     let mut shards = Shards::new(2);
-    let (key, leader, [node, _]) = (shards.key_of(0), shards.leader(1), shards.followers(1));
+    let (key, leader, [node, other]) = (shards.key_of(0), shards.leader(1), shards.followers(1));
+    // A member with a full disk is not handed the leadership.
+    let (other, now) = shards.0.drive(other).expect("it runs");
+    let space = node::Space { fullness: node::Fullness::Full, bytes: None };
+    other.handle_measured(now, node::Measured { space, ..node::Measured::default() });
     shards.0.crash(node);
     shards.part(node, [leader]);
     shards.0.start(node);

@@ -9,6 +9,13 @@ use super::{Command, MoveStep, Port};
 /// The key of database 0 that the request of a [`FaultKind::FatalRequest`] sets.
 pub const FATAL_KEY: &str = "fatal";
 
+/// What an operator does about a script that does not end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Remedy {
+    Failover,
+    Kill,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub when: When,
@@ -134,6 +141,15 @@ pub enum FaultKind {
         node: usize,
         /// If true, the leader is frozen until the fault ends. If false, it crashes and is restarted.
         freezes: bool,
+        /// Whether the leader stops at once, without being busy first.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        panics: bool,
+    },
+    /// The leader of the cluster of `node` runs a script that writes and then loops. The script reaches
+    /// `script-timeout` when the fault ends.
+    RunawayScript {
+        node: usize,
+        remedy: Option<Remedy>,
     },
     /// A process is killed, and runs with the directory of an earlier cluster until the fault ends.
     ForeignDirectory {
@@ -477,6 +493,7 @@ impl FaultKind {
             | Self::DiskFull { node }
             | Self::Failover { node, .. }
             | Self::FatalRequest { node, .. }
+            | Self::RunawayScript { node, .. }
             | Self::ForeignDirectory { node, .. }
             | Self::Isolation { node, .. }
             | Self::Kill { node }
@@ -512,7 +529,7 @@ impl FaultKind {
             Self::BitRot { .. } => FaultClass::BitRot,
             Self::Blackout => FaultClass::Blackout,
             Self::BrokenLinks { .. } => FaultClass::BrokenLinks,
-            Self::Busy { .. } => FaultClass::Busy,
+            Self::Busy { .. } | Self::RunawayScript { .. } => FaultClass::Busy,
             Self::ClientPause { .. } => FaultClass::ClientPause,
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
@@ -638,7 +655,10 @@ impl FaultKind {
             Self::ColdRestart { node } => format!("n{node} is restarted with --cold-start"),
             Self::Death { node, .. } => format!("n{node} is gone for good"),
             Self::DiskFull { node } => format!("the disk of n{node} is full"),
-            Self::FatalRequest { node, freezes } => {
+            Self::RunawayScript { node, .. } => {
+                format!("the leader of n{node} runs an endless script")
+            }
+            Self::FatalRequest { node, freezes, .. } => {
                 let verb = if freezes { "freezes" } else { "kills" };
                 format!("a request to n{node} {verb} the leader that runs it")
             }

@@ -6,7 +6,7 @@
 use base::limits::Limits;
 pub use config::{Chop, Config, Disks};
 pub use draw::Options;
-pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Room, Way, When};
+pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Remedy, Room, Way, When};
 pub use features::{Feature, Features};
 pub use fields::{FIELD_DB, FIELD_TTL_MAX_MS, Target};
 pub use members::Command;

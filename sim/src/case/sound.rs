@@ -46,6 +46,11 @@ impl Config {
         3 * self.timing.silence.0 + 2 * self.lease_ms() + 12 * self.slowest_ms() + 500
     }
 
+    /// Returns a request timeout that also outlasts the comparison of links that precedes a hand-over.
+    pub(super) fn hand_over_ms(&self) -> u64 {
+        self.outlast_ms() + self.timing.silence.0
+    }
+
     pub(super) fn let_requests_outlast_stops(&mut self) {
         let timeout = Millis(self.outlast_ms());
         (self.timing.request, self.timing.progress) = (timeout, timeout);
@@ -76,10 +81,21 @@ impl Config {
 
 impl Case {
     /// Returns whether the only faults are stops, kills and pauses of one node at a time, each after the previous node
-    /// serves again. In that case no request on the strong database may fail at another node.
+    /// serves again. In that case no request on the strong database may fail at another node. The same holds if
+    /// the only fault is one broken link.
     pub fn keeps_serving(&self) -> bool {
         let torn = self.classes().contains(&FaultClass::TornRequest);
-        self.has_only_one_by_one(&STOPS) && !self.faults.is_empty() && !torn
+        (self.has_only_one_by_one(&STOPS) || self.has_only_a_broken_link())
+            && !self.faults.is_empty()
+            && !torn
+    }
+
+    /// Whether the only fault separates two nodes of a sound cluster, whose requests outlast a hand-over to a third.
+    fn has_only_a_broken_link(&self) -> bool {
+        let Timing { request, progress, .. } = self.config.timing;
+        self.faults.len() == 1
+            && self.has_only_one_by_one(&[FaultClass::Partition])
+            && request.min(progress).0 >= self.config.hand_over_ms()
     }
 
     /// Returns the time from which no producer or consumer may get an error from a node that is itself available. There

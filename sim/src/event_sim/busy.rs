@@ -7,7 +7,7 @@ use base::probe::{claims::take_heard, take_reached};
 
 use super::{
     World,
-    net::{Caller, Event, Owner},
+    net::{Caller, EndId, Event, Owner},
 };
 
 /// The current turn of a node.
@@ -33,6 +33,13 @@ impl Work {
     /// Whether the turn has ended, that is, the node is not in the middle of handling queued inputs.
     pub(super) const fn is_over(&self) -> bool {
         !self.gathers
+    }
+
+    /// Returns the ends of the connections that wait to be accepted.
+    pub(super) fn unaccepted(&self) -> impl Iterator<Item = EndId> {
+        self.waiting
+            .iter()
+            .filter_map(|event| if let Event::Accept(.., end) = event { Some(*end) } else { None })
     }
 
     /// Records when the turn that has just been run ends in simulated time.
@@ -131,6 +138,7 @@ impl World<'_> {
             | Event::Free(_)
             | Event::GiveUp(..)
             | Event::Impostor(..)
+            | Event::Interrupt(..)
             | Event::Keepalive(..)
             | Event::PubSub(_)
             | Event::RedisReplica(_)

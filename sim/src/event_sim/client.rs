@@ -16,6 +16,7 @@ use crate::{
     oracle::{DisasterLoss, wait},
     trace::EventKind,
 };
+use node::LinkId;
 use std::{collections::VecDeque, ops::Range};
 
 /// A step that is overdue by more than this is skipped.
@@ -144,6 +145,13 @@ impl World<'_> {
     /// Handles the timeout of the step that `token` identifies.
     pub(super) fn time_out(&mut self, id: usize, token: u64) {
         if self.sim_clients[id].current.is_some() && self.token(id) == token {
+            let SimClient { end, node, current, .. } = &self.sim_clients[id];
+            if let Some((end, asked)) =
+                end.zip(current.as_ref().and_then(|step| step.asked.clone()))
+                && self.hosts[*node].paused
+            {
+                self.hosts[*node].given_up.push((self.net.ends[end].other, asked));
+            }
             self.give_up(id);
         }
     }
@@ -359,6 +367,47 @@ impl World<'_> {
                 self.net.transmit(end, Segment::Reset);
             }
             self.net.close(end);
+        }
+    }
+}
+
+/// Tells a node that it was frozen, and which clients have hung up, as the reactor does.
+///
+/// A SET that was sent and given up during a freeze is entered in the history as refused. The oracles of its database
+/// then fail if it takes effect.
+impl World<'_> {
+    /// Handles the end of a pause, before the node reads anything.
+    pub(super) fn report_freeze(&mut self, id: usize) {
+        let (now_us, host) = (self.net.now_us, &mut self.hosts[id]);
+        let given_up = std::mem::take(&mut host.given_up);
+        if !host.paused || now_us - host.paused_us <= self.case.config.timing.request.0 * 1000 {
+            return;
+        }
+        let ends = host.ends().into_iter().chain(host.work.unaccepted());
+        host.left_in_freeze = ends.filter(|end| self.net.ends[*end].fin).collect();
+        for (_, asked) in given_up.into_iter().filter(|(end, _)| host.left_in_freeze.contains(end))
+        {
+            for entry in &mut self.history[asked] {
+                if entry.start_us > host.paused_us && matches!(entry.op, Op::Set { .. }) {
+                    (entry.outcome, entry.end_us) = (Outcome::Refused, Some(now_us));
+                }
+            }
+        }
+        host.ends().into_iter().for_each(|end| self.report_hang_up(end));
+    }
+
+    /// Tells the node that owns an end if the other side has closed it.
+    pub(super) fn report_hang_up(&mut self, end: EndId) {
+        let (true, Owner::Node { node: id, link }) =
+            (self.net.ends[end].fin, self.net.ends[end].owner)
+        else {
+            return;
+        };
+        let host = &mut self.hosts[id];
+        let Some(node) = &mut host.node else { return };
+        node.handle_hang_up(LinkId(link));
+        if host.left_in_freeze.remove(&end) {
+            node.handle_freeze();
         }
     }
 }

@@ -1,7 +1,8 @@
 //! A fatal request, which stops any leader that runs it, and the oracle that checks that it stops only one leader.
 //!
 //! The request writes [`FATAL_KEY`]. The turn in which that key appears in a leader's tables is not completed, so
-//! nothing from that turn is sent or logged. The leader is busy for a few heartbeats, and then crashes or freezes.
+//! nothing from that turn is sent or logged. The leader is busy for a few heartbeats, and then crashes or freezes. Or
+//! it panics at once, and its driver names the request in one last frame.
 
 use std::cell::RefCell;
 
@@ -71,7 +72,13 @@ impl World<'_> {
         let Fatal::Running(FatalRun { fault, leader, .. }) = self.fatal else { return };
         self.fired[FaultClass::FatalRequest as usize] += 1;
         self.begin_long_turn(leader, fault, request);
-        let busy_us = HEARTBEATS * self.case.config.timing.heartbeat.0 * 1000 + 1;
+        let heartbeat_us = self.case.config.timing.heartbeat.0 * 1000;
+        let panics =
+            matches!(self.fault_kinds[fault], FaultKind::FatalRequest { panics: true, .. });
+        if panics {
+            self.send_busy_frames(leader, fault);
+        }
+        let busy_us = if panics { heartbeat_us - 1 } else { HEARTBEATS * heartbeat_us + 1 };
         self.net.schedule(self.net.now_us + busy_us, Event::FatalStop(leader, fault));
     }
 

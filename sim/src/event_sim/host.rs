@@ -1,6 +1,9 @@
 //! The host of a node: its clocks, its disk and its links, which outlive the node.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use super::{
     World,
@@ -12,7 +15,7 @@ use super::{
 use crate::{
     case::Config,
     node_config::EPOCH_MS,
-    oracle::{Failure, Kind},
+    oracle::{Failure, Kind, silence::Hearing},
     trace::EventKind,
 };
 use base::{
@@ -22,7 +25,7 @@ use base::{
     time::{Instant, Now},
 };
 use node::{
-    LinkId, Node, Origin, Proof,
+    Interrupt, LinkId, Node, Origin, Proof,
     turn::{Transport, finish_turn},
 };
 
@@ -53,6 +56,11 @@ pub(super) struct Host {
     /// Whether the node takes no turns, because its process is paused or it is in a long turn.
     pub(super) paused: bool,
     pub(super) long_turn: Option<LongTurn>,
+    pub(super) hearing: Hearing,
+    /// The requests that clients have given up while the node stood still: this host's end, and a range of the history.
+    pub(super) given_up: Vec<(EndId, Range<usize>)>,
+    /// The ends that the other side has closed during a freeze, until the node is told.
+    pub(super) left_in_freeze: BTreeSet<EndId>,
     pub(super) phase: Phase,
     /// Number of active faults that keep other nodes from connecting to this host.
     pub(super) shields: u32,
@@ -308,6 +316,7 @@ impl World<'_> {
         while !self.hosts[id].is_still()
             && self.hosts[id].links.get(link.index()) == Some(&Some(end))
         {
+            self.report_hang_up(end);
             let now = self.now(id);
             let Some(node) = self.hosts[id].node.as_mut() else { return };
             if self.net.ends[end].closed {
@@ -347,6 +356,7 @@ impl World<'_> {
                 let failure = Failure::new(Kind::Safety, "access", &detail);
                 self.false_claim.get_or_insert(failure);
             }
+            self.hosts[id].hearing.on_heard(self.net.now_us, self.net.caller(end));
             self.record(id, EventKind::Read, link.0, &bytes);
             self.turn(id);
             if let Some(chop) = self.net.chop
@@ -382,8 +392,9 @@ impl World<'_> {
         }
     }
 
-    /// Resumes a paused node, and lets it handle everything that arrived during the pause.
-    pub(super) fn wake_node(&mut self, id: usize) {
+    /// Resumes a paused node, and lets it handle everything that arrived during the pause. With `reads_first`
+    /// that is one turn, whose timers run last, as in the reactor after a long turn.
+    pub(super) fn wake_node(&mut self, id: usize, reads_first: bool) {
         self.hosts[id].paused = false;
         if let Some((_, until_us)) = &mut self.hosts[id].early_clock_us {
             *until_us = self.net.now_us.min(*until_us);
@@ -409,9 +420,16 @@ impl World<'_> {
             self.net.schedule(self.net.now_us, Event::Image(id, incarnation));
         }
         self.hosts[id].timer_us = None;
-        if self.wake_to_stop(id) {
-            self.turn(id);
+        if !self.wake_to_stop(id) {
+            return;
         }
+        if !reads_first {
+            return self.turn(id);
+        }
+        let (now_us, host) = (self.net.now_us, &mut self.hosts[id]);
+        host.work.lasts_until(now_us + 1);
+        host.timer_us = Some(now_us);
+        self.net.schedule(now_us, Event::Timer(id, now_us));
     }
 
     pub(super) fn dial_failed(&mut self, id: usize, incarnation: u64, attempt: u64, peer: usize) {
@@ -513,6 +531,7 @@ impl World<'_> {
     fn check_turn(&mut self, id: usize, node: Box<Node>, end: TurnEnd) {
         self.bounds(id, &node);
         self.check_fenced(id, &node);
+        self.check_silence(id, &node);
         self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
         let host = &mut self.hosts[id];
         let write = host.drive.under_way().map(|batch| (host.incarnation, batch));
@@ -619,6 +638,17 @@ impl Transport for Wires<'_> {
         }
     }
 
+    fn interrupt(&mut self, member: NodeId, interrupt: Interrupt) {
+        let mut ends = self.links.iter().flatten().copied();
+        let Some(end) = ends.find(|end| self.net.ends[*end].keepalive == Some(member)) else {
+            return;
+        };
+        let (to, at_us) = (self.net.caller(end), self.net.now_us + self.net.latency_us(end));
+        if !self.net.is_blocked(self.net.place(end), to) {
+            self.net.schedule(at_us, Event::Interrupt(to, interrupt));
+        }
+    }
+
     fn set_members(&mut self, members: &Members) {
         self.routes.members = Some(members.clone());
     }
@@ -644,4 +674,16 @@ pub(super) struct LongTurn {
     pub(super) is_paused: bool,
     /// Whether the fault has ended. If the process is paused, the turn continues until the pause ends.
     pub(super) is_over: bool,
+    /// Whether a forced failover has ended the `Busy` frames.
+    pub(super) has_resigned: bool,
+    pub(super) script: Option<RunawayScript>,
+}
+
+/// A script that is the cause of a long turn.
+#[derive(Debug)]
+pub(super) struct RunawayScript {
+    pub(super) link: LinkId,
+    /// The connections of the script's client and of an operator, which close when the script has ended.
+    pub(super) ends: Vec<EndId>,
+    pub(super) is_killed: bool,
 }

@@ -66,6 +66,7 @@ mod queue_state;
 mod queues;
 mod redis_replica;
 mod restored;
+mod runaway;
 mod sessions;
 pub mod shards;
 mod stop;
@@ -397,6 +398,7 @@ impl<'c> World<'c> {
             Event::GiveUp(client, token) => self.time_out(client, token),
             Event::Image(node, incarnation) => self.checkpoint_worked(node, incarnation),
             Event::Impostor(fault, input) => self.impostor_input(fault, input),
+            Event::Interrupt(node, interrupt) => self.interrupt(node, interrupt),
             Event::Keepalive(node, fault) => self.send_busy_frames(node, fault),
             Event::PubSub(connection) => self.wake_pubsub_client(connection),
             Event::Pump(end) => self.pump(end),

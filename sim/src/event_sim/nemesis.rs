@@ -133,6 +133,7 @@ impl World<'_> {
             FaultKind::Pause { node } => self.pause(node),
             FaultKind::PowerLoss { node } => self.go_down(node, false),
             FaultKind::Reset { a, b } => self.cut(a, b, false),
+            FaultKind::RunawayScript { node, .. } => self.begin_runaway_script(index, node),
             FaultKind::SetBack { node } => self.take_snapshot(index, node),
             FaultKind::ShorterLog { node, cut, .. } => self.shorten_log(node, cut),
             FaultKind::StalledLinks { node } => {
@@ -278,6 +279,9 @@ impl World<'_> {
                 self.back(node);
                 self.set_keepalive_paused(node, false);
                 self.continue_if_free(node);
+            }
+            FaultKind::RunawayScript { node, .. } => {
+                self.case.cluster_of(node).for_each(|id| self.end_long_turn(id, index))
             }
             FaultKind::SetBack { node } => self.set_back(index, node),
             FaultKind::ShorterLog { node, forgotten, .. } => self.end_shorter_log(node, forgotten),

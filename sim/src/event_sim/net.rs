@@ -10,7 +10,7 @@ use crate::{
     recording::Recording,
 };
 use base::record::{Db, NodeId};
-use node::Busy;
+use node::{Busy, Interrupt};
 use slab::Slab;
 use std::{
     cmp::Reverse,
@@ -37,6 +37,8 @@ pub(super) enum Event {
     Begin(usize),
     /// A `Busy` frame arrives alongside the link with this end.
     Busy(EndId, Box<Busy>),
+    /// A request arrives at the keepalive thread of this node.
+    Interrupt(usize, Interrupt),
     /// A stopping node has closed its log: node and incarnation.
     Closed(usize, u64),
     /// A log batch has reached the disk: node and incarnation.

@@ -45,7 +45,8 @@ impl World<'_> {
     pub(super) fn stops(&self) -> Stops {
         let (away, config) = (self.away.clone(), &self.case.config);
         let timeout_us = (config.timeout_ms() + self.slowed_by_ms) * 1000;
-        Stops { away, clients: config.clients, timeout_us }
+        let from_ms = self.case.faults.iter().filter_map(|fault| fault.at_ms()).min();
+        Stops { from_us: from_ms.unwrap_or(0) * 1000, away, clients: config.clients, timeout_us }
     }
 
     pub(super) fn signal(&mut self, id: usize) {

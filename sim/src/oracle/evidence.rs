@@ -212,6 +212,8 @@ pub struct Taken {
 /// The nodes that were stopped with SIGTERM in a run without other faults.
 #[derive(Clone, Debug, Default)]
 pub struct Stops {
+    /// When the first fault began.
+    pub from_us: u64,
     pub away: Vec<Away>,
     /// The number of clients in the workload. Any further clients only make the checks at the end of the run.
     pub clients: usize,

@@ -34,6 +34,7 @@ pub mod recovery;
 pub mod redis_replica;
 pub mod scan;
 pub mod serial;
+pub mod silence;
 pub mod slowness;
 pub mod strings;
 pub mod thin_air;

@@ -1,4 +1,4 @@
-//! Checks that clients of other nodes get no error when a node is stopped, killed or frozen.
+//! Checks that clients of other nodes get no error when a node is stopped, killed or frozen, or one link breaks.
 //!
 //! While nodes go down one at a time and there is no other fault, no request to the strong database at another node may
 //! be refused, in doubt or unanswered. The other databases are not checked, because they have no leadership to
@@ -16,13 +16,12 @@ const ORACLE: &str = "handover";
 /// Checks all requests to nodes that did not stop.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let Some(stops) = &observed.stops else { return Ok(()) };
-    let Some(first) = stops.away.iter().map(|away| away.from_us).min() else { return Ok(()) };
     let mut asked = observed.history.iter().filter(|entry| {
         // Before the first stop, the cluster may still be forming.
         let leaderless =
             matches!(entry.op, Op::Backup { .. } | Op::FlushAll | Op::Save | Op::SetUser { .. });
         let strong = !entry.is_leaderless() && !leaderless;
-        strong && entry.client < stops.clients && entry.start_us >= first
+        strong && entry.client < stops.clients && entry.start_us >= stops.from_us
     });
     let Some(entry) = asked.find(|entry| failed(entry) && !stops.concern(entry)) else {
         return Ok(());
@@ -74,7 +73,7 @@ mod tests {
     fn violation(node: usize, span: (u64, u64), outcome: Outcome) -> Option<String> {
         let entry = Entry { db: 0, ..samples::get("k", node, span, outcome) };
         let away = vec![Away { node: 1, from_us: 100, until_us: Some(200) }];
-        let stops = Some(Stops { away, clients: 3, timeout_us: 50 });
+        let stops = Some(Stops { from_us: 100, away, clients: 3, timeout_us: 50 });
         let observed = Observed { history: vec![entry], stops, ..Observed::default() };
         check(&observed).err().map(|failure| failure.detail)
     }

@@ -231,6 +231,14 @@ named! {
         WaitsAnew => "waits_anew",
         /// Blocked clients are served only after the rest of the pipeline that has pushed the element.
         WakesLate => "wakes_late",
+        /// Each long turn of a node restarts the timeouts of its peers.
+        LongTurnIsSignOfLife => "long_turn_is_sign_of_life",
+        /// A script runs on after SCRIPT KILL.
+        IgnoresKill => "ignores_kill",
+        /// A node that was frozen runs the writes of clients that have left meanwhile.
+        RunsAbandonedWrites => "runs_abandoned_writes",
+        /// A leader that lacks the link to a follower does not hand over to a member that reaches both.
+        LeadsDespiteBrokenLink => "leads_despite_broken_link",
         /// A subscription is confirmed before the leader knows it.
         SubscribesAtOnce => "subscribes_at_once",
         /// A node that skips entries keeps its subscribers, and tells no client to drop its cache.

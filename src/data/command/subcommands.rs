@@ -156,7 +156,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "function|help" 2 Data [] "loading stale" "scripting"
         "FUNCTION HELP" "Print this help";
     "function|kill" 2 Data [] "noscript allow_busy" "scripting"
-        "FUNCTION KILL" "Return an error: no function is running";
+        "FUNCTION KILL" "Same as SCRIPT KILL";
     "function|list" -2 Data [] "noscript" "scripting"
         "FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]" "List the libraries and their functions"
         => Run::Libraries;
@@ -251,7 +251,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "script|help" 2 Data [] "loading stale" "scripting"
         "SCRIPT HELP" "Print this help";
     "script|kill" 2 Data [] "noscript allow_busy" "scripting"
-        "SCRIPT KILL" "Return an error: no script is running";
+        "SCRIPT KILL" "Stop and undo the script that another member is running";
     "script|load" 3 Data [] "noscript stale" "scripting"
         "SCRIPT LOAD script" "Store a script on all nodes and return its SHA-1";
     "slowlog|get" -2 Server [] "admin loading stale" ""

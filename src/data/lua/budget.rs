@@ -102,6 +102,10 @@ impl Budget {
         self.deadline.renewed(self.limits.time_max)
     }
 
+    pub(super) fn is_killed(&self) -> bool {
+        self.deadline.is_killed()
+    }
+
     pub(super) const fn end_turn(&mut self) {
         (self.used, self.before) = (0, 0);
     }

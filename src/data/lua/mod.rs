@@ -167,7 +167,7 @@ impl Engine {
         let result = interpreter::with(kind, &mut self.budget, |lua| {
             lua.run(call, move |call| Session::new(call, commands, user, notes))
         });
-        if self.budget.has_timed_out && !had_timed_out {
+        if self.budget.has_timed_out && !had_timed_out && !self.budget.is_killed() {
             self.timed_out.insert(call, self.budget.next_deadline());
         }
         let is_error = match &result {

@@ -101,6 +101,7 @@ impl Requests {
             for key in keys.iter() {
                 tx.hint = Some(*key);
                 tx.may_share = may_share;
+                tx.show_command(Some(self.called(at).number));
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
                     break 'requests stop;
                 }
@@ -116,6 +117,7 @@ impl Requests {
                 }
             }
         };
+        tx.show_command(None);
         replies.lookups = tx.lookups;
         stop
     }
@@ -191,6 +193,7 @@ impl Requests {
         }
         tx.take_room(before.changes, 0);
         let lack_of_room = tx.lack_of_room.take();
+        let is_killed = std::mem::take(&mut tx.is_killed);
         replies.retract();
         tx.excerpts.clear();
         (tx.is_overdue, tx.shared) = (false, None);
@@ -206,9 +209,14 @@ impl Requests {
                 return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
             }
         };
+        // A follower that repeated the request would have no clock to stop it.
+        tx.is_unrepeatable = true;
         let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
         match lack_of_room {
             Some(error) => reply.error(error),
+            None if is_killed => {
+                reply.error("ERR Script killed by user with SCRIPT KILL; nothing written")
+            }
             None => {
                 reply.error(format_args!("ERR an atomic request can {exceeded}; nothing written"))
             }

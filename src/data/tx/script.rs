@@ -20,6 +20,7 @@ use base::{
     probe::{Mutant, planted},
     proto::{Args, Style, integer, reply::ReplyWriter},
     rng::Rng,
+    running::Running,
     time::Stopwatch,
 };
 
@@ -59,6 +60,8 @@ pub(super) fn run(
     let shortage = context.shortage.as_deref().or(tx.scope.shortage);
     let call = Call { code, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
+    let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
+    running.into_iter().for_each(Running::begin_script);
     let mut caller = Caller {
         tx,
         judge,
@@ -68,6 +71,11 @@ pub(super) fn run(
         out: OutBuf::new(),
     };
     let result = lua.run(&call, context.user.as_deref(), &mut caller);
+    if running.is_some_and(Running::end_script) {
+        (tx.is_overdue, tx.is_killed) = (true, true);
+    }
+    // The error may be about the time, which a follower does not measure when it repeats a read.
+    tx.is_unrepeatable |= result.is_err();
     let is_too_large = tx.has_too_many_changes(changes);
     tx.select(db);
     let before = if planted(Mutant::HalfARequest) { tx.savepoint() } else { before };

@@ -50,13 +50,20 @@ frames! {
         /// `assignment` the number of its plan (the assignment of slots). Everything that follows on the link is a
         /// message between shards.
         90 Shard { origin_id: u64, cluster: u64, shard: u16, assignment: u64, address: &'a [u8] as Rest },
-        /// Instead of a hello, and also as the answer: the connection carries only `Busy` frames from now on.
+        /// Instead of a hello, and also as the answer: the connection carries only the next four frames from now on.
         91 Keepalive,
         /// Only after a `Keepalive`: the sender is alive, but in a long turn. The last three fields identify the
         /// request that it runs, unless `number` is 0.
         92 Busy {
             cluster: u64, member: NodeId, incarnation: u64, origin_id: u64, forwarder: NodeId, origin: u64, number: u64
         },
+        /// Precedes a `Busy`, and says what the sender executes. `turn` and `script` are ids; `script` is 0 if none
+        /// runs. The name of the command and the address of its client are empty if unknown.
+        98 Task { turn: u64, script: u64, command: &'a [u8] as Short, client: &'a [u8] as Rest },
+        /// The receiver is to stop and undo this script.
+        99 KillScript { incarnation: u64, script: u64 },
+        /// The receiver is to send no more `Busy` frames in this turn, so that it loses the leadership.
+        100 Resign { incarnation: u64, turn: u64 },
         /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
         59 Joined {
             from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, configuration: &'a [u8] as Rest

@@ -2,7 +2,7 @@
 
 use super::shards::shard_problems;
 use crate::{
-    Node,
+    Busy, Node,
     capacity::{self, disk::checkpoint_estimate, stall::STALL},
     monitoring::{
         expiry::expiry_warning,
@@ -31,6 +31,7 @@ pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let all = [
         stuck.or_else(|| member_problem(node)),
         leader,
+        busy_problem(node, now),
         clock,
         disaster,
         behind,
@@ -58,8 +59,8 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
     problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
 }
 
-/// Returns the problems to log: resource shortages, a missing leader and problems of shards. The other problems are
-/// logged where they are found.
+/// Returns the problems to log: resource shortages, a missing or busy leader and problems of shards. The other
+/// problems are logged where they are found.
 pub(crate) fn problems_to_log(
     node: &Node,
     now: Now,
@@ -67,6 +68,7 @@ pub(crate) fn problems_to_log(
     let leader = leader_problem(node, now).filter(|_| node.strong.import().is_done());
     shortages(node, now)
         .chain(leader.map(|text| (Kind::NoLeader, text)))
+        .chain(busy_problem(node, now))
         .chain(shard_problems(node, now))
 }
 
@@ -262,6 +264,40 @@ fn leader_problem(node: &Node, now: Now) -> Option<String> {
         Some(id) => format!("this node can't reach the leader {id}; check the network"),
     };
     Some(format!("the strong databases refuse requests here: {why}"))
+}
+
+/// Describes the problem if the leader has been in one turn for long. This node stays ready, so that an operator can
+/// reach it.
+fn busy_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+    const SECONDS_MIN: u64 = 3;
+    let leader = node.raft().leader()?;
+    let turn = node.peers.get(leader)?.busy(now.mono)?;
+    let seconds =
+        Some(now.mono.since(turn.since).0 / 1000).filter(|seconds| *seconds >= SECONDS_MIN)?;
+    let mut text =
+        format!("the leader {} has been busy for {seconds} s", node.members.name(leader));
+    if let Some(command) = turn.frame.task.and_then(|task| task.command) {
+        text += &format!(" with {}", command.to_uppercase().replace('|', " "));
+    }
+    if let Some(client) = client_of_busy(node, &turn.frame) {
+        text += &format!(" from {client}");
+    }
+    let advice = match turn.frame.task {
+        Some(task) if task.script.is_some() => "send SCRIPT KILL to this node, or force a failover",
+        Some(_) => "wait, or force a failover",
+        None => "wait, or kill its process",
+    };
+    Some((Kind::LeaderBusy, format!("{text}, and requests wait for it; {advice}")))
+}
+
+/// Describes the client whose request a busy leader runs. Only the client's own node knows its address.
+fn client_of_busy(node: &Node, frame: &Busy) -> Option<String> {
+    let Some(request) = frame.request else { return Some(frame.task?.client?.to_string()) };
+    if let Some(link) = node.strong.client_of(request) {
+        return Some(node.clients.table.get(link)?.client_info.addr().to_string());
+    }
+    let member = request.follower().and_then(|id| node.configuration().get(id));
+    Some(format!("a client of {}", member.map_or("another shard", |member| &member.name)))
 }
 
 /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.

@@ -35,6 +35,8 @@ pub(crate) enum PauseMode {
 pub(crate) struct ClientPause {
     /// The mode and the end of the pause, if there is one.
     current: Option<(PauseMode, Instant)>,
+    /// Whether only clients of this node have asked for the current pause.
+    is_own: bool,
     /// The clients that have a held request, numbered in the order of their arrival.
     held: BTreeMap<LinkId, u64>,
     last_held: u64,
@@ -87,7 +89,9 @@ impl ClientPause {
         let mut command = self.ask(now, caller, peers, frame);
         command.awaited.add(me);
         self.commands.insert(self.last_id, command);
+        let is_own = self.is_own || !self.is_on();
         self.on_pause(now, (me, self.last_id), (mode, span));
+        self.is_own = is_own;
     }
 
     /// Starts CLIENT UNPAUSE. Tools send it just in case, so an unreachable member is an error only during a pause.
@@ -116,6 +120,7 @@ impl ClientPause {
         let (old_mode, old_end) =
             self.current.filter(|(_, end)| *end > now).unwrap_or((mode, Instant::ZERO));
         self.current = Some((mode.max(old_mode), old_end.max(now + span)));
+        self.is_own = false;
         self.owed.push(OwedConfirmation { to: from, id, since: now });
     }
 
@@ -127,6 +132,17 @@ impl ClientPause {
     ) {
         self.end(table);
         peers.get_mut(from).into_iter().for_each(|peer| peer.say(&Frame::PauseConfirmed { id }));
+    }
+
+    /// Ends a pause that was sent to this node, which has now handed over the leadership on request. In Redis such a
+    /// pause holds only the clients of the old master.
+    #[cold]
+    pub(crate) fn on_handed_over(&mut self, peers: &mut Peers, table: &mut Connections) {
+        if self.is_on() && self.is_own {
+            self.last_id += 1;
+            peers.iter_mut().for_each(|peer| peer.ask(&Frame::Unpause { id: self.last_id }));
+            self.end(table);
+        }
     }
 
     pub(crate) fn on_confirmed(&mut self, from: NodeId, id: u64) {
@@ -210,7 +226,7 @@ impl ClientPause {
         self.commands.retain(|_, command| command.caller.0 != link);
     }
 
-    /// Sends a frame with a new id to the members that are connected, and known to understand it.
+    /// Sends a frame with a new id to the members that are connected.
     fn ask(
         &mut self,
         now: Instant,
@@ -237,6 +253,9 @@ impl ClientPause {
         self.current = None;
         let mut held = Vec::from_iter(std::mem::take(&mut self.held));
         held.sort_unstable_by_key(|(_, number)| *number);
-        held.into_iter().for_each(|(link, _)| table.wake(link));
+        for (link, _) in held {
+            table.change(link, |client| client.connection.on_delayed());
+            table.wake(link);
+        }
     }
 }

@@ -88,8 +88,7 @@ pub(super) fn get_keys_in_slot<'a>(
     Ok(())
 }
 
-/// CLUSTER FAILOVER. FORCE and TAKEOVER make Redis promote a replica that may lack writes. Here they have no effect: a
-/// member becomes leader only with a complete log and the votes of a majority.
+/// CLUSTER FAILOVER. FORCE and TAKEOVER both act like the FORCE of FAILOVER.
 pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     check_port(call.connection(), args)?;
     if !matches!(
@@ -99,7 +98,7 @@ pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
         return Err(CommandError::Syntax);
     }
     let caller = call.defer_alone();
-    call.node.begin_failover(call.now, caller, &Target::ThisNode, None);
+    call.node.begin_failover(call.now, caller, &Target::ThisNode, None, args.len() == 3);
     Ok(())
 }
 

@@ -30,6 +30,12 @@ impl Server for Call<'_> {
             {
                 false
             }
+            Ok(called)
+                if self.connection().is_abandoned()
+                    && pause::refuse_abandoned(self, Request { called, args, style }) =>
+            {
+                true
+            }
             Ok(called) if self.connection().has_pushes() => {
                 route_with_pushes(self, Request { called, args, style })
             }
@@ -50,7 +56,8 @@ impl Server for Call<'_> {
         let is_refused = access::refusal(self).is_some();
         let is_paused = self.node.clients.client_pause.is_on();
         let connection = self.connection();
-        let takes_runs = connection.is_ordinary() && connection.db() == Db::STRONG;
+        let takes_runs =
+            connection.is_ordinary() && !connection.is_abandoned() && connection.db() == Db::STRONG;
         if takes_runs && !is_observed && !is_refused && !is_paused {
             let taken = strong::submit_run(self, requests);
             if taken > 0 {

@@ -1,7 +1,7 @@
-//! CLIENT PAUSE and CLIENT UNPAUSE, and the decision which requests a pause holds.
+//! CLIENT PAUSE and CLIENT UNPAUSE, which requests a pause holds, and which are refused because their client has left.
 
 use super::call::{Call, Outcome, Reply, Request};
-use crate::{Node, client::client_pause::PauseMode};
+use crate::{Node, client::client_pause::PauseMode, conn::Connection};
 use base::{
     proto::{Args, integer},
     time::Millis,
@@ -19,6 +19,9 @@ use data::{
 
 /// The commands that no pause holds: those of `quorate status` and of the container's health check, and their login.
 const NEVER_HELD: [&str; 5] = ["auth", "hello", "reset", "status", "statusjson"];
+
+const ABANDONED: &str =
+    "NOREPLICAS the connection was closed while this node was paused or frozen; not written";
 
 pub(super) fn pause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let mode = match &args.get(3).unwrap_or(b"all").to_ascii_lowercase()[..] {
@@ -80,15 +83,37 @@ fn applies_to(call: &Call<'_>, Request { called, args, .. }: Request<'_>) -> boo
                 && connection.check(user, called, args, connection.db_number()).is_err()
         }
     };
-    let queued_writes = |args| Spec::of(args).is_ok_and(|called| writes(node, called, args));
     match mode {
         _ if is_refused || connection.is_replica() => false,
         PauseMode::All => !NEVER_HELD.contains(&called.name),
-        PauseMode::Write if called.name == "exec" => {
-            connection.multi.requests().is_some_and(|queued| queued.iter().any(queued_writes))
-        }
-        PauseMode::Write => writes(node, called, args),
+        PauseMode::Write => starts_writes(node, connection, called, args),
     }
+}
+
+/// Refuses a write of a client that has given up (`docs/internals/requests.md#late-writes`). Returns whether it did.
+#[cold]
+pub(super) fn refuse_abandoned(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    let Request { called, args, .. } = request;
+    let Some(client) = call.node.clients.table.get(call.link) else { return false };
+    let is_queued = client.connection.multi.is_open() && called.name != "exec";
+    if is_queued || !starts_writes(call.node, &client.connection, called, args) {
+        return false;
+    }
+    if called.name == "exec" {
+        call.connection().discard();
+    }
+    call.connection().begin_reply();
+    call.fail(request, ABANDONED);
+    true
+}
+
+/// Whether a request writes, or is the EXEC of a transaction that does.
+fn starts_writes(node: &Node, connection: &Connection, called: &Spec, args: Args<'_>) -> bool {
+    if called.name != "exec" {
+        return writes(node, called, args);
+    }
+    let queued_writes = |args| Spec::of(args).is_ok_and(|called| writes(node, called, args));
+    connection.multi.requests().is_some_and(|queued| queued.iter().any(queued_writes))
 }
 
 /// Whether CLIENT PAUSE WRITE holds a request. As in Redis, that includes PUBLISH, PFCOUNT, and each script that is not

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
+    Action,
     accounts::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
     capacity::NO_DISK,
     conn::Connection,
@@ -77,9 +78,21 @@ pub(super) fn debug<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>
     }
 }
 
-/// SCRIPT KILL and FUNCTION KILL. A script never runs while the node executes another request.
-pub(super) fn kill<'a>(_: &mut Connection, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
-    Err(Fixed("NOTBUSY No scripts in execution right now."))
+/// SCRIPT KILL and FUNCTION KILL. A node reads no client while it runs a script, so the script is that of another
+/// member: of the leader, if that runs one.
+pub(super) fn kill<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let (now, leader) = (call.now.mono, call.node.raft().leader());
+    let scripts =
+        call.node.peers.iter().filter_map(|peer| Some((peer.id, peer.busy(now)?.kill_script()?)));
+    let (member, kill) = scripts
+        .max_by_key(|(member, _)| Some(*member) == leader)
+        .ok_or(Fixed("NOTBUSY No scripts in execution right now."))?;
+    tracing::warn!(
+        member = call.node.members.name(member),
+        "a client kills the script of a member"
+    );
+    call.node.actions.push_back(Action::Interrupt(member, kill));
+    ok(reply)
 }
 
 /// Caches and stores the script of a request, if it has one. Returns the script if the request contains only its hash.

@@ -82,8 +82,8 @@ pub(super) fn recover_shard<'a>(
     }
 }
 
-/// FAILOVER. FORCE makes Redis promote a replica that may lack writes. Here it is validated but has no effect: a member
-/// becomes leader only with a complete log and the votes of a majority.
+/// FAILOVER. FORCE makes Redis promote a replica that may lack writes. Here it only replaces a leader that is too
+/// busy to hand over: a member leads only with a complete log and the votes of a majority.
 pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     if args.len() == 2 && word(args, 1).eq_ignore_ascii_case(b"abort") {
         let caller = call.defer_alone();
@@ -116,6 +116,6 @@ pub(super) fn failover<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
         ));
     }
     let caller = call.defer_alone();
-    call.node.begin_failover(call.now, caller, &target.unwrap_or(Target::Any), timeout);
+    call.node.begin_failover(call.now, caller, &target.unwrap_or(Target::Any), timeout, is_forced);
     Ok(())
 }

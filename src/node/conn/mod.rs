@@ -20,6 +20,7 @@
 use base::{
     buffer::{OutBuf, Shared},
     limits::Limits,
+    probe::{Mutant, planted},
     proto::{Dialect, Progress, Stored, Style, reply::ReplyWriter},
     record::Db,
 };
@@ -127,6 +128,10 @@ pub struct Connection {
     has_yielded: bool,
     /// Whether the client's input has ended.
     eof: bool,
+    /// Whether the end of the input has arrived, although there may be unread bytes before it.
+    pub(crate) has_hung_up: bool,
+    /// Whether the client has given up its requests, so that its writes must not start.
+    is_abandoned: bool,
     /// Whether the connection accepts no more requests. If so, `tail` is empty.
     closing: bool,
 }
@@ -174,6 +179,8 @@ impl Connection {
             paused: None,
             has_yielded: false,
             eof: false,
+            has_hung_up: false,
+            is_abandoned: false,
             closing: false,
         }
     }
@@ -291,6 +298,17 @@ impl Connection {
     /// Whether the client has sent its last byte.
     pub const fn has_ended(&self) -> bool {
         self.eof
+    }
+
+    /// Reports that the requests have been delayed for so long that a client may time out, and repeat them elsewhere.
+    /// If the client has closed the connection, it is assumed to have done so.
+    pub(crate) fn on_delayed(&mut self) {
+        self.is_abandoned = (self.eof || self.has_hung_up) && !planted(Mutant::RunsAbandonedWrites);
+    }
+
+    #[inline]
+    pub(crate) const fn is_abandoned(&self) -> bool {
+        self.is_abandoned
     }
 
     /// Returns the memory that the connection holds, in bytes.

@@ -4,9 +4,10 @@
 //! driver sends [`Busy`] frames on its behalf, on separate connections. The frames delay elections and deadlines at the
 //! nodes that receive them. They confirm no read and commit nothing, so safety never depends on them.
 //!
-//! Busy time counts toward no deadline, so the deadline of a request restarts. A timeout that protects this node from a
-//! client is only extended by the length of this node's own turn, so that it still expires during a series of long
-//! requests. Timeouts that a client has asked for, and the expiry of keys, stay in real time.
+//! The deadline of a request restarts while a node that it needs is busy. It does not for other nodes, or without a
+//! majority, because a series of long turns may never end. A timeout that protects this node from a client is only
+//! extended by the length of this node's own turn. Timeouts that a client has asked for, and the expiry of keys, stay
+//! in real time.
 //!
 //! The node also measures its turns, to report how long requests wait behind others. That changes nothing that it does.
 
@@ -14,18 +15,21 @@ use crate::{
     Busy, Node,
     driver::target_of,
     monitoring::{delays::Delays, long_turns::BusyNode, slow_log::SlowLogClient},
+    peers::long_turn::LongTurn,
     wire::Frame,
 };
 use base::{
     members::Votes,
+    protocol::Feature,
     record::NodeId,
+    running::Running,
     time::{Clock, Millis, Now},
 };
 use data::tx::Holdups;
 use strong::{Engine, RequestWatcher, Sender};
 
 impl Node {
-    /// Returns the frame that the driver should send if the next turn is long. Its `request` is left empty.
+    /// Returns the frame that the driver should send if the next turn is long. It names no request and no task.
     #[must_use]
     pub fn busy_frame(&self) -> Busy {
         Busy {
@@ -34,7 +38,20 @@ impl Node {
             incarnation: self.incarnation(),
             origin_id: self.strong.events().origin.map_or(0, |origin| origin.0),
             request: None,
+            task: None,
         }
+    }
+
+    /// Returns the members that understand [`Busy::task`].
+    #[must_use]
+    pub const fn task_readers(&self) -> Votes {
+        self.peers.task_readers
+    }
+
+    pub(crate) fn update_task_readers(&mut self) {
+        let readers =
+            self.members.peers().filter(|id| self.cluster.both_have(*id, Feature::Interrupts));
+        self.peers.task_readers = readers.collect();
     }
 
     /// Returns how long the driver keeps sending [`Busy`] frames during one turn. A node whose turn takes longer counts
@@ -52,10 +69,15 @@ impl Node {
         self.strong.hooks_mut().watcher = Some(watcher);
     }
 
+    /// Lets the driver learn which command is running, for [`Busy::task`], and kill a script.
+    pub const fn set_running(&mut self, running: Option<&'static Running>) {
+        self.strong.hooks_mut().running = running;
+    }
+
     /// Sets the clock that times commands, and enforces the time limit of scripts and transactions. Without one,
     /// scripts are limited by instruction count, so that a run can be replayed exactly.
-    pub fn set_clock(&mut self, clock: Clock) {
-        self.strong.hooks_mut().clock = Some(clock);
+    pub fn set_clock(&mut self, clock: Option<Clock>) {
+        self.strong.hooks_mut().clock = clock;
     }
 
     /// Handles a received [`Busy`] frame. If this node dialed the connection, `route` is the member or shard route that
@@ -67,12 +89,7 @@ impl Node {
                 peer.stream(&self.replica).cursor().incarnation == busy.incarnation
             });
         if is_member {
-            self.extend_silence_timeout(now.mono, Votes::from_iter([busy.member]));
-            self.with_strong(now, |strong, turn| {
-                strong.handle_busy(turn, busy.member, busy.request)
-            });
-            self.peers.busy_until = now.mono + self.setup.timing.silence;
-            self.postpone_for_member(now);
+            self.on_busy_member(now, busy);
         }
         let is_of_shard = self
             .shards
@@ -83,11 +100,34 @@ impl Node {
         }
     }
 
+    fn on_busy_member(&mut self, now: Now, busy: &Busy) {
+        let Some(peer) = self.peers.get_mut(busy.member) else { return };
+        let silence = self.setup.timing.silence;
+        peer.long_turn = Some(LongTurn::after(peer.busy(now.mono), busy, now.mono, silence));
+        for link in [peer.links.accepted(), peer.links.dialed()].into_iter().flatten() {
+            self.links.peer_mut(link).into_iter().for_each(|open| open.link.handle_alive(now.mono));
+        }
+        self.with_strong(now, |strong, turn| strong.handle_busy(turn, busy.member, busy.request));
+        if self.raft().leader() == Some(busy.member) || self.peers.need_busy(now.mono) {
+            self.strong.postpone_requests(now.mono);
+            self.peers.busy_until = now.mono + silence;
+        }
+        self.postpone_for_member(now);
+    }
+
     /// Reports that the previous turn took longer than a heartbeat. The driver calls this first in the next turn.
     pub fn handle_long_turn(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.with_strong(now, Engine::handle_long_turn);
-        self.extend_silence_timeout(now.mono, self.members.peers().collect());
+        for link in self.peers.links() {
+            self.links
+                .peer_mut(link)
+                .into_iter()
+                .for_each(|open| open.link.handle_long_turn(now.mono));
+        }
+        if self.strong.is_serving() || self.peers.have_quorum() {
+            self.strong.postpone_requests(now.mono);
+        }
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);
         }
@@ -95,10 +135,9 @@ impl Node {
         self.postpone_deadlines(now);
     }
 
-    /// Postpones deadlines because this node, or one that it may be waiting for, has been busy until now. Busy time
-    /// counts toward no deadline.
+    /// Postpones what is kept for other shards or waits for them, because some node has been busy until now.
     fn postpone_deadlines(&mut self, now: Now) {
-        self.strong.postpone(now.mono);
+        self.strong.postpone_retention(now.mono);
         self.postpone_for_any_node(now);
     }
 }
@@ -207,7 +246,9 @@ impl Node {
     /// Postpones timers because this node or another member of its shard has been busy until now.
     pub(crate) fn postpone_for_member(&mut self, now: Now) {
         let (now, timing) = (now.mono, &self.setup.timing);
-        self.quorum.postpone(now);
+        if self.peers.have_quorum() {
+            self.quorum.postpone(now);
+        }
         self.peers.relays.postpone(now);
         self.membership.postpone(now + timing.request);
         self.clients.accounts.admission.postpone(now);

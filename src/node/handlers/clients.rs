@@ -52,6 +52,25 @@ impl Node {
         self.clients.table.get(link).is_some_and(|client| client.connection.speaks_resp())
     }
 
+    /// Reports that the end of a link's input has arrived. The driver calls this as soon as it knows, whether or not
+    /// the node wants to read. The unread bytes and [`Node::handle_eof`] follow as usual.
+    pub fn handle_hang_up(&mut self, link: LinkId) {
+        self.clients.table.change(link, |client| client.connection.has_hung_up = true);
+    }
+
+    /// Reports that the process has been frozen for longer than a request waits for a majority. The writes of the
+    /// clients that have hung up by now are refused (`docs/internals/requests.md#late-writes`). The driver calls this
+    /// before it reads, in each turn until it has reported the hang-ups from the time of the freeze.
+    #[cold]
+    pub fn handle_freeze(&mut self) {
+        self.clients.table.change_all(|link, client| {
+            client.connection.on_delayed();
+            if client.connection.is_abandoned() {
+                self.strong.abandon(link);
+            }
+        });
+    }
+
     /// Tells the node of its Unix socket. Must be called before the first link opens.
     pub fn set_unix_socket(&mut self, options: UnixSocketOptions) {
         self.clients.unix_socket = Some(options.into());
@@ -506,6 +525,9 @@ impl Node {
         locates.run(now.mono, is_stopping, replica, members, strong.raft().leader(), table);
         named.run(now.mono, is_stopping, table);
         sleeps.run(now, is_stopping, table);
+        if strong.poll_handed_over() {
+            client_pause.on_handed_over(peers, table);
+        }
         if !client_pause.is_idle() {
             client_pause.run((now.mono, is_stopping), members, strong, peers, table);
         }

@@ -492,6 +492,7 @@ impl Node {
             is_paused: self.clients.client_pause.is_on(),
             limits,
             clock: self.strong.hooks().clock,
+            running: self.strong.hooks().running,
             tables: &mut self.replica.store.strong,
             rng: &mut self.rng,
             is_reluctant,
@@ -525,16 +526,6 @@ impl Node {
             live.without(strong.connected())
                 .iter(self.peers.ids)
                 .for_each(|member| strong.handle_connected(member));
-        }
-    }
-
-    /// Restarts the silence timeout of the links with these members, counting from `until`.
-    pub(crate) fn extend_silence_timeout(&mut self, until: Instant, members: Votes) {
-        let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
-        for link in peers.flat_map(|peer| [peer.links.accepted(), peer.links.dialed()]).flatten() {
-            if let Some(open) = self.links.peer_mut(link) {
-                open.link.set_alive_at(until);
-            }
         }
     }
 }

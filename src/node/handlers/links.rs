@@ -135,6 +135,7 @@ impl Node {
             self.links.write(link, |out| out.extend(horizon));
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
+        self.update_task_readers();
         if let Some(identity) = self.cluster_identity() {
             self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
         }
@@ -356,6 +357,7 @@ impl Node {
 impl Node {
     /// Responds to a ping. The pong serves as a heartbeat for the dialer, and carries this node's wall clock.
     pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
+        self.peers.get_mut(from).into_iter().for_each(|peer| peer.long_turn = None);
         if self.members.configuration().is_changing() {
             let (Report { is_synced, bytes }, epoch) =
                 (self.own_report(), self.members.configuration().epoch);
@@ -385,6 +387,7 @@ impl Node {
             peer.stream(&self.replica).peer_incarnation(),
         );
         self.close_all(now, duplicate);
+        self.compare_connectivity(now, from);
     }
 
     pub(crate) fn on_health(

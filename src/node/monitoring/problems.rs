@@ -31,11 +31,12 @@ pub(crate) enum Kind {
     MemberStalled,
     DatabaseRefusals,
     ArchiveBehind,
+    LeaderBusy,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 24] = [
+    pub(crate) const NAMES: [&str; 25] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -60,6 +61,7 @@ impl Kind {
         "member_stalled",
         "database_refusals",
         "archive_behind",
+        "leader_busy",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -79,6 +81,7 @@ impl Kind {
                 Some("shards")
             }
             Self::ArchiveBehind => Some("archive"),
+            Self::LeaderBusy => Some("busy"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")

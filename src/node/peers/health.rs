@@ -4,7 +4,7 @@
 //! report is healthy and reaches all others.
 
 use crate::wire::Frame;
-use base::members::Votes;
+use base::{members::Votes, time::Instant};
 
 /// A member's ability to store writes. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -30,6 +30,8 @@ pub(crate) struct HealthReports {
     /// The peer's last report; `None` until it has answered a heartbeat.
     pub(crate) received: Option<Health>,
     pub(crate) sent: Health,
+    /// Since when the peer has been connected to more members than this node, which leads.
+    pub(crate) better_since: Option<Instant>,
 }
 
 impl Health {
@@ -46,6 +48,10 @@ impl Health {
 }
 
 impl HealthReports {
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.received.is_some_and(|health| health.condition == Condition::Healthy)
+    }
+
     pub(crate) fn is_stalled(&self) -> bool {
         self.received.is_some_and(|health| health.condition == Condition::DiskStalled)
     }

@@ -28,6 +28,7 @@ pub(crate) mod hangup;
 pub(crate) mod health;
 pub(crate) mod links;
 pub(crate) mod log_end;
+pub(crate) mod long_turn;
 
 pub(crate) mod reach;
 
@@ -62,6 +63,8 @@ pub(crate) struct Peer {
     pub(crate) callers: Callers,
     pub(crate) users: UsersReports,
     pub(crate) health: HealthReports,
+    /// Set by `Busy` frames, and cleared by a ping, which shows that the turn has ended.
+    pub(crate) long_turn: Option<long_turn::LongTurn>,
 }
 
 impl Peer {
@@ -81,7 +84,13 @@ impl Peer {
             callers: Callers::default(),
             users: UsersReports::default(),
             health: HealthReports::default(),
+            long_turn: None,
         }
+    }
+
+    /// Returns the long turn that the peer is in.
+    pub(crate) fn busy(&self, now: Instant) -> Option<long_turn::LongTurn> {
+        self.long_turn.filter(|turn| now < turn.until)
     }
 
     /// Returns the stream of databases 1 and 2 with this peer.
@@ -111,6 +120,7 @@ impl Peer {
         self.logs.sent_dialed = Seq(0);
         self.users.received = None;
         self.health.received = None;
+        self.health.better_since = None;
     }
 
     /// Drops the answers for the peer's earlier link, after the peer has dialed a new one or restarted.
@@ -180,8 +190,10 @@ impl Peer {
 /// All other members, in the order of their ids.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peers {
-    /// Until when some peer counts as busy, according to its last [`crate::Busy`] frame.
+    /// Until when a peer that requests wait for counts as busy, according to its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,
+    /// See [`crate::Node::task_readers`].
+    pub(crate) task_readers: Votes,
     all: Vec<Peer>,
     me: NodeId,
 
@@ -209,6 +221,7 @@ impl Peers {
             service: Service::Full,
 
             busy_until: Instant::ZERO,
+            task_readers: Votes::default(),
 
             refuses_writes: false,
             has_shards: false,
@@ -253,6 +266,32 @@ impl Peers {
     /// Whether a quorum is reachable, assuming that this node votes.
     pub(crate) fn have_quorum(&self) -> bool {
         self.quorums.is_met(self.voting())
+    }
+
+    /// Whether a quorum is reachable, but none without members that are busy or can't store writes.
+    pub(crate) fn need_busy(&self, now: Instant) -> bool {
+        let held_up =
+            self.iter().filter(|peer| peer.busy(now).is_some() || !peer.health.is_healthy());
+        self.have_quorum()
+            && !self.quorums.is_met(self.voting().without(held_up.map(|peer| peer.id).collect()))
+    }
+
+    /// Whether `candidate` could serve all members that this node can serve as the leader, and at least one more. That
+    /// takes a link in each direction.
+    pub(crate) fn is_better_connected(&self, candidate: &Peer) -> bool {
+        let misses = |peer: &Peer, id| {
+            peer.health.received.is_some_and(|health| health.unreached.contains(id))
+        };
+        let (mut own, mut its) = (Votes::default(), Votes::default());
+        for peer in self.iter().filter(|peer| peer.id != candidate.id) {
+            if peer.links.is_live() && !misses(peer, self.me) {
+                own.add(peer.id);
+            }
+            if !misses(candidate, peer.id) && !misses(peer, candidate.id) {
+                its.add(peer.id);
+            }
+        }
+        its != own && its.includes(own) && !misses(candidate, self.me)
     }
 
     /// Returns the numbers of reachable voters, of all voters and of voters needed: see [`Quorums::tally`]. `votes` is

@@ -191,7 +191,7 @@ impl Shards {
 
     pub(crate) fn on_long_turn(&mut self, now: Instant) {
         self.origins.on_long_turn(now);
-        self.shard_links.values_mut().for_each(|shard_link| shard_link.on_busy(now, None));
+        self.shard_links.values_mut().for_each(|shard_link| shard_link.on_long_turn(now));
         self.is_dirty = true;
     }
 
@@ -320,7 +320,8 @@ impl Shards {
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
                 self.owners.merge(&holding.owners);
                 self.level_owners.merge(&holding.levels.owners);
-                (shard_link.holding, self.needs_update) = (Some((number, holding)), true);
+                shard_link.on_holding(number, holding);
+                self.needs_update = true;
                 self.check_holding(now, shard, strong.serving_term().is_some());
                 self.router.retry_stalled();
                 self.update_pace(now);

@@ -124,8 +124,8 @@ net::messages! {
         pub(super) hosts: Option<Term> as Reserved,
         /// The position of the leader in the list of members.
         pub(super) leader: Option<u8> as Reserved,
-        /// The shard is making progress with a large request or has a busy member, so it may commit nothing for a
-        /// while.
+        /// The shard is on the way to a slow commit, holds an election or waits for a busy member, so it may commit
+        /// nothing for a while.
         pub(super) is_held_up: bool,
         /// How widely a write is replicated, and whether it is synced, when the shard acknowledges it.
         pub(super) spread: Replication,

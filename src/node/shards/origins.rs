@@ -94,9 +94,9 @@ impl Origins {
         }
     }
 
-    /// Resets the silence timers, because this node was too busy to read from its origins.
+    /// Handles a turn in which this node was too busy to read from its origins.
     pub(super) fn on_long_turn(&mut self, now: Instant) {
-        self.all.values_mut().for_each(|accepted| accepted.link.handle_alive(now));
+        self.all.values_mut().for_each(|accepted| accepted.link.handle_long_turn(now));
     }
 
     pub(super) fn on_ping(&mut self, origin: OriginId) {

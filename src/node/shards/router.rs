@@ -5,7 +5,7 @@
 //! yet. It sends nothing itself: its owner sends the parts of each round, and passes it the responses.
 
 use super::{
-    routing_table::RoutingTable,
+    routing_table::{Destination, RoutingTable},
     scatter::{Part, Scatter},
 };
 use crate::LinkId;
@@ -267,10 +267,22 @@ impl Router {
                 .parts
                 .iter()
                 .filter_map(|part| routing.shard_links.get(&part.shard));
-            let earliest = since.max(busy_at) + timing.request;
-            let deadline = shard_links
+            // A busy node is no reason to wait for a shard that is down.
+            let is_down =
+                |part: &Part| matches!(routing.to_shard(part.shard), Destination::Down(_));
+            let is_lost =
+                !pending.scatter.parts.is_empty() && pending.scatter.parts.iter().all(is_down);
+            let from = if is_lost { since } else { since.max(busy_at) };
+            let earliest = from + timing.request;
+            let mut deadline = shard_links
                 .map(|shard_link| shard_link.deadlines.of(since, timing))
                 .fold(earliest, Instant::max);
+            if deadline <= now
+                && pending.scatter.parts.is_empty()
+                && pending.scatter.awaits_move(&routed.batch.requests, routing)
+            {
+                deadline = from + timing.progress;
+            }
             if pending.retry_at.take_if(|at| *at <= now).is_some() && self.stalled.remove(client) {
                 self.runnable.push_back(*client);
             }

@@ -40,6 +40,16 @@ impl RoutingTable<'_> {
         }
     }
 
+    /// Whether a request for this destination can be kept only by a slot move, because its shard has a leader that
+    /// serves.
+    pub(super) fn is_served(&self, destination: Destination) -> bool {
+        let (Destination::To(shard) | Destination::Waiting(shard)) = destination else {
+            return false;
+        };
+        self.shard_links.has_leader(shard)
+            && rollback_cause(self.now, self.shard_links, shard).is_none()
+    }
+
     /// Returns the error for a request that a shard has not executed.
     pub(super) fn refusal(&self, shard: ShardId, may_write: bool) -> String {
         let outcome = if may_write { "not written" } else { "nothing read" };

@@ -301,6 +301,12 @@ impl Scatter {
         routed.iter().any(|(at, _)| requests.may_write(*at))
     }
 
+    /// Whether requests are unsent, and wait only until the disks of two shards have stored the move of their slots.
+    pub(super) fn awaits_move(&self, requests: &Requests, routing: &RoutingTable<'_>) -> bool {
+        let routed = self.routed(requests, routing, self.items.len());
+        !routed.is_empty() && routed.iter().all(|(destination, ..)| routing.is_served(*destination))
+    }
+
     /// Fails the requests whose shard is unavailable, after a timeout. With `all`, also fails those that reachable
     /// shards have kept refusing. Returns whether any were failed.
     pub(super) fn give_up(

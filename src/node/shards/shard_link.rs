@@ -16,6 +16,7 @@ use base::{
     probe::{Mutant, planted},
     proto::Style,
     shards::Holding,
+    silence::Silence,
     time::{Instant, Millis},
 };
 use data::tx::{Replies, Requests};
@@ -30,12 +31,14 @@ pub(super) struct ShardLink {
     dialer: Dialer<Connection>,
     /// The term of the leader at the other end, and the last commit index that it has reported.
     leader: Option<(Term, Index)>,
-    /// When the leader was lost, or when a follower last reported that the leader is busy.
-    lost_at: Instant,
+    /// When the leader was lost, or when a follower last reported that the shard is held up.
+    lost: Silence,
     pub(super) deadlines: Deadlines,
     /// The state and the slot ownership last received from the shard. The number is that of the shard's assignment.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
+    /// Whether `holding` has come on the current link. Otherwise it may be that of an earlier leader.
+    has_current_holding: bool,
     /// The stamps of the shard's libraries, as reported on the current or last link.
     pub(super) stamps: Stamps,
     /// Whether a joining cluster has owned slots under an earlier shard ID. `None` until it has reported that.
@@ -123,7 +126,8 @@ impl ShardLink {
             search: Search::default(),
             dialer: Dialer::new(now),
             leader: None,
-            lost_at: now,
+            lost: Silence::new(now),
+            has_current_holding: false,
             deadlines: Deadlines::default(),
             state: None,
             holding: None,
@@ -184,9 +188,14 @@ impl ShardLink {
         self.leader.map(|(term, _)| term)
     }
 
-    /// Returns the assignment number and the slot ownership last received, if the shard's leader is reachable.
+    /// Returns the assignment number and the slot ownership that the shard's leader has sent, if it is reachable.
     pub(super) fn reported_holding(&self) -> Option<&(u64, Holding)> {
-        self.holding.as_ref().filter(|_| self.leader.is_some())
+        self.holding.as_ref().filter(|_| self.leader.is_some() && self.has_current_holding)
+    }
+
+    pub(super) fn on_holding(&mut self, assignment: u64, holding: Holding) {
+        self.holding = Some((assignment, holding));
+        self.has_current_holding = true;
     }
 
     pub(super) fn rollback(&self, now: Instant) -> Option<Rollback> {
@@ -201,7 +210,7 @@ impl ShardLink {
 
     /// Returns how long the leader has been unreachable, or `None` if it is reachable.
     pub(super) fn lost_for(&self, now: Instant) -> Option<Millis> {
-        self.leader.is_none().then(|| now.since(self.lost_at))
+        self.leader.is_none().then(|| now.since(self.lost.since()))
     }
 
     /// Sets the members of the shard. If they have changed, a search that has already tried all members starts over.
@@ -234,6 +243,7 @@ impl ShardLink {
         self.dialer.is_connecting().then_some(())?;
 
         self.opened += 1;
+        self.has_current_holding = false;
         self.stamps = Stamps::default();
         self.dialer.handle_open(Connection {
             id,
@@ -287,7 +297,7 @@ impl ShardLink {
 
     fn lose_leader(&mut self, now: Instant) {
         let Some((_, committed)) = self.leader.take() else { return };
-        self.lost_at = now;
+        self.lost.on_sign_of_life(now);
         self.deadlines.observe(now, false, committed.0);
         self.events.push(LinkEvent::Reach(false));
         self.pending.retain(|number, pending| {
@@ -343,9 +353,10 @@ impl ShardLink {
         }
         if state.role.is_held_up {
             self.deadlines.on_progress(now);
-            if is_known && hosts.is_none() && state.leader().is_some() {
-                // A busy leader answers no new link, but this follower knows that it is alive.
-                self.lost_at = now;
+            if is_known && hosts.is_none() && !state.role.reach.is_cut_off {
+                // This follower knows that the leader is busy, and answers no new link, or that one is being elected.
+                self.deadlines.postpone(now);
+                self.lost.on_sign_of_life(now);
             }
         }
         let is_new = std::mem::replace(&mut self.leader, hosts.map(|term| (term, state.committed)))
@@ -396,7 +407,14 @@ impl ShardLink {
         }
     }
 
-    /// Resets the timeouts, because one end of the link has been busy until `now`. `running` is the number of the batch
+    /// Handles a long turn of this node.
+    pub(super) fn on_long_turn(&mut self, now: Instant) {
+        self.link_mut().into_iter().for_each(|link| link.handle_long_turn(now));
+        self.lost.on_long_turn(now);
+        self.deadlines.on_progress(now);
+    }
+
+    /// Resets the timeouts, because the other end has been busy until `now`. `running` is the number of the batch
     /// that the leader is executing.
     pub(super) fn on_busy(&mut self, now: Instant, running: Option<u64>) {
         if let Some(link) = self.link_mut() {
@@ -532,5 +550,32 @@ impl ShardLink {
             number,
             response: Some(response),
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::shards::{ShardId, ShardState, TargetAssignment};
+
+    #[test]
+    fn the_slots_of_an_earlier_leader_do_not_count_as_reported_by_the_next() {
+        let (now, timing) = (Instant::ZERO, &Timing::DEFAULT);
+        let mut link = ShardLink::new(now);
+        link.list(now, &[MemberAddress::parse("db:1").unwrap()]);
+        for term in [1, 2] {
+            link.run_timers(now, timing);
+            link.on_opened(now, LinkId(1), false, timing).unwrap();
+            let mut state = State::default();
+            state.role.hosts = Some(Term(term));
+            link.on_state(now, state, (true, false), timing);
+            assert!(link.reported_holding().is_none());
+            link.on_holding(
+                1,
+                ShardState::new(ShardId::FIRST, 2, TargetAssignment::first(3, 16)).holding,
+            );
+            assert!(link.reported_holding().is_some());
+            link.on_closed(now, timing);
+        }
     }
 }

@@ -149,7 +149,7 @@ impl LocalStatus<'_> {
             token: shard_state.map_or(0, |shard_state| shard_state.token),
             hosts: strong.serving_term(),
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
-            is_held_up: strong.replicates_pieces() || self.has_busy_member,
+            is_held_up: strong.is_held_up() || self.has_busy_member,
             spread: Replication {
                 others: self.members.quorum() as u8 - 1,
                 is_synced: self.is_synced,

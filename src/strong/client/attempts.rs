@@ -67,6 +67,19 @@ impl Sessions {
         self.wants_turn = true;
     }
 
+    /// Restarts the deadlines of the requests that need no other node, and have waited only for a long turn of this
+    /// one.
+    pub(crate) fn on_long_turn(&mut self, now: Instant) {
+        self.for_each_queued(|session| {
+            let class = session.batches.front().map(|batch| batch.class);
+            if session.has_waited
+                || matches!(class, Some(Class::Copy | Class::Keyless | Class::Own))
+            {
+                session.progress_at = now;
+            }
+        });
+    }
+
     /// Fails the requests that are past their deadline. A node that is its own majority waits for its disk without a
     /// deadline.
     fn fail_overdue(&mut self, now: Instant, log: &RaftLog) {

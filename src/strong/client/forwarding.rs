@@ -138,13 +138,9 @@ impl Sessions {
         self.block(client);
     }
 
-    /// Records that the leader has been running a forwarded batch for a long time (L14).
-    pub(crate) fn on_running_long(&mut self, number: u64) {
-        if let Some(client) = self.sent.get(&number).copied()
-            && let Some(session) = self.get_mut(client)
-        {
-            session.is_suspect = true;
-        }
+    /// Returns the client whose unanswered batch was forwarded with this number.
+    pub(crate) fn forwarded_as(&self, number: u64) -> Option<LinkId> {
+        self.sent.get(&number).copied()
     }
 
     /// Puts blocked commands back under the request deadline once their leader is gone, and tells the leader about

@@ -207,6 +207,8 @@ pub(crate) struct Session {
     pub(super) wants_error: bool,
     /// Whether the client has closed its side of the connection, so that none of its commands may block.
     has_left: bool,
+    /// See [`crate::Engine::abandon`].
+    pub(crate) is_abandoned: bool,
     /// Whether the session is in the list of those that can start an attempt.
     pub(super) is_queued: bool,
     /// Whether the session is in the list of those with an attempt in progress.
@@ -379,11 +381,17 @@ impl Session {
         (waits && !self.is_blocked).then_some(oldest.max(self.progress_at))
     }
 
-    /// Prepares an attempt, and returns the class of its batch. Returns `None` if there is no batch.
+    /// Prepares an attempt, and returns the class of its batch. Returns `None` if there is no batch to run.
     #[inline]
     pub(crate) fn begin_attempt(&mut self, now: Instant) -> Option<Class> {
         self.progress_at = self.progress_at.min(now);
         let batch = self.batches.front()?;
+        // The router may have sent some of the requests already.
+        if self.is_abandoned && batch.class == Class::Write && !self.is_routed {
+            self.attempt =
+                Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: false });
+            return None;
+        }
         if batch.blocks {
             self.block.get_or_insert_with(|| BlockState::new(now)).is_expired |= self.has_left;
         }

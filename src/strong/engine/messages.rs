@@ -104,23 +104,31 @@ impl Engine {
     /// Handles a `Busy` frame: `member` is in a long turn, in which it is running `request`, if any.
     pub fn handle_busy(&mut self, turn: &mut Turn<'_>, member: NodeId, request: Option<RequestId>) {
         self.log.raft.on_sign_of_life(turn.now.mono, member, turn.rng);
-        if let Some(id) = request
-            && id == RequestId::of_follower(self.log.me, self.log.incarnation, id.number)
-        {
-            self.sessions.on_running_long(id.number);
+        if let Some(client) = request.and_then(|id| self.client_of(id)) {
+            self.sessions.open(client).is_suspect = true;
         }
+    }
+
+    /// Returns the client whose batch this node has forwarded under this id.
+    pub fn client_of(&self, id: RequestId) -> Option<LinkId> {
+        let is_own = id == RequestId::of_follower(self.log.me, self.log.incarnation, id.number);
+        self.sessions.forwarded_as(id.number).filter(|_| is_own)
     }
 
     /// Handles the end of a long turn on this node.
     pub fn handle_long_turn(&mut self, turn: &mut Turn<'_>) {
-        self.log.on_long_turn();
+        self.log.on_long_turn(turn.now.mono);
+        self.sessions.on_long_turn(turn.now.mono);
         self.log.raft.on_long_turn(turn.now.mono, turn.rng);
     }
 
-    /// Restarts the deadlines and retention times, because this node, or one that it may be waiting for, has been busy
-    /// until now.
-    pub fn postpone(&mut self, now: Instant) {
+    /// Restarts the deadlines of requests, because a node that they wait for has been busy until now.
+    pub fn postpone_requests(&mut self, now: Instant) {
         self.sessions.deadlines.postpone(now);
+    }
+
+    /// Restarts the retention times of what is kept for other shards, because some node has been busy until now.
+    pub const fn postpone_retention(&mut self, now: Instant) {
         self.shard.logged_replies.postpone(now);
         self.shard.backlog.postpone(now);
     }
@@ -160,9 +168,28 @@ impl Engine {
         let term = self.log.raft.term();
         match self.log.other_leader() {
             Some(leader) => self.post.send(leader, &Message::Transfer { term, to }),
-            None => self.log.begin_transfer(now, term, to),
+            None => self.begin_failover(now, term, to),
         }
         self.wants_turn = true;
+    }
+
+    /// In a leader: starts a leadership transfer that no operator has asked for. Returns false if `to` can't lead now.
+    pub fn hand_over(&mut self, now: Instant, to: NodeId) -> bool {
+        self.log.raft.transfer(now, to)
+    }
+
+    fn begin_failover(&mut self, now: Instant, term: Term, to: Option<NodeId>) {
+        if self.log.begin_transfer(now, term, to)
+            && let Some(leader) = &mut self.leader
+        {
+            leader.failover_at = Some(now);
+        }
+    }
+
+    /// Returns true once after this node has handed over the leadership because a failover was requested.
+    #[inline]
+    pub fn poll_handed_over(&mut self) -> bool {
+        std::mem::take(&mut self.has_handed_over)
     }
 }
 
@@ -180,7 +207,7 @@ impl Engine {
     ) -> Result<Notification, &'static str> {
         let is_request = !is_answer && self.log.raft.leads().is_some();
         if is_request && self.post.has_received_much(from, part.len()) {
-            self.post.send(from, &Message::Receiving);
+            self.post.send(from, &Message::Progress);
         }
         if !is_last {
             self.handle_receiving(turn, from);
@@ -237,11 +264,13 @@ impl Engine {
                 check(self.sessions.on_replies(number, replies, self.log.now))?;
             }
             Message::Notice { .. } => {}
-            Message::Receiving => self.sessions.deadlines.on_progress(now),
+            Message::Progress if self.leader.is_some() => self.progress.on_step(),
+            // Not a step of this follower, which would report it back.
+            Message::Progress => self.sessions.deadlines.on_progress(now),
             Message::Suggest(configuration) => self
                 .log
                 .propose_configuration(&Configuration::decode(configuration).ok_or(MALFORMED)?),
-            Message::Transfer { term, to } => self.log.begin_transfer(now, term, to),
+            Message::Transfer { term, to } => self.begin_failover(now, term, to),
             Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
             Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
@@ -254,6 +283,7 @@ impl Engine {
                 self.on_snapshot_part(turn, from, term, number, part)?
             }
             Message::SnapshotAck { number, size } => {
+                self.progress.on_step();
                 self.snapshots.on_acknowledged(from, number, size)
             }
             Message::Declined { number } => self.snapshots.on_declined(now, from, number),
@@ -288,6 +318,10 @@ impl Engine {
         Ok(())
     }
 
+    pub(super) const fn can_load_snapshot(&self) -> bool {
+        !self.disk.is_writing_checkpoint() && !self.needs_checkpoint()
+    }
+
     /// Handles the next part of the snapshot that the leader of `term` sends under `number`.
     fn on_snapshot_part(
         &mut self,
@@ -298,7 +332,7 @@ impl Engine {
         bytes: &[u8],
     ) -> Result<(), &'static str> {
         self.log.raft.on_sign_of_life(turn.now.mono, leader, turn.rng);
-        let is_free = !self.disk.is_writing_checkpoint() && !self.needs_checkpoint();
+        let is_free = self.can_load_snapshot();
         match (Part::decode(bytes).ok_or(MALFORMED)?, &mut self.log.content) {
             (Part::Begin(head), _)
                 if is_free && self.log.raft.wants_snapshot(term, &head.snapshot) =>
@@ -328,6 +362,11 @@ impl Engine {
                 check(reader.is_whole(parts))?;
                 self.log.content = Content::Loaded(reader.head.clone());
             }
+            // The leader answers a refusal with a new offer, so that waits for the end of the checkpoint.
+            (Part::Begin(_), _) if !is_free && term == self.log.raft.term() => {
+                self.postponed_refusal = Some((leader, number))
+            }
+            _ if self.postponed_refusal == Some((leader, number)) => {}
             (Part::Begin(_) | Part::End { .. } | Part::Keys(_) | Part::Piece(_), _) => {
                 self.post.send(leader, &Message::Declined { number });
             }

@@ -82,6 +82,14 @@ impl Engine {
         self.sessions.remove(client, tables);
     }
 
+    /// Records that a client has given up its requests. From now on its writes fail instead of being started or
+    /// retried.
+    pub fn abandon(&mut self, client: LinkId) {
+        if let Some(session) = self.sessions.get_mut(client) {
+            session.is_abandoned = true;
+        }
+    }
+
     /// Asks the leader to unblock a client, unless it has already served that client.
     pub fn end_block(&mut self, client: LinkId, ending: Unblock, tables: &Tables) {
         let session = self.sessions.open(client);
@@ -253,6 +261,7 @@ impl Engine {
             if own > 0
                 && let Some(client) = self.sessions.pop_queued()
             {
+                turn.set_client(Some(client));
                 self.begin_attempt(turn, client, budget);
                 self.sessions.update(client);
             }
@@ -294,6 +303,7 @@ impl Engine {
         let is_local =
             class == Class::Copy || (is_listing && (!has_majority() || session.has_waited));
         match class {
+            Class::Copy | Class::Keyless if log.holds_local_reads().is_some() => return,
             Class::Keyless => {
                 budget.add(read(session, turn, Mode::Keyless, None, lua, &log.limits), 0)
             }
@@ -384,9 +394,9 @@ impl Engine {
         let begin = path.log_begin(turn.now.wall_ms, &mut self.log.entry);
         let mut replies = job.reply_buffer(&mut self.sessions, &mut leader.spare_replies);
         let mut saw = Version::NONE;
-
         // Each pass runs requests until one of them unblocks a client, which is then served before the next request.
         let (stop, wait) = loop {
+            turn.set_client(job.client());
             let (requests, first) = job.requests(&self.sessions)?;
             let common = turn.options(mode);
             let options = Options {
@@ -494,6 +504,8 @@ impl Engine {
                     Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);
                     encode_replies(&replies, &mut message);
                     leader.inbox.reply_after(at.index, member, message);
+                } else {
+                    self.log.reading_replies.add(member);
                 }
                 if replies.size() <= SPARE_REPLIES_SIZE_MAX {
                     replies.clear();

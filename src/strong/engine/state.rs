@@ -8,6 +8,7 @@ use crate::{
     leader::{slow_commands::SlowCommands, state::Leader},
     message::Message,
     post::Post,
+    progress::ProgressSignal,
     pubsub::{backlog::Backlog, events::CommittedEvents, subscriptions::Subscriptions},
     replication::{
         disk::Disk,
@@ -47,6 +48,9 @@ pub struct Engine {
     pub(super) disk: Disk,
     pub(super) log_reader: LogReader,
     pub(super) snapshots: SnapshotSends,
+    /// The leader and the number of a snapshot that was offered during a checkpoint.
+    pub(super) postponed_refusal: Option<(NodeId, u64)>,
+    pub(super) progress: ProgressSignal,
     pub(super) sessions: Sessions,
     /// Present while this node leads, as of the last call of [`Engine::follow_role`].
     pub(super) leader: Option<Box<Leader>>,
@@ -68,6 +72,8 @@ pub struct Engine {
     pub(super) connected: Votes,
     /// Whether work is left over that can continue at once, in another turn.
     pub(super) wants_turn: bool,
+    /// See [`Engine::poll_handed_over`].
+    pub(super) has_handed_over: bool,
     /// What this node has expired as the leader.
     pub(super) expired: Expired,
     /// Number of elections that this node has started, not counting pre-votes.
@@ -99,6 +105,8 @@ impl Engine {
             disk: Disk::default(),
             log_reader: LogReader::default(),
             snapshots: SnapshotSends::default(),
+            postponed_refusal: None,
+            progress: ProgressSignal::default(),
             sessions: Sessions::new(timing.request),
             leader: None,
             shard: Shard::default(),
@@ -113,6 +121,7 @@ impl Engine {
             is_new: false,
             connected: Votes::default(),
             wants_turn: false,
+            has_handed_over: false,
             expired: Expired::default(),
             elections: Count::default(),
             stood_in: Term::default(),
@@ -246,6 +255,7 @@ impl Engine {
         let mut due = Earliest::NONE;
         due.now_if(self.wants_turn);
         due.maybe(self.sessions.next_timer());
+        due.maybe(self.log.holds_local_reads());
         if let Some(leader) = &self.leader {
             due.maybe(leader.expiry.due_at);
             due.maybe(leader.blocked.next_timer().filter(|_| self.log.takes_writes()));
@@ -279,6 +289,10 @@ impl Engine {
         tracing::info!(term = self.log.raft.term().0, "this node {role}");
         reached(if leads.is_some() { Hook::Elected } else { Hook::SteppedDown });
         if let Some(mut deposed) = self.leader.take() {
+            self.has_handed_over = deposed.term < self.log.raft.term()
+                && deposed
+                    .failover_at
+                    .is_some_and(|at| self.log.now < at + self.log.timing.request);
             deposed.moves.departures.fail();
             deposed.moves.departures.end(&mut self.shard, tables);
         }
@@ -312,11 +326,14 @@ impl Engine {
 
     /// Tells the deadlines whether there is a majority, and whether it makes progress.
     fn watch_majority(&mut self, now: Instant) {
+        let position = self.progress.position(&self.log.raft);
+        self.report_progress(now, position);
         let (raft, deadlines) = (&self.log.raft, &mut self.sessions.deadlines);
         if self.log.is_serving() {
             self.served_in = Some(raft.term());
+            self.progress.served_at = now;
             self.leaderless_since = None;
-            return deadlines.observe(now, true, raft.progress());
+            return deadlines.observe(now, true, position);
         }
         let in_reach = self.connected.with(Votes::from_iter([self.log.me]));
         let could_elect =
@@ -327,10 +344,33 @@ impl Engine {
         // A new term starts only after a pre-vote or a leadership transfer, so a majority was reachable. The election
         // waits for several disks in sequence, which may all be slow.
         let is_electing = could_elect && self.served_in.is_some_and(|served| served < raft.term());
-        deadlines.observe(now, is_electing, raft.progress());
+        deadlines.observe(now, is_electing, position);
+    }
+
+    fn report_progress(&mut self, now: Instant, position: u64) {
+        let raft = &self.log.raft;
+        if self.progress.poll_report(now, position, self.delays_snapshot(), raft, &self.log.timing)
+        {
+            let receivers =
+                raft.followers().map(|(member, ..)| member).chain(self.log.other_leader());
+            for member in receivers.filter(|member| self.connected.contains(*member)) {
+                self.post.send(member, &Message::Progress);
+            }
+        }
+    }
+
+    /// Whether a snapshot from the leader waits for a checkpoint of this node.
+    const fn delays_snapshot(&self) -> bool {
+        self.needs_checkpoint() || self.postponed_refusal.is_some()
     }
 
     fn send_messages(&mut self, turn: &mut Turn<'_>) {
+        if let Some((leader, number)) = self.postponed_refusal
+            && self.can_load_snapshot()
+        {
+            self.post.send(leader, &Message::Declined { number });
+            self.postponed_refusal = None;
+        }
         while let Some((to, message)) = self.log.raft.poll_message() {
             self.count_sent(&message);
             self.post.send_encoded(to, message.body.is_answer(), |out| {
@@ -481,6 +521,9 @@ impl Engine {
 
     /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
     pub fn poll_checkpoint(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) -> bool {
+        if self.delays_snapshot() {
+            self.progress.on_step();
+        }
         self.disk.write_checkpoint(tables, self.all_are_strong, size, out)
     }
 
@@ -608,9 +651,13 @@ impl Engine {
         self.sessions.deadlines.is_progressing(now, &self.log.timing)
     }
 
-    /// Whether a large request is being replicated to a majority, and has made progress recently.
-    pub fn replicates_pieces(&self) -> bool {
-        self.log.raft.has_open_pieces() && self.is_progressing(self.log.now)
+    /// Whether the requests of other shards should wait, although nothing is committed: a slow commit is getting
+    /// closer, or a majority is holding an election.
+    pub fn is_held_up(&self) -> bool {
+        let (now, timing) = (self.log.now, &self.log.timing);
+        let is_electing = !self.is_serving() && self.sessions.deadlines.has_majority();
+        self.progress.is_recent(now, timing)
+            || (is_electing && now < self.progress.served_at + timing.progress)
     }
 
     /// Formats the term and leader like the ballots of earlier releases.

@@ -49,6 +49,14 @@ impl Job {
         }
     }
 
+    /// Returns the client if it is one of the leader.
+    pub(crate) const fn client(&self) -> Option<LinkId> {
+        match self.source {
+            Source::Client(client) => Some(client),
+            Source::Remote { .. } => None,
+        }
+    }
+
     /// Returns the requests, and the index of the first one without a reply. Returns `None` if a client of the leader
     /// no longer waits for them to run.
     #[inline]

@@ -21,7 +21,7 @@ use crate::{
 use base::{
     probe::{Hook, reached},
     record::NodeId,
-    time::Millis,
+    time::{Instant, Millis},
 };
 use data::{
     store::strong::Tables,
@@ -37,6 +37,8 @@ pub(crate) struct Leader {
     pub(crate) origins: Origins,
     pub(crate) expiry: Expiry,
     pub(crate) moves: Moves,
+    /// When this leader last accepted a request for a failover.
+    pub(crate) failover_at: Option<Instant>,
     /// An empty buffer for the replies to the next batch of another node.
     pub(crate) spare_replies: Replies,
     /// The cursor of the initial import, once this leader has appended an entry of it.
@@ -55,6 +57,7 @@ impl Leader {
             moves: Moves::new(slots),
             spare_replies: Replies::default(),
             importer: None,
+            failover_at: None,
         }
     }
 

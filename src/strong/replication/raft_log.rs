@@ -20,6 +20,7 @@ use base::{
     probe::{Hook, Mutant, planted, reached},
     record::{NodeId, Version},
     shards::{ShardState, Slots},
+    silence::Silence,
     time::{Instant, Millis},
 };
 use data::{
@@ -71,6 +72,8 @@ pub(crate) struct RaftLog {
     pub(crate) has_flush: bool,
     /// The followers that are waiting for the commit of the next entry, such as those whose requests are in it.
     pub(crate) awaiting: Votes,
+    /// Those of them that have no other way to get their replies than from that entry.
+    pub(crate) reading_replies: Votes,
     /// The followers that have Pub/Sub subscribers, and so wait for the commit of each entry with a message.
     pub(crate) subscribed: Votes,
     /// The members that Redis replicas follow, and so wait for the commit of each entry.
@@ -84,7 +87,9 @@ pub(crate) struct RaftLog {
     /// Whether an entry could not be decoded, and Raft has not been given `DataLoss::Lost` for that yet.
     is_unreadable: bool,
     /// The durable index, and the time since which later entries, or the term and vote, have been waiting for the disk.
-    unwritten_since: Option<(Index, Instant)>,
+    unwritten_since: Option<(Index, Silence)>,
+    /// After a long turn of a follower: its term, and the end of the time that an election may need.
+    election_window: Option<(Term, Instant)>,
 }
 
 /// The state of this member.
@@ -116,12 +121,14 @@ impl RaftLog {
             entry: Vec::new(),
             has_flush: false,
             awaiting: Votes::default(),
+            reading_replies: Votes::default(),
             subscribed: Votes::default(),
             followed: Votes::default(),
             propagates_until: None,
             size_hint: 0,
             is_unreadable: false,
             unwritten_since: None,
+            election_window: None,
         }
     }
 
@@ -177,7 +184,7 @@ impl RaftLog {
 
     /// Whether this node's disk has stored nothing for `span`, although writes are pending.
     pub(crate) fn is_disk_stuck_for(&self, span: Millis) -> bool {
-        self.unwritten_since.is_some_and(|(_, since)| since + span <= self.now)
+        self.unwritten_since.is_some_and(|(_, disk)| disk.since() + span <= self.now)
     }
 
     /// Whether a follower's disk keeps it from asking for a read index, or from getting the entries up to one.
@@ -186,9 +193,24 @@ impl RaftLog {
             && (self.raft.holds_messages() || self.raft.leader_commit() > self.raft.commit())
     }
 
-    /// Restarts the measurement of the disk, which could not report completions during a long turn.
-    pub(crate) const fn on_long_turn(&mut self) {
-        self.unwritten_since = None;
+    /// Handles a long turn, during which the disk could not report completions, and the leader may have failed.
+    pub(crate) fn on_long_turn(&mut self, now: Instant) {
+        if let Some((_, disk)) = &mut self.unwritten_since {
+            disk.on_long_turn(now);
+        }
+        if self.other_leader().is_some() {
+            self.election_window =
+                Some((self.raft.term(), now + self.timing.silence + self.raft.embargo()));
+        }
+    }
+
+    /// Returns until when the reads wait that need no leader. They do if this node has had a long turn, and its leader
+    /// is missing. An election takes a dozen turns, and each might otherwise run another slow read.
+    #[inline]
+    pub(crate) fn holds_local_reads(&self) -> Option<Instant> {
+        let (term, until) = self.election_window.filter(|(_, until)| self.now < *until)?;
+        let has_same_leader = term == self.raft.term() && self.raft.hears_leader(self.now);
+        (!has_same_leader && self.raft.reaches_quorum()).then_some(until)
     }
 
     /// Notes the time and the state of the disk, and tells Raft whether this node should lead.
@@ -198,7 +220,8 @@ impl RaftLog {
         let durable = self.raft.durable();
         let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
         let waits = durable < self.raft.last().index || self.raft.holds_messages();
-        self.unwritten_since = waits.then(|| earlier.unwrap_or((durable, self.now)));
+        self.unwritten_since =
+            waits.then(|| earlier.unwrap_or_else(|| (durable, Silence::new(self.now))));
         self.update_fitness(turn);
     }
 
@@ -418,9 +441,13 @@ impl RaftLog {
         let at = self.raft.propose(entry, piece_size).expect("only a leader makes changes");
         self.applied.on_proposed((at, time_ms), tables, flushes);
         if awaiting.count() > 0 {
+            let reading_replies = std::mem::take(&mut self.reading_replies);
             let followers = self.raft.followers().map(|(member, ..)| member);
             for member in Vec::from_iter(followers.filter(|member| awaiting.contains(*member))) {
                 self.raft.notify(member);
+                if reading_replies.contains(member) {
+                    self.raft.deliver_to(member);
+                }
             }
         }
     }
@@ -433,13 +460,11 @@ impl RaftLog {
         }
     }
 
-    /// Starts transferring the leadership of `term` to `to`, or to the best successor if that is `None`.
-    pub(crate) fn begin_transfer(&mut self, now: Instant, term: Term, to: Option<NodeId>) {
-        if let Some(to) = to.or_else(|| self.raft.successor(now))
-            && term == self.raft.term()
-        {
-            self.raft.transfer(now, to);
-        }
+    /// Starts transferring the leadership of `term` to `to`, or to the best successor if that is `None`. Returns
+    /// whether a transfer is in progress.
+    pub(crate) fn begin_transfer(&mut self, now: Instant, term: Term, to: Option<NodeId>) -> bool {
+        let Some(to) = to.or_else(|| self.raft.successor(now)) else { return false };
+        term == self.raft.term() && self.raft.transfer(now, to)
     }
 }
 

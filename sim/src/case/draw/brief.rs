@@ -38,20 +38,24 @@ pub(super) fn faults(seed: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::is_drawn;
-    use crate::case::{Case, FaultClass};
+    use crate::case::{Case, FaultClass, Options};
 
     #[test]
     fn it_is_brief() {
-        let brief: Vec<Case> = (0..200).filter(|seed| is_drawn(*seed)).map(Case::draw).collect();
+        // With a limit on requests, a case gets none of the scenarios that come with clients and faults of their own.
+        let options = Options { operations: Some(100), ..Options::default() };
+        let brief = Vec::from_iter(
+            (0..200).filter(|seed| is_drawn(*seed)).map(|seed| Case::draw_with(seed, options)),
+        );
         assert!((100..=160).contains(&brief.len()), "{} of 200", brief.len());
         for case in brief {
             // Any case can also get the faults of `long_work`: a busy fault for every node, and one fault of each other
             // kind.
-            let added = [FaultClass::Busy, FaultClass::FatalRequest, FaultClass::NarrowLinks];
+            let added = [FaultClass::Busy, FaultClass::NarrowLinks];
             let own =
                 case.faults.iter().filter(|fault| !added.contains(&fault.kind.class())).count();
             assert!(case.config.nodes <= 5 && own <= 5);
-            assert!(case.faults.len() - own <= case.config.nodes + 3);
+            assert!(case.faults.len() - own <= case.config.nodes + 2);
             assert!(case.config.span_ms <= case.config.start_ms + 2000);
         }
     }

@@ -1,8 +1,9 @@
 //! Draws a case with one cluster: first its environment and faults, and then the clients of its features.
 
 use super::{
-    absences, backups, brief, directories, fields, long_work, messages, plan::Plan, queues,
-    rolling, scans, scenario::Scenario, scripts, unrelated, users, waits,
+    absences, backups, brief, broken_link, directories, fields, late_writes, long_work, messages,
+    plan::Plan, queues, rolling, runaway, scans, scenario::Scenario, scripts, slow_reads,
+    unrelated, users, waits,
 };
 use crate::{
     case::{Case, Config, Fault, FaultKind, Feature, Features, When, Workload, restored},
@@ -116,9 +117,16 @@ impl Draft {
             case.pubsub = messages::draw(seed, &case.config, &case.faults);
         }
         match self.faults {
-            Faults::Complete => {}
+            Faults::Complete => broken_link::add(case),
             Faults::OnlySlow => case.adapt_to_slowness(),
             Faults::Open => case.add_fatal_request(),
+        }
+        if self.faults != Faults::Complete {
+            slow_reads::add(case);
+        }
+        if self.faults == Faults::Open {
+            late_writes::add(case);
+            runaway::add(case);
         }
     }
 }

@@ -155,7 +155,9 @@ impl Case {
         let node = chance.below(self.config.nodes as u64) as usize;
         let at_ms = chance.between(self.config.start_ms, self.config.span_ms);
         let for_ms = chance.between(1, 5) * self.config.timing.silence.0;
-        let kind = FaultKind::FatalRequest { node, freezes: chance.percent(50) };
+        let freezes = chance.percent(50);
+        let kind =
+            FaultKind::FatalRequest { node, freezes, panics: !freezes && chance.percent(50) };
         self.faults.push(Fault { when: When::At(at_ms), for_ms, kind });
         self.faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
         let (key, value) = (FATAL_KEY.to_owned(), value_of(self.config.clients, 0, 0));
@@ -184,7 +186,7 @@ impl Case {
 
     /// Adds a client of database `db` at `node`. Each item of `pipelines` is a time and the requests to send at that
     /// time.
-    fn add_client(&mut self, node: usize, db: u8, pipelines: Vec<(u64, Vec<Op>)>) {
+    pub(super) fn add_client(&mut self, node: usize, db: u8, pipelines: Vec<(u64, Vec<Op>)>) {
         let (client, workload) = (self.config.clients, &mut self.workload);
         self.config.clients += 1;
         workload.dialects.push(Dialect::Resp);

@@ -182,7 +182,7 @@ mod tests {
             let mut stops: Vec<usize> = stops.collect();
             stops.sort_unstable();
             stops.dedup();
-            if case.keeps_serving() {
+            if case.keeps_serving() && case.faults.len() > 1 {
                 kept += 1;
                 assert_eq!(stops.len(), case.config.nodes, "{case}");
             }
@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn overlapping_stops_and_other_faults_may_fail_requests() {
-        let drawn = (0..2000).map(Case::draw).find(Case::keeps_serving);
+        let drawn =
+            (0..2000).map(Case::draw).find(|case| case.keeps_serving() && case.faults.len() > 1);
         let case = drawn.expect("some are drawn");
         let mut early = case.clone();
         early.faults[1].when = When::At(early.faults[0].at_ms().expect("a time") + 100);

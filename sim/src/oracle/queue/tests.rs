@@ -137,7 +137,7 @@ fn waits_are_served_in_order_while_leader_and_links_stay() {
 #[test]
 fn a_wait_at_a_node_that_stays_neither_fails_nor_ends_late() {
     let away = vec![Away { node: 1, from_us: 20_000, until_us: Some(30_000) }];
-    let stops = Stops { away, clients: 0, timeout_us: 50_000 };
+    let stops = Stops { from_us: 0, away, clients: 0, timeout_us: 50_000 };
     let passes = |request| waiters::check_service(&[request], &stops, 0).is_ok();
     assert!(passes(pop((1, 140), Answer::Nil)) && !passes(pop((1, 160), Answer::Nil)));
     assert!(!passes(pop((1, 50), Answer::InDoubt)));

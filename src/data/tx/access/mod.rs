@@ -28,6 +28,7 @@ use base::{
     limits::RequestLimits,
     record::{Db, Record, Version},
     rng::Rng,
+    running::Running,
     time::{Clock, Deadline},
 };
 
@@ -89,6 +90,7 @@ pub struct Tx<'a> {
     pub(crate) due_ms: u64,
     pub(crate) limits: RequestLimits,
     pub(crate) clock: Option<Clock>,
+    pub(super) running: Option<&'static Running>,
     pub(crate) events: Events,
     audience: Option<&'a Audience>,
     info: Option<&'a dyn NodeInfo>,
@@ -124,11 +126,13 @@ pub struct Tx<'a> {
     pub(super) lack_of_room: Option<&'static str>,
     /// Bytes that the running request has written without logging them: the padding and the copies of strings.
     unlogged: usize,
+    /// Whether the request is overdue because its script was killed.
+    pub(super) is_killed: bool,
     /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
     /// meaningless.
     pub(super) needs_leader: bool,
     /// See [`Tx::take_is_unrepeatable`].
-    is_unrepeatable: bool,
+    pub(super) is_unrepeatable: bool,
     /// What the running transaction has added to the subscriber counts.
     pub(super) subscribed: Option<Box<Topics<i64>>>,
     /// The versions of the changes that expired keys or fields since the last command. Collected only while keyspace
@@ -168,6 +172,7 @@ impl<'a> Tx<'a> {
             due_ms: options.wall_ms,
             limits: options.limits,
             clock: options.clock,
+            running: options.running,
             events: options.events,
             audience: options.audience,
             info: options.info,
@@ -191,6 +196,7 @@ impl<'a> Tx<'a> {
             is_overdue: false,
             lack_of_room: None,
             unlogged: 0,
+            is_killed: false,
             needs_leader: false,
             is_unrepeatable: false,
             subscribed: None,
@@ -448,7 +454,9 @@ impl<'a> Tx<'a> {
     /// Returns the deadline of the running request, for work whose duration does not follow from the size of the data,
     /// such as pattern matching. A command that stops at the deadline must call [`Tx::check_time`].
     pub(crate) fn deadline(&mut self) -> Deadline {
-        *self.deadline.get_or_insert_with(|| Deadline::after(self.clock, self.limits.time_max))
+        *self.deadline.get_or_insert_with(|| {
+            Deadline::after(self.clock, self.limits.time_max).or_kill(self.running)
+        })
     }
 
     /// Reads the clock. Returns false if the request has passed its deadline. The request is then undone, and gets an
@@ -456,6 +464,14 @@ impl<'a> Tx<'a> {
     pub(crate) fn check_time(&mut self) -> bool {
         self.is_overdue |= self.deadline().has_passed();
         !self.is_overdue
+    }
+
+    /// Shows the driver the number of the command that runs next.
+    #[inline(always)]
+    pub(super) fn show_command(&self, number: Option<usize>) {
+        if let Some(running) = self.running {
+            running.set_command(number);
+        }
     }
 
     /// Whether the requests so far have done enough work for one turn.

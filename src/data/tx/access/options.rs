@@ -13,6 +13,7 @@ use base::{
     limits::RequestLimits,
     proto::Args,
     record::Version,
+    running::Running,
     shards::{ShardState, SlotSet},
     slot::Slot,
     time::Clock,
@@ -28,6 +29,8 @@ pub struct Options<'a> {
     /// The clock that times requests and enforces `limits.time_max`. Without one, scripts are limited by their
     /// instruction count.
     pub clock: Option<Clock>,
+    /// Where the running command is shown to the driver, and a script can be killed.
+    pub running: Option<&'static Running>,
     /// The enabled keyspace notifications.
     pub events: Events,
     /// The Pub/Sub subscribers of the cluster. Without them, a command that counts subscribers needs the leader.
@@ -68,6 +71,7 @@ impl Options<'_> {
             wall_ms,
             limits: RequestLimits::DEFAULT,
             clock: None,
+            running: None,
             events: Events::NONE,
             audience: None,
             info: None,

@@ -9,18 +9,33 @@ use mio::{Waker, net::TcpStream};
 use tracing::error;
 
 use crate::tls::NodeTls;
-use base::{members::MemberAddress, record::NodeId, time::Millis};
-use node::Busy;
+use base::{
+    members::{MemberAddress, Votes},
+    record::NodeId,
+    time::Millis,
+};
+use node::{Busy, Interrupt};
 
 pub(crate) enum Command {
     /// Take over an accepted connection whose opening frame has been read, with its encryption if it has any.
     Adopt(TcpStream, Option<Box<rustls::Connection>>),
     Dial(Dial),
-    /// See [`super::Keepalive::set_frame`].
-    SetFrame(Busy, Millis),
+    /// Send this on the connection that was dialed to a member.
+    Interrupt(NodeId, Interrupt),
+    SetFrame(Template),
     /// Dial with these certificates from now on, and close the connections of nodes that they refuse.
     SetTls(NodeTls),
     Stop,
+}
+
+/// What the thread sends during long turns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Template {
+    pub(crate) frame: Busy,
+    /// The length of a turn after which no more frames are sent.
+    pub(crate) busy_max: Millis,
+    /// The members that are also sent the task.
+    pub(crate) task_readers: Votes,
 }
 
 /// A connection that the thread keeps open for as long as a link of the reactor is open.

@@ -2,7 +2,8 @@
 //!
 //! The dialer starts with [`PEER_BYTE`] and [`Frame::Keepalive`], which the other side's reactor reads. The dialer then
 //! sends nothing until the other side's keepalive thread has responded with the same frame, so no byte is lost when the
-//! reactor passes the socket on. After that each side sends [`Frame::Busy`] while it is busy.
+//! reactor passes the socket on. After that each side sends [`Frame::Busy`] while it is busy, and may
+//! interrupt the other side.
 
 use std::{
     io::{self, ErrorKind, Read as _, Write as _},
@@ -14,13 +15,13 @@ use socket2::SockRef;
 
 use crate::network::listener::set_tcp_keepalive;
 use base::record::NodeId;
-use data::command::parameters::TCP_KEEPALIVE_SECONDS;
+use data::command::{Spec, parameters::TCP_KEEPALIVE_SECONDS};
 use node::{
-    Busy, RequestId,
+    Busy, Interrupt, RequestId, Task,
     wire::{Frame, FrameStep, PEER_BYTE},
 };
 
-/// The longest frame that is accepted. A Busy frame has 49 bytes.
+/// The longest frame that is accepted. A Task frame has about half as many bytes at most.
 const FRAME_SIZE_MAX: usize = 256;
 /// The size of one read. rustls must have room for all these bytes once they are decrypted.
 const READ_SIZE: usize = 4096;
@@ -36,6 +37,13 @@ pub(super) struct Connection {
     input: Vec<u8>,
     /// The bytes that a socket without TLS has not accepted yet: at most one frame.
     output: Vec<u8>,
+    /// The task that belongs to the next Busy frame.
+    task: Option<Task>,
+}
+
+pub(super) enum Received {
+    Busy(Busy),
+    Interrupt(Interrupt),
 }
 
 impl Connection {
@@ -65,8 +73,14 @@ impl Connection {
     ) -> io::Result<Self> {
         // The connection may be idle for months. Only the system can notice that the other machine is gone.
         set_tcp_keepalive(&SockRef::from(&stream), TCP_KEEPALIVE_SECONDS)?;
-        let mut connection =
-            Self { stream, tls, is_open: is_accepted, input: Vec::new(), output: Vec::new() };
+        let mut connection = Self {
+            stream,
+            tls,
+            is_open: is_accepted,
+            input: Vec::new(),
+            output: Vec::new(),
+            task: None,
+        };
         let mut opening = if is_accepted { Vec::new() } else { vec![PEER_BYTE] };
         Frame::Keepalive.encode(&mut opening);
         connection.queue(&opening)?;
@@ -81,9 +95,9 @@ impl Connection {
         self.flush()
     }
 
-    /// Reads and writes as much as the socket allows, and calls `on_busy` for each frame received. An error ends the
+    /// Reads and writes as much as the socket allows, and calls `handle` for each frame received. An error ends the
     /// connection.
-    pub(super) fn on_event(&mut self, mut on_busy: impl FnMut(Busy)) -> io::Result<()> {
+    pub(super) fn on_event(&mut self, mut handle: impl FnMut(Received)) -> io::Result<()> {
         let mut bytes = [0; READ_SIZE];
         for _ in 0..READS_MAX {
             match self.stream.read(&mut bytes) {
@@ -93,7 +107,7 @@ impl Connection {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
-            self.take_frames(&mut on_busy)?;
+            self.take_frames(&mut handle)?;
         }
         Err(io::Error::other("the peer sends too much"))
     }
@@ -115,7 +129,7 @@ impl Connection {
         Ok(())
     }
 
-    fn take_frames(&mut self, on_busy: &mut impl FnMut(Busy)) -> io::Result<()> {
+    fn take_frames(&mut self, handle: &mut impl FnMut(Received)) -> io::Result<()> {
         let unexpected = || io::Error::other("the peer sent an unexpected frame");
         let mut taken = 0;
         loop {
@@ -127,7 +141,15 @@ impl Connection {
             match (self.is_open, frame) {
                 (false, Frame::Keepalive) => self.is_open = true,
                 (false, _) => return Err(unexpected()),
-                (true, frame) => on_busy(decode(frame).ok_or_else(unexpected)?),
+                (true, Frame::Task { turn, script, command, client }) => {
+                    self.task = Some(Task {
+                        turn,
+                        script: (script != 0).then_some(script),
+                        command: Spec::named(command).map(|spec| spec.name),
+                        client: str::from_utf8(client).ok().and_then(|text| text.parse().ok()),
+                    });
+                }
+                (true, frame) => handle(decode(frame, self.task.take()).ok_or_else(unexpected)?),
             }
             taken += consumed;
         }
@@ -173,19 +195,42 @@ fn must_wait(error: &io::Error) -> bool {
 }
 
 pub(super) fn encode(busy: &Busy) -> Vec<u8> {
-    let Busy { cluster, member, incarnation, origin_id, request } = *busy;
+    let Busy { cluster, member, incarnation, origin_id, request, task } = *busy;
     let (forwarder, origin, number) = request.map_or((NodeId(0), 0, 0), RequestId::to_fields);
     let mut bytes = Vec::new();
+    if let Some(Task { turn, script, command, client }) = task {
+        let client = client.map(|address| address.to_string()).unwrap_or_default();
+        let (command, client) = (command.unwrap_or_default().as_bytes(), client.as_bytes());
+        Frame::Task { turn, script: script.unwrap_or(0), command, client }.encode(&mut bytes);
+    }
     Frame::Busy { cluster, member, incarnation, origin_id, forwarder, origin, number }
         .encode(&mut bytes);
     bytes
 }
 
-fn decode(frame: Frame<'_>) -> Option<Busy> {
-    let Frame::Busy { cluster, member, incarnation, origin_id, forwarder, origin, number } = frame
-    else {
-        return None;
+pub(super) fn encode_interrupt(interrupt: Interrupt) -> Vec<u8> {
+    let frame = match interrupt {
+        Interrupt::KillScript { incarnation, script } => Frame::KillScript { incarnation, script },
+        Interrupt::Resign { incarnation, turn } => Frame::Resign { incarnation, turn },
     };
-    let request = (number != 0).then_some(RequestId::from_fields(forwarder, origin, number));
-    Some(Busy { cluster, member, incarnation, origin_id, request })
+    let mut bytes = Vec::new();
+    frame.encode(&mut bytes);
+    bytes
+}
+
+fn decode(frame: Frame<'_>, task: Option<Task>) -> Option<Received> {
+    Some(match frame {
+        Frame::Busy { cluster, member, incarnation, origin_id, forwarder, origin, number } => {
+            let request =
+                (number != 0).then_some(RequestId::from_fields(forwarder, origin, number));
+            Received::Busy(Busy { cluster, member, incarnation, origin_id, request, task })
+        }
+        Frame::KillScript { incarnation, script } => {
+            Received::Interrupt(Interrupt::KillScript { incarnation, script })
+        }
+        Frame::Resign { incarnation, turn } => {
+            Received::Interrupt(Interrupt::Resign { incarnation, turn })
+        }
+        _ => return None,
+    })
 }

@@ -2,18 +2,20 @@
 //! (`docs/internals/peer-connections.md#busy-nodes`).
 //!
 //! The reactor sends nothing while a turn lasts, and its links may be in the middle of a frame. So the thread has
-//! connections of its own, which carry only [`Busy`] frames, in both directions. It holds no state of the node.
+//! connections of its own, for [`Busy`] frames and the requests that interrupt a turn. It holds no state of the node.
 //!
 //! | file | owns |
 //! |---|---|
 //! | this one | the reactor's end: what it publishes, and the frames that it takes |
 //! | [`commands`] | the commands that the reactor and its sockets send to the thread |
 //! | [`turn`] | the reactor's current turn as the thread sees it, and whether to send a frame |
+//! | [`tasks`] | the command that the reactor executes, and its client |
 //! | [`connection`] | the bytes of one connection |
 //! | [`worker`] | the thread's event loop, and dialing |
 
 use std::{
     io,
+    net::SocketAddr,
     sync::{Arc, mpsc},
     thread::{self, JoinHandle},
 };
@@ -24,18 +26,15 @@ use crate::{
     process::{clock::Clock, stop::Stopper},
     tokens::WAKER,
 };
-use base::{
-    limits::Timing,
-    record::NodeId,
-    time::{Instant, Millis},
-};
-pub(crate) use commands::{Command, CommandSender, Dial};
-use node::Busy;
+use base::{limits::Timing, record::NodeId, running::Running, time::Instant};
+pub(crate) use commands::{Command, CommandSender, Dial, Template};
+use node::{Busy, LinkId};
 pub(crate) use turn::watch_request;
 use worker::{Shared, Worker};
 
 mod commands;
 mod connection;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod turn;
@@ -48,8 +47,8 @@ const COMMANDS_MAX: usize = 1024;
 pub(crate) struct Keepalive {
     shared: Arc<Shared>,
     commands: CommandSender,
-    /// The arguments of the last call of [`Keepalive::set_frame`].
-    frame: Option<(Busy, Millis)>,
+    /// The argument of the last call of [`Keepalive::set_frame`].
+    frame: Option<Template>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -82,12 +81,21 @@ impl Keepalive {
         self.shared.turn.end();
     }
 
-    /// Sets the frame to send during long turns, and the length of a turn after which no more are sent.
-    pub(crate) fn set_frame(&mut self, frame: Busy, busy_max: Millis) {
-        if self.frame != Some((frame, busy_max)) {
-            self.frame = Some((frame, busy_max));
-            self.commands.send(Command::SetFrame(frame, busy_max));
+    pub(crate) fn set_frame(&mut self, template: Template) {
+        if self.frame != Some(template) {
+            self.frame = Some(template);
+            self.commands.send(Command::SetFrame(template));
         }
+    }
+
+    /// Returns where the node is to show what it executes.
+    pub(crate) fn running(&self) -> &'static Running {
+        self.shared.tasks.running
+    }
+
+    /// Records the address of an accepted link, to name the client of a long request.
+    pub(crate) fn set_client(&self, link: LinkId, address: Option<SocketAddr>) {
+        self.shared.tasks.set_client(link, address);
     }
 
     /// Calls `handle` with the newest frame that each connection has received since the last call. If this node dialed

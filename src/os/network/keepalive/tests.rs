@@ -19,9 +19,12 @@ use crate::{
     },
     tls::{NodeTls, Secret},
 };
-use base::members::Members;
+use base::{
+    members::{Members, Votes},
+    time::Millis,
+};
 use node::{
-    LinkId, RequestId,
+    Interrupt, RequestId,
     turn::Transport as _,
     wire::{Frame, PEER_BYTE},
 };
@@ -32,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUTE: NodeId = NodeId(1);
 const REQUEST: RequestId = RequestId::from_fields(NodeId(2), 3, 4);
 const FRAME: Busy =
-    Busy { cluster: 5, member: NodeId(6), incarnation: 7, origin_id: 8, request: None };
+    Busy { cluster: 5, member: NodeId(6), incarnation: 7, origin_id: 8, request: None, task: None };
 
 #[test]
 fn a_reactor_is_busy_while_it_is_runnable_or_uses_the_processor_but_not_beyond_the_limit() {
@@ -84,7 +87,11 @@ impl Side {
         let mut sockets = Sockets::new(poll.registry().try_clone().unwrap(), members, &waker, tls);
         let timing = Timing { heartbeat: HEARTBEAT, ..Timing::DEFAULT };
         let mut keepalive = Keepalive::start(clock, timing, &waker).unwrap();
-        keepalive.set_frame(FRAME, LONG);
+        keepalive.set_frame(Template {
+            frame: FRAME,
+            busy_max: LONG,
+            task_readers: Votes::default(),
+        });
         sockets.set_keepalive(keepalive.commands());
         Self { poll, clock, sockets, keepalive, opening: Vec::new() }
     }
@@ -203,6 +210,46 @@ fn a_working_reactor_is_heard_in_both_directions_with_and_without_tls() {
     }
 }
 
+#[test]
+fn a_member_that_reads_tasks_learns_the_command_and_the_client() {
+    let Pair { dialer, acceptor, .. } = &mut Pair::new(None);
+    let (client, running) = ("[::1]:7".parse().ok(), dialer.keepalive.running());
+    dialer.keepalive.set_frame(Template {
+        frame: FRAME,
+        busy_max: LONG,
+        task_readers: Votes::from_iter([ROUTE]),
+    });
+    dialer.keepalive.set_client(LinkId(3), client);
+    running.set_client(Some(3));
+    running.set_command(data::command::Spec::named(b"fcall").map(|spec| spec.number));
+    running.begin_script();
+    dialer.keepalive.begin_turn(dialer.clock.mono());
+    let task = spin_until(|| acceptor.frames().pop()?.1.task);
+    assert_eq!((task.command, task.client, task.script), (Some("fcall"), client, running.script()));
+}
+
+#[test]
+fn a_script_is_killed_from_another_node() {
+    let Pair { dialer, acceptor, .. } = &mut Pair::new(None);
+    let running = acceptor.keepalive.running();
+    running.begin_script();
+    acceptor.keepalive.begin_turn(acceptor.clock.mono());
+    let incarnation = spin_until(|| dialer.frames().pop()).1.incarnation;
+    dialer
+        .sockets
+        .interrupt(ROUTE, Interrupt::KillScript { incarnation, script: running.script().unwrap() });
+    spin_until(|| running.is_killed().then_some(()));
+}
+
+#[test]
+fn a_reactor_that_ends_within_a_request_names_it() {
+    let Pair { dialer, acceptor, .. } = Pair::new(None);
+    acceptor.keepalive.watch_this_thread();
+    watch_request(Some(REQUEST));
+    drop(acceptor);
+    assert_eq!(spin_until(|| dialer.frames().pop()).1.request, Some(REQUEST));
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn a_blocked_reactor_is_not_heard() {
@@ -227,7 +274,11 @@ fn a_blocked_reactor_is_not_heard() {
 fn a_turn_beyond_the_limit_is_not_heard() {
     let mut pair = Pair::new(None);
     // No thread is watched here, so the reactor counts as working.
-    pair.dialer.keepalive.set_frame(FRAME, HEARTBEAT);
+    pair.dialer.keepalive.set_frame(Template {
+        frame: FRAME,
+        busy_max: HEARTBEAT,
+        task_readers: Votes::default(),
+    });
     // The thread processes its commands in sequence, so it has the new limit once it has dialed this connection.
     pair.dialer.sockets.dial(ROUTE);
     let link = spin_until(|| pair.serve());
@@ -235,7 +286,11 @@ fn a_turn_beyond_the_limit_is_not_heard() {
     pair.serve_until_accepted(2);
     pair.dialer.keepalive.begin_turn(pair.dialer.clock.mono());
     pair.acceptor.receives_nothing();
-    pair.dialer.keepalive.set_frame(FRAME, LONG);
+    pair.dialer.keepalive.set_frame(Template {
+        frame: FRAME,
+        busy_max: LONG,
+        task_readers: Votes::default(),
+    });
     spin_until(|| pair.acceptor.frames().pop());
 }
 

@@ -21,7 +21,7 @@ const STAT_SIZE_MAX: usize = 512;
 
 thread_local! {
     /// Where the reactor of this thread publishes its request. One process may run several reactors.
-    static RUNNING: RefCell<Option<Arc<Running>>> = const { RefCell::new(None) };
+    static RUNNING: RefCell<Option<Arc<RunningRequest>>> = const { RefCell::new(None) };
 }
 
 /// The [`node::RequestWatcher`] of a reactor.
@@ -38,7 +38,7 @@ pub(crate) fn watch_request(request: Option<RequestId>) {
 pub(super) struct Turn {
     /// One more than the microsecond at which the turn began, or 0 between turns.
     began: AtomicU64,
-    running: Arc<Running>,
+    running: Arc<RunningRequest>,
     /// The kernel's statistics of the reactor's thread. Systems other than Linux have no such file.
     stat: OnceLock<File>,
 }
@@ -46,7 +46,7 @@ pub(super) struct Turn {
 /// The id of the running request. A reader may see a mix of two requests, but not the same mix in two consecutive
 /// checks.
 #[derive(Default)]
-struct Running {
+struct RunningRequest {
     member: AtomicU16,
     origin: AtomicU64,
     /// The request's number, or 0 while no request is running.
@@ -62,7 +62,7 @@ pub(super) struct Activity {
     pub(super) ticks: u64,
 }
 
-impl Running {
+impl RunningRequest {
     fn set(&self, request: Option<RequestId>) {
         let Some(request) = request else { return self.number.store(0, Relaxed) };
         let (member, origin, number) = request.to_fields();
@@ -94,7 +94,7 @@ impl Turn {
     }
 
     pub(super) fn request(&self) -> Option<RequestId> {
-        let Running { member, origin, number } = &*self.running;
+        let RunningRequest { member, origin, number } = &*self.running;
         let (member, origin) = (NodeId(member.load(Relaxed)), origin.load(Relaxed));
         Some(RequestId::from_fields(member, origin, number.load(Relaxed)))
             .filter(|request| request.number != 0)
@@ -124,6 +124,8 @@ impl Activity {
 #[derive(Debug)]
 pub(super) struct Observation {
     pub(super) began: Instant,
+    /// Whether another member has asked for silence for the rest of the turn.
+    pub(super) has_resigned: bool,
     /// The reactor's processor time at the last check.
     ticks: Option<u64>,
     /// The request that was running at the last check.
@@ -142,7 +144,7 @@ pub(super) enum Verdict {
 
 impl Observation {
     pub(super) const fn new(began: Instant) -> Self {
-        Self { began, ticks: None, request: None }
+        Self { began, has_resigned: false, ticks: None, request: None }
     }
 
     /// Decides whether to send a frame for the turn. Checks are a heartbeat apart, and the first comes a heartbeat

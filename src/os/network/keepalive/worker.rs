@@ -14,11 +14,12 @@ use std::{
 
 use mio::{Events, Interest, Poll, Token};
 use slab::Slab;
-use tracing::{debug, error};
+use tracing::{debug, error, warn};
 
 use super::{
-    commands::{Command, Dial},
-    connection::{self, Connection},
+    commands::{Command, Dial, Template},
+    connection::{self, Connection, Received},
+    tasks::Tasks,
     turn::{Observation, Turn, Verdict},
 };
 use crate::{
@@ -28,12 +29,12 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    members::MEMBERS_MAX,
+    members::{IDS_MAX, MEMBERS_MAX},
     record::NodeId,
     shards::SHARDS_MAX,
     time::{Instant, Millis},
 };
-use node::Busy;
+use node::{Busy, Interrupt};
 
 /// With this many connections the thread accepts no more from other nodes. It allows one from each node of the largest
 /// cluster, and its own to each shard and each member. The limit on open files usually applies first.
@@ -45,6 +46,7 @@ const EVENTS_MAX: usize = 64;
 #[derive(Default)]
 pub(super) struct Shared {
     pub(super) turn: Turn,
+    pub(super) tasks: Tasks,
     /// The newest frame of each connection that the reactor has not taken yet, so [`CONNECTIONS_MAX`] at most.
     frames: Mutex<BTreeMap<usize, (Option<NodeId>, Busy)>>,
     /// Whether `frames` is non-empty, so that the reactor can skip the lock otherwise.
@@ -85,8 +87,7 @@ pub(super) struct Worker {
     /// The key of a peer is its mio token.
     peers: Slab<Peer>,
     tls: Option<NodeTls>,
-    /// See [`super::Keepalive::set_frame`].
-    frame: Option<(Busy, Millis)>,
+    template: Option<Template>,
     /// None until a turn has lasted for a heartbeat.
     observation: Option<Observation>,
     check_at: Instant,
@@ -119,7 +120,7 @@ impl Worker {
             reactor,
             peers: Slab::new(),
             tls: None,
-            frame: None,
+            template: None,
             observation: None,
             check_at: Instant::ZERO,
             watchdog: Watchdog::of_process(),
@@ -142,9 +143,13 @@ impl Worker {
                 match command {
                     Command::Adopt(stream, tls) => self.adopt(Connection::adopt(stream, tls)),
                     Command::Dial(dial) => self.add_dial(dial),
-                    Command::SetFrame(frame, busy_max) => self.frame = Some((frame, busy_max)),
+                    Command::Interrupt(member, interrupt) => self
+                        .send(&connection::encode_interrupt(interrupt), |route| {
+                            route == Some(member)
+                        }),
+                    Command::SetFrame(template) => self.template = Some(template),
                     Command::SetTls(tls) => self.set_tls(tls),
-                    Command::Stop => return,
+                    Command::Stop => return self.name_unfinished_request(),
                 }
             }
             let now = self.clock.mono();
@@ -169,7 +174,8 @@ impl Worker {
     fn check_reactor(&mut self, now: Instant) {
         let (turn, heartbeat) = (&self.shared.turn, self.timing.heartbeat);
         self.check_at = now + heartbeat;
-        let Some((began, (frame, busy_max))) = turn.began().zip(self.frame) else { return };
+        let Some((began, template)) = turn.began().zip(self.template) else { return };
+        let Template { frame, busy_max, task_readers } = template;
         if now < began + heartbeat {
             self.check_at = began + heartbeat;
             return;
@@ -178,16 +184,64 @@ impl Worker {
         let observation = self.observation.get_or_insert_with(|| Observation::new(began));
         let verdict = observation.check(now, busy_max, turn.activity(), turn.request());
         let Verdict::Busy(request) = verdict else { return };
-        let bytes = connection::encode(&Busy { request, ..frame });
-        let failures = self
-            .peers
-            .iter_mut()
-            .filter_map(|(key, peer)| Some((key, peer.connection.as_mut()?.send(&bytes).err()?)));
-        for (key, error) in Vec::from_iter(failures) {
-            self.close(key, &error);
+        if !observation.has_resigned {
+            let task = Some(self.shared.tasks.current(began.as_micros()));
+            // Higher routes lead to other shards.
+            let reads_task = |route: Option<NodeId>| {
+                route.is_some_and(|id| id.index() < IDS_MAX && task_readers.contains(id))
+            };
+            self.send(&connection::encode(&Busy { request, task, ..frame }), reads_task);
+            self.send(&connection::encode(&Busy { request, ..frame }), |route| !reads_task(route));
         }
         if let Some(watchdog) = &mut self.watchdog {
             watchdog.feed(now);
+        }
+    }
+
+    /// Names the request in which the reactor has panicked, if it has, so that the next leader is not sent it (L14).
+    fn name_unfinished_request(&mut self) {
+        let (request @ Some(_), Some(Template { frame, .. })) =
+            (self.shared.turn.request(), self.template)
+        else {
+            return;
+        };
+        self.send(&connection::encode(&Busy { request, ..frame }), |_| true);
+        // The reactor's links close when this thread has ended. The frame should be handled before that is noticed.
+        std::thread::sleep(Duration::from_millis(self.timing.heartbeat.0));
+    }
+
+    /// Sends bytes on some connections. `is_meant` gets the route of each, or `None` if the other side has dialed it.
+    fn send(&mut self, bytes: &[u8], is_meant: impl Fn(Option<NodeId>) -> bool) {
+        let meant = self
+            .peers
+            .iter_mut()
+            .filter(|(_, peer)| is_meant(peer.dial.as_ref().map(|dial| dial.route)));
+        let failures = meant
+            .filter_map(|(key, peer)| Some((key, peer.connection.as_mut()?.send(bytes).err()?)));
+        for (key, error) in Vec::from_iter(failures) {
+            self.close(key, &error);
+        }
+    }
+
+    fn on_interrupt(&mut self, interrupt: Interrupt) {
+        let (own, running) =
+            (self.template.map(|template| template.frame.incarnation), self.shared.tasks.running);
+        match interrupt {
+            Interrupt::KillScript { incarnation, script } => {
+                if own == Some(incarnation) && running.script() == Some(script) {
+                    running.kill(script);
+                }
+            }
+            Interrupt::Resign { incarnation, turn } => {
+                if own == Some(incarnation)
+                    && let Some(observation) = &mut self.observation
+                    && observation.began.as_micros() == turn
+                    && !observation.has_resigned
+                {
+                    warn!("a failover is forced while this node is busy");
+                    observation.has_resigned = true;
+                }
+            }
         }
     }
 
@@ -202,8 +256,11 @@ impl Worker {
     fn on_event(&mut self, key: usize) {
         let Some(peer) = self.peers.get_mut(key) else { return };
         let Some(connection) = &mut peer.connection else { return };
-        let mut newest = None;
-        let outcome = connection.on_event(|busy| newest = Some(busy));
+        let (mut newest, mut interrupts) = (None, Vec::new());
+        let outcome = connection.on_event(|received| match received {
+            Received::Busy(busy) => newest = Some(busy),
+            Received::Interrupt(interrupt) => interrupts.push(interrupt),
+        });
         if connection.is_open {
             peer.redial.1 = self.timing.redial_min;
         }
@@ -211,6 +268,7 @@ impl Worker {
             self.shared.put_frame(key, peer.dial.as_ref().map(|dial| dial.route), busy);
             self.reactor.wake();
         }
+        interrupts.into_iter().for_each(|interrupt| self.on_interrupt(interrupt));
         if let Err(error) = outcome {
             self.close(key, &error);
         }

@@ -11,7 +11,7 @@ use crate::{
     tls::NodeTls,
 };
 use base::record::NodeId;
-use node::LinkId;
+use node::{Interrupt, LinkId};
 
 impl Sockets {
     /// Connects the sockets to the keepalive thread. Until this is called, no keepalive connection is dialed, and those
@@ -48,6 +48,12 @@ impl Sockets {
                 link: Arc::downgrade(&lease),
             }));
             socket.keepalive = Keepalive::Dialed { _lease: lease };
+        }
+    }
+
+    pub(super) fn request_interrupt(&self, member: NodeId, interrupt: Interrupt) {
+        if let Some(commands) = &self.keepalive {
+            commands.send(Command::Interrupt(member, interrupt));
         }
     }
 

@@ -278,6 +278,13 @@ impl Sockets {
         self.slab[key(link)].hung_up
     }
 
+    /// Returns the link if this event says that its input has ended.
+    #[inline]
+    pub(crate) fn hang_up_in(&self, event: &Event) -> Option<LinkId> {
+        link_of(event.token())
+            .filter(|link| self.slab.get(key(*link)).is_some_and(|socket| socket.hung_up))
+    }
+
     /// Removes links without unread bytes from the ready list.
     pub(crate) fn update_ready(&mut self) {
         let slab = &self.slab;
@@ -471,6 +478,10 @@ impl Transport for Sockets {
 
     fn dial_keepalive(&mut self, link: LinkId, route: NodeId) {
         self.request_keepalive_dial(link, route);
+    }
+
+    fn interrupt(&mut self, member: NodeId, interrupt: node::Interrupt) {
+        self.request_interrupt(member, interrupt);
     }
 
     fn accept_keepalive(&mut self, link: LinkId) {

@@ -235,6 +235,7 @@ impl Cluster {
             is_paused: false,
             limits: RequestLimits::DEFAULT,
             clock: None,
+            running: None,
             events: Events::NONE,
             info: None,
             usage: None,
