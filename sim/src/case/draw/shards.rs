@@ -24,11 +24,12 @@ const FULL_MS: [u64; 5] = [30, 300, 300, 1200, 2500];
 const DRIFT_PPM_MAX: u64 = 100;
 
 /// The faults that the other nodes must hide from their clients.
-const FAILOVERS: [FaultClass; 5] = [
+const FAILOVERS: [FaultClass; 6] = [
     FaultClass::Failover,
     FaultClass::Isolation,
     FaultClass::Kill,
     FaultClass::Pause,
+    FaultClass::SlowDisk,
     FaultClass::Stop,
 ];
 /// The faults of a severe case. Those that find the most bugs are listed several times.
