@@ -12,7 +12,7 @@ pub enum Refused {
     Malformed(RecordError),
     /// The record belongs to database 0, whose writes go through the Raft log.
     Strong,
-    /// The record is an old write of database 1, which a horizon that is being agreed on may reject.
+    /// The record is an old write of database 1, which a horizon that is being agreed on or caught up with may reject.
     Contests,
 }
 

@@ -263,7 +263,7 @@ impl Replica {
             return Err(PeerError::Gap { cursor, pos });
         }
         let merged = match *frame {
-            Frame::Record { record, .. } => self.merge(now, from, record),
+            Frame::Record { record, .. } => self.merge_streamed(now, from, record),
             Frame::Flush { db, version, .. } if db != Db::STRONG => {
                 reached(Hook::FlushTaken);
                 self.merge_flush(now, db, version)

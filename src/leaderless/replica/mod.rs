@@ -349,6 +349,20 @@ impl Replica {
         self.merge_from(now, (from, true), encoded)
     }
 
+    /// Like `merge`, for a record of a peer's stream. Its acknowledgement is a vote in database 1, so a node that is
+    /// behind must not drop it silently.
+    #[inline]
+    fn merge_streamed(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
+        if self.horizon.is_behind()
+            && let Ok(Record { db: Db::QUORUM, key, version, .. }) = Record::decode(encoded)
+            && self.horizon.takes(Db::QUORUM, version, from) == Some(Taken::Never)
+            && self.is_newer(Db::QUORUM, key, version)
+        {
+            return Err(Refused::Contests);
+        }
+        self.merge(now, from, encoded)
+    }
+
     /// Like `merge`, for a record that a voting member currently holds. If this node has no watermark of its own, it
     /// has removed no tombstones, so an absent key has merely not been copied yet.
     pub fn merge_fetched(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
