@@ -134,7 +134,7 @@ impl Node {
         }
         let frame = Frame::DiskSpace { usable: disk.usable().max(0) as u64 };
         for peer in self.peers.iter_mut() {
-            if self.cluster.protocol_of(peer.id).is_some_and(|it| it.has(Feature::DiskSpace)) {
+            if self.cluster.both_have(peer.id, Feature::DiskSpace) {
                 peer.ask(&frame);
             }
         }
