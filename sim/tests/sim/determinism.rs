@@ -13,7 +13,7 @@ use std::{
 };
 
 use sim::{
-    case::Case,
+    case::{Case, Features, Options},
     event_sim,
     runner::{Simulator, run_twice},
     turmoil_sim,
@@ -51,7 +51,8 @@ fn a_seed_gives_one_hash_in_two_processes() {
     for simulator in [Simulator::Event, Simulator::Turmoil] {
         let here = format!("hash {:016x}", hash(simulator, 1));
         for _ in 0..2 {
-            let output = run(&["--tier", &simulator.to_string(), "--seed", "1"]);
+            let (tier, without) = (simulator.to_string(), Features::of(Options::NOT_IN_TURMOIL));
+            let output = run(&["--tier", &tier, "--seed", "1", "--without", &without.to_string()]);
             let text = String::from_utf8_lossy(&output.stdout);
             assert_eq!(output.status.code(), Some(0), "{text}");
             assert!(text.contains(&here), "{here} is not in {text}");
