@@ -228,6 +228,7 @@ fn every_kind_of_message_is_in_a_group_that_fits() {
             "Hello",
             "Ping",
             "Pong",
+            "Receiving",
             "Refuse",
             "Sentinel",
             "Users",
