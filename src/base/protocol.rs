@@ -17,6 +17,8 @@ pub enum Feature {
     DiskSpace,
     /// A busy member says what it runs, and the others can kill its script or make it give up the leadership.
     Interrupts,
+    /// Changes of ACL users are in the Raft log.
+    LoggedUsers,
 }
 
 impl Feature {
@@ -25,6 +27,7 @@ impl Feature {
         match self {
             Self::DiskSpace => Protocol(20),
             Self::Interrupts => Protocol(20),
+            Self::LoggedUsers => Protocol(20),
         }
     }
 }

@@ -152,7 +152,7 @@ impl<'a> Writer<'a> {
             }
             // The deadline of a hash only schedules the edits that remove its expired fields.
             Change::Deadline { .. } => self.expires_fields = true,
-            Change::Following { .. } | Change::ShardState { .. } => {}
+            Change::Following { .. } | Change::ShardState { .. } | Change::User { .. } => {}
         }
         Some(())
     }

@@ -32,8 +32,9 @@
 //!   with the configuration in Base64. The log may have a later configuration.
 //! - The format is 4, with or without `configuration`, once the log has Raft records, 5 once it has had a collection,
 //!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
-//!   It is 8 once the log has had a hash with expiring fields, a library of functions or a following state. From
-//!   format 7 on, a line `shards yes` after the history says that the cluster was given a shard.
+//!   It is 8 once the log has had a hash with expiring fields, a library of functions or a following state, and 9
+//!   once it has had ACL users. From format 7 on, a line `shards yes` after the history says that the cluster was given
+//!   a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -81,10 +82,15 @@ pub enum Format {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
+    /// ACL users in the Raft log.
+    Users {
+        /// Whether the directory also has shard state, as in [`Format::Shards`].
+        has_shards: bool,
+    },
 }
 
 impl Format {
-    const NEWEST: u16 = 8;
+    const NEWEST: u16 = 9;
 
     const fn number(self) -> u16 {
         match self {
@@ -92,7 +98,8 @@ impl Format {
             Self::Collections => 5,
             Self::Shards => 6,
             Self::Pieces { .. } => 7,
-            Self::FieldExpiryOrLibraries { .. } => Self::NEWEST,
+            Self::FieldExpiryOrLibraries { .. } => 8,
+            Self::Users { .. } => Self::NEWEST,
         }
     }
 
@@ -102,7 +109,9 @@ impl Format {
         match self {
             Self::Raft | Self::Collections => false,
             Self::Shards => true,
-            Self::Pieces { has_shards } | Self::FieldExpiryOrLibraries { has_shards } => has_shards,
+            Self::Pieces { has_shards }
+            | Self::FieldExpiryOrLibraries { has_shards }
+            | Self::Users { has_shards } => has_shards,
         }
     }
 
@@ -113,6 +122,7 @@ impl Format {
         match self.max(other) {
             Self::Pieces { .. } => Self::Pieces { has_shards },
             Self::FieldExpiryOrLibraries { .. } => Self::FieldExpiryOrLibraries { has_shards },
+            Self::Users { .. } => Self::Users { has_shards },
             newer => newer,
         }
     }
@@ -416,8 +426,11 @@ impl Identity {
                 None => Incarnations::of_earlier_release(unheard, incarnation),
             };
             let has_shards = value("shards").is_some();
-            let later =
-                [Format::Pieces { has_shards }, Format::FieldExpiryOrLibraries { has_shards }];
+            let later = [
+                Format::Pieces { has_shards },
+                Format::FieldExpiryOrLibraries { has_shards },
+                Format::Users { has_shards },
+            ];
             Some(Self {
                 home,
                 incarnation,

@@ -1,8 +1,8 @@
 //! The state that simulations and their invariant checks read from a node between turns.
 
 use crate::{
-    LinkId, capacity::Capacity, membership::Membership, monitoring::observer::Observer,
-    numbering::SWITCHED_KEY, peers::Peers,
+    LinkId, accounts::Accounts, capacity::Capacity, membership::Membership,
+    monitoring::observer::Observer, numbering::SWITCHED_KEY, peers::Peers,
 };
 use base::record::{Db, NodeId};
 use cluster::Cluster;
@@ -20,6 +20,7 @@ pub struct Claims<'a> {
     pub(crate) strong: &'a Engine,
     pub(crate) capacity: &'a Capacity,
     pub(crate) observer: &'a Observer,
+    pub(crate) accounts: &'a Accounts,
 }
 
 impl Claims<'_> {
@@ -32,6 +33,13 @@ impl Claims<'_> {
     #[must_use]
     pub fn has_switched_databases(&self) -> bool {
         self.replica.store.get(Db::USERS, SWITCHED_KEY).is_some()
+            || self.accounts.catalog().is_some_and(|it| it.value(SWITCHED_KEY).is_some())
+    }
+
+    /// Returns the stamp of the logged users that this node knows, or 0 if it knows none.
+    #[must_use]
+    pub fn users_stamp(&self) -> u64 {
+        self.accounts.logged.stamp()
     }
 
     /// Returns a description of an inconsistency within this node, if there is one.

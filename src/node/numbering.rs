@@ -157,6 +157,11 @@ impl Numbering {
     }
 }
 
+/// Returns the error for STRONGDATABASES while a member is unreachable.
+pub(crate) fn needs_member(name: impl std::fmt::Display) -> String {
+    format!("NOREPLICAS the switch needs all members, and {name} is unreachable; nothing changed")
+}
+
 /// Returns the value as it is spelled in the flag, in INFO and in the records.
 pub(crate) const fn name(all_are_strong: bool) -> &'static str {
     if all_are_strong { "all" } else { "default" }

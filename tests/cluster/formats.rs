@@ -12,6 +12,9 @@
 //!
 //! `format-8-directory.tar.gz` is also that of a killed node alone. Its checkpoint has the hash `small` and the library
 //! `saved`, and its log the hash `large` and the library `logged`. In both hashes the field `f` expires.
+//!
+//! `format-9-directory.tar.gz` has the users `saved` and `gone` in its checkpoint. Its log adds `logged`, and deletes
+//! `gone`. Each user's password is its name.
 
 use std::{collections::BTreeMap, fs, io, path::Path, process::Command};
 
@@ -422,6 +425,14 @@ fn a_directory_with_expiring_fields_and_libraries_is_verified_and_opened() {
     ] {
         assert_eq!(nodes.client(0).ask(request), reply, "{request}");
     }
+}
+
+#[test]
+fn a_directory_with_logged_users_is_verified_and_opened() {
+    let nodes = start_on_packed("format-9-directory.tar.gz", 9);
+    assert_eq!(nodes.client(0).ask("AUTH saved saved"), "OK");
+    assert_eq!(nodes.client(0).ask("AUTH logged logged"), "OK");
+    assert_eq!(nodes.client(0).ask("ACL DELUSER saved logged gone"), "2");
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod large_values;
 mod late_writes;
 mod leading;
 mod load;
+mod logged_users;
 mod long_reads;
 mod long_work;
 mod lua;

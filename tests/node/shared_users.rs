@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
-use crate::shards::Shards;
+use crate::{shards::Shards, three::holds_but_not_with};
 use base::{
+    probe::Mutant,
     record::{NodeId, Version},
     shards::Catalog,
     time::Millis,
@@ -356,4 +357,53 @@ fn users_that_would_not_fit_into_a_plan_are_refused() {
     assert_eq!(shards.ask(0, "ACL DELUSER b\r\nSHARDS ADD localhost:9004"), ":1 :2");
     shards.0.advance(Millis(500));
     assert!(knows(&shards, 4, "a") && create(&mut shards, 4, "b").contains("may take 1 MiB"));
+}
+
+#[test]
+fn a_change_of_users_is_in_doubt_until_every_shard_has_logged_it() {
+    holds_but_not_with(Mutant::UsersInOneShard, || {
+        let mut shards = Shards::new(2);
+        assert_eq!(shards.ask(0, "ACL SETUSER ann on >a ~* +@all"), "+OK");
+        part(&mut shards, FIRST, SECOND);
+        let reply = ask_slowly(&mut shards, 0, "ACL DELUSER ann");
+        shards.0.heal();
+        shards.0.advance(Millis(5000));
+        assert_eq!(shards.ask(0, "ACL DELUSER ann"), ":0");
+        assert!(!knows(&shards, 4, "ann"));
+        reply.starts_with("-INDOUBT")
+    });
+}
+
+#[test]
+fn another_shard_refuses_a_deleted_user_whose_node_has_not_heard_of_that() {
+    holds_but_not_with(Mutant::TrustsOutdatedUsers, || {
+        let mut shards = Shards::new(2);
+        assert_eq!(shards.ask(0, "ACL SETUSER ann on >a ~* +@all"), "+OK");
+        let (leader, key) = (shards.leader(0), shards.key_of(1));
+        let stale = (leader + 1) % 3;
+        let ann = shards.0.connect(stale);
+        assert_eq!(shards.say(ann, "AUTH ann a"), "+OK");
+        part(&mut shards, stale..stale + 1, FIRST);
+        let admin = shards.0.connect(leader);
+        assert_eq!(shards.say(admin, "ACL DELUSER ann") + &shards.heard(admin, 100), ":1");
+        shards.say(ann, &format!("SET {key} 1")).starts_with("-NOPERM")
+    });
+}
+
+#[test]
+fn strong_databases_needs_every_member_of_every_shard() {
+    holds_but_not_with(Mutant::SwitchesWithoutAll, || {
+        let mut shards = Shards::new(2);
+        let follower = 3 + (shards.leader(1) + 1) % 3;
+        shards.0.crash(follower);
+        shards.0.advance(Millis(100));
+        assert!(
+            shards.ask(0, "STRONGDATABASES ALL").starts_with("-NOREPLICAS the switch needs all")
+        );
+        shards.0.restart(follower);
+        shards.0.advance(Millis(3000));
+        assert_eq!(shards.ask(0, "STRONGDATABASES ALL"), "+OK");
+        shards.0.stall_disk(follower, true);
+        ask_slowly(&mut shards, 0, "STRONGDATABASES DEFAULT").starts_with("-INDOUBT")
+    });
 }

@@ -75,6 +75,7 @@ struct Host {
     incarnation: u64,
     clocks: Clocks,
     endpoint: Endpoint,
+    protocol: Protocol,
 }
 
 /// A client's side of its connection.
@@ -143,6 +144,7 @@ impl Cluster {
             incarnation: 0,
             clocks: Clocks::default(),
             endpoint: Endpoint::of_founder(node),
+            protocol: Protocol::NEWEST,
         };
         let mut cluster = Self {
             setup,
@@ -205,6 +207,11 @@ impl Cluster {
         self.restart_as(node, false);
     }
 
+    /// Sets the newest protocol that a node speaks from its next start on.
+    pub fn set_protocol(&mut self, node: usize, protocol: Protocol) {
+        self.hosts[node].protocol = protocol;
+    }
+
     /// Like `restart`, but as a disaster recovery start.
     pub fn restart_after_disaster(&mut self, node: usize) {
         self.restart_as(node, true);
@@ -218,7 +225,7 @@ impl Cluster {
         let config = NodeConfig {
             members,
             incarnation: host.incarnation,
-            protocol: Protocol::NEWEST,
+            protocol: host.protocol,
             slots: self.setup.slots,
             limits: self.setup.limits,
             timing: self.setup.timing,

@@ -109,6 +109,7 @@ impl Store {
                 style: reply.style(),
                 all_are_strong: false,
                 user: None,
+                credentials: data::acl::Credentials::FINAL,
                 shortage: None,
                 reader: None,
                 author: None,

@@ -114,6 +114,7 @@ fn requests_of(request: &[&[u8]]) -> Requests {
         style,
         all_are_strong: false,
         user: None,
+        credentials: data::acl::Credentials::FINAL,
         shortage: None,
         reader: None,
         author: None,

@@ -33,6 +33,9 @@ pub enum Task {
     Pause { for_ms: u64, holds_reads: bool },
     /// Reads the counter after READONLY, and again after READWRITE.
     ReadOnly,
+    /// Creates a user, and after `wait_ms` deletes it or takes its keys away. Then logs in as that user at the node
+    /// `used_at`, and reads or writes.
+    Revoke { deletes: bool, wait_ms: u64, used_at: usize, writes: bool },
     /// Copies the counter's slot with SNAPSHOT, as a backup of several shards does.
     Snapshot,
     /// Sends STRONGDATABASES with the value that the cluster has, on which the other clients rely.

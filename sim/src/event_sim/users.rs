@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base::record::{Db, Version};
 use node::Node;
 
-use super::{World, queue_state::USER_PREFIX};
+use super::{World, queue_state::USER_PREFIX, sessions::SESSION_USER_PREFIX};
 use crate::{
     case::Op,
     history::Outcome,
@@ -19,7 +19,7 @@ pub(super) struct UsersAtStart {
     node: usize,
     since_us: u64,
     /// For each user, the oldest version that any other node had.
-    versions: BTreeMap<Vec<u8>, Version>,
+    versions: BTreeMap<Vec<u8>, (u64, Version)>,
     /// When the check ends. A node with users on its own disk waits for those of the others only for a limited time.
     until_us: u64,
     /// Whether the node had all of `versions` after its last turn.
@@ -35,8 +35,11 @@ impl UsersAtStart {
     }
 }
 
-fn version_of(node: &Node, user: &[u8]) -> Version {
-    node.store().get(Db::USERS, user).map_or(Version::NONE, |record| record.version)
+/// Returns the stamp of a node's users or, before they are in the log, the version of a user's record.
+fn version_of(node: &Node, user: &[u8]) -> (u64, Version) {
+    let stamp = node.claims().users_stamp();
+    let record = node.store().get(Db::USERS, user).filter(|_| stamp == 0);
+    (stamp, record.map_or(Version::NONE, |record| record.version))
 }
 
 impl World<'_> {
@@ -111,6 +114,13 @@ impl World<'_> {
             let detail = known.collect::<Vec<_>>().join("; ");
             return Some(Failure::new(Kind::Liveness, "users", &detail));
         }
+        if settled
+            && self.disaster_loss.last_start_us().is_none()
+            && let Some((_, node)) = self.members().next()
+            && let Err(failure) = self.sessions.tasks.revocations.check_end(node)
+        {
+            return Some(failure);
+        }
         let set = |line: &str| {
             self.history.iter().any(|entry| match &entry.op {
                 Op::SetUser { user, keys } if entry.outcome != Outcome::Refused => {
@@ -122,8 +132,12 @@ impl World<'_> {
         };
         for (id, known) in self.users() {
             let consumer = format!("user {USER_PREFIX}");
-            let is_other =
-                |line: &str| line.starts_with("user default ") || line.starts_with(&consumer);
+            let of_session = format!("user {SESSION_USER_PREFIX}");
+            let is_other = |line: &str| {
+                ["user default ", &consumer, &of_session]
+                    .iter()
+                    .any(|start| line.starts_with(start))
+            };
             let strange = known.iter().find(|line| !is_other(line) && !set(line));
             if let Some(line) = strange {
                 let detail = format!("n{id} has '{line}', which nobody has set");

@@ -298,6 +298,14 @@ named! {
         ForgetsShards => "forgets_shards",
         /// STRONGDATABASES is acknowledged although a member has not confirmed it.
         SwitchesWithoutAll => "switches_without_all",
+        /// U1: a change of users is written as a record, and acknowledged before a majority has it.
+        UsersOutsideLog => "users_outside_log",
+        /// U2: a request is not checked again although its node had outdated users.
+        TrustsOutdatedUsers => "trusts_outdated_users",
+        /// U3: the first change of users in the log leaves out the users of the records.
+        ConvertsNoUsers => "converts_no_users",
+        /// U4: a change of users is acknowledged before the other shards have logged it.
+        UsersInOneShard => "users_in_one_shard",
         /// READWRITE does not end READONLY.
         ReadOnlyStays => "readonly_stays",
         /// A Sentinel port names the first member as the master, whichever one leads.

@@ -66,6 +66,8 @@ pub struct Version(u128);
 impl Version {
     /// Older than every other version.
     pub const NONE: Self = Self(0);
+    /// The bits of a hybrid logical clock that follow the milliseconds.
+    pub const COUNTER_BITS: u32 = 16;
     /// Selects the lowest 48 bits of an incarnation.
     const TAG_MASK: u64 = (1 << 48) - 1;
 
@@ -73,6 +75,26 @@ impl Version {
     pub const fn at(hlc: u64, node: NodeId, incarnation: u64) -> Self {
         let low = (node.0 as u64) << 48 | (incarnation & Self::TAG_MASK);
         Self((hlc as u128) << 64 | low as u128)
+    }
+
+    /// The first version that `node` can assign in a millisecond.
+    pub const fn at_unix_ms(ms: u64, node: NodeId) -> Self {
+        Self::at(ms << Self::COUNTER_BITS, node, 0)
+    }
+
+    /// Returns the milliseconds of the hybrid logical clock.
+    pub const fn unix_ms(self) -> u64 {
+        self.hlc() >> Self::COUNTER_BITS
+    }
+
+    /// Returns the lowest 48 bits: the incarnation or, for a user in the log, the stamp of its last change.
+    pub const fn tag(self) -> u64 {
+        self.0 as u64 & Self::TAG_MASK
+    }
+
+    #[must_use]
+    pub const fn with_tag(self, tag: u64) -> Self {
+        Self::at(self.hlc(), self.node(), tag)
     }
 
     /// The version of a record that a release before Raft has accepted in database 0.

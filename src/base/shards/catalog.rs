@@ -1,5 +1,5 @@
 //! The catalog: the users and shared settings of a cluster with several shards, as the first shard has logged them
-//! (S7).
+//! (S7). The users in the log of any cluster have the same form, without the settings.
 
 use crate::record::{
     Version,
@@ -10,13 +10,17 @@ use std::{collections::BTreeMap, fmt};
 /// No user may be added or grow if the catalog would exceed this many bytes, because each logged shard state contains
 /// all users.
 pub const CATALOG_SIZE_MAX: usize = 1024 * 1024;
+/// The limit on all users without shards. Each node stores a copy of them as one record.
+pub const USERS_SIZE_MAX: usize = 15 * 1024 * 1024;
+/// The key of that record, and of the entry whose version is the stamp of a catalog's users.
+pub const USERS_KEY: &[u8] = b"\0users ";
 /// The encoded overhead of an entry: the version, the flag and the two sizes.
 const ENTRY_COST: usize = 25;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Catalog {
     /// The number of the target assignment that this catalog came with, so it rises with each change. 0 before the
-    /// first catalog.
+    /// first catalog. For the users in the log it is their stamp.
     pub number: u64,
     /// The ACL rules of the default user while it has no entry. They come from the password file of the first shard's
     /// leader.
@@ -27,10 +31,25 @@ pub struct Catalog {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct CatalogEntry {
-    /// The version of the record. Only the first shard compares it with the versions of its records.
+    /// The version of the record. Only the first shard compares it with the versions of its records. For a user in
+    /// the log, it has the time, the node and the [stamp](Version::tag) of the last change.
     pub version: Version,
     /// `None` for a deletion that a member of the first shard may still lack.
     pub value: Option<Box<[u8]>>,
+}
+
+/// Whether a key of a catalog or of the users database is a user name. All other keys there contain a zero byte.
+#[must_use]
+pub fn is_user(key: &[u8]) -> bool {
+    !key.contains(&0)
+}
+
+impl CatalogEntry {
+    /// Returns the encoded size in bytes.
+    #[must_use]
+    pub fn size(&self, key: &[u8]) -> usize {
+        ENTRY_COST + key.len() + self.value.as_ref().map_or(0, |value| value.len())
+    }
 }
 
 impl Catalog {
@@ -60,10 +79,43 @@ impl Catalog {
     /// Returns the encoded size of the entries, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        let size = |key: &[u8], entry: &CatalogEntry| {
-            ENTRY_COST + key.len() + entry.value.as_ref().map_or(0, |value| value.len())
-        };
-        self.entries.iter().map(|(key, entry)| size(key, entry)).sum()
+        self.entries.iter().map(|(key, entry)| entry.size(key)).sum()
+    }
+
+    /// Returns the keys whose entries differ in the two catalogs.
+    pub fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a [u8]> {
+        let (mut keys, mut others) = (Vec::new(), other.entries.iter().peekable());
+        for (key, entry) in &self.entries {
+            while let Some((added, _)) = others.next_if(|(next, _)| *next < key) {
+                keys.push(&**added);
+            }
+            if others.next_if(|(next, _)| *next == key) != Some((key, entry)) {
+                keys.push(key);
+            }
+        }
+        keys.extend(others.map(|(added, _)| &**added));
+        keys
+    }
+
+    /// Returns the stamp of the users if they are a copy of those in the first shard's log, and otherwise 0.
+    #[must_use]
+    pub fn users_stamp(&self) -> u64 {
+        self.version(USERS_KEY).tag()
+    }
+
+    /// Replaces the users by a copy of those in the log.
+    pub fn set_users(&mut self, logged: &Self) {
+        self.entries.retain(|key, _| !is_user(key));
+        self.entries.extend(logged.entries.clone());
+        self.merge(USERS_KEY, Version::NONE.with_tag(logged.number), Some(&[]));
+    }
+
+    /// Returns what [`Catalog::set_users`] has copied.
+    #[must_use]
+    pub fn users(&self) -> Self {
+        let mut entries = self.entries.clone();
+        entries.retain(|key, _| is_user(key));
+        Self { number: self.users_stamp(), initial: Box::default(), entries }
     }
 
     pub fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {

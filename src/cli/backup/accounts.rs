@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, io};
 
 use base::{
-    record::{Db, NodeId, Record, Version},
-    shards::Catalog,
+    record::{Db, NodeId, Record, Version, fields::Fields},
+    shards::{Catalog, USERS_KEY},
 };
 use data::acl::DEFAULT_USER;
 use log::Entry;
@@ -57,6 +57,20 @@ impl Accounts {
         accounts
     }
 
+    /// Returns the users and settings of a directory with these records, whose Raft log has the users `logged`. The
+    /// copy of those in a record may be newer.
+    pub(super) fn with_logged(&self, logged: &Catalog) -> Self {
+        let copy = self.records.get(USERS_KEY).and_then(|stored| stored.value.as_deref());
+        let copy = copy.and_then(|bytes| Catalog::decode(&mut Fields::of(bytes)));
+        let newest = copy.as_ref().filter(|copy| copy.number > logged.number).unwrap_or(logged);
+        if newest.number == 0 {
+            return self.clone();
+        }
+        let mut accounts = Self::of_catalog(newest);
+        accounts.merge(EVENTS_KEY, Version::NONE, self.events());
+        accounts
+    }
+
     /// Applies an entry of a log or a backup, if it is about a user or a setting.
     pub(super) fn take(&mut self, entry: Entry<'_>) {
         match entry {
@@ -74,7 +88,7 @@ impl Accounts {
 
     fn merge(&mut self, key: &[u8], version: Version, value: Option<&[u8]>) {
         let is_newer = self.records.get(key).is_none_or(|stored| stored.version < version);
-        if is_newer && (is_user(key) || key == EVENTS_KEY) {
+        if is_newer && (is_user(key) || key == EVENTS_KEY || key == USERS_KEY) {
             self.records.insert(key.into(), Stored { version, value: value.map(Box::from) });
         }
     }

@@ -66,6 +66,7 @@ impl MismatchCounter {
             Change::Following { .. }
             | Change::Library { .. }
             | Change::ShardState { .. }
+            | Change::User { .. }
             | Change::Note(_) => {}
         }
         Some(())

@@ -238,7 +238,7 @@ impl Backup {
         let of_directory = |(replayer, read): &(Replayer<'_>, DirectoryScan)| {
             Some(match read.strong.sharded().filter(|state| state.me != ShardId::FIRST) {
                 Some(state) => Accounts::of_catalog(&state.assignment.catalog),
-                None => replayer.accounts.clone(),
+                None => replayer.accounts.with_logged(&read.strong.users().catalog),
             })
         };
         match origin {

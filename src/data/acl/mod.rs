@@ -5,6 +5,8 @@
 //! script calls it before each of its commands.
 
 mod commands;
+mod credentials;
+mod edit;
 mod log;
 mod password;
 mod rules;
@@ -12,6 +14,9 @@ mod selector;
 mod user;
 mod users;
 
+pub(crate) use credentials::Review;
+pub use credentials::{Credentials, LoginMethod};
+pub use edit::{Edit, EditTarget, Update};
 pub use log::{AclLog, Context, Denial};
 pub use password::{PasswordHash, Passwords};
 pub use rules::{InvalidRules, REDACTED, RuleError, rule_for_log};

@@ -9,7 +9,7 @@ const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// The SHA-256 of a password, as Redis keeps it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct PasswordHash([u8; 32]);
+pub struct PasswordHash(pub(super) [u8; 32]);
 
 impl PasswordHash {
     #[must_use]

@@ -1,5 +1,7 @@
 //! An ACL user: its passwords, and the selectors that define its permissions.
 
+use std::sync::Arc;
+
 use super::{
     commands::Commands,
     password::PasswordHash,
@@ -15,7 +17,7 @@ use base::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct User {
-    name: Box<[u8]>,
+    pub(super) name: Arc<[u8]>,
     on: bool,
     /// Whether any password is accepted.
     nopass: bool,

@@ -53,6 +53,13 @@ impl Login {
         }
     }
 
+    /// Returns the name for [`Credentials`](super::Credentials).
+    #[inline]
+    #[must_use]
+    pub fn shared_name(&self) -> Option<Arc<[u8]>> {
+        if let Self::User(user) = self { Some(Arc::clone(&user.name)) } else { None }
+    }
+
     /// Returns the user if its permissions are restricted.
     #[must_use]
     pub fn limited(&self) -> Option<&Arc<User>> {
@@ -125,19 +132,6 @@ impl Users {
     /// Iterates over the users in name order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()
-    }
-
-    /// Whether nobody could change users any more after the users for which `goes` returns true are removed and `new`
-    /// is added. See [`User::is_administrator`].
-    #[must_use]
-    pub fn would_lock_out(
-        &self,
-        goes: impl Fn(&[u8]) -> bool,
-        new: Option<&User>,
-        by_certificate: bool,
-    ) -> bool {
-        let staying = self.iter().map(|user| &**user).filter(|user| !goes(user.name()));
-        !new.into_iter().chain(staying).any(|user| user.is_administrator(by_certificate))
     }
 
     /// The rules of all users, as ACL LIST shows them.

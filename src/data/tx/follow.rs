@@ -12,6 +12,7 @@ use super::{
     script,
 };
 use crate::{
+    acl::Review,
     command::{Spec, args::word, spec::Run},
     lua::Engine,
     store::{
@@ -48,6 +49,7 @@ pub(super) fn apply(
         _ => Cow::Owned(Vec::from_iter(args.from(6).iter()).concat()),
     };
     let (before, rights) = (tx.savepoint(), tx.rights.take());
+    let review = std::mem::replace(&mut tx.review, Review::Unchanged);
     tx.begin_batch();
     let mut batch = Batch {
         requests,
@@ -61,7 +63,7 @@ pub(super) fn apply(
     };
     let outcome = batch.run(&payload);
     tx.end_batch();
-    tx.rights = rights;
+    (tx.rights, tx.review) = (rights, review);
     match outcome {
         Ok(()) => {
             tx.set_position(stream, new);

@@ -49,10 +49,12 @@ impl Listing {
     ) -> bool {
         let mut limit = TimeLimit::new(deadline);
         let (context, pattern) = (&requests.context, requests.args(at).get(1).unwrap_or_default());
+        let review = tables.review(&context.credentials);
+        let user = review.user().or(context.user.as_deref());
         let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
             let is_shown = record.visible(self.wall_ms).is_some()
                 && limit.matches(pattern, record.key)
-                && context.user.as_ref().is_none_or(|user| user.sees(db.number(), record.key));
+                && user.is_none_or(|user| user.sees(db.number(), record.key));
             if is_shown {
                 self.len += 1;
                 ReplyWriter::new(&mut self.found, context.style).key(record.key);

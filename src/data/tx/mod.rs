@@ -17,6 +17,7 @@
 //! | `run` | executing requests, each atomically |
 //! | `script` | the commands of a script |
 //! | `functions` | the subcommands of FUNCTION |
+//! | `users` | changes of ACL users, and requests that were checked against older ones |
 //! | `follow` | FOLLOW APPLY |
 //! | `follow_checks` | the refusal of other writes while a shard follows |
 //! | `waiters` | which clients are blocked on which key |
@@ -40,6 +41,7 @@ mod route;
 mod run;
 mod script;
 mod timing;
+mod users;
 mod waiters;
 
 pub use access::{
@@ -58,6 +60,7 @@ pub use route::{CROSS_SLOT, Route, Verdict};
 pub use run::Stop;
 pub use script::parse_reply;
 pub use timing::{Holdups, Timing};
+pub use users::UserRequest;
 pub(crate) use waiters::Need;
 pub use waiters::{Wait, Waiters};
 

@@ -8,6 +8,8 @@
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
+//! The credentials take the place of a first script, where a node with protocol 19 ignores them.
+//!
 //! A transaction is encoded as `EXEC`, the number of its commands, three words for each watched key (database, key,
 //! watch), and then its commands.
 
@@ -18,8 +20,9 @@ use std::{
     sync::Arc,
 };
 
+use super::users::UserRequest;
 use crate::{
-    acl::User,
+    acl::{Credentials, User},
     audit::Signature,
     command::{
         Spec, Subscribe,
@@ -40,6 +43,8 @@ use base::{
 const STYLES: [Style; 3] = [Style::Plain, Style::Resp, Style::Resp3];
 /// The flag that says that the requests have an author.
 const HAS_AUTHOR: u8 = 16;
+/// The hash that marks the credentials among the scripts.
+const CREDENTIALS: script::Hash = [0xcc; HASH_SIZE];
 
 /// The state of a connection that its requests need.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -50,6 +55,7 @@ pub struct Context {
     pub all_are_strong: bool,
     /// The user, or `None` if it is unrestricted.
     pub user: Option<Arc<User>>,
+    pub credentials: Credentials,
     /// The error for commands of scripts that add data, if the client's node is short of memory or disk space and
     /// refuses them.
     pub shortage: Option<Cow<'static, str>>,
@@ -112,6 +118,7 @@ impl Context {
     pub fn is(&self, other: &Self) -> bool {
         (self.db, self.style, self.reader) == (other.db, other.style, other.reader)
             && self.user.as_ref().map(Arc::as_ptr) == other.user.as_ref().map(Arc::as_ptr)
+            && self.credentials == other.credentials
             && self.shortage == other.shortage
             && self.all_are_strong == other.all_are_strong
             && (other.author.is_none() || self.author.is_none() || self.author == other.author)
@@ -342,6 +349,11 @@ impl Requests {
         }
     }
 
+    /// Marks a [`UserRequest`] as a write. Its command is none for clients, because it changes no key.
+    pub fn count_last_as_write(&mut self) {
+        self.list.last_mut().into_iter().for_each(|last| last.may_write = true);
+    }
+
     /// Returns the keys that a transaction watches. An item is `None` if it can't be decoded.
     pub(super) fn watched(
         &self,
@@ -363,8 +375,17 @@ impl Requests {
 
     /// Encodes the requests from `first` on.
     pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
-        let Context { db, style, all_are_strong, user, shortage, reader, extent, author } =
-            &self.context;
+        let Context {
+            db,
+            style,
+            all_are_strong,
+            user,
+            credentials,
+            shortage,
+            reader,
+            extent,
+            author,
+        } = &self.context;
         let style = STYLES.iter().position(|known| known == style).unwrap_or_default();
         let asked = extent.asked();
         let flags = [*all_are_strong, reader.is_some(), *extent == Extent::Shard, asked.is_some()];
@@ -376,7 +397,7 @@ impl Requests {
         let body = reader.iter().copied().fold(body, Body::u64);
         let body = asked.iter().fold(body, |body, slots| slots.encode(body));
         let body = author.iter().fold(body, |body, author| body.sized(author.as_bytes()));
-        let body = body.u32(self.scripts.len() as u32);
+        let body = credentials.encode(body.u32(1 + self.scripts.len() as u32).rest(&CREDENTIALS));
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
         self.words.encode(self.list[first].first as usize, out);
         self.last_commands.iter().for_each(|commands| commands.encode(0, out));
@@ -405,11 +426,25 @@ impl Requests {
         };
         let user = if user.is_empty() { None } else { Some(user_of(user)?) };
         let shortage = (!shortage.is_empty()).then(|| shortage.to_owned().into());
-        let context = Context { db, style, all_are_strong, user, shortage, reader, extent, author };
+        let context = Context {
+            db,
+            style,
+            all_are_strong,
+            user,
+            credentials: Credentials::FINAL,
+            shortage,
+            reader,
+            extent,
+            author,
+        };
         let mut requests = Self::new(context);
         for _ in 0..fields.u32()? {
             let hash = fields.bytes(HASH_SIZE)?.try_into().ok()?;
-            requests.scripts.insert(hash, fields.long()?.into());
+            if hash == CREDENTIALS {
+                requests.context.credentials = Credentials::decode(fields.long()?)?;
+            } else {
+                requests.scripts.insert(hash, fields.long()?.into());
+            }
         }
         requests.words = Stored::decode(fields.rest()?)?;
         let mut first = 0;
@@ -431,6 +466,9 @@ impl Requests {
         let may_write = called.may_write || (first + 1..end).any(writes);
         self.list.push(Request { called, first: first as u32, may_write });
         let runs_here = !matches!(called.run, Run::Inside(_) | Run::Never);
-        (is_transaction || runs_here).then_some(end)
+        if !is_transaction && !runs_here {
+            UserRequest::is_for(called).then(|| self.count_last_as_write())?;
+        }
+        Some(end)
     }
 }

@@ -9,6 +9,7 @@ use super::{
     route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, Verdict},
     script,
     timing::Timing,
+    users::{self, UserRequest},
 };
 use crate::{
     command::{Spec, Subscribe, spec::Run, types::prefetch::is_by_member},
@@ -79,6 +80,7 @@ impl Requests {
     ) -> Stop {
         let context = &self.context;
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
+        tx.review(&context.credentials);
         tx.author = context.author.as_ref();
         tx.db = context.db;
         tx.all_are_strong = context.all_are_strong;
@@ -225,9 +227,9 @@ impl Requests {
         Ok(())
     }
 
-    /// Checks that this shard serves the slots of request `at`, and that the request adds no data while the shard is
-    /// out of memory or disk space, and does not write while the shard follows a source. Called only if one of these
-    /// can apply. Returns false if it has answered the request with an error.
+    /// Checks that this shard serves the slots of request `at`, that its changed user still may make it, that it adds
+    /// no data while the shard is out of memory or disk space, and that it does not write while the shard follows a
+    /// source. Called only if one of these can apply. Returns false if it has answered the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
         let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);
@@ -248,7 +250,9 @@ impl Requests {
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
                 let is_refused = tx.refuses_writes() && self.has_flag(at, "write");
-                let refusal = is_refused.then(|| follow_checks::refusal(tx)).flatten();
+                let refusal = self
+                    .denial(at, &tx.review)
+                    .or_else(|| is_refused.then(|| follow_checks::refusal(tx)).flatten());
                 let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
                 let Some(error) = refusal.as_deref().or(shortage) else { return Ok(true) };
                 let is_transaction = self.called(at).name == "exec";
@@ -299,7 +303,7 @@ impl Requests {
         }
     }
 
-    /// Runs a request that may need Lua: a script, a subcommand of FUNCTION, a transaction or FOLLOW APPLY.
+    /// Runs a script, a subcommand of FUNCTION, a transaction, FOLLOW APPLY or a change of users.
     #[inline(never)]
     fn run_several(
         &self,
@@ -321,6 +325,10 @@ impl Requests {
                 .and_then(|()| self.check(at, tx, changes, reply.size() - size)),
             called if matches!(called.run, Run::Batch) => {
                 follow::apply((self, self.args(at)), (tx, &mut judge), lua, reply);
+                self.check(at, tx, changes, reply.size() - size)
+            }
+            called if UserRequest::is_for(called) => {
+                users::change(self.args(at), tx, reply);
                 self.check(at, tx, changes, reply.size() - size)
             }
             _ => self.run_transaction((at, &mut judge), tx, lua, (reply, timing)),

@@ -59,7 +59,7 @@ pub(super) fn run(
     let (style, read_only) = (context.style, eval.read_only);
     let shortage = context.shortage.as_deref().or(tx.scope.shortage);
     let call = Call { code, keys, arguments, style, read_only, shortage };
-    let (before, db) = (tx.savepoint(), tx.db);
+    let (before, db, review) = (tx.savepoint(), tx.db, tx.review.clone());
     let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
     running.into_iter().for_each(Running::begin_script);
     let mut caller = Caller {
@@ -70,7 +70,7 @@ pub(super) fn run(
         own_changes: before.changes,
         out: OutBuf::new(),
     };
-    let result = lua.run(&call, context.user.as_deref(), &mut caller);
+    let result = lua.run(&call, review.user().or(context.user.as_deref()), &mut caller);
     if running.is_some_and(Running::end_script) {
         (tx.is_overdue, tx.is_killed) = (true, true);
     }

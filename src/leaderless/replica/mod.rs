@@ -37,7 +37,7 @@ pub(crate) mod watermark;
 /// The databases that are swept for tombstones. The strong databases have none.
 pub(crate) const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
 /// Number of counter bits below the milliseconds in a hybrid logical clock timestamp.
-const COUNTER_BITS: u32 = 16;
+const COUNTER_BITS: u32 = Version::COUNTER_BITS;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Replica {

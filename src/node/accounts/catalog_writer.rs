@@ -1,9 +1,10 @@
-//! Changes this node's records in the users database, which holds users, scripts and `notify-keyspace-events`.
+//! Changes this node's records in the users database, which holds scripts and cluster-wide settings. It also holds
+//! the users while a member has protocol 19.
 //!
 //! With one shard, the client's node makes the changes. With several, the leader of the first shard does
 //! (`shards/catalog`), and the nodes of the other shards use the [`Catalog`] that it logs.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use super::{Accounts, events, is_user};
 use crate::{capacity::disk::Fullness, connections::Connections, hlc_ms, numbering};
@@ -12,11 +13,11 @@ use base::{
         Db, VALUE_SIZE_MAX, Version,
         fields::{Body, Fields},
     },
-    shards::Catalog,
+    shards::{Catalog, USERS_KEY},
     time::Now,
 };
 use data::{
-    acl::{DEFAULT_USER, User},
+    acl::{Edit, EditTarget},
     command::{
         op::{Action, Answer, Op},
         parameters::Settings,
@@ -31,31 +32,15 @@ pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
 /// Key of a record outside the first shard that holds the newest catalog that a member has received.
 pub(crate) const CATALOG: &[u8] = b"\0roster ";
 
-const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
-    restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
-const NO_ROOM: &str = "ERR with several shards the rules of all users may take 1 MiB; delete some users, which \
-    makes room once all members of shard 0 are up";
-
 /// A cluster-wide change that a client can request.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Change {
-    DeleteUsers(Vec<Box<[u8]>>),
     Events(Events),
     FlushScripts,
     LoadScript(Arc<[u8]>),
-    SetUser {
-        name: Box<[u8]>,
-        rules: Vec<Box<[u8]>>,
-    },
     /// Whether the numbers 1 and 2 are to name strong databases.
     StrongDatabases(bool),
-}
-
-/// Prints no fields, because ACL rules may contain passwords.
-impl fmt::Debug for Change {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Change")
-    }
+    Users(Edit),
 }
 
 impl Change {
@@ -63,10 +48,10 @@ impl Change {
     /// is `FLUSHED`, so that an earlier flush can't take effect after the load.
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
-            Self::DeleteUsers(names) => names.iter().map(|name| &**name).collect(),
+            Self::Users(Edit::Delete(names)) => names.iter().map(|name| &**name).collect(),
             Self::Events(_) => vec![events::KEY],
             Self::FlushScripts | Self::LoadScript(_) => vec![FLUSHED],
-            Self::SetUser { name, .. } => vec![name],
+            Self::Users(Edit::Set { name, .. }) => vec![name],
             Self::StrongDatabases(_) => vec![numbering::SWITCHED_KEY],
         }
     }
@@ -86,17 +71,16 @@ pub(crate) struct CatalogWriter<'a> {
 
 /// Changes of users and keyspace events.
 impl CatalogWriter<'_> {
-    /// Makes a change, and sends the result to all members. The rules of a user may grow by `room` bytes.
-    pub(crate) fn carry_out(&mut self, change: &Change, room: usize) -> Answer<'static> {
+    /// Makes a change, and sends the result to all members.
+    pub(crate) fn carry_out(&mut self, change: &Change) -> Answer<'static> {
         match change {
-            Change::DeleteUsers(names) => self.delete_users(names),
             Change::Events(events) => self.set_events(*events),
             Change::FlushScripts => match self.flush_scripts() {
                 Answer::Ok => self.write(&Op::set(FLUSHED, b"")),
                 refusal => refusal,
             },
             Change::LoadScript(text) => self.load_script(script::hash(text), text),
-            Change::SetUser { name, rules } => self.set_user(name, rules, room),
+            Change::Users(edit) => self.edit_records(edit),
             Change::StrongDatabases(all) => self.set_strong_databases(*all),
         }
     }
@@ -105,64 +89,26 @@ impl CatalogWriter<'_> {
         self.replica.perform(self.now, Db::USERS, op)
     }
 
-    fn set_user(&mut self, name: &[u8], rules: &[Box<[u8]>], room: usize) -> Answer<'static> {
-        let held = self.accounts.users.get(name);
-        let size_before = held.map_or(0, |user| name.len() + user.rules().len());
-        let mut user = held.map_or_else(|| User::new(name), |user| (**user).clone());
-        if let Err(wrong) = user.apply(rules.iter().map(|rule| &**rule)) {
-            return Answer::Error(format!("ERR {wrong}").into());
-        }
-        if let Some(refusal) = self.users_refusal(|other| other == name, Some(&user)) {
+    fn edit_records(&mut self, edit: &Edit) -> Answer<'static> {
+        if let Some(refusal) = self.accounts.change_refusal(self.replica) {
             return refusal;
         }
-        let rules = user.rules();
-        if (name.len() + rules.len()).saturating_sub(size_before) > room {
-            return Answer::Error(NO_ROOM.into());
-        }
-        let answer = self.write(&Op::set(name, &rules));
-        if matches!(answer, Answer::Ok) {
-            // The next request of the connection may need the change.
-            self.accounts.users.put(user);
-            self.settings.has_password = self.accounts.has_password();
-        }
-        answer
-    }
-
-    fn delete_users(&mut self, names: &[Box<[u8]>]) -> Answer<'static> {
-        let goes = |name: &[u8]| names.iter().any(|gone| **gone == *name);
-        if goes(DEFAULT_USER) {
-            return Answer::Error("ERR The 'default' user cannot be removed".into());
-        }
-        if let Some(refusal) = self.users_refusal(goes, None) {
-            return refusal;
-        }
-        let mut deleted = 0;
-        for name in names.iter().filter(|name| is_user(name)) {
-            match self.write(&Op::new(name, Action::Delete)) {
-                Answer::Integer(count) => {
-                    self.accounts.users.remove(name);
-                    deleted += count;
-                }
-                refusal => return refusal,
+        let users = &self.accounts.unlogged_users(&self.replica.store);
+        let updates = match edit.updates(&EditTarget {
+            users,
+            initial: &users.initial,
+            by_certificate: self.accounts.access.asks_certificates,
+            is_sharded: self.replica.store.strong.sharded().is_some(),
+        }) {
+            Ok(updates) => updates,
+            Err(error) => return Answer::Error(error.into()),
+        };
+        for (name, rules) in &updates {
+            if let refusal @ Answer::Error(_) = self.write(&set_or_delete(name, rules.as_deref())) {
+                return refusal;
             }
         }
-        Answer::Integer(deleted)
-    }
-
-    /// Returns an error if the users that `goes` selects may not be removed, or replaced by `new`.
-    fn users_refusal(
-        &self,
-        goes: impl Fn(&[u8]) -> bool,
-        new: Option<&User>,
-    ) -> Option<Answer<'static>> {
-        let (users, by_certificate) =
-            (&self.accounts.users, self.accounts.access.asks_certificates);
-        // If everybody is locked out already, a client that is still connected may make any change, so that it can
-        // restore access.
-        let locks_out = users.would_lock_out(goes, new, by_certificate)
-            && !users.would_lock_out(|_| false, None, by_certificate);
-        let refusal = self.accounts.change_refusal(self.replica);
-        refusal.or_else(|| locks_out.then(|| Answer::Error(LOCKS_OUT.into())))
+        edit.answer(updates.len())
     }
 
     fn set_strong_databases(&mut self, all_are_strong: bool) -> Answer<'static> {
@@ -199,11 +145,14 @@ impl CatalogWriter<'_> {
                     && !self.replica.watermarks().is_dead(catalog.version(key))
             }
         };
-        catalog.entries.keys().map(|key| &**key).filter(lacks)
+        let has_logged_users = catalog.users_stamp() > 0;
+        let keys = catalog.entries.keys().map(|key| &**key);
+        keys.filter(move |key| is_from_record(key, has_logged_users)).filter(lacks)
     }
 
     pub(crate) fn has_all_of(&self, catalog: &Catalog) -> bool {
         self.lacking(catalog).next().is_none()
+            && self.accounts.logged.stamp() >= catalog.users_stamp()
     }
 
     /// On the leader: repeats the changes that an earlier leader has logged in `catalog`, and that this node's records
@@ -213,24 +162,29 @@ impl CatalogWriter<'_> {
             if self.replica.is_clean()
                 && self.replica.witness(self.now, catalog.version(key)).is_ok()
             {
-                self.write(&match catalog.value(key) {
-                    Some(value) => Op::set(key, value),
-                    None => Op::new(key, Action::Delete),
-                });
+                self.write(&set_or_delete(key, catalog.value(key)));
             }
         }
     }
 
-    /// On the leader: returns the last catalog with this node's records merged in. The result keeps the number of
-    /// `last`.
+    /// On the leader: returns the last catalog with this node's records and the logged users merged in. The result
+    /// keeps the number of `last`.
     pub(crate) fn catalog_after(&self, last: &Catalog) -> Catalog {
         let mut next = last.clone();
         next.initial = self.accounts.users.initial().rules().into();
-        next.entries.retain(|key, entry| !self.replica.is_dead(Db::USERS, key, entry.version));
+        let logged = &self.replica.store.strong.users().catalog;
+        if logged.number > last.users_stamp() {
+            next.set_users(logged);
+        }
+        let has_logged_users = next.users_stamp() > 0;
+        next.entries.retain(|key, entry| {
+            !is_from_record(key, has_logged_users)
+                || !self.replica.is_dead(Db::USERS, key, entry.version)
+        });
         for record in self.replica.store.records(Db::USERS) {
             let is_setting = [events::KEY, FLUSHED].contains(&record.key)
                 || numbering::KEYS.contains(&record.key);
-            if is_user(record.key) || is_setting {
+            if (is_user(record.key) && !has_logged_users) || is_setting {
                 next.merge(record.key, record.version, record.value);
             }
         }
@@ -265,4 +219,13 @@ impl CatalogWriter<'_> {
         let is_due = stored != Some(&bytes) && bytes.len() <= VALUE_SIZE_MAX;
         self.accounts.is_dirty = is_due && self.write(&Op::set(CATALOG, &bytes)) != Answer::Ok;
     }
+}
+
+/// Whether an entry of a catalog is the copy of a record.
+fn is_from_record(key: &[u8], has_logged_users: bool) -> bool {
+    key != USERS_KEY && !(has_logged_users && is_user(key))
+}
+
+fn set_or_delete<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Op<'a> {
+    value.map_or_else(|| Op::new(key, Action::Delete), |value| Op::set(key, value))
 }

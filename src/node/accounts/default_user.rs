@@ -1,15 +1,12 @@
 //! `--password-file` and `--reset-default-user`: how the operator of a machine controls the default user without
 //! logging in.
 //!
-//! The password file applies only while the cluster has no record of that user. So deleting the record is the way to
+//! The password file applies only while the cluster has no rules for that user. So deleting them is the way to
 //! recover from a lost password or from wrong rules.
 
-use super::admission::Admission;
+use super::{admission::Admission, logged::LoggedCopy};
 use base::{record::Db, time::Now};
-use data::{
-    acl::{DEFAULT_USER, PasswordHash, Users},
-    store::Store,
-};
+use data::acl::{DEFAULT_USER, PasswordHash, Users};
 use leaderless::Replica;
 
 /// Startup actions that wait until this node has the users of its cluster.
@@ -21,19 +18,24 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Carries out `--reset-default-user`, and returns whether this call deleted the user's record. The reset waits
-    /// until the node has the users, or else the deletion could be older than the record that it is meant for.
+    /// Carries out `--reset-default-user`, and returns whether this call has reset the user. The reset waits until the
+    /// node has the users, because it applies to the rules that the node knows.
     pub(crate) fn maybe_reset(
         &mut self,
         now: Now,
         admission: &Admission,
+        logged: &LoggedCopy,
         replica: &mut Replica,
     ) -> bool {
         if !self.reset || !admission.serves() || replica.write_refusal().is_some() {
             return false;
         }
         self.reset = false;
-        let is_deleted = replica.delete(now, Db::USERS, DEFAULT_USER).is_some();
+        let is_deleted = if logged.stamp() > 0 {
+            logged.reset_default_user(now, replica)
+        } else {
+            replica.delete(now, Db::USERS, DEFAULT_USER).is_some()
+        };
         if is_deleted {
             tracing::warn!(
                 "the user default was reset at all nodes: it may do everything, with the password of \
@@ -80,9 +82,4 @@ impl Pending {
             );
         }
     }
-}
-
-/// Whether a command has changed the default user.
-pub(crate) fn is_stored(store: &Store) -> bool {
-    store.get(Db::USERS, DEFAULT_USER).is_some_and(|rules| rules.value.is_some())
 }

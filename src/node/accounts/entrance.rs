@@ -85,7 +85,7 @@ impl Accounts {
         if self.admission.stage() != before {
             self.on_stage_changed(now, before, table);
         }
-        self.pending.maybe_reset(now, &self.admission, replica)
+        self.pending.maybe_reset(now, &self.admission, &self.logged, replica)
     }
 
     /// Sends peers the digest of this node's users if it has changed, and warns the operator if the password file has

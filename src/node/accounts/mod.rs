@@ -1,9 +1,10 @@
 //! The cluster's ACL users as this node knows them, and which user each connection is logged in as.
 //!
-//! Each user is a record in the users database, and its value is the user's rules. So a change reaches all nodes as a
-//! write in database 2 does, and of two changes to one user the later one wins.
+//! The users come from the first of these sources that exists (`docs/internals/users.md`):
 //!
-//! Outside the first shard the users come from a [`Catalog`] instead: the list of users that the first shard publishes.
+//! 1. Outside the first shard, the [`Catalog`] that the first shard publishes.
+//! 2. The users that the Raft log has committed.
+//! 3. One record for each user in the users database, as backups and releases with protocol 19 have them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,8 +20,7 @@ use crate::{
         Connections,
         state::{Client, LoginFacts},
     },
-    hlc_ms,
-    peers::{NO_PEER_MET, Peers},
+    peers::{NO_PEER_MET, Peers, users::Trust},
 };
 use admission::{Admission, Stage};
 use base::{
@@ -30,13 +30,14 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use data::{
-    acl::{DEFAULT_USER, Login, PasswordHash, Passwords, User, Users},
+    acl::{Credentials, DEFAULT_USER, Login, LoginMethod, PasswordHash, Passwords, User, Users},
     command::{op::Answer, parameters::Settings},
     store::Store,
 };
 use default_user::Pending;
 use leaderless::Replica;
 use log::Loss;
+use logged::LoggedCopy;
 use scripts::Scripts;
 use unauthenticated::Unauthenticated;
 
@@ -45,9 +46,12 @@ pub(crate) mod catalog_writer;
 pub(crate) mod default_user;
 pub(crate) mod entrance;
 pub(crate) mod events;
+pub(crate) mod logged;
 pub(crate) mod script_records;
 pub(crate) mod scripts;
 mod unauthenticated;
+
+pub use base::shards::is_user;
 
 /// Delay of the reply to a wrong password. A connection can try only one password at a time.
 pub(crate) const GUESS_PAUSE: Millis = Millis(250);
@@ -78,7 +82,10 @@ pub(crate) struct Accounts {
     pub(crate) changing: BTreeSet<LinkId>,
     /// Connections whose user was changed or deleted, and whose open requests have yet to be checked again.
     pub(crate) changed_logins: Vec<LinkId>,
+    pub(crate) logged: LoggedCopy,
     catalog: Option<Arc<Catalog>>,
+    /// The stamp of `users`, or 0 if they don't come from a log.
+    stamp: u64,
     /// A hash of the name and version of each stored user, by name.
     hashes: BTreeMap<Box<[u8]>, u128>,
     /// The XOR of all `hashes`.
@@ -100,7 +107,9 @@ impl Accounts {
             is_dirty: false,
             changing: BTreeSet::new(),
             changed_logins: Vec::new(),
+            logged: LoggedCopy::default(),
             catalog: None,
+            stamp: 0,
             hashes: BTreeMap::new(),
             digest: 0,
             quiet_until: Instant::ZERO,
@@ -109,7 +118,46 @@ impl Accounts {
 
     /// Returns a digest that is equal on members with the same stored users, and 0 if there are none.
     pub(crate) fn digest(&self) -> u128 {
-        self.catalog.as_ref().map_or(self.digest, |catalog| catalog.number.into())
+        let own = self.digest ^ u128::from(self.stamp);
+        self.catalog.as_ref().map_or(own, |catalog| catalog.number.into())
+    }
+
+    /// Whether all connected peers that have users have the same ones as this node.
+    pub(crate) fn agrees_with(&self, peers: &Peers) -> bool {
+        let agrees = |(trust, digest)| digest == self.digest() || trust == Trust::None;
+        let mut connected = peers.iter().filter(|peer| peer.links.is_live());
+        connected.all(|peer| peer.users.received.is_some_and(agrees))
+    }
+
+    /// Returns the stamp of the logged users, and the initial default user. If the log has no users yet, adds those of
+    /// the records.
+    pub(crate) fn unlogged_users(&self, store: &Store) -> Catalog {
+        let (number, initial) = (self.logged.stamp(), self.users.initial().rules().into());
+        let mut users = Catalog { number, initial, ..Catalog::default() };
+        if number == 0 {
+            for record in
+                store.records(Db::USERS).filter(|it| is_user(it.key) && it.value.is_some())
+            {
+                users.merge(record.key, record.version.with_tag(0), record.value);
+            }
+        }
+        users
+    }
+
+    /// Returns what a client's requests carry, so that they can be checked against newer users.
+    #[inline]
+    pub(crate) fn credentials(&self, client: &Client) -> Credentials {
+        let LoginFacts { at_ms, password } = &client.client_info.login;
+        Credentials {
+            stamp: self.stamp,
+            name: client.connection.login().shared_name(),
+            login_ms: at_ms.unwrap_or(u64::MAX),
+            method: match (password, &client.proof) {
+                (Some(hash), _) => LoginMethod::Password(*hash),
+                (None, Some(Proof::User(_))) => LoginMethod::Certificate,
+                (None, _) => LoginMethod::Open,
+            },
+        }
     }
 
     /// Returns the catalog that this node takes its users from, or `None` in the first shard.
@@ -125,8 +173,12 @@ impl Accounts {
 
     /// Returns the error to reply with if this node currently refuses user changes and flushes.
     pub(crate) fn change_refusal(&self, replica: &Replica) -> Option<Answer<'static>> {
-        let unmet = || Answer::Error(NO_PEER_MET.into());
-        replica.write_refusal().or_else(|| self.admission.refuses_changes().then(unmet))
+        replica.write_refusal().or_else(|| self.unmet_refusal())
+    }
+
+    /// Returns the error for changes if this node is empty and has met no peer.
+    pub(crate) fn unmet_refusal(&self) -> Option<Answer<'static>> {
+        self.admission.refuses_changes().then(|| Answer::Error(NO_PEER_MET.into()))
     }
 
     /// Takes note of what recovery found at startup. `has_formed` is whether the log says that the cluster has formed.
@@ -161,8 +213,17 @@ impl Accounts {
     pub(crate) fn is_default_user_stored(&self, store: &Store) -> bool {
         match &self.catalog {
             Some(catalog) => catalog.value(DEFAULT_USER).is_some(),
-            None => default_user::is_stored(store),
+            None => self.own_rules(DEFAULT_USER, store).is_some(),
         }
+    }
+
+    /// Returns a user's rules in this shard, and the version of their last change.
+    fn own_rules<'a>(&'a self, name: &[u8], store: &'a Store) -> Option<(&'a [u8], Version)> {
+        if self.logged.stamp() > 0 {
+            return Some((self.logged.rules(name)?, self.logged.users().version(name)));
+        }
+        let record = store.get(Db::USERS, name)?;
+        Some((record.value?, record.version))
     }
 
     /// Sets the default user's password from `--password-file`.
@@ -170,7 +231,7 @@ impl Accounts {
         self.users.set_initial(Some(password));
         self.pending.password = Some(PasswordHash::of(password));
         self.is_dirty = true;
-        if self.catalog.is_none() && !default_user::is_stored(store) {
+        if self.catalog.is_none() && !self.is_default_user_stored(store) {
             self.users.remove(DEFAULT_USER);
             settings.has_password = true;
         }
@@ -214,19 +275,42 @@ impl Accounts {
     ) {
         let mut times = BTreeMap::new();
         for name in names {
-            let record = replica.store.get(Db::USERS, &name);
-            // A change made by a client of this node is in `self.users` already.
-            if self.read(&name, record) {
-                times.insert(name, record.map_or(0, |record| time_of(record.version, replica)));
+            self.update_digest(&name, replica.store.get(Db::USERS, &name));
+            let (rules, version) = self.own_rules(&name, &replica.store).unzip();
+            if self.set_rules(&name, rules.map(<[u8]>::to_vec).as_deref()) {
+                times
+                    .insert(name, version.map_or(now.wall_ms, |version| time_of(version, replica)));
             }
         }
         self.check_late_logins(now, &times, table);
         self.renew_logins(table);
     }
 
+    /// Switches to other logged users, and applies them to open connections.
+    pub(crate) fn follow_logged(
+        &mut self,
+        now: Now,
+        users: Arc<Catalog>,
+        replica: &Replica,
+        table: &mut Connections,
+    ) {
+        let before = self.logged.replace(Arc::clone(&users));
+        if self.catalog.is_some() {
+            return;
+        }
+        (self.stamp, self.is_dirty) = (users.number, true);
+        let changed = before.differences(&users).into_iter().chain([DEFAULT_USER]);
+        let mut names = BTreeSet::from_iter(changed.map(Box::from));
+        if before.number == 0 || users.number == 0 {
+            names.extend(self.hashes.keys().filter(|key| is_user(key)).cloned());
+        }
+        self.read_changed(now, names, replica, table);
+    }
+
     /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
     pub(crate) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
         let joins = self.catalog.replace(Arc::clone(catalog)).is_none();
+        self.stamp = catalog.users_stamp();
         let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));
         let names = self.users.iter().map(|user| user.name()).chain(listed);
         let mut times = BTreeMap::new();
@@ -234,7 +318,7 @@ impl Accounts {
             let initial = (*name == *DEFAULT_USER).then_some(&*catalog.initial);
             let has_changed = self.set_rules(&name, catalog.value(&name).or(initial));
             // The time at which a password file changed is not recorded.
-            let changed_ms = catalog.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
+            let changed_ms = catalog.entries.get(&name).map(|entry| entry.version.unix_ms());
             if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
                 times.insert(name, ms);
             }
@@ -319,12 +403,6 @@ impl Accounts {
         outdated.into_iter().for_each(|link| table.close(link));
     }
 
-    /// Updates a user from its record. Returns whether the user has changed.
-    fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
-        self.update_digest(name, record);
-        self.set_rules(name, record.and_then(|record| record.value))
-    }
-
     /// Includes a record in the digest, so that a starting member admits clients only once it has that record.
     pub(crate) fn update_digest(&mut self, key: &[u8], record: Option<Record<'_>>) {
         self.digest ^= self.hashes.remove(key).unwrap_or(0);
@@ -359,16 +437,10 @@ impl Accounts {
     }
 }
 
-/// Whether a key of the users database is a user name. All other keys there contain a zero byte.
-#[must_use]
-pub fn is_user(key: &[u8]) -> bool {
-    !key.contains(&0)
-}
-
 /// Returns the time at which a version was assigned, converted to this node's clock.
 fn time_of(version: Version, replica: &Replica) -> u64 {
     let offset_ms = replica.wall_clock.offset_ms(version.node()).unwrap_or(0);
-    hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
+    version.unix_ms().saturating_add_signed(offset_ms.saturating_neg())
 }
 
 /// Whether an address is this machine's own. The unspecified address, which simulated clients have, counts as local.

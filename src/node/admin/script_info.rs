@@ -31,6 +31,10 @@ pub(crate) struct ScriptInfo<'a> {
 }
 
 impl NodeInfo for ScriptInfo<'_> {
+    fn can_log_users(&self) -> bool {
+        self.process.cluster.all_have(base::protocol::Feature::LoggedUsers)
+    }
+
     fn render(
         &self,
         sections: Args<'_>,

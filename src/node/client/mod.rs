@@ -55,6 +55,7 @@ pub(crate) mod sleep;
 pub(crate) mod strong;
 
 mod unblock;
+pub(crate) mod user_changes;
 pub(crate) mod wait;
 
 pub(crate) use crate::conn::Input;
@@ -92,6 +93,7 @@ pub(crate) struct Clients {
     pub(crate) fetches: fetches::Fetches,
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
+    pub(crate) user_changes: user_changes::UserChanges,
     pub(crate) pauses: pause::Pauses,
     pub(crate) client_pause: client_pause::ClientPause,
     pub(crate) idle_check: idle::IdleCheck,
@@ -127,6 +129,7 @@ impl Clients {
             fetches: Default::default(),
             sleeps: Default::default(),
             unblocks: Default::default(),
+            user_changes: Default::default(),
             pauses: Default::default(),
             client_pause: Default::default(),
             idle_check: Default::default(),
@@ -243,6 +246,7 @@ impl Clients {
         self.fetches.forget(link);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
+        self.user_changes.remove(link);
         self.client_pause.forget(link);
     }
 
@@ -327,6 +331,7 @@ impl Clients {
         due.maybe(self.waits.next_timer());
         due.maybe(self.locates.next_timer());
         due.maybe(self.named.next_timer());
+        due.maybe(self.user_changes.next_timer());
         due.maybe(self.kills.next_timer());
         self.listeners.note_timers(due);
         self.replicas.note_timers(&self.table, due);

@@ -1,9 +1,8 @@
 //! What happens to the open requests of a client when its user is deleted or loses permissions.
 //!
-//! A request is checked when it arrives. Most run within milliseconds, so they count as having come before the change.
-//! But a blocking command, the pipeline behind it, and the pipeline of a client that does not read its replies can run
-//! at any later time. If the new rules forbid one of those, the connection is closed, which also ends its blocking
-//! command.
+//! A request is checked when it arrives, and again when it runs if its user has changed meanwhile (U2). But a blocking
+//! command, the pipeline behind it, and the pipeline of a client that does not read its replies can wait for any time.
+//! If the new rules forbid one of those, the connection is closed, which also ends its blocking command.
 
 use super::Clients;
 use crate::{LinkId, connections::Connections, monitoring::monitor::Monitors};
@@ -42,7 +41,7 @@ pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut
     for batch in strong.open_batches(link) {
         is_held |= batch.blocks();
         let is_allowed = client.connection.renew_permission(&mut batch.requests, batch.first);
-        is_revoked |= is_held && !is_allowed;
+        is_revoked |= (is_held || batch.reads_all_keys()) && !is_allowed;
     }
     if is_revoked && !planted(Mutant::ServesRevokedUser) {
         close(link, table);

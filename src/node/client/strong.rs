@@ -36,14 +36,22 @@ use data::{
 use leaderless::IN_DOUBT;
 use strong::{Batch, Engine, Outcome};
 
-/// Gives a connection the replies of the next finished attempt to run a batch. Returns false if there is none. The
-/// reply to a successful FLUSHALL is not due yet, so its link and ticket are stored in `flush` instead.
+/// A reply that the node handles itself, and that is not yet the one for the client.
+#[derive(Debug)]
+pub(crate) enum Continuation {
+    /// The strong databases are flushed, and FLUSHALL goes on with databases 1 and 2.
+    FlushAll((LinkId, Ticket)),
+    Users(LinkId, Answer<'static>),
+}
+
+/// Gives a connection the replies of the next finished attempt to run a batch, or sets `continuation`. Returns false if
+/// no attempt has finished.
 #[inline]
 pub(crate) fn deliver(
     now: Now,
     (strong, table, monitoring): (&mut Engine, &mut Connections, &mut Monitoring),
     refusal: impl FnOnce() -> Refusal,
-    flush: &mut Option<(LinkId, Ticket)>,
+    continuation: &mut Option<Continuation>,
 ) -> bool {
     let Some((link, batch, replies, outcome)) = strong.poll_finished() else { return false };
     let failures = match outcome {
@@ -51,8 +59,18 @@ pub(crate) fn deliver(
         Outcome::Failed { end, is_in_doubt } => Some(failures(&refusal(), batch, end, is_in_doubt)),
     };
     let (replies, mut is_backed_up) = (failures.as_ref().unwrap_or(replies), false);
-    if batch.after == After::FlushAll && !is_error(batch, replies, 0) {
-        *flush = batch.places.front().map(|place| (link, place.ticket));
+    let mut flush = None;
+    if batch.after == After::Users {
+        let answer = tx::parse_reply(&mut replies.bytes(0, 1));
+        *continuation = Some(Continuation::Users(
+            link,
+            answer.unwrap_or_else(|| Answer::Error(IN_DOUBT.into())),
+        ));
+        strong.handle_delivered(now.mono, link, false);
+        return true;
+    } else if batch.after == After::FlushAll && !is_error(batch, replies, 0) {
+        flush = batch.places.front().map(|place| (link, place.ticket));
+        *continuation = flush.map(Continuation::FlushAll);
     }
     if monitoring.observer.hot_keys.is_on() {
         sample_keys(now, &mut monitoring.observer.hot_keys, batch, replies);
@@ -62,7 +80,7 @@ pub(crate) fn deliver(
         executed = count(monitoring, now, client, batch, replies);
         let connection = &mut client.connection;
         if !connection.replies.trail.is_empty() {
-            audit(&mut connection.replies.trail, batch, replies, *flush);
+            audit(&mut connection.replies.trail, batch, replies, flush);
         }
         if flush.is_none() {
             give(connection, limits, batch, replies);
@@ -275,7 +293,7 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
             connection.select_strong(db)
         }
         After::Watch => return give_watch(connection, limits, batch, replies.bytes(0, 1)),
-        After::FlushAll | After::Nothing | After::Select(_) => {}
+        After::FlushAll | After::Nothing | After::Select(_) | After::Users => {}
     }
     let (mut given, mut apart) = (0, replies.apart().iter().peekable());
     for place in &batch.places {

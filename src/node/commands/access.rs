@@ -138,16 +138,6 @@ pub(super) fn refuse_login(call: &mut Call<'_>, caller: Caller, get: Option<Get>
     );
 }
 
-/// Applies changed users to the connection, so that its next request is checked against the new rules. Closes the
-/// connection if its own user is gone.
-pub(super) fn renew_login(call: &mut Call<'_>) {
-    let connection = &mut call.node.clients.table.current().connection;
-    match call.node.clients.accounts.users.renewed(connection.login()) {
-        Some(login) => connection.set_login(login),
-        None => call.close_after_reply(),
-    }
-}
-
 /// Adds an entry to ACL LOG.
 pub(super) fn log_denial(call: &mut Call<'_>, denial: Denial) {
     let (now, link, mut line) = (call.now, call.link, String::new());

@@ -1,16 +1,13 @@
 //! ACL, which shows and changes the users of the cluster.
 
-use super::{
-    access,
-    call::{Call, Outcome, Reply, fail, ok},
-};
-use crate::{accounts::catalog_writer::Change, conn::Connection};
+use super::call::{Call, Outcome, Reply, fail, ok};
+use crate::conn::Connection;
 use base::{proto::Args, record::KEY_SIZE_MAX};
+use data::acl::Edit;
 use data::command::{
     CommandError::{self, Fixed},
     Spec, about,
     args::{number, optional_word, word},
-    op::Answer,
     spec::CATEGORIES,
 };
 
@@ -33,13 +30,10 @@ pub(super) fn cat<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) 
     Ok(())
 }
 
-pub(super) fn del_user<'a>(
-    call: &mut Call<'_>,
-    args: Args<'a>,
-    reply: Reply<'_, '_>,
-) -> Outcome<'a> {
+pub(super) fn del_user<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let names = args.from(2).iter().map(Box::from).collect();
-    change_users(call, Change::DeleteUsers(names), reply)
+    change_users(call, Edit::Delete(names));
+    Ok(())
 }
 
 pub(super) fn dry_run<'a>(
@@ -136,7 +130,8 @@ pub(super) fn set_user<'a>(
         );
     }
     let rules = args.from(3).iter().map(Box::from).collect();
-    change_users(call, Change::SetUser { name: name.into(), rules }, reply)
+    change_users(call, Edit::Set { name: name.into(), rules });
+    Ok(())
 }
 
 pub(super) fn users<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
@@ -155,22 +150,7 @@ pub(super) fn who_am_i<'a>(
     Ok(())
 }
 
-/// Changes users on all nodes. With several shards, the leader of the first shard makes the change.
-pub(super) fn change_users<'a>(
-    call: &mut Call<'_>,
-    change: Change,
-    reply: Reply<'_, '_>,
-) -> Outcome<'a> {
-    if call.node.has_several_shards() {
-        let caller = call.defer_alone();
-        call.node.send_change(call.now, caller, change);
-        return Ok(());
-    }
-    let answer = call.node.catalog_writer(call.now).carry_out(&change, usize::MAX);
-    answer.write(reply);
-    if !matches!(answer, Answer::Error(_)) {
-        call.wait_for_log();
-    }
-    access::renew_login(call);
-    Ok(())
+pub(super) fn change_users(call: &mut Call<'_>, edit: Edit) {
+    let caller = call.defer_alone();
+    call.node.change_users(call.now, caller, edit);
 }

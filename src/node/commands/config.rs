@@ -11,7 +11,7 @@ use crate::{
 };
 use base::{proto::Args, record::Db};
 use data::{
-    acl::DEFAULT_USER,
+    acl::{DEFAULT_USER, Edit},
     command::{
         CommandError::{Fixed, Syntax},
         args::word,
@@ -50,13 +50,13 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     if (events.is_some() || password.is_some()) && call.node.has_several_shards() {
         // The first shard may refuse these parameters, so they can't be set together with others.
         undo(&mut call.node.monitoring.observer);
-        let change =
-            events.map_or_else(|| set_password(password.unwrap_or_default()), Change::Events);
-        return if pairs.len() > 2 {
-            Err(Fixed(NOT_ALONE))
-        } else {
-            acl::change_users(call, change, reply)
-        };
+        if pairs.len() > 2 {
+            return Err(Fixed(NOT_ALONE));
+        }
+        let of_password = || Change::Users(set_password(password.unwrap_or_default()));
+        let caller = call.defer_alone();
+        call.node.send_change(call.now, caller, events.map_or_else(of_password, Change::Events));
+        return Ok(());
     }
     if let Some(Answer::Error(error)) =
         events.map(|events| call.node.catalog_writer(call.now).set_events(events))
@@ -68,7 +68,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let limits_before = *call.node.clients.table.limits();
     call.node.set_settings(*call.node.settings());
     if let Some(password) = password {
-        acl::change_users(call, set_password(password), reply)?;
+        acl::change_users(call, set_password(password));
     } else if events.is_some() {
         // The leader must have the new `notify-keyspace-events` before the client's next write.
         let caller = call.defer_alone();
@@ -137,7 +137,7 @@ fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
 }
 
 /// Returns the change that `requirepass` makes to the default user. An empty password means that none is needed.
-fn set_password(password: &[u8]) -> Change {
+fn set_password(password: &[u8]) -> Edit {
     let rule = if password.is_empty() { b"nopass".into() } else { [b">", password].concat() };
-    Change::SetUser { name: DEFAULT_USER.into(), rules: vec![b"resetpass"[..].into(), rule.into()] }
+    Edit::Set { name: DEFAULT_USER.into(), rules: vec![b"resetpass"[..].into(), rule.into()] }
 }

@@ -187,6 +187,7 @@ pub(super) fn reset<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) 
     clients.listeners.forget(call.link, &mut call.node.strong);
     let client = clients.table.current();
     let login = clients.accounts.first_login(client.proof.as_ref());
+    client.client_info.login = clients.accounts.login_facts(call.now, None);
     reset_to(&mut client.connection, login, reply);
     Ok(())
 }

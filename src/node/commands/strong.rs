@@ -91,6 +91,7 @@ pub(super) fn submit_run<'a>(
     let Some((&(called, args), more)) = run.split_first() else { return 0 };
 
     let client = call.node.clients.table.current();
+    client.connection.strong.context.credentials = call.node.clients.accounts.credentials(client);
     let connection = &mut client.connection;
     connection.begin_reply();
     connection.set_last(more.last().map_or(called, |(called, _)| called));
@@ -152,11 +153,13 @@ pub(super) fn submit_admitted(
 ) {
     let Request { called, args, style } = request;
     let author = may_flush.then(|| audit::signature(call.client()));
+    let credentials = call.node.clients.accounts.credentials(call.node.clients.table.current());
     let (connection, is_alone) = (call.connection(), after != After::Nothing);
     let context = Context {
         // The node itself parses the reply to WATCH, so that is always in RESP.
         style: if after == After::Watch { Style::Resp } else { style },
         user: connection.limited_user(),
+        credentials,
         author,
         ..connection.strong.context.clone()
     };

@@ -219,15 +219,7 @@ impl Connection {
             return !self.is_logged_out();
         }
         let is_allowed = present.is_none_or(|user| {
-            (first..requests.len()).all(|at| {
-                let mut db = requests.context.db.number();
-                std::iter::once(requests.args(at)).chain(requests.commands(at)).all(|args| {
-                    let Ok(called) = Spec::of(args) else { return true };
-                    let is_allowed = self.check(user, called, args, db).is_ok();
-                    db = self.selected_by(called, args).unwrap_or(db);
-                    is_allowed
-                })
-            })
+            (first..requests.len()).all(|at| requests.check_rules(at, user).is_ok())
         });
         if is_allowed {
             requests.context.user = present.cloned();

@@ -23,6 +23,7 @@ impl Default for StrongSession {
             style: Style::Resp,
             all_are_strong: false,
             user: None,
+            credentials: data::acl::Credentials::FINAL,
             shortage: None,
             reader: None,
             author: None,

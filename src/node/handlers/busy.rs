@@ -252,6 +252,7 @@ impl Node {
         self.peers.relays.postpone(now);
         self.membership.postpone(now + timing.request);
         self.clients.accounts.admission.postpone(now);
+        self.clients.user_changes.postpone(now + self.setup.timing.request);
         self.clients.locates.postpone(now);
         self.clients.named.postpone(now);
         self.clients.kills.postpone(now);

@@ -65,6 +65,9 @@ impl Node {
                 catalog_writer!(self, now).redo(&shard_state.assignment.catalog);
                 self.read_changed_users(now);
             }
+            if self.logs_users() {
+                self.log_user_queries(now, &shard_state.assignment.catalog);
+            }
         }
         let Some(shards) = &mut self.shards else { return };
         let Some(catalog) =
@@ -90,6 +93,11 @@ impl Node {
         let has_tried_first = shards.has_tried_first();
         if let Some(catalog) = shards.foreign_catalog().filter(|it| self.is_newer(it)).cloned() {
             self.follow_catalog(now, &catalog);
+        } else if let Some(catalog) = shards.own_catalog()
+            && catalog.users_stamp() > self.clients.accounts.logged.stamp()
+        {
+            // The log of this node is behind, or the first shard has started from older disks.
+            self.follow_logged_users(now, Arc::new(catalog.users()));
         }
         if has_tried_first {
             self.clients.accounts.admission.on_first_shard_tried();

@@ -4,7 +4,7 @@
 
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
-    accounts::{admission::HAS_SHARDS, default_user, is_local},
+    accounts::{admission::HAS_SHARDS, is_local},
     admin::{diagnosis, overview::own_bulletin},
     capacity,
     client::{self, Clients, Holding, Input, cluster_kill, wait},
@@ -242,7 +242,8 @@ impl Node {
 
     /// Whether a command has changed the default user, so that the password file is ignored.
     pub fn has_stored_default_user(&self) -> bool {
-        self.clients.accounts.catalog().is_some() || default_user::is_stored(&self.replica.store)
+        self.clients.accounts.catalog().is_some()
+            || self.clients.accounts.is_default_user_stored(&self.replica.store)
     }
 
     /// The rules of all users, as ACL LIST shows them.
@@ -267,7 +268,8 @@ impl Node {
     pub const fn claims(&self) -> Claims<'_> {
         let Self { replica, peers, gc, membership, cluster, strong, capacity, .. } = self;
         let observer = &self.monitoring.observer;
-        Claims { replica, peers, gc, membership, cluster, strong, capacity, observer }
+        let accounts = &self.clients.accounts;
+        Claims { replica, peers, gc, membership, cluster, strong, capacity, observer, accounts }
     }
 }
 

@@ -197,6 +197,10 @@ impl Node {
         {
             return None;
         }
+        if self.clients.accounts.logged.stamp() > 0 {
+            // The batch may have the copy of the users, without which an earlier release would admit deleted ones.
+            self.supersede();
+        }
         let rotate =
             may_rotate && self.checkpoint.on_batch(self.replica.group_commit.gathering(), logged);
         if rotate {
@@ -216,13 +220,15 @@ impl Node {
     fn supersede(&mut self) {
         let tables = &self.replica.store.strong;
         let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
-        let is_newest = tables.has_had_deadlines()
+        let has_users = tables.has_had_users() || self.clients.accounts.logged.stamp() > 0;
+        let needs_format_8 = tables.has_had_deadlines()
             || tables.has_had_libraries()
             || tables.has_followed()
             || tables.has_copied_strings()
             || self.strong.raft().has_stored_lease();
         let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
-            (has_shards, _) if is_newest => Format::FieldExpiryOrLibraries { has_shards },
+            (has_shards, _) if has_users => Format::Users { has_shards },
+            (has_shards, _) if needs_format_8 => Format::FieldExpiryOrLibraries { has_shards },
             (has_shards, _) if has_pieces => Format::Pieces { has_shards },
             (true, _) => Format::Shards,
             (false, true) => Format::Collections,

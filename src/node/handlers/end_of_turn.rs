@@ -4,10 +4,10 @@
 
 use crate::{
     Node,
-    accounts::catalog_writer::CATALOG,
+    accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
     capacity::{Cache, Candidate, counted, disk::Fullness},
-    client::{self, Clients, Input},
+    client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,
     wire::Frame,
@@ -17,6 +17,7 @@ use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
     record::Db,
+    shards::USERS_KEY,
     time::{Earliest, Instant, Now, Stopwatch},
 };
 use data::command::{
@@ -100,6 +101,9 @@ impl Node {
         }
         self.run_admission(now);
         self.settle_numbering(now);
+        if !self.clients.user_changes.is_empty() {
+            self.answer_user_changes(now);
+        }
     }
 
     /// Notes whether there is a leader, whether the replica is complete, and whether values will expire.
@@ -326,6 +330,10 @@ impl Node {
         let changed = self.replica.take_changed_users();
         if !changed.is_empty() {
             let has_catalog = changed.iter().any(|key| **key == *CATALOG);
+            if changed.iter().any(|key| [USERS_KEY, RESET_KEY].contains(&&**key)) {
+                let users = self.clients.accounts.logged.read_records(&self.replica.store);
+                self.follow_logged_users(now, users);
+            }
             let settings = &mut self.monitoring.observer.settings;
             self.clients.read_changed(now, changed, &self.replica, settings);
             if has_catalog {
@@ -389,14 +397,18 @@ impl Node {
         if planted(Mutant::InvalidatesEarly) {
             self.run_listeners(now);
         }
-        let mut flush = None;
+        let mut continuation = None;
         while client::strong::deliver(
             now,
             (&mut self.strong, &mut self.clients.table, &mut self.monitoring),
             || Refusal::of(&self.cluster, NO_MAJORITY),
-            &mut flush,
+            &mut continuation,
         ) {
-            flush.take().into_iter().for_each(|place| self.flush_others(now, place));
+            match continuation.take() {
+                Some(Continuation::FlushAll(place)) => self.flush_others(now, place),
+                Some(Continuation::Users(link, answer)) => self.on_user_reply(now, link, &answer),
+                None => {}
+            }
         }
         self.clients.unblocks.run(&self.strong, &mut self.clients.table);
         if self.clients.listeners.is_on() {

@@ -39,7 +39,7 @@ impl Node {
         let slots = self.setup.slots;
         let mismatch = self
             .with_cluster(now, |cluster, _, _| cluster.handle_caller(&caller, slots, now.wall_ms));
-        if let Some(reason) = mismatch {
+        if let Some(reason) = mismatch.or_else(|| self.objection_to_release(&caller)) {
             self.refuse_caller(link, 0, &reason);
             return Ok(());
         }

@@ -183,7 +183,7 @@ impl Node {
         let removed: Vec<NodeId> =
             self.members.peers().filter(|id| configuration.get(*id).is_none()).collect();
         if self.cluster.distrusts_removed(&configuration) {
-            self.drop_records_of(&removed);
+            self.drop_records_of(now, &removed);
         }
         removed.into_iter().for_each(|id| self.part_from(now, id));
         let merges = configuration.stage == Stage::Rescued && self.cluster.is_bootstrapped();
@@ -228,7 +228,7 @@ impl Node {
 
     /// Drops the records written by removed members, if this node may have copied from them (M11). The current members
     /// resend those of the records that they have.
-    fn drop_records_of(&mut self, removed: &[NodeId]) {
+    fn drop_records_of(&mut self, now: Now, removed: &[NodeId]) {
         self.replica.distrust(removed);
         if !self.cluster.is_new_and_has_met(removed) {
             return;
@@ -237,7 +237,9 @@ impl Node {
         if self.replica.store.records(Db::USERS).any(is_theirs) {
             self.clients.accounts.admission.begin_again();
         }
-
+        if self.replica.store.get(Db::USERS, base::shards::USERS_KEY).is_some_and(is_theirs) {
+            self.follow_logged_users(now, Default::default());
+        }
         self.replica.remove_versions_of(removed);
     }
 

@@ -12,6 +12,7 @@
 //! | `numbering` | changes to which databases the numbers 1 and 2 select |
 //! | `shards` | the links to other shards, and the requests for their strong databases |
 //! | `leaderless` | the operations on databases 1 and 2 |
+//! | `users` | changes of ACL users, and the users in the log |
 //! | `catalog` | the users and scripts that all shards have in common |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `disk` | startup, the log and checkpoints |
@@ -30,4 +31,5 @@ mod membership;
 mod numbering;
 mod ports;
 mod shards;
+mod users;
 mod voting;

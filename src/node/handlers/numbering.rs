@@ -96,18 +96,13 @@ impl Node {
         let change = Change::StrongDatabases(all_are_strong);
         let unreachable = self.peers.iter().find(|peer| !peer.links.is_live());
         if let Some(peer) = unreachable {
-            let name = self.members.name(peer.id);
-            let error = format!(
-                "NOREPLICAS the switch needs all members, and {name} is unreachable; nothing changed"
-            );
+            let error = numbering::needs_member(self.members.name(peer.id));
             return self.reply(caller.0, caller.1, |reply| reply.error(&error));
         }
-        if self.clients.accounts.catalog().is_some()
-            || self.replica.store.strong.sharded().is_some()
-        {
+        if self.has_several_shards() {
             return self.send_change(now, caller, change);
         }
-        let answer = catalog_writer!(self, now).carry_out(&change, usize::MAX);
+        let answer = catalog_writer!(self, now).carry_out(&change);
         if answer != Answer::Ok || planted(Mutant::SwitchesWithoutAll) {
             return self.answer_when_replicated(now, caller, answer);
         }
@@ -132,7 +127,7 @@ impl Node {
             && self.numbering.all_are_strong() != proposal.all_are_strong
         {
             let change = Change::StrongDatabases(proposal.all_are_strong);
-            catalog_writer!(self, now).carry_out(&change, usize::MAX);
+            catalog_writer!(self, now).carry_out(&change);
             self.read_changed_users(now);
         }
     }

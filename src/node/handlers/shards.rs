@@ -120,11 +120,18 @@ impl Node {
     /// Ends the turn of the strong databases, and runs the shard component before and after that.
     #[inline]
     pub(crate) fn run_strong(&mut self, now: Now) {
+        if !self.clients.user_changes.is_empty() {
+            self.submit_user_changes(now);
+        }
+        if self.clients.accounts.logged.stamp() > 0 {
+            self.complete_logged_users(now);
+        }
         if self.shards.is_some() {
             self.log_users(now);
             self.begin_turn_of_shards(now);
         }
         self.run_timed_requests(now);
+        self.follow_committed_users(now);
         if self.strong.committed_shard_state().is_some() || self.strong.has_routed() {
             self.ensure_shards();
         }

@@ -1,17 +1,23 @@
 //! The work of a turn for the [users and scripts that all shards share](super::catalog), before and after the strong
 //! databases run.
 
-use super::{catalog::CatalogSync, shard_link::ShardLink, state::Shards};
+use super::{
+    catalog::{CatalogSync, Needs, Spread},
+    shard_link::ShardLink,
+    state::Shards,
+};
 use crate::{
     accounts::catalog_writer::{CatalogWriter, Change},
     connections::state::Caller,
 };
 use base::{
-    shards::{Catalog, ShardId, ShardState},
+    record::Version,
+    shards::{Catalog, ShardId, ShardState, USERS_KEY},
     time::Instant,
 };
-use data::command::op::Answer;
+use data::{acl::Edit, command::op::Answer};
 use std::sync::Arc;
+use strong::OriginId;
 
 /// Before the strong databases run.
 impl Shards {
@@ -29,6 +35,28 @@ impl Shards {
         };
         leader.serve(&mut self.origins, (&shard_state.assignment, &self.timing), catalog_writer);
         leader.next_catalog(&shard_state.assignment, catalog_writer)
+    }
+
+    /// Removes and returns the next change of users that a node has requested, with that node and its number there.
+    pub(crate) fn poll_user_query(&mut self) -> Option<((OriginId, u64), Edit)> {
+        self.catalog_sync.leader.poll_user_query()
+    }
+
+    /// Records the result of a change from [`Shards::poll_user_query`]. Unless `answer` is an error, the logged users
+    /// now have this stamp.
+    pub(crate) fn on_users_logged(
+        &mut self,
+        now: Instant,
+        query: (OriginId, u64),
+        stamp: u64,
+        answer: Answer<'static>,
+    ) {
+        let needs = Needs {
+            entries: vec![(USERS_KEY.into(), Version::NONE.with_tag(stamp))],
+            spread: Spread::AllShards,
+        };
+        let until = now + self.timing.request;
+        self.catalog_sync.leader.on_changed(&mut self.origins, query, answer, needs, until);
     }
 
     /// Whether [`Shards::serve_catalog_queries`] has anything to do at the leader. Must be called before that makes its
@@ -57,6 +85,12 @@ impl Shards {
             .map(|assignment| &assignment.catalog)
     }
 
+    /// Returns the newest catalog known to a member of the first shard.
+    pub(crate) fn own_catalog(&self) -> Option<&Catalog> {
+        let assignment = self.assignment.as_ref().filter(|_| self.me() == ShardId::FIRST)?;
+        Some(&assignment.catalog)
+    }
+
     /// Whether the leader of the first shard has sent its assignment, or dialing has failed for all members of that
     /// shard.
     pub(crate) fn has_tried_first(&self) -> bool {
@@ -75,7 +109,8 @@ impl Shards {
         if let Some(shard_state) = &self.shard_state {
             leader.confirm(
                 &mut self.origins,
-                (&shard_state.assignment.catalog, &self.timing),
+                &self.shard_links,
+                (&shard_state.assignment, &self.timing),
                 catalog_writer,
             );
             self.origins.written.drain(..).for_each(|link| self.links.mark_dirty(link));

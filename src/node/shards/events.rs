@@ -87,12 +87,13 @@ impl Shards {
         if !self.origins.has_room() {
             return self.actions.push_back(Action::Close(link));
         }
-        self.origins.insert(now, (OriginId(origin), link), (cluster, assignment));
+        let address = MemberAddress::decode(address);
+        self.origins.insert(now, (OriginId(origin), link), (cluster, assignment), address.clone());
         self.links.insert(link, End::Accepted(OriginId(origin)));
         if let Some(shard_link) = self.shard_links.get_mut(&ShardId(shard))
             && self.assignment.as_ref().is_some_and(|own| own.cluster == cluster)
         {
-            shard_link.search.caller = MemberAddress::decode(address);
+            shard_link.search.caller = address;
         }
     }
 

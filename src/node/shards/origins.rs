@@ -4,7 +4,7 @@ use super::message::{Answer, Role, State};
 use crate::LinkId;
 use base::{
     limits::Timing,
-    members::MEMBERS_MAX,
+    members::{MEMBERS_MAX, MemberAddress},
     shards::{SHARDS_MAX, ShardId, ShardState},
     time::{Instant, Millis},
 };
@@ -40,6 +40,7 @@ pub(super) struct AcceptedLink {
     pub(super) cluster: u64,
     /// The number of the newest assignment that the origin has.
     assignment: u64,
+    address: Option<MemberAddress>,
     has_holding: bool,
     /// Whether the origin is of this cluster, and has sent `Question::Keepalive`.
     pub(super) is_greeted: bool,
@@ -52,6 +53,12 @@ impl Origins {
 
     pub(super) fn ids(&self) -> impl Iterator<Item = OriginId> {
         self.all.keys().copied()
+    }
+
+    /// Returns the origins that have this address. A node that has just restarted may have two.
+    pub(super) fn at(&self, address: &MemberAddress) -> impl Iterator<Item = OriginId> {
+        let found = self.all.iter().filter(move |(_, it)| it.address.as_ref() == Some(address));
+        found.map(|(origin, _)| *origin)
     }
 
     pub(super) fn get(&self, origin: OriginId) -> Option<&AcceptedLink> {
@@ -68,6 +75,7 @@ impl Origins {
         now: Instant,
         (origin, link): (OriginId, LinkId),
         (cluster, assignment): (u64, u64),
+        address: Option<MemberAddress>,
     ) {
         self.all.insert(
             origin,
@@ -76,6 +84,7 @@ impl Origins {
                 link: Link::new(now),
                 cluster,
                 assignment,
+                address,
                 has_holding: false,
                 is_greeted: false,
             },

@@ -52,6 +52,12 @@ impl ShardLinks {
         self.all.get(&shard).is_some_and(|shard_link| shard_link.stamps.committed >= stamp)
     }
 
+    /// Whether the shard has reported that it has committed the assignment with this number, or a later one.
+    pub(super) fn has_assignment(&self, shard: ShardId, number: u64) -> bool {
+        let reported = self.all.get(&shard).and_then(|shard_link| shard_link.holding.as_ref());
+        reported.is_some_and(|(committed, _)| *committed >= number)
+    }
+
     /// Returns the slot ownership last received from the shard.
     pub(super) fn holding(&self, shard: ShardId) -> Option<&Holding> {
         self.all.get(&shard)?.holding.as_ref().map(|(_, holding)| holding)

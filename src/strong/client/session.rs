@@ -281,6 +281,11 @@ impl Batch {
         self.blocks
     }
 
+    /// Whether the batch is KEYS, RECORDS or SNAPSHOT, which can read the tables without being checked again (U2).
+    pub const fn reads_all_keys(&self) -> bool {
+        matches!(self.class, Class::Export | Class::Keys)
+    }
+
     /// Whether the batch runs at the leader, because it may write.
     pub const fn needs_leader(&self) -> bool {
         matches!(self.class, Class::Write)

@@ -42,6 +42,8 @@ pub enum After {
     Nothing,
     /// The connection switches to this database, if the transaction was executed.
     Select(StrongDb),
+    /// The node answers its client's change of users, for which it has submitted a [`tx::UserRequest`].
+    Users,
     /// The connection stores the state of the watched keys, which the reply contains.
     Watch,
 }

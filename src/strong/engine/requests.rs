@@ -53,6 +53,15 @@ impl Engine {
         self.sessions.submit(now, client, request);
     }
 
+    /// Like [`Engine::submit`], for a [`data::tx::UserRequest`].
+    #[cold]
+    pub fn submit_user_request(&mut self, now: Instant, client: LinkId, request: &Submission<'_>) {
+        self.submit(now, client, request);
+        if let Some(batch) = self.open_batches(client).last() {
+            batch.requests.count_last_as_write();
+        }
+    }
+
     /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
     /// [`Engine::handle_delivered`] must be called next.
     #[inline]
@@ -212,6 +221,24 @@ impl Engine {
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
         tx.select(db);
         tx.evict(key)
+    }
+
+    /// Logs the changes of users that `work` makes. Returns `None` if this node can't do so at the moment.
+    pub fn change_users<T>(
+        &mut self,
+        turn: &mut Turn<'_>,
+        work: impl FnOnce(&mut Tx<'_>) -> T,
+    ) -> Option<T> {
+        self.follow_log(turn);
+        self.log.writing_mode()?;
+        let result = self.log.change_silently(turn, work);
+        self.log.propose(turn.tables);
+        Some(result)
+    }
+
+    /// Whether the users in the tables are committed, as those of a snapshot that is being loaded are.
+    pub fn has_committed_users(&self, tables: &Tables) -> bool {
+        tables.users().changed <= self.log.committed_version() || !self.log.is_whole()
     }
 
     /// Proposes the changes collected so far as one Raft entry.

@@ -19,7 +19,7 @@ use base::{
     record::{Db, Version},
     shards::ShardState,
 };
-use data::store::strong::{Change, StrongDb};
+use data::store::strong::{Change, LoggedUsers, StrongDb};
 use raft::{Entry, Index, Payload, Position, Record, Term};
 
 type Visit<'a> = &'a mut dyn FnMut(Change<'_>);
@@ -54,6 +54,7 @@ pub struct Replay {
     has_gap: bool,
     all_are_strong: bool,
     shard_state: Option<ShardState>,
+    users: LoggedUsers,
     /// The names of the libraries, which a later snapshot has to delete.
     libraries: BTreeSet<Box<[u8]>>,
     counts: ChangeCounts,
@@ -198,6 +199,12 @@ impl Replay {
     #[must_use]
     pub fn sharded(&self) -> Option<&ShardState> {
         self.shard_state.as_ref().filter(|shard_state| shard_state.is_sharded())
+    }
+
+    /// Returns the committed users.
+    #[must_use]
+    pub const fn users(&self) -> &LoggedUsers {
+        &self.users
     }
 
     #[must_use]
@@ -360,6 +367,11 @@ impl Replay {
                     continue;
                 }
                 Change::Following { version, .. } => {
+                    self.version = self.version.max(version);
+                    continue;
+                }
+                Change::User { version, .. } => {
+                    self.users.apply(change);
                     self.version = self.version.max(version);
                     continue;
                 }

@@ -95,7 +95,7 @@ impl Case {
             redis_replicas::add(&mut case);
         }
         if features.has(Feature::MixedVersions) {
-            versions::add(&mut case);
+            versions::add(&mut case, features);
         }
         if operations.is_none() && features.has(Feature::Oversized) {
             oversized::add(&mut case);

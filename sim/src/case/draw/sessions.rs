@@ -46,6 +46,9 @@ pub(super) fn add(case: &mut Case, features: Features) {
             tasks.push((Port::Main, Task::Commands(pipeline(chance, lines, commands_max))));
         }
         let mut at_ms = moment_ms(chance, &case.config, &case.faults);
+        if features.has(Feature::Users) {
+            case.sessions.push(revocation(chance, case.config.nodes, at_ms));
+        }
         for (port, task) in tasks {
             let node = chance.below(case.config.nodes as u64) as usize;
             case.sessions.push(Session { at_ms, node, port, task });
@@ -66,6 +69,15 @@ pub(super) fn add(case: &mut Case, features: Features) {
             *port = chance.pick(&ports);
         }
     }
+}
+
+/// Draws a session that revokes a user at about `at_ms`, which may be during a fault that began after its creation.
+fn revocation(chance: &mut Chance, nodes: usize, at_ms: u64) -> Session {
+    let [node, used_at] = [(); 2].map(|()| chance.below(nodes as u64) as usize);
+    let (deletes, writes, wait_ms) =
+        (chance.percent(50), chance.percent(50), chance.below(at_ms.min(1000) + 1));
+    let task = Task::Revoke { deletes, wait_ms, used_at, writes };
+    Session { at_ms: at_ms - wait_ms, node, port: Port::Main, task }
 }
 
 /// Draws the first of `lines` and up to `count_max` others. A line may have several commands, separated by semicolons.

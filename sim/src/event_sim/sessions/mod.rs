@@ -12,9 +12,11 @@ use crate::{
     oracle::Failure,
     trace::{EventKind, Trace},
 };
+pub(super) use revocations::SESSION_USER_PREFIX;
 use tasks::{Next, Progress};
 pub(super) use tasks::{NodeView, Tasks, View};
 
+mod revocations;
 mod tasks;
 
 pub(super) struct Sessions<'c> {

@@ -7,6 +7,7 @@ use base::{proto::integer, shards::ShardState, slot::Slot};
 use data::command::op::Answer;
 use node::backup::{BackupReader, Piece};
 
+use super::revocations::{Revocation, Revocations};
 use crate::{
     case::{Case, FaultClass, Feature, Features, Op, Port, Session, Task},
     node_config::{MASTER_NAME, port_of},
@@ -39,6 +40,8 @@ pub(in crate::event_sim) struct NodeView {
     pub(in crate::event_sim) has_led: bool,
     /// Whether the node runs without the record of STRONGDATABASES, although it has never lost data.
     pub(in crate::event_sim) lacks_switch: bool,
+    /// Whether the node knows of users in the log.
+    pub(in crate::event_sim) has_logged_users: bool,
 }
 
 /// What all sessions have learned so far.
@@ -52,6 +55,7 @@ pub(in crate::event_sim) struct Tasks<'c> {
     is_flushed: bool,
     /// The ports that have given a client what it asked for.
     pub(in crate::event_sim) used: Features,
+    pub(in crate::event_sim) revocations: Revocations,
 }
 
 /// The state of a session that has begun.
@@ -70,6 +74,7 @@ enum Stage {
     Copying(BackupReader, i64),
     /// The session has sent a write to this node, which is paused.
     Held(usize),
+    Revoking(Revocation),
 }
 
 pub(super) enum Next {
@@ -83,11 +88,19 @@ impl<'c> Tasks<'c> {
     pub(super) fn new(case: &'c Case) -> Self {
         let mut ops = case.workload.steps.iter().flat_map(|step| &step.ops);
         let is_flushed = ops.any(|op| matches!(op, Op::FlushAll));
-        Self { case, seen: 0, sent: 0, is_flushed, used: Features::default() }
+        Self {
+            case,
+            seen: 0,
+            sent: 0,
+            is_flushed,
+            used: Features::default(),
+            revocations: Revocations::default(),
+        }
     }
 
     /// Returns the state and the first commands of a session.
     pub(super) fn begin(&mut self, session: Session, view: &View) -> (Progress, Vec<String>) {
+        let mut stage = Stage::Begun;
         let commands = match &session.task {
             Task::Commands(commands) => [&[SELECT_COMMANDS.to_owned()], &commands[..]].concat(),
             Task::Failover => vec![match session.port {
@@ -105,11 +118,19 @@ impl<'c> Tasks<'c> {
                 let get = &format!("GET {COUNTER}");
                 [SELECT_COUNTER, "READONLY", get, "READWRITE", get].map(str::to_owned).to_vec()
             }
+            Task::Revoke { .. } => {
+                // While a member has protocol 19, a change is only as safe as a write to database 2.
+                let is_logged =
+                    !self.case.config.has_old_nodes() || view.nodes[session.node].has_logged_users;
+                let (revocation, commands) = self.revocations.begin(is_logged);
+                stage = Stage::Revoking(revocation);
+                commands
+            }
             Task::Snapshot => self.snapshot(),
             Task::SwitchDatabases => vec!["STRONGDATABASES DEFAULT".to_owned()],
         };
         let (before, seen_before) = (view.clone(), self.seen);
-        (Progress { session, before, seen_before, stage: Stage::Begun }, commands)
+        (Progress { session, before, seen_before, stage }, commands)
     }
 
     /// Checks the replies to a session's last commands, and decides what it does next.
@@ -126,6 +147,9 @@ impl<'c> Tasks<'c> {
         if answers.iter().any(is_misunderstood) {
             let detail = format!("{:?} was answered {answers:?}", progress.session);
             return Err(Failure::new(Kind::Safety, "replies", &detail));
+        }
+        if let Stage::Revoking(revocation) = &mut progress.stage {
+            return self.revocations.on_answers(revocation, &progress.session.task, answers, view);
         }
         match (&progress.session.task, answers) {
             (Task::FindMaster, [Answer::List(address)]) => {
@@ -147,7 +171,7 @@ impl<'c> Tasks<'c> {
                 }
             }
             (Task::Snapshot, [Answer::Bulk(part)]) => return self.copy(progress, part, view),
-            (Task::SwitchDatabases, [Answer::Ok]) => self.check_switch(view)?,
+            (Task::SwitchDatabases, [Answer::Ok]) => self.check_switch(progress, view)?,
             // Other replies are errors, or those to commands whose effects the oracles `log`, `replica` and `recovery`
             // check.
             _ => {}
@@ -206,10 +230,14 @@ impl<'c> Tasks<'c> {
         Err(Failure::new(Kind::Safety, "sentinel", &detail))
     }
 
-    /// Checks that all members have an acknowledged STRONGDATABASES. With shards, a node does not promise that.
-    fn check_switch(&self, view: &View) -> Result<(), Failure> {
-        match view.nodes.iter().position(|node| node.lacks_switch) {
-            Some(node) if self.case.shards.is_none() && self.has_fixed_members() => {
+    /// Checks that all members have an acknowledged STRONGDATABASES. With shards, that concerns the nodes which served
+    /// clients from before the command until its reply.
+    fn check_switch(&self, progress: &Progress, view: &View) -> Result<(), Failure> {
+        let lacks = |(before, now): (&NodeView, &NodeView)| {
+            now.lacks_switch && (self.case.shards.is_none() || (before.listens && now.listens))
+        };
+        match progress.before.nodes.iter().zip(&view.nodes).position(lacks) {
+            Some(node) if self.has_fixed_members() => {
                 let detail = format!("n{node} lacks an acknowledged STRONGDATABASES");
                 Err(Failure::new(Kind::Safety, "switch", &detail))
             }
@@ -278,7 +306,7 @@ fn check_pause(progress: &Progress, for_ms: u64, view: &View) -> Result<(), Fail
                 format!("n{node} has run a write {passed_ms} ms into a pause of {for_ms} ms");
             Err(Failure::new(Kind::Safety, "pause", &detail))
         }
-        Stage::Begun | Stage::Copying(..) | Stage::Held(_) => Ok(()),
+        Stage::Begun | Stage::Copying(..) | Stage::Held(_) | Stage::Revoking(_) => Ok(()),
     }
 }
 

@@ -17,6 +17,7 @@
 //!                 12 following  0 u8, version u128, size u16, stream, size u16, position or source
 //!                 13 copy string  database u8, version u128, key, database u8, key
 //!                 14 move string  the same fields
+//!                 15 user    0 u8, version u128, edited u128, size u32, name, size u32, rules
 //! ```
 //! Integers are little-endian. A key is preceded by its size in 16 bits.
 
@@ -47,6 +48,7 @@ const LIBRARY: u8 = 11;
 const FOLLOWING: u8 = 12;
 const COPY_STRING: u8 = 13;
 const MOVE_STRING: u8 = 14;
+const USER: u8 = 15;
 
 /// The number of a strong database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -183,6 +185,14 @@ pub enum Change<'a> {
         version: Version,
         other: StrongDb,
     },
+    /// Stores an ACL user, or deletes it if `rules` is empty. `edited` becomes the version of its entry. With an empty
+    /// name, ends a series of such changes, and sets the stamp of the users to the tag of `edited`.
+    User {
+        version: Version,
+        edited: Version,
+        name: &'a [u8],
+        rules: &'a [u8],
+    },
 }
 
 impl<'a> Change<'a> {
@@ -233,6 +243,9 @@ impl<'a> Change<'a> {
                 head(out, SPLICE, db, version).sized(key).u32(offset).long(bytes)
             }
             Self::Swap { db, version, other } => head(out, SWAP, db, version).u8(other.0),
+            Self::User { version, edited, name, rules } => {
+                head(out, USER, StrongDb::FIRST, version).version(edited).long(name).long(rules)
+            }
         };
     }
 
@@ -328,6 +341,7 @@ impl<'a> Change<'a> {
                 bytes: fields.long().filter(|bytes| ShardState::decode(bytes).is_some())?,
             },
             SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },
+            USER => Self::user(version, &mut fields)?,
             _ => return None,
         };
         Some((change, fields.rest()?))
@@ -360,6 +374,13 @@ impl<'a> Change<'a> {
         is_fit.then_some(Self::Library { version, stamp, name, bytes })
     }
 
+    /// Decodes the rest of a `User` change.
+    #[cold]
+    fn user(version: Version, fields: &mut Fields<'a>) -> Option<Self> {
+        let (edited, name, rules) = (fields.version()?, fields.long()?, fields.long()?);
+        Some(Self::User { version, edited, name, rules })
+    }
+
     /// Returns the change's version, or `None` for a note.
     #[must_use]
     pub const fn version(&self) -> Option<Version> {
@@ -376,7 +397,8 @@ impl<'a> Change<'a> {
             | Self::Library { version, .. }
             | Self::ShardState { version, .. }
             | Self::Splice { version, .. }
-            | Self::Swap { version, .. } => Some(version),
+            | Self::Swap { version, .. }
+            | Self::User { version, .. } => Some(version),
         }
     }
 
@@ -397,7 +419,8 @@ impl<'a> Change<'a> {
             | Self::Library { .. }
             | Self::ShardState { .. }
             | Self::Note(_)
-            | Self::Swap { .. } => None,
+            | Self::Swap { .. }
+            | Self::User { .. } => None,
         }
     }
 }

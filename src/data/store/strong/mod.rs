@@ -16,6 +16,7 @@
 //! | `expiry` | where in the tables keys are about to expire |
 //! | `following` | the source that the shard follows, and its positions |
 //! | `libraries` | the libraries of FUNCTION LOAD |
+//! | `users` | the ACL users |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
 //! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
@@ -40,6 +41,7 @@ mod snapshot;
 mod tables;
 mod undo;
 mod unfold;
+mod users;
 mod whole;
 
 pub use change::{Base, Change, Copied, StrongDb};
@@ -59,6 +61,7 @@ pub use note_kind::NoteKind;
 pub use snapshot::SnapshotId;
 pub(crate) use tables::EditTarget;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
+pub use users::LoggedUsers;
 pub use whole::{SharedKey, WholeKey};
 
 #[cfg(test)]

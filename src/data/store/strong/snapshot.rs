@@ -24,6 +24,7 @@ use super::{
     saved::SavedRecords,
     undo::VersionedShardState,
     unfold::Unfolding,
+    users::{LoggedUsers, UnreadUsers},
     whole::{SharedKey, SharedValue, WholeKey},
 };
 use crate::store::{key::Key, large::Large, sequence::Pruned, table::fingerprint};
@@ -62,6 +63,7 @@ pub(super) struct Snapshot {
     shard_state: Option<VersionedShardState>,
     /// The following state, until it is emitted with the shard state.
     following: Following,
+    users: UnreadUsers,
     /// The libraries that are not emitted yet. They follow the shard state, and precede all keys.
     pub(super) libraries: VecDeque<Arc<Library>>,
     /// The stamp of the libraries, until it is emitted after them. `None` if no library was ever stored.
@@ -90,6 +92,7 @@ impl Snapshot {
         shard_state: Option<VersionedShardState>,
         libraries: &Libraries,
         following: Following,
+        users: &LoggedUsers,
     ) -> Self {
         let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
         Self {
@@ -100,6 +103,7 @@ impl Snapshot {
             slots: 0..u32::MAX,
             shard_state,
             following,
+            users: UnreadUsers::new(users),
             libraries: libraries.iter().filter(is_kept).cloned().collect(),
             stamp: Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE),
             at: (0, 0, 0),
@@ -113,11 +117,12 @@ impl Snapshot {
         }
     }
 
-    /// Restricts the snapshot to the keys of `slots`, drops its following state, and removes and returns its shard
-    /// state. Must be called before anything is read or changed.
+    /// Restricts the snapshot to the keys of `slots`, drops its following state and users, and removes and returns its
+    /// shard state. Must be called before anything is read or changed.
     pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
         (self.at.1, self.slots) = (slots.start, slots);
         self.following = Following::default();
+        self.users = UnreadUsers::default();
         self.shard_state.take()
     }
 
@@ -241,7 +246,7 @@ impl Snapshot {
         for (stream, value) in std::mem::take(&mut self.following).entries() {
             show(Change::Following { version: self.version, stream, value });
         }
-        if !self.read_libraries(budget, &mut show) {
+        if !self.users.read(budget, &mut show) || !self.read_libraries(budget, &mut show) {
             return false;
         }
         let mut taken = self.read_replaced(budget, &mut show);

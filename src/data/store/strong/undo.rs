@@ -4,7 +4,11 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use super::{change::StrongDb, libraries::Library, patch::Patch};
+use super::{
+    change::{Change, StrongDb},
+    libraries::Library,
+    patch::Patch,
+};
 use crate::store::{large::Large, sequence::Tree};
 use base::{
     buffer::{KEPT_FOR_PEER, OutBuf},
@@ -28,6 +32,7 @@ const RESTORE_SHARD_STATE: u8 = 8;
 const RENAME: u8 = 9;
 const RESTORE_LIBRARY: u8 = 11;
 const RESTORE_FOLLOWING: u8 = 12;
+const RESTORE_USER: u8 = 13;
 const TRAILER_SIZE: usize = 6;
 /// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = KEPT_FOR_PEER;
@@ -100,6 +105,8 @@ pub(super) enum UndoEntry {
     /// Restores an encoded record, and the tree that it referred to.
     RestoreTree(StrongDb, Vec<u8>, Tree),
     RestoreShardState(Option<VersionedShardState>),
+    /// Restores a user or their stamp, by an encoded `Change::User`.
+    RestoreUser(Vec<u8>),
 }
 
 impl Undo {
@@ -180,6 +187,12 @@ impl Undo {
         self.end_step(self.steps.len() - before, StrongDb::FIRST, RESTORE_FOLLOWING);
     }
 
+    pub(super) fn record_user(&mut self, old: Change<'_>) {
+        let mut bytes = Vec::new();
+        old.encode(&mut bytes);
+        self.push(&bytes, StrongDb::FIRST, RESTORE_USER);
+    }
+
     pub(super) fn keep_library(&mut self, name: &[u8], old: OldLibrary) {
         self.kept_size += old.0.as_deref().map_or(0, Library::size);
         self.libraries.push_back((self.end(), old));
@@ -243,6 +256,7 @@ impl Undo {
                 UndoEntry::RestoreLibrary(bytes, old)
             }
             RESTORE_SHARD_STATE => UndoEntry::RestoreShardState(self.shard_states.pop_back()?.1),
+            RESTORE_USER => UndoEntry::RestoreUser(bytes),
             PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);

@@ -10,6 +10,7 @@ use super::{
     waiters::{Wait, Waiters},
 };
 use crate::{
+    acl::Review,
     audit::Signature,
     command::{
         CommandError,
@@ -38,6 +39,7 @@ mod options;
 mod publishing;
 mod records;
 mod shards;
+mod users;
 
 pub(super) use options::ShardScope;
 pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
@@ -93,7 +95,7 @@ pub struct Tx<'a> {
     pub(super) running: Option<&'static Running>,
     pub(crate) events: Events,
     audience: Option<&'a Audience>,
-    info: Option<&'a dyn NodeInfo>,
+    pub(super) info: Option<&'a dyn NodeInfo>,
     usage: Option<&'a dyn KeyUsage>,
     waiters: Option<&'a mut Waiters>,
     pub(crate) may_block: bool,
@@ -111,6 +113,8 @@ pub struct Tx<'a> {
     pub(crate) all_are_strong: bool,
     /// The permissions of the user, unless it is unrestricted.
     pub(crate) rights: Option<&'a dyn Rights>,
+    /// Whether the user has changed since `rights` were those of the client.
+    pub(crate) review: Review,
     /// The client, if its requests may flush a database.
     pub(super) author: Option<&'a Signature>,
     /// See [`Outcome::has_signed`].
@@ -189,6 +193,7 @@ impl<'a> Tx<'a> {
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
+            review: Review::Unchanged,
             author: None,
             has_signed: false,
             hint: None,
@@ -584,7 +589,7 @@ impl<'a> Tx<'a> {
     }
 
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {
-        self.rights.is_none_or(|rights| rights.may_use(db))
+        self.rights().is_none_or(|rights| rights.may_use(db))
     }
 
     pub(super) const fn is_on_copy(&self) -> bool {

@@ -143,6 +143,9 @@ pub trait Rights {
 
 /// The node on which a `Tx` runs, as INFO shows it to a script.
 pub trait NodeInfo: std::fmt::Debug {
+    /// Whether all members can read a log that has ACL users.
+    fn can_log_users(&self) -> bool;
+
     /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
     /// port.
     ///

@@ -86,7 +86,8 @@ impl Tx<'_> {
             | Change::Library { .. }
             | Change::ShardState { .. }
             | Change::Note(_)
-            | Change::Swap { .. } => return None,
+            | Change::Swap { .. }
+            | Change::User { .. } => return None,
         }
         Some(())
     }

@@ -57,6 +57,7 @@ impl Host {
             style,
             all_are_strong: true,
             user: None,
+            credentials: crate::acl::Credentials::FINAL,
             shortage: None,
             reader: None,
             author: None,

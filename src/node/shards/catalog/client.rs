@@ -7,6 +7,7 @@ use crate::{
     LinkId,
     accounts::catalog_writer::{CatalogWriter, Change, FLUSHED},
     connections::state::Caller,
+    numbering::SWITCHED_KEY,
     shards::{message::Question, shard_link::ShardLink},
 };
 use base::{
@@ -17,13 +18,14 @@ use base::{
     time::{Instant, Millis},
 };
 use data::command::{op::Answer, script::Hash};
+use log::Batch;
 use raft::Term;
 use std::{collections::BTreeMap, sync::Arc};
 
 const NO_LEADER: &str = "NOREPLICAS shard 0 keeps the users and scripts of all shards, and has no leader that this \
     node reaches; SHARDS shows its members; nothing changed";
-const IN_DOUBT: &str =
-    "INDOUBT shard 0 has not confirmed the change, which may or may not take effect; send it again";
+const IN_DOUBT: &str = "INDOUBT shard 0 has not confirmed the change, which may or may not take effect; SHARDS \
+    shows whether a shard is down; send it again";
 const PARTLY_FLUSHED: &str = "INDOUBT shard 0 has flushed the scripts, but this node can't write now and may \
     still have some; send it again";
 
@@ -35,9 +37,13 @@ pub(in crate::shards) struct CatalogClient {
     /// Pending changes by number. A connection has at most one at a time.
     changes: BTreeMap<u64, PendingChange>,
     last_number: u64,
-    /// On a member of the first shard: the number of an unfinished sync round, its catalog, and its deadline. The round
-    /// ends when this node has the catalog's records, or at the deadline.
-    round: Option<(u64, Arc<Catalog>, Instant)>,
+    /// On a member of the first shard: the number of an unfinished sync round, and its catalog. The round ends when
+    /// this node has the catalog's records.
+    round: Option<(u64, Arc<Catalog>)>,
+    /// A finished sync round that is not reported yet.
+    finished: Option<u64>,
+    /// The version of the last STRONGDATABASES that this node has stored, and the batch that makes it durable.
+    switch: (Version, Option<Batch>),
     /// On a node of another shard: whether the scripts must be compared with the leader's.
     is_outdated: bool,
     /// Version of the SCRIPT FLUSH that was sent with the last comparison.
@@ -106,22 +112,25 @@ impl CatalogClient {
         let (now, mut queries) = (catalog_writer.now.mono, Vec::new());
         let awaited = catalog.filter(|_| catalog_writer.accounts.catalog().is_none());
         for reply in std::mem::take(&mut self.replies) {
-            queries.extend(self.on_reply(reply, (awaited, timing), catalog_writer));
+            self.finished =
+                self.on_reply(reply, (awaited, timing), catalog_writer).or(self.finished);
         }
         let leader_link =
             shard_link.as_ref().and_then(|shard_link| shard_link.link().zip(shard_link.term()));
         if std::mem::replace(&mut self.leader_link, leader_link) != leader_link {
             (self.round, self.offered, self.is_outdated) = (None, None, true);
-            (self.is_offer_due, queries) = (false, Vec::new());
+            (self.is_offer_due, self.finished) = (false, None);
             let sent = self.changes.values_mut().filter(|it| matches!(it.state, ChangeState::Sent));
             sent.for_each(|pending| pending.state = ChangeState::Lost);
         }
         if let Some(shard_link) = shard_link.filter(|_| leader_link.is_some()) {
             self.send_changes(now + Millis(2 * timing.heartbeat.0), &mut queries);
-            let is_finished = |(_, catalog, until): &mut (_, Arc<Catalog>, _)| {
-                *until <= now || catalog_writer.has_all_of(catalog)
-            };
-            queries.extend(self.round.take_if(is_finished).map(|(round, ..)| Query::Synced(round)));
+            if let Some((round, _)) = self.round.take_if(|(_, it)| catalog_writer.has_all_of(it)) {
+                self.finished = Some(round);
+            }
+            if self.finished.is_some() && self.poll_switch_durable(catalog_writer) {
+                queries.extend(self.finished.take().map(Query::Synced));
+            }
             queries.extend(self.maybe_compare(timing, catalog_writer));
             queries.into_iter().for_each(|query| shard_link.ask(&Question::Catalog(query)));
         }
@@ -134,12 +143,26 @@ impl CatalogClient {
             .collect()
     }
 
+    /// Returns whether this node would still know of the last STRONGDATABASES after a crash.
+    fn poll_switch_durable(&mut self, catalog_writer: &CatalogWriter<'_>) -> bool {
+        let (accounts, log) = (&catalog_writer.accounts, &catalog_writer.replica.group_commit);
+        let (version, is_stored) = match accounts.catalog() {
+            Some(catalog) => (catalog.version(SWITCHED_KEY), !accounts.is_dirty),
+            None => (catalog_writer.version(SWITCHED_KEY), true),
+        };
+        if self.switch.0 != version && is_stored {
+            self.switch = (version, log.wait_for_all());
+        }
+        self.switch.0 == version && self.switch.1.is_none_or(|batch| log.is_durable(batch))
+    }
+
+    /// Handles a reply, and returns the sync round that it finishes.
     fn on_reply(
         &mut self,
         reply: Reply,
         (awaited, timing): (Option<&Arc<Catalog>>, &Timing),
         catalog_writer: &mut CatalogWriter<'_>,
-    ) -> Option<Query> {
+    ) -> Option<u64> {
         match reply {
             Reply::Changed(number, answer) => {
                 self.changes.get_mut(&number)?.state =
@@ -160,11 +183,10 @@ impl CatalogClient {
                 let continues = copied.count() > 0 && has_more;
                 // The comparison covers all rounds that started before it.
                 self.is_outdated = continues;
-                return (!continues).then_some(Query::Synced(round));
+                return (!continues).then_some(round);
             }
             Reply::Round(round) => {
-                let until = catalog_writer.now.mono + timing.heartbeat;
-                self.round = awaited.map(|catalog| (round, Arc::clone(catalog), until));
+                self.round = awaited.map(|catalog| (round, Arc::clone(catalog)));
                 self.is_outdated |= !planted(Mutant::IgnoresRounds);
             }
         }

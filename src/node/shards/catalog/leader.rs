@@ -1,24 +1,31 @@
 //! The side of the first shard's leader in replicating users and scripts.
 //!
-//! The leader changes its own records, and logs a catalog (the list of users in the assignment) that contains them.
+//! The leader makes a change, and logs a catalog (the list of users and settings in the assignment) that contains it.
 //! When that is committed it starts a sync round, in which each connected node reports once it has caught up with the
-//! leader. The change is confirmed when all have reported, or after one heartbeat.
+//! leader. The change is confirmed when all have reported, or after one heartbeat. See [`Spread`] for the changes that
+//! wait for more.
 
 use super::message::{Query, Reply};
 use crate::{
     accounts::{
-        catalog_writer::{CatalogWriter, FLUSHED},
+        catalog_writer::{CatalogWriter, Change, FLUSHED},
         script_records::Text,
     },
-    shards::{message::Answer as ShardAnswer, origins::Origins},
+    numbering,
+    shards::{message::Answer as ShardAnswer, origins::Origins, shard_links::ShardLinks},
 };
 use base::{
     limits::Timing,
+    members::MemberAddress,
+    probe::{Mutant, planted},
     record::Version,
-    shards::{CATALOG_SIZE_MAX, Catalog, TargetAssignment},
+    shards::{CATALOG_SIZE_MAX, Catalog, Phase, Shard, ShardId, TargetAssignment, USERS_KEY},
     time::{Instant, Millis},
 };
-use data::command::{op::Answer, script::Hash};
+use data::{
+    acl::Edit,
+    command::{op::Answer, script::Hash},
+};
 use std::collections::BTreeMap;
 use strong::OriginId;
 
@@ -50,12 +57,31 @@ struct UnconfirmedChange {
     origin: OriginId,
     number: u64,
     answer: Answer<'static>,
-    /// Key and version of each record that the catalog must contain.
-    records: Vec<(Box<[u8]>, Version)>,
-    /// The sync round that the change waits for, once the catalog contains its records.
+    needs: Needs,
+    /// The number of the first committed catalog that was seen to contain the change.
+    catalog: Option<u64>,
+    /// The sync round that the change waits for.
     round: Option<u64>,
-    /// At this time the change is dropped if it has no round, and confirmed if it has one.
+    /// At this time the change is confirmed if it only waits for connected nodes, and otherwise dropped.
     until: Instant,
+}
+
+/// What a change waits for before it is confirmed.
+#[derive(Clone, Debug, Hash)]
+pub(in crate::shards) struct Needs {
+    /// Key and version of each entry that the catalog must contain.
+    pub(in crate::shards) entries: Vec<(Box<[u8]>, Version)>,
+    pub(in crate::shards) spread: Spread,
+}
+
+/// Who must have the catalog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(in crate::shards) enum Spread {
+    FirstShard,
+    /// Every shard must have committed it, so that it judges requests by the new users (U4).
+    AllShards,
+    /// Every member of every shard must have stored it, because each can serve database 2 alone.
+    AllMembers,
 }
 
 impl CatalogLeader {
@@ -65,8 +91,8 @@ impl CatalogLeader {
     }
 
     pub(super) fn postpone(&mut self, until: Instant) {
-        let unlogged = self.changes.iter_mut().filter(|unconfirmed| unconfirmed.round.is_none());
-        unlogged.for_each(|unconfirmed| unconfirmed.until = until);
+        let waiting = self.changes.iter_mut().filter(|unconfirmed| !unconfirmed.is_safe());
+        waiting.for_each(|unconfirmed| unconfirmed.until = until);
     }
 
     /// Drops the leader's state, because this node does not lead the first shard. The connected nodes find that out by
@@ -103,26 +129,31 @@ impl CatalogLeader {
                 Query::Change(number, _) if self.changes.len() >= CHANGES_MAX => {
                     Reply::Changed(number, Answer::Error(TOO_MANY.into()))
                 }
+                Query::Change(number, Change::StrongDatabases(_))
+                    if let Some(name) = missing_member(assignment, origins, |_| true) =>
+                {
+                    Reply::Changed(number, Answer::Error(numbering::needs_member(name).into()))
+                }
                 Query::Change(number, change) => {
-                    let room = CATALOG_SIZE_MAX.saturating_sub(assignment.catalog.size());
-                    let answer = catalog_writer.carry_out(&change, room);
-                    if !matches!(answer, Answer::Error(_)) {
-                        let keys = change.keys().into_iter();
-                        let records =
-                            keys.map(|key| (key.into(), catalog_writer.version(key))).collect();
-                        let until = catalog_writer.now.mono + timing.request;
-                        self.changes.push(UnconfirmedChange {
-                            origin,
-                            number,
-                            answer,
-                            records,
-                            round: None,
-                            until,
-                        });
-                        self.checked = None;
-                        continue;
-                    }
-                    Reply::Changed(number, answer)
+                    let answer = catalog_writer.carry_out(&change);
+                    let keys = change.keys().into_iter();
+                    let entries =
+                        keys.map(|key| (key.into(), catalog_writer.version(key))).collect();
+                    let spread = match change {
+                        Change::StrongDatabases(_) if !planted(Mutant::SwitchesWithoutAll) => {
+                            Spread::AllMembers
+                        }
+                        _ => Spread::FirstShard,
+                    };
+                    let until = catalog_writer.now.mono + timing.request;
+                    self.on_changed(
+                        origins,
+                        (origin, number),
+                        answer,
+                        Needs { entries, spread },
+                        until,
+                    );
+                    continue;
                 }
                 Query::Compare { flushed, held, new } => {
                     self.compare(flushed, held, &new, catalog_writer)
@@ -134,6 +165,42 @@ impl CatalogLeader {
             };
             origins.send(origin, &ShardAnswer::Catalog(reply));
         }
+    }
+
+    pub(in crate::shards) fn poll_user_query(&mut self) -> Option<((OriginId, u64), Edit)> {
+        let has_room = self.changes.len() < CHANGES_MAX;
+        let is_edit = |(_, query): &mut (_, Query)| {
+            has_room && matches!(query, Query::Change(_, Change::Users(_)))
+        };
+        match self.queries.extract_if(.., is_edit).next()? {
+            (origin, Query::Change(number, Change::Users(edit))) => Some(((origin, number), edit)),
+            _ => None,
+        }
+    }
+
+    /// Sends an error at once, and holds any other answer until the change is confirmed.
+    pub(in crate::shards) fn on_changed(
+        &mut self,
+        origins: &mut Origins,
+        (origin, number): (OriginId, u64),
+        answer: Answer<'static>,
+        needs: Needs,
+        until: Instant,
+    ) {
+        if matches!(answer, Answer::Error(_)) {
+            return origins.send(origin, &ShardAnswer::Catalog(Reply::Changed(number, answer)));
+        }
+        let (catalog, round) = (None, None);
+        self.changes.push(UnconfirmedChange {
+            origin,
+            number,
+            answer,
+            needs,
+            catalog,
+            round,
+            until,
+        });
+        self.checked = None;
     }
 
     fn compare(
@@ -177,28 +244,25 @@ impl CatalogLeader {
         Some(Catalog { number: assignment.number + 1, ..next })
     }
 
-    /// Starts a sync round if one is due, and confirms the changes whose round has ended. `catalog` is committed and
-    /// was already sent to the connected nodes.
+    /// Starts a sync round if one is due, and confirms the changes whose round has ended. `assignment` is committed
+    /// and was already sent to the connected nodes.
     pub(in crate::shards) fn confirm(
         &mut self,
         origins: &mut Origins,
-        (catalog, timing): (&Catalog, &Timing),
+        shard_links: &ShardLinks,
+        (assignment, timing): (&TargetAssignment, &Timing),
         catalog_writer: &mut CatalogWriter<'_>,
     ) {
         let now = catalog_writer.now.mono;
         self.is_round_due |=
             self.is_leading && std::mem::take(&mut catalog_writer.accounts.scripts.is_dirty);
         let mut begins = self.is_round_due && self.quiet_until <= now;
-        let is_logged = |(key, version): &(Box<[u8]>, Version)| match catalog.entries.get(key) {
-            Some(entry) => entry.version >= *version,
-            // The record is a deletion that all members have received and since discarded.
-            None => catalog_writer.version(key) == Version::NONE,
-        };
-        for unconfirmed in self.changes.iter_mut().filter(|unconfirmed| unconfirmed.round.is_none())
-        {
-            if unconfirmed.records.iter().all(is_logged) {
-                (unconfirmed.round, unconfirmed.until) =
-                    (Some(self.round + 1), now + timing.heartbeat);
+        for unconfirmed in self.changes.iter_mut().filter(|it| it.round.is_none()) {
+            if unconfirmed.poll_logged(assignment, shard_links, catalog_writer) {
+                unconfirmed.round = Some(self.round + 1);
+                if unconfirmed.is_safe() {
+                    unconfirmed.until = now + timing.heartbeat;
+                }
                 begins = true;
             }
         }
@@ -208,23 +272,67 @@ impl CatalogLeader {
             self.synced.retain(|origin, _| origins.get(*origin).is_some());
             origins.send_to_all(&ShardAnswer::Catalog(Reply::Round(self.round)));
         }
-        if self.changes.is_empty() {
-            return;
-        }
-        let synced = origins.ids().map(|origin| self.synced.get(&origin).copied().unwrap_or(0));
-        let synced = synced.min().unwrap_or(self.round);
-        let is_finished = |unconfirmed: &mut UnconfirmedChange| {
-            unconfirmed.until <= now || unconfirmed.round.is_some_and(|it| it <= synced)
-        };
-        for unconfirmed in self
-            .changes
-            .extract_if(.., is_finished)
-            .filter(|unconfirmed| unconfirmed.round.is_some())
-        {
-            origins.send(
-                unconfirmed.origin,
-                &ShardAnswer::Catalog(Reply::Changed(unconfirmed.number, unconfirmed.answer)),
-            );
-        }
+        self.changes.retain(|unconfirmed| {
+            let is_late = unconfirmed.until <= now;
+            let Some(round) = unconfirmed.round else { return !is_late };
+            let is_synced = |origin| self.synced.get(&origin).is_some_and(|last| *last >= round);
+            let is_confirmed = if unconfirmed.is_safe() {
+                is_late || origins.ids().all(is_synced)
+            } else {
+                missing_member(assignment, origins, is_synced).is_none()
+            };
+            if is_confirmed {
+                let reply = Reply::Changed(unconfirmed.number, unconfirmed.answer.clone());
+                origins.send(unconfirmed.origin, &ShardAnswer::Catalog(reply));
+            }
+            !is_confirmed && !is_late
+        });
     }
+}
+
+impl UnconfirmedChange {
+    /// Whether the change may be confirmed even if no node finishes its sync round.
+    fn is_safe(&self) -> bool {
+        self.round.is_some() && self.needs.spread != Spread::AllMembers
+    }
+
+    /// Returns whether the shards that must commit the change have done so.
+    fn poll_logged(
+        &mut self,
+        assignment: &TargetAssignment,
+        shard_links: &ShardLinks,
+        catalog_writer: &CatalogWriter<'_>,
+    ) -> bool {
+        let catalog = &assignment.catalog;
+        let is_logged = |(key, version): &(Box<[u8]>, Version)| match catalog.entries.get(key) {
+            Some(entry) => entry.version >= *version,
+            // The record is a deletion that all members have received and since discarded.
+            None => **key != *USERS_KEY && catalog_writer.version(key) == Version::NONE,
+        };
+        if !self.needs.entries.iter().all(is_logged) {
+            return false;
+        }
+        let number = *self.catalog.get_or_insert(catalog.number);
+        let has_it = |shard: &Shard| {
+            shard.id == ShardId::FIRST || shard_links.has_assignment(shard.id, number)
+        };
+        self.needs.spread != Spread::AllShards
+            || planted(Mutant::UsersInOneShard)
+            || joined(assignment).all(has_it)
+    }
+}
+
+/// Returns the shards that may have slots. A joining one gets them only by a later assignment.
+fn joined(assignment: &TargetAssignment) -> impl Iterator<Item = &Shard> {
+    assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining)
+}
+
+/// Returns a member of any shard that is not connected as an origin for which `counts` is true.
+fn missing_member<'a>(
+    assignment: &'a TargetAssignment,
+    origins: &Origins,
+    counts: impl Fn(OriginId) -> bool,
+) -> Option<&'a MemberAddress> {
+    let mut members = joined(assignment).flat_map(|shard| &shard.members);
+    members.find(|member| !origins.at(member).any(&counts))
 }

@@ -6,6 +6,7 @@ use base::{
     record::{KEY_SIZE_MAX, Version},
 };
 use data::{
+    acl::Edit,
     command::{op::Answer, script::Hash},
     messages::Events,
 };
@@ -54,12 +55,12 @@ struct ChangeResult;
 
 net::codec! {
     enum Change as Plain {
-        1 (names as Counted<Long>) => Change::DeleteUsers(names),
+        1 (names as Counted<Long>) => Change::Users(Edit::Delete(names)),
         2 (events as EventFlags) => Change::Events(events),
         3 () => Change::FlushScripts,
         4 (text as Long<KEPT_SIZE_MAX>) => Change::LoadScript(text),
         5 (name as Long<KEY_SIZE_MAX> where !<Box<[u8]>>::as_ref(&name).contains(&0), rules as Counted<Long>)
-            => Change::SetUser { name, rules },
+            => Change::Users(Edit::Set { name, rules }),
         6 (all) => Change::StrongDatabases(all),
     }
 
@@ -98,11 +99,14 @@ mod tests {
         let words = || vec![Box::from(&b"one"[..]), Box::from(&b"two"[..])];
         let texts = || vec![Text { is_loaded: true, bytes: Arc::from(&b"return 1"[..]) }];
         let queries = [
-            Query::Change(1, Change::DeleteUsers(words())),
+            Query::Change(1, Change::Users(Edit::Delete(words()))),
             Query::Change(1, Change::Events(Events::parse(b"KEA").unwrap())),
             Query::Change(1, Change::FlushScripts),
             Query::Change(1, Change::LoadScript(Arc::from(&b"return 1"[..]))),
-            Query::Change(1, Change::SetUser { name: Box::from(&b"ann"[..]), rules: words() }),
+            Query::Change(
+                1,
+                Change::Users(Edit::Set { name: Box::from(&b"ann"[..]), rules: words() }),
+            ),
             Query::Change(1, Change::StrongDatabases(true)),
             Query::Compare {
                 flushed: Version::from_bits(1),

@@ -14,6 +14,7 @@ mod client;
 mod leader;
 mod message;
 
+pub(super) use leader::{Needs, Spread};
 pub(super) use message::{Query, Reply};
 
 use base::time::Instant;

@@ -34,6 +34,7 @@ const CONTEXT: Context = Context {
     style: Style::Resp,
     all_are_strong: true,
     user: None,
+    credentials: data::acl::Credentials::FINAL,
     shortage: None,
     reader: None,
     author: None,

@@ -23,6 +23,7 @@ use crate::store::{
         quiet::QuietEdits,
         snapshot::{Snapshot, SnapshotId},
         undo::{Binding, OldBindings, UndoEntry},
+        users::LoggedUsers,
         whole::{SharedKey, SharedValue, WholeKey},
     },
 };
@@ -101,6 +102,7 @@ impl Tables {
             (Change::Following { version, stream, value }, _) => {
                 self.set_following(version, stream, value)
             }
+            (Change::User { version, name, .. }, _) => self.set_user(version, name, change),
             (Change::Note(_), _) | (_, None) => {}
         }
     }
@@ -178,6 +180,7 @@ impl Tables {
         self.quiet_edits = QuietEdits::default();
         self.estimates = Estimates::default();
         self.following = Following::default();
+        self.users = LoggedUsers::default();
         self.libraries = Libraries::default();
         self.libraries.changed = version;
     }
@@ -448,6 +451,15 @@ impl Tables {
         (self.version, self.has_followed) = (self.version.max(version), true);
     }
 
+    #[cold]
+    fn set_user(&mut self, version: Version, name: &[u8], change: Change<'_>) {
+        if self.keeps_undo {
+            self.undo.record_user(self.users.change_for(name));
+        }
+        self.users.apply(change);
+        (self.version, self.has_had_users) = (self.version.max(version), true);
+    }
+
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
         let old @ [(first, a), (second, b)] = both.map(|db| (db, self.bindings[db.index()]));
         self.bindings[first.index()] =
@@ -528,6 +540,9 @@ impl Tables {
                 UndoEntry::RestoreFollowing(stream, old) => {
                     _ = self.following.replace(&stream, &old)
                 }
+                UndoEntry::RestoreUser(old) => {
+                    Change::all(&old).flatten().for_each(|old| self.users.apply(old))
+                }
                 UndoEntry::RestoreShardState(old) => self.shard_state = old,
                 UndoEntry::Remove(db, key) => self.remove(db, self.key(&key)),
                 UndoEntry::Restore(db, bytes) => {
@@ -581,11 +596,12 @@ impl Tables {
             self.shard_state.clone(),
             &self.libraries,
             self.following.clone(),
+            &self.users,
         )))
     }
 
     /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. The
-    /// following state is left out. Nothing may have changed since the snapshot started.
+    /// following state and the users are left out. Nothing may have changed since the snapshot started.
     pub fn narrow_snapshot(
         &mut self,
         snapshot: SnapshotId,

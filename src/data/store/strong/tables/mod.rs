@@ -19,6 +19,7 @@ use super::{
     snapshot::Snapshot,
     undo::{Binding, Undo},
     unfold::Unfolding,
+    users::LoggedUsers,
     whole::WholeKey,
 };
 use crate::store::{
@@ -32,7 +33,7 @@ use base::{
     buffer::Shared,
     probe::{Mutant, planted},
     record::{Encoded, Record, Version},
-    shards::ShardState,
+    shards::{Catalog, ShardId, ShardState},
 };
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
@@ -73,6 +74,8 @@ pub struct Tables {
     has_had_libraries: bool,
     following: Following,
     has_followed: bool,
+    users: LoggedUsers,
+    has_had_users: bool,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     seed: u64,
@@ -130,6 +133,8 @@ impl Tables {
             has_had_libraries: false,
             following: Following::default(),
             has_followed: false,
+            users: LoggedUsers::default(),
+            has_had_users: false,
             slots,
             seed,
         }
@@ -245,6 +250,27 @@ impl Tables {
     #[must_use]
     pub const fn following(&self) -> &Following {
         &self.following
+    }
+
+    #[inline]
+    #[must_use]
+    pub const fn users(&self) -> &LoggedUsers {
+        &self.users
+    }
+
+    /// Whether a user has been stored since these tables were created.
+    #[must_use]
+    pub const fn has_had_users(&self) -> bool {
+        self.has_had_users
+    }
+
+    /// Returns the users that this shard goes by, if they have changed after `stamp`.
+    #[inline]
+    pub(crate) fn users_after(&self, stamp: u64) -> Option<&Catalog> {
+        match self.shard_state().filter(|own| own.me != ShardId::FIRST) {
+            Some(own) => Some(&*own.assignment.catalog).filter(|it| it.users_stamp() > stamp),
+            None => Some(&*self.users.catalog).filter(|it| it.number > stamp),
+        }
     }
 
     /// Whether the following state has changed since these tables were created.
@@ -474,8 +500,11 @@ impl Tables {
         for (stream, value) in self.following.entries() {
             Change::Following { version: Version::NONE, stream, value }.encode(&mut following);
         }
+        let mut users = Vec::new();
+        self.users.catalog.encode(base::record::fields::Body::of(&mut users));
         StrongDb::all()
             .flat_map(of)
+            .chain((self.users.catalog.number > 0).then(|| xxh3_128(&users)))
             .chain(shard_state)
             .chain((!following.is_empty()).then(|| xxh3_128(&following)))
             .chain(self.libraries.iter().map(|library| xxh3_128(&library.encode())))

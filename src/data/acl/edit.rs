@@ -1,0 +1,116 @@
+//! What ACL SETUSER and ACL DELUSER do to the users of a cluster.
+
+use std::fmt;
+
+use super::{user::User, users::DEFAULT_USER};
+use crate::command::op::Answer;
+use base::shards::{CATALOG_SIZE_MAX, Catalog, USERS_SIZE_MAX};
+
+const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
+    restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
+
+/// A change of users that a client has requested.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub enum Edit {
+    Delete(Vec<Box<[u8]>>),
+    Set { name: Box<[u8]>, rules: Vec<Box<[u8]>> },
+}
+
+/// Prints no fields, because ACL rules may contain passwords.
+impl fmt::Debug for Edit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Edit")
+    }
+}
+
+/// What an [`Edit`] is applied to.
+#[derive(Clone, Copy, Debug)]
+pub struct EditTarget<'a> {
+    pub users: &'a Catalog,
+    /// The rules of the default user while it has no entry.
+    pub initial: &'a [u8],
+    /// Whether clients can log in with a certificate.
+    pub by_certificate: bool,
+    pub is_sharded: bool,
+}
+
+/// The name of a user and its new rules, or `None` if it is deleted.
+pub type Update<'a> = (&'a [u8], Option<Vec<u8>>);
+
+impl Edit {
+    /// Returns the users that change.
+    ///
+    /// # Errors
+    /// The error reply, if a rule is invalid, or if the edit would exceed a limit or lock everybody out.
+    pub fn updates(&self, target: &EditTarget<'_>) -> Result<Vec<Update<'_>>, String> {
+        match self {
+            Self::Delete(names) => target.delete(names),
+            Self::Set { name, rules } => Ok(vec![(name, Some(target.set(name, rules)?))]),
+        }
+    }
+
+    /// Returns the reply to an edit that has changed `count` users.
+    #[must_use]
+    pub const fn answer(&self, count: usize) -> Answer<'static> {
+        match self {
+            Self::Delete(_) => Answer::Integer(count as i64),
+            Self::Set { .. } => Answer::Ok,
+        }
+    }
+}
+
+impl EditTarget<'_> {
+    fn set(&self, name: &[u8], rules: &[Box<[u8]>]) -> Result<Vec<u8>, String> {
+        let mut user = self.user(name);
+        user.apply(rules.iter().map(|rule| &**rule)).map_err(|wrong| format!("ERR {wrong}"))?;
+        if !user.is_administrator(self.by_certificate) && self.are_last_administrators(&[name]) {
+            return Err(LOCKS_OUT.into());
+        }
+        let rules = user.rules();
+        let size_before = self.users.value(name).map_or(0, |rules| name.len() + rules.len());
+        let growth = (name.len() + rules.len()).saturating_sub(size_before);
+        let (condition, limit) = if self.is_sharded {
+            ("with several shards ", CATALOG_SIZE_MAX)
+        } else {
+            ("", USERS_SIZE_MAX)
+        };
+        if growth > limit.saturating_sub(self.users.size()) {
+            let mib = limit >> 20;
+            return Err(format!(
+                "ERR {condition}the rules of all users may take {mib} MiB; delete some users"
+            ));
+        }
+        Ok(rules)
+    }
+
+    fn delete<'n>(&self, names: &'n [Box<[u8]>]) -> Result<Vec<Update<'n>>, String> {
+        let mut names = Vec::from_iter(names.iter().map(|name| &**name));
+        if names.contains(&DEFAULT_USER) {
+            return Err("ERR The 'default' user cannot be removed".into());
+        }
+        names.retain(|name| self.users.value(name).is_some());
+        names.sort_unstable();
+        names.dedup();
+        if self.are_last_administrators(&names) {
+            return Err(LOCKS_OUT.into());
+        }
+        Ok(names.into_iter().map(|name| (name, None)).collect())
+    }
+
+    /// Returns a user, which is a new one if it does not exist or has rules of a later release.
+    fn user(&self, name: &[u8]) -> User {
+        let rules =
+            self.users.value(name).or_else(|| (name == DEFAULT_USER).then_some(self.initial));
+        let user = rules.and_then(|rules| User::with_rules(name, rules).ok());
+        user.unwrap_or_else(|| User::new(name))
+    }
+
+    /// Whether only users among the sorted `names` can change users. If nobody can, a client that is still connected
+    /// may make any change, so that it can restore access.
+    fn are_last_administrators(&self, names: &[&[u8]]) -> bool {
+        let is_administrator = |name: &[u8]| self.user(name).is_administrator(self.by_certificate);
+        let all = [DEFAULT_USER].into_iter().chain(self.users.entries.keys().map(|name| &**name));
+        let mut others = all.filter(|name| names.binary_search(name).is_err());
+        names.iter().copied().any(is_administrator) && !others.any(is_administrator)
+    }
+}

@@ -1,0 +1,150 @@
+//! Requests and ACL users: the request that changes users, and the second check of a request whose node had outdated
+//! users (`docs/internals/users.md`).
+
+use std::sync::Arc;
+
+use super::{access::Tx, requests::Requests};
+use crate::{
+    acl::{Denied, Edit, EditTarget, Review, User},
+    command::{Selected, Spec},
+};
+use base::{
+    probe::{Mutant, planted},
+    proto::{Args, Stored, reply::ReplyWriter},
+    record::{
+        Version,
+        fields::{Body, Fields},
+    },
+    shards::Catalog,
+};
+
+const REVOKED: &str = "NOPERM the user was deleted, or no longer accepts this login";
+const LOG_IS_BEHIND: &str =
+    "NOREPLICAS the leader is still recovering the users; nothing changed, try again";
+const HAS_OLD_MEMBER: &str = "NOREPLICAS a member that this node has not met runs the last release; nothing changed, use another node";
+
+/// An [`Edit`], with what the leader needs to know from the client's node.
+#[derive(Clone, Debug)]
+pub struct UserRequest {
+    pub edit: Edit,
+    /// When and at which node the client has asked.
+    pub requested: Version,
+    /// Whether clients can log in with a certificate.
+    pub by_certificate: bool,
+    /// The node's stamp and its initial default user. If the stamp is 0, also the users in the node's records, with
+    /// which the log starts.
+    pub known: Catalog,
+}
+
+impl UserRequest {
+    /// Whether a request of a batch that calls this command is a `UserRequest`.
+    pub(super) fn is_for(called: &Spec) -> bool {
+        matches!(called.name, "acl|deluser" | "acl|setuser")
+    }
+
+    /// Returns the words of the ACL command, with one more after the subcommand that holds the other fields.
+    #[must_use]
+    pub fn encode(&self) -> Stored {
+        let mut header = Vec::new();
+        self.known.encode(Body::of(&mut header).version(self.requested).flag(self.by_certificate));
+        let (subcommand, name, rest) = match &self.edit {
+            Edit::Delete(names) => (b"DELUSER", None, names),
+            Edit::Set { name, rules } => (b"SETUSER", Some(name), rules),
+        };
+        let mut words = Stored::default();
+        [&b"ACL"[..], subcommand, &header].into_iter().for_each(|word| words.push_word(word));
+        name.into_iter().chain(rest).for_each(|word| words.push_word(word));
+        words.end_request();
+        words
+    }
+
+    fn decode(args: Args<'_>) -> Option<Self> {
+        let header = &mut Fields::of(args.get(2)?);
+        let (requested, by_certificate) = (header.version()?, header.flag()?);
+        let words_from = |first| args.from(first).iter().map(Box::from).collect();
+        let edit = match args.get(1)? {
+            b"DELUSER" => Edit::Delete(words_from(3)),
+            _ => Edit::Set { name: args.get(3)?.into(), rules: words_from(4) },
+        };
+        Some(Self { edit, requested, by_certificate, known: Catalog::decode(header)? })
+    }
+
+    /// Logs the change. Returns the new stamp, and the number of users that have changed.
+    ///
+    /// # Errors
+    /// The error reply, if nothing has changed.
+    pub fn run(&self, tx: &mut Tx<'_>) -> Result<(u64, usize), String> {
+        tx.see_users();
+        let logged = Arc::clone(tx.users());
+        if logged.number < self.known.number {
+            return Err(LOG_IS_BEHIND.into());
+        }
+        let converts = logged.number == 0;
+        if converts && tx.info.is_some_and(|info| !info.can_log_users()) {
+            return Err(HAS_OLD_MEMBER.into());
+        }
+        let updates = self.edit.updates(&EditTarget {
+            users: if converts { &self.known } else { &logged },
+            initial: &self.known.initial,
+            by_certificate: self.by_certificate,
+            is_sharded: tx.scope.is_sharded,
+        })?;
+        if converts && !planted(Mutant::ConvertsNoUsers) {
+            tx.set_users(&self.known);
+        }
+        Ok((tx.update_users(&updates, self.requested), updates.len()))
+    }
+}
+
+/// Runs a [`UserRequest`] of a batch. The reply is the list of the two results of [`UserRequest::run`]. With several
+/// shards it is null, and the node must ask the leader of the first shard, which waits for the others.
+pub(super) fn change(args: Args<'_>, tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_>) {
+    if tx.scope.is_sharded {
+        tx.see_users();
+        return reply.null();
+    }
+    let Some(request) = UserRequest::decode(args) else { return reply.error("ERR syntax error") };
+    match request.run(tx) {
+        Ok((stamp, count)) => {
+            reply.array(2);
+            reply.integer(stamp as i64);
+            reply.integer(count as i64);
+        }
+        Err(error) => reply.error(error),
+    }
+}
+
+impl Requests {
+    /// Returns the error for request `at` if the newer users forbid it.
+    pub(super) fn denial(&self, at: usize, review: &Review) -> Option<String> {
+        match review {
+            Review::Changed(user) => self.check_rules(at, user).err(),
+            Review::Revoked => Some(REVOKED.into()),
+            Review::Unchanged => None,
+        }
+    }
+
+    /// Checks request `at`, and its commands if it is a transaction, against the rules of a user.
+    ///
+    /// # Errors
+    /// The error reply, if the rules forbid it.
+    pub fn check_rules(&self, at: usize, user: &User) -> Result<(), String> {
+        let mut db = self.context.db.number();
+        for args in std::iter::once(self.args(at)).chain(self.commands(at)) {
+            let Ok(called) = Spec::of(args) else { continue };
+            let error =
+                |denied: Denied<'_>| format!("NOPERM {}", denied.error(called, user.name()));
+            user.check(called, args, db).map_err(error)?;
+            if let Some(word) = args.get(1).filter(|_| called.name == "select")
+                && let Ok(Selected::Strong(selected)) =
+                    Selected::of(word, self.context.all_are_strong)
+            {
+                db = selected.number();
+                if !user.may_use(db) {
+                    return Err(error(Denied::Database));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,102 @@
+//! This node's copy of the users that the log has committed.
+//!
+//! The copy is also stored as one record of the users database. So a node has its users as soon as it starts, and a
+//! member with an empty disk gets them from any peer, long before it has the log.
+
+use std::sync::Arc;
+
+use base::{
+    record::{
+        Db, VALUE_SIZE_MAX, Version,
+        fields::{Body, Fields},
+    },
+    shards::{Catalog, USERS_KEY},
+    time::{Instant, Millis, Now},
+};
+use data::{
+    acl::DEFAULT_USER,
+    command::op::{Answer, Op},
+    store::Store,
+};
+use leaderless::Replica;
+
+/// Key of the record that `--reset-default-user` writes. Its value is the version of the rules that no longer apply.
+pub(crate) const RESET_KEY: &[u8] = b"\0reset ";
+/// After the copy was stored, it is not stored again for one [`STORE_PAUSE`] per this many bytes.
+const SIZE_PER_PAUSE: usize = 64 * 1024;
+const STORE_PAUSE: Millis = Millis(100);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct LoggedCopy {
+    /// The users. Their number is the stamp, and 0 as long as this node knows of none in the log.
+    users: Arc<Catalog>,
+    /// The stamp of the copy in the record.
+    stored: u64,
+    store_from: Instant,
+    /// The value of the record [`RESET_KEY`].
+    reset: Option<Version>,
+}
+
+impl LoggedCopy {
+    pub(crate) const fn users(&self) -> &Arc<Catalog> {
+        &self.users
+    }
+
+    #[inline]
+    pub(crate) fn stamp(&self) -> u64 {
+        self.users.number
+    }
+
+    pub(super) const fn replace(&mut self, users: Arc<Catalog>) -> Arc<Catalog> {
+        std::mem::replace(&mut self.users, users)
+    }
+
+    /// Returns the rules of a user, or `None` if it does not exist or is the initial default user.
+    pub(super) fn rules(&self, name: &[u8]) -> Option<&[u8]> {
+        self.users.value(name).filter(|_| name != DEFAULT_USER || !self.resets(&self.users))
+    }
+
+    /// Whether `users` still has the default user that an operator has reset.
+    pub(crate) fn resets(&self, users: &Catalog) -> bool {
+        self.reset.is_some_and(|reset| users.version(DEFAULT_USER) == reset)
+    }
+
+    /// Resets the default user at all nodes that this one reaches. The leader logs that when it gets the record.
+    /// Returns false if there is nothing to reset.
+    pub(super) fn reset_default_user(&self, now: Now, replica: &mut Replica) -> bool {
+        let version = self.users.version(DEFAULT_USER).to_bits().to_le_bytes();
+        self.rules(DEFAULT_USER).is_some()
+            && replica.perform(now, Db::USERS, &Op::set(RESET_KEY, &version)) == Answer::Ok
+    }
+
+    /// Reads the two records. Returns the stored users if they are newer, and otherwise the current ones.
+    pub(crate) fn read_records(&mut self, store: &Store) -> Arc<Catalog> {
+        let fields =
+            |key| Fields::of(store.get(Db::USERS, key).and_then(|it| it.value).unwrap_or_default());
+        self.reset = fields(RESET_KEY).version();
+        self.stored = fields(USERS_KEY).u64().unwrap_or(0);
+        if self.stored > self.stamp()
+            && let Some(users) = Catalog::decode(&mut fields(USERS_KEY))
+        {
+            return Arc::new(users);
+        }
+        Arc::clone(&self.users)
+    }
+
+    /// Writes the record if it is outdated, which it also is after a member with older users has written it.
+    pub(crate) fn store(&mut self, now: Now, replica: &mut Replica) {
+        if self.stored >= self.stamp() || now.mono < self.store_from {
+            return;
+        }
+        let mut bytes = Vec::new();
+        self.users.encode(Body::of(&mut bytes));
+        let mut pauses = (bytes.len() / SIZE_PER_PAUSE) as u64;
+        let fits = bytes.len() <= VALUE_SIZE_MAX;
+        if fits && replica.perform(now, Db::USERS, &Op::set(USERS_KEY, &bytes)) == Answer::Ok {
+            self.stored = self.stamp();
+        } else {
+            pauses += 1;
+        }
+        self.store_from = now.mono + Millis(pauses * STORE_PAUSE.0);
+    }
+}
