@@ -6,7 +6,7 @@ use super::{
     keyspace::Numbered,
 };
 use crate::{monitoring::lines::line, peers::Peers};
-use base::{proto::Args, time::Now};
+use base::{proto::Args, protocol::Feature, time::Now};
 use data::{
     store::strong::{StrongDb, Tables},
     tx::NodeInfo,
@@ -32,7 +32,7 @@ pub(crate) struct ScriptInfo<'a> {
 
 impl NodeInfo for ScriptInfo<'_> {
     fn can_log_users(&self) -> bool {
-        self.process.cluster.all_have(base::protocol::Feature::LoggedUsers)
+        self.process.cluster.all_have(Feature::LoggedUsers)
     }
 
     fn render(

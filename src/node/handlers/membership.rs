@@ -15,6 +15,7 @@ use base::{
     members::{Change, Configuration, Member, MemberAddress, Members, Stage, Votes},
     probe::{Hook, reached},
     record::{Ballot, Db, NodeId, Record},
+    shards::USERS_KEY,
     time::Now,
 };
 use cluster::{NotVoting, Objection, Pending, Report};
@@ -237,7 +238,7 @@ impl Node {
         if self.replica.store.records(Db::USERS).any(is_theirs) {
             self.clients.accounts.admission.begin_again();
         }
-        if self.replica.store.get(Db::USERS, base::shards::USERS_KEY).is_some_and(is_theirs) {
+        if self.replica.store.get(Db::USERS, USERS_KEY).is_some_and(is_theirs) {
             self.follow_logged_users(now, Default::default());
         }
         self.replica.remove_versions_of(removed);

@@ -27,7 +27,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base::{proto::Style, rng::Rng};
 use drawing::{DATABASES, Drawing, KEYS};
 use host::{Ask, Host, Words};
-use quorate_data::{command, lua, store, tx};
+use quorate_data::{acl, command, lua, store, tx};
 use server::{Reply, Server};
 
 const REQUESTS: usize = 10_000;

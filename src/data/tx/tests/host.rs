@@ -1,6 +1,7 @@
 //! A minimal stand-in for a node, with just enough to run requests.
 
 use crate::{
+    acl::Credentials,
     command::Spec,
     lua::Engine,
     store::strong::{StrongDb, Tables, Watch},
@@ -57,7 +58,7 @@ impl Host {
             style,
             all_are_strong: true,
             user: None,
-            credentials: crate::acl::Credentials::FINAL,
+            credentials: Credentials::FINAL,
             shortage: None,
             reader: None,
             author: None,
