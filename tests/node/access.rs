@@ -13,7 +13,8 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use node::{
-    Access, Addresses, Append, CheckpointPart, Connected, LinkId, Node, NodeConfig, Origin, Proof,
+    Access, Addresses, Append, CheckpointPart, Connected, Found, LinkId, Node, NodeConfig, Origin,
+    Proof,
     conn::Connection,
     turn::{Appended, Storage, Transport, finish_turn},
 };
@@ -23,6 +24,8 @@ const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
 const PASSWORD: &[u8] = b"secret";
 /// The most connections that have not logged in.
 const STRANGERS: u32 = 1000;
+/// The most turns that one input causes.
+const TURNS_MAX: usize = 100;
 
 /// What the node has sent on each link, and which it has closed.
 #[derive(Default)]
@@ -89,6 +92,7 @@ impl Fixture {
         };
         let mut node = Node::new(config, now);
         node.set_credentials(password, [7; 32]);
+        node.recovered(now, Found { incarnation: 1, directory_id: 1, ..Found::default() });
         Self { node, wires: Wires::default(), now, links: 0 }
     }
 
@@ -119,7 +123,13 @@ impl Fixture {
     }
 
     fn turn(&mut self) {
-        finish_turn(&mut self.node, self.now, &mut self.wires, &mut NoDisk);
+        for _ in 0..TURNS_MAX {
+            finish_turn(&mut self.node, self.now, &mut self.wires, &mut NoDisk);
+            if self.node.poll_timeout().is_none_or(|due| due > self.now.mono) {
+                break;
+            }
+            self.node.handle_timeout(self.now);
+        }
     }
 }
 

@@ -24,9 +24,9 @@ fn a_revoked_user_takes_no_job_and_its_pipeline_does_not_run() {
             let client = joe(&mut three, node);
             assert_eq!(three.say(client, "BLPOP jobs 0\r\nSET written 1"), "");
             change(&mut three, rules);
+            let is_closed = three.cluster.is_closed(client);
             assert_eq!(three.ask(2, "RPUSH jobs one"), ":1");
-            three.ask(2, "LLEN jobs\r\nEXISTS written") == ":1 :0"
-                && three.cluster.is_closed(client)
+            three.ask(2, "LLEN jobs\r\nEXISTS written") == ":1 :0" && is_closed
         });
     }
 }

@@ -229,7 +229,8 @@ fn a_shard_that_was_away_lets_no_deleted_user_in() {
     assert_eq!(shards.ask(4, "ACL SETUSER ann on >a ~* +@all"), "+OK");
     let flushed = load(&mut shards, 4, 1);
     crash(&mut shards, SECOND);
-    assert_eq!(shards.ask(1, "ACL DELUSER ann\r\nSCRIPT FLUSH"), ":1 +OK");
+    assert!(ask_slowly(&mut shards, 1, "ACL DELUSER ann").starts_with("-INDOUBT"));
+    assert_eq!(shards.ask(1, "SCRIPT FLUSH"), "+OK");
     let loaded = load(&mut shards, 1, 2);
     part(&mut shards, FIRST, SECOND);
     restart(&mut shards, SECOND);
@@ -254,7 +255,8 @@ fn a_member_that_has_heard_less_brings_no_user_back() {
     [late, leader].into_iter().for_each(|node| part(&mut shards, node..node + 1, FIRST));
     let client = shards.0.connect(0);
     shards.0.send(client, b"ACL DELUSER ann\r\n");
-    assert_eq!(shards.heard(client, 100), ":1");
+    shards.0.advance(Millis(100));
+    assert!(!knows(&shards, informed, "ann") && knows(&shards, late, "ann"));
     crash(&mut shards, FIRST);
     shards.0.heal();
     let mut has_returned = false;
@@ -385,7 +387,7 @@ fn another_shard_refuses_a_deleted_user_whose_node_has_not_heard_of_that() {
         assert_eq!(shards.say(ann, "AUTH ann a"), "+OK");
         part(&mut shards, stale..stale + 1, FIRST);
         let admin = shards.0.connect(leader);
-        assert_eq!(shards.say(admin, "ACL DELUSER ann") + &shards.heard(admin, 100), ":1");
+        assert_eq!(shards.say(admin, "ACL DELUSER ann") + &shards.heard(admin, 200), ":1");
         shards.say(ann, &format!("SET {key} 1")).starts_with("-NOPERM")
     });
 }

@@ -97,7 +97,7 @@ named! {
         BuffersKept => "buffers_kept",
         /// A link may act as a member's although it has not authenticated as one.
         UnprovedAccepted => "unproved_accepted",
-        /// Changes of users that were made on other nodes take effect only after a restart.
+        /// Changes of users that were made on other nodes have no effect.
         UsersNotReread => "users_not_reread",
         /// An overloaded node does not read the first message of a new link.
         HelloNotRead => "hello_not_read",

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{password::PasswordHash, user::User, users::DEFAULT_USER};
 use base::{
+    probe::{Mutant, planted},
     record::fields::{Body, Fields},
     shards::Catalog,
 };
@@ -47,9 +48,20 @@ impl Credentials {
     pub const FINAL: Self =
         Self { stamp: u64::MAX, name: None, login_ms: 0, method: LoginMethod::Open };
 
-    /// Compares the credentials with `users`, which are newer than `stamp`.
+    /// Returns what has happened to the user. `users_after` returns the users if they are newer than a stamp.
+    #[inline]
+    pub(crate) fn review<'u>(
+        &self,
+        users_after: impl FnOnce(u64) -> Option<&'u Catalog>,
+    ) -> Review {
+        match users_after(self.stamp) {
+            Some(users) if !planted(Mutant::TrustsOutdatedUsers) => self.compare(users),
+            Some(_) | None => Review::Unchanged,
+        }
+    }
+
     #[cold]
-    pub(crate) fn review(&self, users: &Catalog) -> Review {
+    fn compare(&self, users: &Catalog) -> Review {
         let name = self.name.as_deref().unwrap_or(DEFAULT_USER);
         let Some(rules) = users.value(name) else {
             return if name == DEFAULT_USER { Review::Unchanged } else { Review::Revoked };

@@ -349,6 +349,12 @@ impl Spec {
         self.keys.is_empty() && self.may_write && self.name.starts_with("function|")
     }
 
+    /// Whether the command is ACL SETUSER or ACL DELUSER.
+    #[must_use]
+    pub fn changes_users(&self) -> bool {
+        matches!(self.name, "acl|deluser" | "acl|setuser")
+    }
+
     /// Returns the key of `request` if the command always has exactly one key.
     #[inline]
     #[must_use]

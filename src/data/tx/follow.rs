@@ -12,7 +12,6 @@ use super::{
     script,
 };
 use crate::{
-    acl::Review,
     command::{Spec, args::word, spec::Run},
     lua::Engine,
     store::{
@@ -49,7 +48,7 @@ pub(super) fn apply(
         _ => Cow::Owned(Vec::from_iter(args.from(6).iter()).concat()),
     };
     let (before, rights) = (tx.savepoint(), tx.rights.take());
-    let review = std::mem::replace(&mut tx.review, Review::Unchanged);
+    let newer_rights = tx.newer_rights.take();
     tx.begin_batch();
     let mut batch = Batch {
         requests,
@@ -63,7 +62,7 @@ pub(super) fn apply(
     };
     let outcome = batch.run(&payload);
     tx.end_batch();
-    (tx.rights, tx.review) = (rights, review);
+    (tx.rights, tx.newer_rights) = (rights, newer_rights);
     match outcome {
         Ok(()) => {
             tx.set_position(stream, new);

@@ -49,7 +49,7 @@ impl Listing {
     ) -> bool {
         let mut limit = TimeLimit::new(deadline);
         let (context, pattern) = (&requests.context, requests.args(at).get(1).unwrap_or_default());
-        let review = tables.review(&context.credentials);
+        let review = context.credentials.review(|stamp| tables.users_after(stamp));
         let user = review.user().or(context.user.as_deref());
         let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
             let is_shown = record.visible(self.wall_ms).is_some()

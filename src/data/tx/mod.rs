@@ -60,7 +60,7 @@ pub use route::{CROSS_SLOT, Route, Verdict};
 pub use run::Stop;
 pub use script::parse_reply;
 pub use timing::{Holdups, Timing};
-pub use users::UserRequest;
+pub use users::{UserRequest, check_rules};
 pub(crate) use waiters::Need;
 pub use waiters::{Wait, Waiters};
 

@@ -20,7 +20,6 @@ use std::{
     sync::Arc,
 };
 
-use super::users::UserRequest;
 use crate::{
     acl::{Credentials, User},
     audit::Signature,
@@ -349,7 +348,7 @@ impl Requests {
         }
     }
 
-    /// Marks a [`UserRequest`] as a write. Its command is none for clients, because it changes no key.
+    /// Marks a change of users as a write. Its command is none for clients, because it changes no key.
     pub fn count_last_as_write(&mut self) {
         self.list.last_mut().into_iter().for_each(|last| last.may_write = true);
     }
@@ -467,7 +466,7 @@ impl Requests {
         self.list.push(Request { called, first: first as u32, may_write });
         let runs_here = !matches!(called.run, Run::Inside(_) | Run::Never);
         if !is_transaction && !runs_here {
-            UserRequest::is_for(called).then(|| self.count_last_as_write())?;
+            called.changes_users().then(|| self.count_last_as_write())?;
         }
         Some(end)
     }

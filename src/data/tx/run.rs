@@ -9,7 +9,7 @@ use super::{
     route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, Verdict},
     script,
     timing::Timing,
-    users::{self, UserRequest},
+    users,
 };
 use crate::{
     command::{Spec, Subscribe, spec::Run, types::prefetch::is_by_member},
@@ -80,7 +80,7 @@ impl Requests {
     ) -> Stop {
         let context = &self.context;
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
-        tx.review(&context.credentials);
+        users::begin(&context.credentials, tx);
         tx.author = context.author.as_ref();
         tx.db = context.db;
         tx.all_are_strong = context.all_are_strong;
@@ -250,9 +250,10 @@ impl Requests {
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
                 let is_refused = tx.refuses_writes() && self.has_flag(at, "write");
-                let refusal = self
-                    .denial(at, &tx.review)
-                    .or_else(|| is_refused.then(|| follow_checks::refusal(tx)).flatten());
+                let denial =
+                    tx.scope.has_changed_user.then(|| users::denial(self, at, tx)).flatten();
+                let refusal =
+                    denial.or_else(|| is_refused.then(|| follow_checks::refusal(tx)).flatten());
                 let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
                 let Some(error) = refusal.as_deref().or(shortage) else { return Ok(true) };
                 let is_transaction = self.called(at).name == "exec";
@@ -327,7 +328,7 @@ impl Requests {
                 follow::apply((self, self.args(at)), (tx, &mut judge), lua, reply);
                 self.check(at, tx, changes, reply.size() - size)
             }
-            called if UserRequest::is_for(called) => {
+            called if called.changes_users() => {
                 users::change(self.args(at), tx, reply);
                 self.check(at, tx, changes, reply.size() - size)
             }

@@ -59,7 +59,8 @@ pub(super) fn run(
     let (style, read_only) = (context.style, eval.read_only);
     let shortage = context.shortage.as_deref().or(tx.scope.shortage);
     let call = Call { code, keys, arguments, style, read_only, shortage };
-    let (before, db, review) = (tx.savepoint(), tx.db, tx.review.clone());
+    let (before, db) = (tx.savepoint(), tx.db);
+    let review = context.credentials.review(|stamp| tx.users_after(stamp));
     let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
     running.into_iter().for_each(Running::begin_script);
     let mut caller = Caller {

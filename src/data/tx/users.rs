@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{access::Tx, requests::Requests};
 use crate::{
-    acl::{Denied, Edit, EditTarget, Review, User},
+    acl::{Credentials, Denied, Edit, EditTarget, Review, User},
     command::{Selected, Spec},
 };
 use base::{
@@ -21,7 +21,8 @@ use base::{
 const REVOKED: &str = "NOPERM the user was deleted, or no longer accepts this login";
 const LOG_IS_BEHIND: &str =
     "NOREPLICAS the leader is still recovering the users; nothing changed, try again";
-const HAS_OLD_MEMBER: &str = "NOREPLICAS a member that this node has not met runs the last release; nothing changed, use another node";
+const HAS_OLD_MEMBER: &str = "NOREPLICAS a member that this node has not met runs the last release; \
+    nothing changed, use another node";
 
 /// An [`Edit`], with what the leader needs to know from the client's node.
 #[derive(Clone, Debug)]
@@ -37,11 +38,6 @@ pub struct UserRequest {
 }
 
 impl UserRequest {
-    /// Whether a request of a batch that calls this command is a `UserRequest`.
-    pub(super) fn is_for(called: &Spec) -> bool {
-        matches!(called.name, "acl|deluser" | "acl|setuser")
-    }
-
     /// Returns the words of the ACL command, with one more after the subcommand that holds the other fields.
     #[must_use]
     pub fn encode(&self) -> Stored {
@@ -114,37 +110,48 @@ pub(super) fn change(args: Args<'_>, tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_
     }
 }
 
-impl Requests {
-    /// Returns the error for request `at` if the newer users forbid it.
-    pub(super) fn denial(&self, at: usize, review: &Review) -> Option<String> {
-        match review {
-            Review::Changed(user) => self.check_rules(at, user).err(),
-            Review::Revoked => Some(REVOKED.into()),
-            Review::Unchanged => None,
-        }
+/// Prepares `tx` for requests whose user may have changed since their node checked them.
+#[inline]
+pub(super) fn begin(credentials: &Credentials, tx: &mut Tx<'_>) {
+    tx.newer_rights = None;
+    match credentials.review(|stamp| tx.users_after(stamp)) {
+        Review::Changed(user) => tx.newer_rights = Some(user),
+        Review::Revoked => {}
+        Review::Unchanged => return,
     }
+    (tx.scope.is_guarded, tx.scope.has_changed_user) = (true, true);
+    tx.see_users();
+}
 
-    /// Checks request `at`, and its commands if it is a transaction, against the rules of a user.
-    ///
-    /// # Errors
-    /// The error reply, if the rules forbid it.
-    pub fn check_rules(&self, at: usize, user: &User) -> Result<(), String> {
-        let mut db = self.context.db.number();
-        for args in std::iter::once(self.args(at)).chain(self.commands(at)) {
-            let Ok(called) = Spec::of(args) else { continue };
-            let error =
-                |denied: Denied<'_>| format!("NOPERM {}", denied.error(called, user.name()));
-            user.check(called, args, db).map_err(error)?;
-            if let Some(word) = args.get(1).filter(|_| called.name == "select")
-                && let Ok(Selected::Strong(selected)) =
-                    Selected::of(word, self.context.all_are_strong)
-            {
-                db = selected.number();
-                if !user.may_use(db) {
-                    return Err(error(Denied::Database));
-                }
+/// Returns the error for request `at` if its changed user may not make it.
+#[cold]
+pub(super) fn denial(requests: &Requests, at: usize, tx: &Tx<'_>) -> Option<String> {
+    match requests.context.credentials.review(|stamp| tx.users_after(stamp)) {
+        Review::Changed(user) => check_rules(requests, at, &user).err(),
+        Review::Revoked => Some(REVOKED.into()),
+        Review::Unchanged => None,
+    }
+}
+
+/// Checks request `at`, and its commands if it is a transaction, against the rules of a user.
+///
+/// # Errors
+/// The error reply, if the rules forbid it.
+pub fn check_rules(requests: &Requests, at: usize, user: &User) -> Result<(), String> {
+    let mut db = requests.context.db.number();
+    for args in std::iter::once(requests.args(at)).chain(requests.commands(at)) {
+        let Ok(called) = Spec::of(args) else { continue };
+        let error = |denied: Denied<'_>| format!("NOPERM {}", denied.error(called, user.name()));
+        user.check(called, args, db).map_err(error)?;
+        if let Some(word) = args.get(1).filter(|_| called.name == "select")
+            && let Ok(Selected::Strong(selected)) =
+                Selected::of(word, requests.context.all_are_strong)
+        {
+            db = selected.number();
+            if !user.may_use(db) {
+                return Err(error(Denied::Database));
             }
         }
-        Ok(())
     }
+    Ok(())
 }

@@ -211,6 +211,11 @@ impl Replica {
         };
         self.hybrid_clock.hlc = self.hybrid_clock.hlc.max(hlc);
     }
+
+    pub const fn me(&self) -> NodeId {
+        self.hybrid_clock.me
+    }
+
     pub const fn incarnation(&self) -> u64 {
         self.hybrid_clock.incarnation
     }

@@ -25,6 +25,7 @@ use crate::{
 use admission::{Admission, Stage};
 use base::{
     limits::Limits,
+    probe::{Mutant, planted},
     record::{Db, Record, Version},
     shards::Catalog,
     time::{Instant, Millis, Now},
@@ -277,7 +278,9 @@ impl Accounts {
         for name in names {
             self.update_digest(&name, replica.store.get(Db::USERS, &name));
             let (rules, version) = self.own_rules(&name, &replica.store).unzip();
-            if self.set_rules(&name, rules.map(<[u8]>::to_vec).as_deref()) {
+            let is_missed = planted(Mutant::UsersNotReread)
+                && version.is_some_and(|it| it.node() != replica.me());
+            if !is_missed && self.set_rules(&name, rules.map(<[u8]>::to_vec).as_deref()) {
                 times
                     .insert(name, version.map_or(now.wall_ms, |version| time_of(version, replica)));
             }

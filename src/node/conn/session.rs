@@ -219,7 +219,7 @@ impl Connection {
             return !self.is_logged_out();
         }
         let is_allowed = present.is_none_or(|user| {
-            (first..requests.len()).all(|at| requests.check_rules(at, user).is_ok())
+            (first..requests.len()).all(|at| data::tx::check_rules(requests, at, user).is_ok())
         });
         if is_allowed {
             requests.context.user = present.cloned();

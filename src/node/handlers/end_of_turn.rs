@@ -96,9 +96,7 @@ impl Node {
 
     /// Applies changed users before any reply is sent, so that no client of a deleted user gets another one.
     fn update_accounts(&mut self, now: Now) {
-        if !planted(Mutant::UsersNotReread) {
-            self.read_changed_users(now);
-        }
+        self.read_changed_users(now);
         self.run_admission(now);
         self.settle_numbering(now);
         if !self.clients.user_changes.is_empty() {
@@ -397,19 +395,7 @@ impl Node {
         if planted(Mutant::InvalidatesEarly) {
             self.run_listeners(now);
         }
-        let mut continuation = None;
-        while client::strong::deliver(
-            now,
-            (&mut self.strong, &mut self.clients.table, &mut self.monitoring),
-            || Refusal::of(&self.cluster, NO_MAJORITY),
-            &mut continuation,
-        ) {
-            match continuation.take() {
-                Some(Continuation::FlushAll(place)) => self.flush_others(now, place),
-                Some(Continuation::Users(link, answer)) => self.on_user_reply(now, link, &answer),
-                None => {}
-            }
-        }
+        self.deliver_strong_replies(now);
         self.clients.unblocks.run(&self.strong, &mut self.clients.table);
         if self.clients.listeners.is_on() {
             self.run_listeners(now);
@@ -440,6 +426,23 @@ impl Node {
         if self.strong.raft().committed_configuration().epoch > self.configuration().epoch {
             reached(Hook::ConfigurationChosen);
             self.adopt(now, self.strong.raft().committed_configuration().clone());
+        }
+    }
+
+    #[inline]
+    fn deliver_strong_replies(&mut self, now: Now) {
+        let mut continuation = None;
+        while client::strong::deliver(
+            now,
+            (&mut self.strong, &mut self.clients.table, &mut self.monitoring),
+            || Refusal::of(&self.cluster, NO_MAJORITY),
+            &mut continuation,
+        ) {
+            match continuation.take() {
+                Some(Continuation::FlushAll(place)) => self.flush_others(now, place),
+                Some(Continuation::Users(link, answer)) => self.on_user_reply(now, link, &answer),
+                None => {}
+            }
         }
     }
 

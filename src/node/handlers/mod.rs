@@ -12,8 +12,7 @@
 //! | `numbering` | changes to which databases the numbers 1 and 2 select |
 //! | `shards` | the links to other shards, and the requests for their strong databases |
 //! | `leaderless` | the operations on databases 1 and 2 |
-//! | `users` | changes of ACL users, and the users in the log |
-//! | `catalog` | the users and scripts that all shards have in common |
+//! | `catalog` | the users in the log, and the users and scripts that all shards have in common |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `disk` | startup, the log and checkpoints |
 //! | `end_of_turn` | timers, and the work at the end of a turn |
@@ -31,5 +30,4 @@ mod membership;
 mod numbering;
 mod ports;
 mod shards;
-mod users;
 mod voting;

@@ -13,10 +13,13 @@ use crate::{
     trace::{EventKind, Trace},
 };
 pub(super) use revocations::SESSION_USER_PREFIX;
-use tasks::{Next, Progress};
-pub(super) use tasks::{NodeView, Tasks, View};
+use step::Next;
+pub(super) use step::{NodeView, View};
+use tasks::Progress;
+pub(super) use tasks::Tasks;
 
 mod revocations;
+mod step;
 mod tasks;
 
 pub(super) struct Sessions<'c> {

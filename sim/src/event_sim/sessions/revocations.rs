@@ -4,7 +4,7 @@
 use data::{command::op::Answer, store::strong::StrongDb};
 use node::Node;
 
-use super::tasks::{Next, View};
+use super::step::{Next, View};
 use crate::{
     case::Task,
     oracle::{Failure, Kind},

@@ -7,7 +7,10 @@ use base::{proto::integer, shards::ShardState, slot::Slot};
 use data::command::op::Answer;
 use node::backup::{BackupReader, Piece};
 
-use super::revocations::{Revocation, Revocations};
+use super::{
+    revocations::{Revocation, Revocations},
+    step::{Next, NodeView, View},
+};
 use crate::{
     case::{Case, FaultClass, Feature, Features, Op, Port, Session, Task},
     node_config::{MASTER_NAME, port_of},
@@ -21,28 +24,6 @@ const SELECT_COMMANDS: &str = "SELECT 8";
 const MISUNDERSTOOD: [&str; 3] = ["ERR syntax", "ERR unknown", "ERR wrong number"];
 /// The part of a pause that must pass in real time. A node's clock may be 10 % fast.
 const PAUSE_PERCENT: u64 = 90;
-
-/// The true state of the run, with which the oracles compare the replies.
-#[derive(Clone, Debug)]
-pub(in crate::event_sim) struct View {
-    pub(in crate::event_sim) now_us: u64,
-    pub(in crate::event_sim) nodes: Vec<NodeView>,
-    /// Whether a disaster recovery start or a rescue may have lost committed writes.
-    pub(in crate::event_sim) has_lost: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(in crate::event_sim) struct NodeView {
-    /// Whether clients may connect to the node.
-    pub(in crate::event_sim) listens: bool,
-    pub(in crate::event_sim) incarnation: u64,
-    /// Whether the node has been a leader at some time.
-    pub(in crate::event_sim) has_led: bool,
-    /// Whether the node runs without the record of STRONGDATABASES, although it has never lost data.
-    pub(in crate::event_sim) lacks_switch: bool,
-    /// Whether the node knows of users in the log.
-    pub(in crate::event_sim) has_logged_users: bool,
-}
 
 /// What all sessions have learned so far.
 pub(in crate::event_sim) struct Tasks<'c> {
@@ -75,13 +56,6 @@ enum Stage {
     /// The session has sent a write to this node, which is paused.
     Held(usize),
     Revoking(Revocation),
-}
-
-pub(super) enum Next {
-    Close,
-    Send(Vec<String>),
-    /// Sends commands on a new connection to this node.
-    SendTo(usize, Vec<String>),
 }
 
 impl<'c> Tasks<'c> {

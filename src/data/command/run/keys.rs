@@ -211,9 +211,9 @@ fn shown_slots(tx: &Tx<'_>) -> impl Fn(u32) -> bool + use<> {
 /// Returns a predicate for the records whose keys the request's user is shown: those that have not expired and that the
 /// user may see.
 fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
-    let (rights, review, db, wall_ms) = (tx.rights, tx.review.clone(), tx.db, tx.wall_ms);
+    let (rights, newer, db, wall_ms) = (tx.rights, tx.newer_rights.clone(), tx.db, tx.wall_ms);
     move |record| {
-        let rights = review.rights(rights);
+        let rights = newer.as_deref().or(rights);
         record.visible(wall_ms).is_some() && rights.is_none_or(|rights| rights.sees(db, record.key))
     }
 }

@@ -3,9 +3,11 @@
 
 use std::{ops::Bound, sync::Arc};
 
+use xxhash_rust::xxh3::xxh3_128;
+
 use super::change::Change;
 use base::{
-    record::Version,
+    record::{Version, fields::Body},
     shards::{Catalog, CatalogEntry},
 };
 
@@ -31,6 +33,17 @@ impl LoggedUsers {
             let entry = CatalogEntry { version: edited, value: Some(rules.into()) };
             catalog.entries.insert(name.into(), entry);
         }
+    }
+
+    /// Returns what the users add to the digest of the tables.
+    #[must_use]
+    pub fn digest(&self) -> u128 {
+        if self.catalog.number == 0 {
+            return 0;
+        }
+        let mut bytes = Vec::new();
+        self.catalog.encode(Body::of(&mut bytes));
+        xxh3_128(&bytes)
     }
 
     /// Returns the change that gives a user its current state, or the stamp if `name` is empty.

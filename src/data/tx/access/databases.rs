@@ -1,13 +1,18 @@
-//! What concerns more than single keys: flushing and swapping databases, the libraries of functions, and the
-//! following state.
+//! What concerns more than single keys: flushing and swapping databases, the libraries of functions, the following
+//! state, and the ACL users.
 
-use super::{Mode, Tx};
+use std::sync::Arc;
+
+use super::{Mode, Rights, Tx};
 use crate::audit::{Flush, FlushKind};
 use crate::store::{
     PageCursor,
     strong::{Change, Following, Libraries, Library, StrongDb},
 };
-use base::{record::Version, shards::SlotSet};
+use base::{
+    record::Version,
+    shards::{Catalog, SlotSet},
+};
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
@@ -172,5 +177,61 @@ impl Tx<'_> {
             let stamp = stamp.unwrap_or_else(|| next.max(version));
             Change::Library { version, stamp, name, bytes }
         });
+    }
+}
+
+/// Methods for ACL users.
+impl Tx<'_> {
+    /// Returns the restrictions of the client's user, if it has any.
+    pub(crate) fn rights(&self) -> Option<&dyn Rights> {
+        self.newer_rights.as_deref().or(self.rights)
+    }
+
+    /// Makes the replies wait for the commit of the users that this shard goes by (L3).
+    pub(crate) fn see_users(&mut self) {
+        let shard_state = self.tables.logged_shard_state().map(|(version, _)| *version);
+        self.saw = self.saw.max(self.tables.users().changed).max(shard_state.unwrap_or_default());
+    }
+
+    #[must_use]
+    pub fn users(&self) -> &Arc<Catalog> {
+        &self.tables.users().catalog
+    }
+
+    /// Returns the users that this shard goes by, if they have changed after `stamp`.
+    #[inline]
+    pub(crate) fn users_after(&self, stamp: u64) -> Option<&Catalog> {
+        self.tables.users_after(stamp)
+    }
+
+    /// Sets the rules of some users or deletes them, and returns the new stamp. `requested` says when and at which node
+    /// that was asked for.
+    pub fn update_users(
+        &mut self,
+        updates: &[(&[u8], Option<Vec<u8>>)],
+        requested: Version,
+    ) -> u64 {
+        // The stamp follows the clock, so that a log which has lost its end does not repeat one.
+        let stamp = self.wall_ms.max(self.users().number + 1);
+        let edited = requested.with_tag(stamp);
+        for (name, rules) in updates {
+            self.change_user(edited, name, rules.as_deref().unwrap_or_default());
+        }
+        self.change_user(edited, &[], &[]);
+        stamp
+    }
+
+    /// Makes the users and their stamp equal to `wanted`. Logs only what differs.
+    pub fn set_users(&mut self, wanted: &Catalog) {
+        let current = Arc::clone(self.users());
+        for name in current.differences(wanted) {
+            self.change_user(wanted.version(name), name, wanted.value(name).unwrap_or_default());
+        }
+        self.change_user(Version::NONE.with_tag(wanted.number), &[], &[]);
+    }
+
+    fn change_user(&mut self, edited: Version, name: &[u8], rules: &[u8]) {
+        self.charge(0, rules.len());
+        self.change(None, |_, version| Change::User { version, edited, name, rules });
     }
 }

@@ -10,7 +10,6 @@ use super::{
     waiters::{Wait, Waiters},
 };
 use crate::{
-    acl::Review,
     audit::Signature,
     command::{
         CommandError,
@@ -39,7 +38,6 @@ mod options;
 mod publishing;
 mod records;
 mod shards;
-mod users;
 
 pub(super) use options::ShardScope;
 pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
@@ -113,8 +111,8 @@ pub struct Tx<'a> {
     pub(crate) all_are_strong: bool,
     /// The permissions of the user, unless it is unrestricted.
     pub(crate) rights: Option<&'a dyn Rights>,
-    /// Whether the user has changed since `rights` were those of the client.
-    pub(crate) review: Review,
+    /// The rights of the user, if it has changed since the client's node sent `rights`.
+    pub(crate) newer_rights: Option<std::sync::Arc<dyn Rights>>,
     /// The client, if its requests may flush a database.
     pub(super) author: Option<&'a Signature>,
     /// See [`Outcome::has_signed`].
@@ -193,7 +191,7 @@ impl<'a> Tx<'a> {
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
-            review: Review::Unchanged,
+            newer_rights: None,
             author: None,
             has_signed: false,
             hint: None,

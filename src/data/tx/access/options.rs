@@ -176,6 +176,8 @@ pub(crate) struct ShardScope<'a> {
     /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`, or because the shard
     /// follows a source.
     pub(crate) is_guarded: bool,
+    /// Whether the requests must be checked against newer ACL users.
+    pub(crate) has_changed_user: bool,
     /// Whether the running commands are those of FOLLOW APPLY.
     pub(crate) is_in_batch: bool,
     /// See [`Options::is_relayed`].
@@ -197,6 +199,7 @@ impl ShardScope<'_> {
             is_sharded,
             shortage,
             is_guarded,
+            has_changed_user: false,
             is_in_batch: false,
             is_relayed,
             slot: None,

@@ -500,11 +500,9 @@ impl Tables {
         for (stream, value) in self.following.entries() {
             Change::Following { version: Version::NONE, stream, value }.encode(&mut following);
         }
-        let mut users = Vec::new();
-        self.users.catalog.encode(base::record::fields::Body::of(&mut users));
         StrongDb::all()
             .flat_map(of)
-            .chain((self.users.catalog.number > 0).then(|| xxh3_128(&users)))
+            .chain([self.users.digest()])
             .chain(shard_state)
             .chain((!following.is_empty()).then(|| xxh3_128(&following)))
             .chain(self.libraries.iter().map(|library| xxh3_128(&library.encode())))

@@ -1,0 +1,30 @@
+//! What a session knows when its replies arrive, and what it can do next.
+
+/// The true state of the run, with which the oracles compare the replies.
+#[derive(Clone, Debug)]
+pub(in crate::event_sim) struct View {
+    pub(in crate::event_sim) now_us: u64,
+    pub(in crate::event_sim) nodes: Vec<NodeView>,
+    /// Whether a disaster recovery start or a rescue may have lost committed writes.
+    pub(in crate::event_sim) has_lost: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::event_sim) struct NodeView {
+    /// Whether clients may connect to the node.
+    pub(in crate::event_sim) listens: bool,
+    pub(in crate::event_sim) incarnation: u64,
+    /// Whether the node has been a leader at some time.
+    pub(in crate::event_sim) has_led: bool,
+    /// Whether the node runs without the record of STRONGDATABASES, although it has never lost data.
+    pub(in crate::event_sim) lacks_switch: bool,
+    /// Whether the node knows of users in the log.
+    pub(in crate::event_sim) has_logged_users: bool,
+}
+
+pub(super) enum Next {
+    Close,
+    Send(Vec<String>),
+    /// Sends commands on a new connection to this node.
+    SendTo(usize, Vec<String>),
+}
