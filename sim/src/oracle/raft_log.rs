@@ -175,8 +175,8 @@ impl RaftLog {
     }
 }
 
-/// Takes the version and the shard state of the tables out of their `digest`, which is a sum. Tables that are built
-/// from the changes of a replay have the version of the last key in the snapshot, and no shard state.
+/// Takes the version, the shard state and the users out of the `digest` of tables, which is a sum. Tables built
+/// from the changes of a replay have the version of the last key in the snapshot, and neither of the others.
 pub fn digest_of_keys(digest: u128, tables: &Tables) -> u128 {
     let digest = digest.wrapping_sub(tables.users().digest());
     let shard_state = tables.shard_state().map_or(0, |state| xxh3_128(&state.encode()));
