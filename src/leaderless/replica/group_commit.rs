@@ -31,8 +31,8 @@ pub struct GroupCommit {
     durable: Batch,
     /// The latest upper bound on the versions that this node has assigned.
     bound: u64,
-    /// The batch that logs `bound`.
-    bound_batch: Batch,
+    /// The last bound that was handed to the disk.
+    bound_handed: u64,
     /// The last durable bound, above which later incarnations will assign versions.
     bound_durable: u64,
     /// No peer may see the latest versions before this batch is durable.
@@ -120,7 +120,7 @@ impl GroupCommit {
             bytes: Vec::new(),
             durable: Batch(0),
             bound: 0,
-            bound_batch: Batch(0),
+            bound_handed: 0,
             bound_durable: 0,
             peers_wait: Batch(0),
             all_frames_wait: Batch(0),
@@ -144,7 +144,7 @@ impl GroupCommit {
     /// Replays a bound from the log.
     pub(crate) fn recover_bound(&mut self, hlc: u64) {
         self.bound = self.bound.max(hlc);
-        self.bound_durable = self.bound;
+        (self.bound_handed, self.bound_durable) = (self.bound, self.bound);
     }
     pub(crate) fn log_record(&mut self, db: Db, key: &[u8], encoded: &[u8]) {
         self.gathering.mark_dirty(hash(db, key));
@@ -204,8 +204,24 @@ impl GroupCommit {
             self.log_bound(hlc.saturating_add(reach));
         }
         if hlc > self.bound_durable {
-            self.peers_wait = self.peers_wait.max(self.bound_batch);
+            let covering = if hlc > self.bound_handed && self.has_gathered_bound() {
+                &self.gathering
+            } else {
+                &self.handed
+            };
+            self.peers_wait = self.peers_wait.max(covering.batch);
         }
+    }
+
+    /// Raises the bound of the open batch, if that has one, after `reach` has grown.
+    pub(crate) fn extend_bound(&mut self, hlc: u64, reach: u64) {
+        if self.has_gathered_bound() {
+            self.log_bound(self.bound.max(hlc.saturating_add(reach)));
+        }
+    }
+
+    const fn has_gathered_bound(&self) -> bool {
+        self.bound > self.bound_handed
     }
 
     /// Raises the bound above a clock reading that this node wants to promise for the GC watermark. Frames to peers
@@ -230,7 +246,6 @@ impl GroupCommit {
 
     fn log_bound(&mut self, bound: u64) {
         self.bound = bound;
-        self.bound_batch = self.gathering.batch;
         self.sync = true;
         Entry::Bound { hlc: bound }.encode(&mut self.bytes);
     }
@@ -325,6 +340,7 @@ impl GroupCommit {
         debug_assert!(!self.is_at_work(), "one batch at a time");
         std::mem::swap(&mut self.gathering, &mut self.handed);
         self.gathering.clear(Batch(self.handed.batch.0 + 1));
+        self.bound_handed = self.bound;
         self.logged += self.bytes.len() as u64;
         (self.handed.batch, &mut self.bytes, std::mem::take(&mut self.sync))
     }
@@ -334,10 +350,7 @@ impl GroupCommit {
         debug_assert!(batch <= self.handed.batch, "durable before it was handed over");
         self.durable = self.durable.max(batch);
         if batch == self.handed.batch {
-            self.stored = self.logged;
-        }
-        if self.is_durable(self.bound_batch) {
-            self.bound_durable = self.bound;
+            (self.stored, self.bound_durable) = (self.logged, self.bound_handed);
         }
     }
 }
@@ -404,5 +417,19 @@ mod tests {
         );
         group_commit.bound(111, 10);
         assert!(group_commit.holds_peers(), "above what is durable");
+    }
+
+    #[test]
+    fn a_bound_counts_although_a_later_one_is_not_durable() {
+        let mut group_commit = GroupCommit::new(1 << 16);
+        group_commit.bound(100, 10);
+        let first = hand_over(&mut group_commit);
+        group_commit.bound(107, 10);
+        group_commit.on_durable(first);
+        assert_eq!((group_commit.durable_bound(), group_commit.holds_peers()), (110, false));
+        let second = hand_over(&mut group_commit);
+        group_commit.bound(118, 10);
+        group_commit.on_durable(second);
+        assert_eq!((group_commit.durable_bound(), group_commit.holds_peers()), (117, true));
     }
 }

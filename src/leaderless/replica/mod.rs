@@ -57,6 +57,8 @@ pub struct Replica {
     /// Keys of the user records that have changed since the node last took this list.
     changed_users: Vec<Box<[u8]>>,
     hybrid_clock: HybridClock,
+    /// The current result of [`reach`].
+    reach: u64,
     refill: Refill,
     /// The error for writes, if the node refuses them for a reason other than its clock.
     write_refusal: Option<&'static str>,
@@ -99,6 +101,7 @@ impl Replica {
             known_losses: BTreeMap::new(),
             changed_users: Vec::new(),
             hybrid_clock: HybridClock { me, incarnation, hlc: 0, moved: None },
+            reach: reach(timing.skew_max, Millis(0)),
             refill: Refill::Done,
             write_refusal: None,
         }
@@ -341,10 +344,25 @@ impl Replica {
         }
     }
 
+    /// Records that the disk has made `batch` durable, which took `batch_time`.
+    #[inline]
+    pub fn on_batch_written(&mut self, batch: Batch, batch_time: Millis) {
+        // Other batches may not have been synced, and so don't show how long a bound takes.
+        let has_delayed_bound =
+            self.group_commit.latest_bound() > self.group_commit.durable_bound();
+        self.group_commit.on_durable(batch);
+        if has_delayed_bound {
+            let reach = reach(self.timing.skew_max, batch_time);
+            if std::mem::replace(&mut self.reach, reach) < reach {
+                self.group_commit.extend_bound(self.hybrid_clock.hlc, reach);
+            }
+        }
+    }
+
     /// Returns the timestamp up to which no incarnation of this node will assign another version. It is limited by the
     /// durable bound, which is renewed if the clock is above it.
     pub(crate) fn promise(&mut self) -> u64 {
-        self.group_commit.renew_bound(self.hybrid_clock.hlc, reach(self.timing.skew_max));
+        self.group_commit.renew_bound(self.hybrid_clock.hlc, self.reach);
         self.hybrid_clock.hlc.min(self.group_commit.durable_bound())
     }
 
@@ -518,8 +536,12 @@ pub(crate) const fn is_possible(hlc: u64) -> bool {
 /// Returns how far ahead of new versions their bound is logged: 250 ms with the default skew. A restarted node assigns
 /// versions above the bound, so for that long its writes may win over later writes of nodes that have not seen them.
 /// With a shorter distance, bounds would have to be logged more often.
-const fn reach(skew_max: Millis) -> u64 {
-    (skew_max.0 << COUNTER_BITS) / 240
+///
+/// A slow disk needs more, or steady writes would pass each bound before it is durable, and never reach the peers. The
+/// bound is renewed when half of the distance is left, which must last for the batch under way and for the next one.
+fn reach(skew_max: Millis, batch_time: Millis) -> u64 {
+    let for_disk = batch_time.0.saturating_mul(4).min(skew_max.0);
+    ((skew_max.0 << COUNTER_BITS) / 240).max(for_disk << COUNTER_BITS)
 }
 
 impl HybridClock {

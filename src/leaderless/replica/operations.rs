@@ -1,7 +1,7 @@
 //! Writes and reads on this node's replica alone. Each write gets a new version, and goes into the log and into the
 //! streams to all peers.
 
-use super::{Replica, reach};
+use super::Replica;
 use base::{
     probe::{Hook, Mutant, planted, reached},
     record::{Db, Record, Version},
@@ -87,7 +87,7 @@ impl Replica {
     pub fn flush(&mut self, now: Now, db: Db) -> Version {
         let version = self.hybrid_clock.assign(now, None);
         self.store.flush(db, version);
-        self.group_commit.bound(self.hybrid_clock.hlc, reach(self.timing.skew_max));
+        self.group_commit.bound(self.hybrid_clock.hlc, self.reach);
         self.group_commit.log_flush(db, version);
         self.streams.iter_mut().for_each(|stream| _ = stream.outbox.push_flush(db, version));
         version
@@ -120,7 +120,7 @@ impl Replica {
         if db == Db::USERS {
             self.changed_users.push(key.into());
         }
-        self.group_commit.bound(self.hybrid_clock.hlc, reach(self.timing.skew_max));
+        self.group_commit.bound(self.hybrid_clock.hlc, self.reach);
         self.group_commit.log_record(db, key, encoded);
         self.streams.iter_mut().for_each(|stream| _ = stream.outbox.push_record(encoded));
         Some(encoded)

@@ -119,10 +119,10 @@ impl Node {
     pub fn handle_durable(&mut self, now: Now, batch: Batch) {
         let now = self.replica.wall_clock.read(now);
         let held = self.replica.group_commit.holds_peers();
-        self.replica.group_commit.on_durable(batch);
+        let batch_time = self.monitoring.observer.on_durable(now);
+        self.replica.on_batch_written(batch, batch_time);
         self.checkpoint.on_durable(batch);
         self.strong.handle_written(now.mono, &mut self.rng);
-        self.monitoring.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();

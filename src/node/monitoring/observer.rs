@@ -25,7 +25,7 @@ use crate::{LinkId, conn::Note, peers::reach::ReachLog};
 use base::{
     limits::Limits,
     proto::Args,
-    time::{Instant, Now},
+    time::{Instant, Millis, Now},
 };
 use data::{
     acl::{AclLog, Denial},
@@ -272,12 +272,14 @@ impl Observer {
         self.delays.disks.on_handed(self.turn_at);
     }
 
-    pub(crate) fn on_durable(&mut self, now: Now) {
+    /// Records that the disk has written a batch, and returns how long that took.
+    pub(crate) fn on_durable(&mut self, now: Now) -> Millis {
         let Some(nanos) = self.delays.disks.on_durable(now.mono, &self.delays.turns) else {
-            return;
+            return Millis(0);
         };
         let event = if self.settings.synced { "aof-fsync-always" } else { "aof-write" };
         self.latency.note(now, event, nanos, &self.settings);
+        Millis(nanos / 1_000_000)
     }
 
     /// Returns the names of the commands that have a call which did not fail.
