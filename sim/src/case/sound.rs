@@ -165,16 +165,22 @@ impl Case {
         self.slowed_from_ms().map_or(0, added_ms)
     }
 
-    /// Returns how long the writes to database 0 may take to commit if they are all waiting when the faults end. A
-    /// leader sends one window of entries per round trip, and every piece of a value counts as an entry.
+    /// Returns how long the writes to database 0 may take to commit if they are all waiting when the faults end.
     fn backlog_ms(&self) -> u64 {
-        let (config, databases) = (&self.config, &self.workload.databases);
-        let Limits { entry_piece, entries_window, .. } = config.limits;
+        let databases = &self.workload.databases;
         let is_logged =
             |step: &&Step| step.db.or_else(|| databases.get(step.client).copied()) == Some(0);
         let ops = self.workload.steps.iter().filter(is_logged).flat_map(|step| &step.ops);
-        let size = |value: &str| value.len() + value.len().div_ceil(entry_piece) * ENTRY_OVERHEAD;
-        let backlog: usize = ops.filter_map(Op::written).map(size).sum();
+        self.window_delay_ms(ops.filter_map(Op::written).map(str::len))
+    }
+
+    /// Returns how long payloads of these sizes may wait for the window. A leader sends one window of entries per round
+    /// trip, and every piece of a payload counts as an entry.
+    pub fn window_delay_ms(&self, sizes: impl IntoIterator<Item = usize>) -> u64 {
+        let config = &self.config;
+        let Limits { entry_piece, entries_window, .. } = config.limits;
+        let logged = |size: usize| size + size.div_ceil(entry_piece) * ENTRY_OVERHEAD;
+        let backlog: usize = sizes.into_iter().map(logged).sum();
         let round_trip_ms = 2 * config.slowest_ms() + config.disks.batch_us.1.div_ceil(1000);
         backlog as u64 / entries_window.max(1) * round_trip_ms
     }

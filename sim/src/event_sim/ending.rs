@@ -29,6 +29,8 @@ const READ_AT_ONCE_SLOWLY: usize = 2;
 const ONE_BY_ONE_SIZE: usize = 64;
 /// Messages count as slow if they can take longer than this.
 const SLOW_MS: u64 = 50;
+/// The approximate size of the log entry of a probe: its write, and the replies to its reads of short values.
+const PROBE_ENTRY_SIZE: usize = 64 + 16 * READ_AT_ONCE;
 const AGAIN_MS: u64 = 200;
 /// If clocks have differed by more than this, the run does not wait for hash fields to expire.
 const SKEW_MAX_MS: u64 = 20_000;
@@ -210,7 +212,9 @@ impl World<'_> {
         let slow = far || busy || !self.must_serve_majorities(node, true);
         let waits = self.quiet && self.takes_few() && slow;
         let usual_ms = self.case.config.timeout_ms() * if waits { Db::COUNT as u64 } else { 1 };
-        usual_ms + self.slowed_by_ms
+        // A node sets no deadline while the pieces of an entry make progress.
+        let pieces_ms = self.case.window_delay_ms(self.quiet.then_some(PROBE_ENTRY_SIZE));
+        usual_ms + pieces_ms + self.slowed_by_ms
     }
 
     /// Whether messages are slow, and whether turns take time.
