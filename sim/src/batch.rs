@@ -300,11 +300,13 @@ impl Summary {
         let is_due = |fault: &&Fault| {
             let waits = matches!(
                 fault.kind,
-                FaultKind::Clone { .. }
+                FaultKind::BusyAgain { .. }
+                    | FaultKind::Clone { .. }
                     | FaultKind::Death { .. }
                     | FaultKind::FatalRequest { .. }
                     | FaultKind::ForeignDirectory { .. }
                     | FaultKind::Misdirected { .. }
+                    | FaultKind::RunawayScript { .. }
                     | FaultKind::SetBack { .. }
             );
             // A run with shards may end before the time of a fault, or skip it.

@@ -54,7 +54,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ),
     (
         OF_SHARDS,
-        "fatal requests, slow readers, torn requests",
+        "slow readers, torn requests",
         "these faults name a request or a client of the case, and a case with shards lists none",
     ),
     (OF_SHARDS, "clocks set", "a run would have to wait hours for keys to expire"),

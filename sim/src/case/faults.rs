@@ -91,6 +91,10 @@ pub enum FaultKind {
     Busy {
         node: usize,
     },
+    /// Like `Busy`, at most a heartbeat after the previous long turn of the node. These make up a steady series.
+    BusyAgain {
+        node: usize,
+    },
     /// An operator sends CLIENT PAUSE for the duration of the fault.
     ClientPause {
         node: usize,
@@ -369,6 +373,8 @@ classes! {
     HalfOpen => "half-open links",
     Isolation => "isolations",
     Kill => "kills",
+    /// A client gave up on a write at a frozen node, which then woke.
+    LateWrite => "late writes",
     Absence => "long absences",
     LowDisk => "low disks",
     MemoryLimit => "memory limits",
@@ -377,11 +383,15 @@ classes! {
     NarrowLinks => "narrow links",
     OldSecret => "old secrets",
     OneWay => "one-way partitions",
+    Panic => "panics",
     PartialIsolation => "partial isolations",
     Partition => "partitions",
     Pause => "pauses",
     PowerLoss => "power losses",
     Reset => "resets",
+    RunawayScript => "runaway scripts",
+    ScriptKill => "script kills",
+    BusySeries => "series of long turns",
     SetBack => "disks set back",
     ShardPartition => "shard partitions",
     /// Models a firewall, or a change of address that the other nodes have not learned of.
@@ -484,6 +494,7 @@ impl FaultKind {
             | Self::BitRot { node }
             | Self::BrokenLinks { node }
             | Self::Busy { node }
+            | Self::BusyAgain { node }
             | Self::ClientPause { node, .. }
             | Self::ClockJump { node, .. }
             | Self::Clone { node, .. }
@@ -529,7 +540,8 @@ impl FaultKind {
             Self::BitRot { .. } => FaultClass::BitRot,
             Self::Blackout => FaultClass::Blackout,
             Self::BrokenLinks { .. } => FaultClass::BrokenLinks,
-            Self::Busy { .. } | Self::RunawayScript { .. } => FaultClass::Busy,
+            Self::Busy { .. } => FaultClass::Busy,
+            Self::BusyAgain { .. } => FaultClass::BusySeries,
             Self::ClientPause { .. } => FaultClass::ClientPause,
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
@@ -539,6 +551,7 @@ impl FaultKind {
             Self::Death { .. } => FaultClass::Death,
             Self::DiskFull { .. } => FaultClass::DiskFull,
             Self::Failover { .. } => FaultClass::Failover,
+            Self::FatalRequest { panics: true, .. } => FaultClass::Panic,
             Self::FatalRequest { .. } => FaultClass::FatalRequest,
             Self::ForeignDirectory { .. } => FaultClass::ForeignDirectory,
             Self::HalfOpen { .. } => FaultClass::HalfOpen,
@@ -556,6 +569,8 @@ impl FaultKind {
             Self::Pause { .. } => FaultClass::Pause,
             Self::PowerLoss { .. } => FaultClass::PowerLoss,
             Self::Reset { .. } => FaultClass::Reset,
+            Self::RunawayScript { remedy: Some(Remedy::Kill), .. } => FaultClass::ScriptKill,
+            Self::RunawayScript { .. } => FaultClass::RunawayScript,
             Self::SetBack { .. } => FaultClass::SetBack,
             Self::ShardPartition { .. } => FaultClass::ShardPartition,
             Self::Shield { .. } => FaultClass::Shield,
@@ -647,6 +662,7 @@ impl FaultKind {
             Self::BitRot { node } => format!("a bit flips on the disk of n{node}"),
             Self::Blackout => "no node has power".to_owned(),
             Self::Busy { node } => format!("n{node} is busy"),
+            Self::BusyAgain { node } => format!("n{node} is busy again"),
             Self::ClockJump { node, by_ms } => {
                 format!("the wall clock of n{node} jumps by {by_ms} ms")
             }

@@ -5,6 +5,8 @@
 
 use std::{fmt, str::FromStr};
 
+use base::limits::Timing;
+
 use crate::chance::Chance;
 
 /// With shards, every feature is drawn at least this often. Those seeds are few, and must meet all features too.
@@ -118,6 +120,11 @@ impl Features {
 
     pub fn has_any(self, features: &[Feature]) -> bool {
         features.iter().any(|feature| self.has(*feature))
+    }
+
+    /// Returns the most that these features add to the timeouts of requests, after the faults are drawn.
+    pub(super) const fn added_timeout_ms(self) -> u64 {
+        if self.has(Feature::Leases) { 2 * Timing::LEASE_MAX.0 } else { 0 }
     }
 
     pub const fn is_empty(self) -> bool {

@@ -237,6 +237,14 @@ impl Case {
         if self.workload.steps.iter().any(|step| step.torn.is_some()) {
             classes.push(FaultClass::TornRequest);
         }
+        let outlasts_clients = |fault: &Fault| {
+            matches!(fault.kind, FaultKind::Pause { .. }) && fault.for_ms > self.config.timeout_ms()
+        };
+        let has_late_writes = match &self.shards {
+            Some(shards) => shards.has_late_writes,
+            None => self.faults.iter().any(outlasts_clients),
+        };
+        classes.extend(has_late_writes.then_some(FaultClass::LateWrite));
         classes.sort_unstable();
         classes.dedup();
         classes

@@ -47,6 +47,9 @@ pub struct Shards {
     /// Whether the string values of clients are stored as fields of hashes, and expire as fields.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub has_fields: bool,
+    /// Whether clients time out at frozen nodes, and repeat their writes at others.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub has_late_writes: bool,
 }
 
 /// Which faults may overlap, and so which requests may fail. At any severity, clocks may jump and a whole shard may be
@@ -100,6 +103,7 @@ impl Shards {
             has_scripts: false,
             has_functions: false,
             has_fields: false,
+            has_late_writes: false,
             has_pubsub: false,
             has_keyspace_events: false,
         }
@@ -145,6 +149,7 @@ impl fmt::Display for Shards {
             (self.has_keyspace_events, "keyspace events"),
             (self.has_functions, "functions"),
             (self.has_fields, "hash fields"),
+            (self.has_late_writes, "late writes"),
         ];
         features.iter().filter(|(is_on, _)| *is_on).try_for_each(|(_, name)| write!(f, "; {name}"))
     }

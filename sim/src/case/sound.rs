@@ -113,7 +113,7 @@ impl Case {
         let Timing { heartbeat, silence, request, progress, .. } = self.config.timing;
         let only_slows = |fault: &Fault| match fault.kind {
             // The first `Busy` frame of a long turn may come two heartbeats after the last message.
-            FaultKind::Busy { .. } => 4 * heartbeat.0 <= silence.0,
+            FaultKind::Busy { .. } | FaultKind::BusyAgain { .. } => 4 * heartbeat.0 <= silence.0,
             FaultKind::NarrowLinks { bytes_per_ms, .. } => {
                 self.queues.is_empty()
                     && self.pubsub.is_empty()

@@ -390,6 +390,7 @@ impl World<'_> {
             for entry in &mut self.history[asked] {
                 if entry.start_us > host.paused_us && matches!(entry.op, Op::Set { .. }) {
                     (entry.outcome, entry.end_us) = (Outcome::Refused, Some(now_us));
+                    self.fired[FaultClass::LateWrite as usize] += 1;
                 }
             }
         }

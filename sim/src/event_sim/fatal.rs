@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 
 use data::store::strong::StrongDb;
-use node::{Node, RequestId};
+use node::{Node, RequestId, Sender};
 
 use super::{
     World,
@@ -16,7 +16,7 @@ use super::{
     stop::Phase,
 };
 use crate::{
-    case::{FATAL_KEY, FaultClass, FaultKind},
+    case::{FATAL_KEY, FaultKind},
     oracle::{Failure, Kind},
 };
 
@@ -34,9 +34,9 @@ fn has_key(node: &Node) -> bool {
 }
 
 impl World<'_> {
-    pub(super) const fn arm_fatal_request(&mut self, fault: usize) {
+    pub(super) fn arm_fatal_request(&mut self, fault: usize) {
         // The fault is counted when it stops a leader.
-        self.fired[FaultClass::FatalRequest as usize] -= 1;
+        self.fired[self.fault_kinds[fault].class() as usize] -= 1;
         if matches!(self.fatal, Fatal::Harmless) {
             self.fatal = Fatal::Armed(fault);
         }
@@ -50,7 +50,7 @@ impl World<'_> {
         node: &mut Node,
     ) -> Option<Option<RequestId>> {
         let Fatal::Armed(fault) = self.fatal else { return None };
-        let FaultKind::FatalRequest { node: origin, .. } = self.case.faults[fault].kind else {
+        let FaultKind::FatalRequest { node: origin, .. } = self.fault_kinds[fault] else {
             return None;
         };
         let host = &self.hosts[id];
@@ -59,7 +59,7 @@ impl World<'_> {
         RUN.take();
         node.end_inputs(self.now(id));
         let mut run = RUN.take();
-        run.retain(|request| request.follower().is_some_and(|member| member.index() == origin));
+        run.retain(|request| self.is_from(request.sender, origin, id));
         // If the leader ran several requests from that node, the simulator can't tell which one wrote the key.
         let is_clear = run.len() == usize::from(id != origin);
         let term = node.raft().leads().filter(|_| is_clear && has_key(node))?;
@@ -67,10 +67,25 @@ impl World<'_> {
         Some(run.pop())
     }
 
+    /// Whether the sender of a request that `leader` has run is the node on host `origin`.
+    fn is_from(&self, sender: Sender, origin: usize, leader: usize) -> bool {
+        let node = self.node(origin);
+        match sender {
+            Sender::Follower { member, .. } if self.case.shards.is_none() => {
+                member.index() == origin
+            }
+            Sender::Follower { member, .. } => {
+                self.case.cluster_of(leader).contains(&origin)
+                    && node.is_some_and(|node| node.members().me() == member)
+            }
+            Sender::Origin(id) => node.is_some_and(|node| node.busy_frame().origin_id == id.0),
+        }
+    }
+
     /// Keeps the leader busy in the fatal request, and schedules its crash or freeze.
     pub(super) fn hang_in_fatal_request(&mut self, request: Option<RequestId>) {
         let Fatal::Running(FatalRun { fault, leader, .. }) = self.fatal else { return };
-        self.fired[FaultClass::FatalRequest as usize] += 1;
+        self.fired[self.fault_kinds[fault].class() as usize] += 1;
         self.begin_long_turn(leader, fault, request);
         let heartbeat_us = self.case.config.timing.heartbeat.0 * 1000;
         let panics =
@@ -87,7 +102,7 @@ impl World<'_> {
         if !self.is_kept_busy(leader, fault) {
             return;
         }
-        if matches!(self.case.faults[fault].kind, FaultKind::FatalRequest { freezes: true, .. }) {
+        if matches!(self.fault_kinds[fault], FaultKind::FatalRequest { freezes: true, .. }) {
             self.set_keepalive_paused(leader, true);
         } else {
             self.end_incarnation(leader, true);

@@ -1,9 +1,10 @@
 //! The state of the fatal request, a request that stops the leader that runs it.
 
+use base::record::NodeId;
 use node::{Busy, Node, Sender};
 use raft::Term;
 
-use crate::case::{Case, FaultClass};
+use crate::case::{Case, Fault, FaultKind};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fatal {
@@ -22,23 +23,31 @@ pub(super) struct FatalRun {
     pub(super) leader: usize,
     pub(super) term: Term,
     /// Whether the node that got the request from its client has received a `Busy` frame that names it, while still in
-    /// `term`.
+    /// `term` or on its link to the leader's shard.
     pub(super) is_known: bool,
 }
 
 impl Fatal {
     pub(super) fn new(case: &Case) -> Self {
-        if case.classes().contains(&FaultClass::FatalRequest) { Self::Harmless } else { Self::Over }
+        let is_fatal = |fault: &Fault| matches!(fault.kind, FaultKind::FatalRequest { .. });
+        if case.faults.iter().any(is_fatal) { Self::Harmless } else { Self::Over }
     }
 
-    pub(super) fn on_frame(&mut self, receiver: &Node, frame: &Busy) {
-        if let (Self::Running(run), Some(request)) = (self, frame.request) {
-            let sender = Sender::Follower {
-                member: receiver.members().me(),
-                incarnation: receiver.incarnation(),
-            };
-            run.is_known |= request.sender == sender && receiver.raft().term() == run.term;
-        }
+    /// Notes a frame that `receiver` has got. `route` is what it has dialed, if the connection is its own.
+    pub(super) fn on_frame(&mut self, receiver: &Node, route: Option<NodeId>, frame: &Busy) {
+        let (Self::Running(run), Some(request)) = (self, frame.request) else { return };
+        let own = receiver.busy_frame();
+        run.is_known |= match request.sender {
+            Sender::Follower { member, incarnation } => {
+                (frame.cluster, member, incarnation) == (own.cluster, own.member, own.incarnation)
+                    && receiver.raft().term() == run.term
+            }
+            Sender::Origin(id) => {
+                id.0 == own.origin_id
+                    && route
+                        .is_some_and(|route| receiver.members().ids().all(|member| member != route))
+            }
+        };
     }
 
     /// Records that the long turn of this fault has ended, so that the leader continues with the requests it has run.

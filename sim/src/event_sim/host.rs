@@ -682,6 +682,8 @@ pub(super) struct LongTurn {
 /// A script that is the cause of a long turn.
 #[derive(Debug)]
 pub(super) struct RunawayScript {
+    /// The key that the script writes.
+    pub(super) key: String,
     pub(super) link: LinkId,
     /// The connections of the script's client and of an operator, which close when the script has ended.
     pub(super) ends: Vec<EndId>,

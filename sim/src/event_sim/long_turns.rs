@@ -41,6 +41,15 @@ impl World<'_> {
         true
     }
 
+    /// Whether a long turn that began now would continue a steady series.
+    pub(super) fn was_just_busy(&self, id: usize) -> bool {
+        let heartbeat_us = self.case.config.timing.heartbeat.0 * 1000;
+        self.hosts[id]
+            .hearing
+            .last_turn_end_us()
+            .is_some_and(|end_us| self.net.now_us <= end_us + heartbeat_us)
+    }
+
     /// Whether this fault still keeps the node in a long turn.
     pub(super) fn is_kept_busy(&self, id: usize, fault: usize) -> bool {
         self.hosts[id].long_turn.as_ref().is_some_and(|turn| turn.fault == fault)
@@ -144,7 +153,7 @@ impl World<'_> {
         }
         let (now, route) = (self.now(id), self.net.ends[end].keepalive);
         if let Some(node) = self.hosts[id].node.as_mut() {
-            self.fatal.on_frame(node, &frame);
+            self.fatal.on_frame(node, route, &frame);
             node.handle_busy(now, route, &frame);
         }
         self.hosts[id].hearing.on_heard(self.net.now_us, self.net.caller(end));
@@ -160,12 +169,17 @@ impl World<'_> {
 impl World<'_> {
     /// Sends the script to the leader of the cluster of `node`, if there is one that can begin a turn.
     pub(super) fn begin_runaway_script(&mut self, fault: usize, node: usize) {
-        self.fired[FaultClass::Busy as usize] -= 1;
+        // The fault is counted when the script is stopped.
+        self.fired[self.fault_kinds[fault].class() as usize] -= 1;
         let can_run = |id: &usize| {
             !self.hosts[*id].is_still()
                 && self.node(*id).is_some_and(|node| node.raft().leads().is_some())
         };
         let Some(id) = self.case.cluster_of(node).find(can_run) else { return };
+        // A cluster must stay empty until it has become a shard.
+        let leader =
+            self.node(id).filter(|_| self.case.shards.is_none() || self.open.contains(&id));
+        let Some(key) = leader.and_then(runaway::key_at) else { return };
         let (end, accepted) = self.connect_operator(id);
         self.accept_link(id, self.hosts[id].incarnation, accepted);
         let (now, host) = (self.now(id), &mut self.hosts[id]);
@@ -175,12 +189,11 @@ impl World<'_> {
         else {
             return self.net.close(end);
         };
-        leader.handle_bytes(now, link, &runaway::request());
-        self.fired[FaultClass::Busy as usize] += 1;
+        leader.handle_bytes(now, link, &runaway::request(&key));
         self.begin_long_turn(id, fault, None);
         let Some(turn) = &mut self.hosts[id].long_turn else { return };
         turn.frame.task = Some(Task { script: Some(1), command: Some("eval"), ..Task::default() });
-        turn.script = Some(RunawayScript { link, ends: vec![end], is_killed: false });
+        turn.script = Some(RunawayScript { link, key, ends: vec![end], is_killed: false });
     }
 
     /// Lets an operator react at node `id`, if that is the first to learn of the script that `busy` is running.
@@ -226,7 +239,7 @@ impl World<'_> {
 
     /// Runs the turn that contains the script, and checks how the script has ended.
     pub(super) fn finish_runaway_script(&mut self, id: usize, script: RunawayScript) {
-        let (RunawayScript { link, ends, is_killed }, host) = (script, &mut self.hosts[id]);
+        let (RunawayScript { link, key, ends, is_killed }, host) = (script, &mut self.hosts[id]);
         let Some(node) = &mut host.node else { return };
         runaway::begin_race(node, link, is_killed);
         host.early_clock_us = Some((host.paused_us, u64::MAX));
@@ -235,8 +248,10 @@ impl World<'_> {
         let host = &mut self.hosts[id];
         host.early_clock_us = None;
         if let Some(node) = &mut host.node {
-            let outcome = runaway::end_race(node);
-            self.note_claim(outcome);
+            let outcome = runaway::end_race(node, &key);
+            let class = if is_killed { FaultClass::ScriptKill } else { FaultClass::RunawayScript };
+            self.fired[class as usize] += u64::from(outcome == Ok(true));
+            self.note_claim(outcome.map(drop));
         }
     }
 

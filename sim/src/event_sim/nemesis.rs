@@ -97,7 +97,7 @@ impl World<'_> {
             FaultKind::BrokenLinks { node } => {
                 self.some_links(node).into_iter().for_each(|end| self.break_end(end));
             }
-            FaultKind::Busy { node } => self.be_busy(node, index),
+            FaultKind::Busy { node } | FaultKind::BusyAgain { node } => self.be_busy(node, index),
             FaultKind::ClientPause { node, holds_reads } => {
                 let task = Task::Pause { for_ms: self.case.faults[index].for_ms, holds_reads };
                 self.begin_session(node, Port::Main, task);
@@ -231,7 +231,7 @@ impl World<'_> {
     /// Starts a long turn. The fault is counted only if the node can begin a turn.
     fn be_busy(&mut self, node: usize, fault: usize) {
         let has_begun = self.begin_long_turn(node, fault, None);
-        self.fired[FaultClass::Busy as usize] -= u64::from(!has_begun);
+        self.fired[self.fault_kinds[fault].class() as usize] -= u64::from(!has_begun);
     }
 
     fn pause(&mut self, node: usize) {
@@ -272,7 +272,9 @@ impl World<'_> {
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
-            FaultKind::Busy { node } => self.end_long_turn(node, index),
+            FaultKind::Busy { node } | FaultKind::BusyAgain { node } => {
+                self.end_long_turn(node, index)
+            }
             FaultKind::FatalRequest { .. } => self.end_fatal_request(index),
             FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
             FaultKind::Pause { node } => {

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use base::{proto::append_header, running::Running};
+use base::{proto::append_header, running::Running, slot::Slot};
 use data::store::strong::StrongDb;
 use node::{LinkId, Node};
 
@@ -57,19 +57,19 @@ pub(super) fn begin_race(node: &mut Node, client: LinkId, is_killed: bool) {
     node.set_running(Some(RUNNING.with(|running| *running)));
 }
 
-/// Takes the clock back, and checks how the script has ended.
-pub(super) fn end_race(node: &mut Node) -> Result<(), Failure> {
+/// Takes the clock back, and checks how the script has ended. Returns whether it has run at all.
+pub(super) fn end_race(node: &mut Node, key: &str) -> Result<bool, Failure> {
     let Race { is_killed, readings, .. } = RACE.take();
     node.set_clock(None);
     node.set_running(None);
-    let problem = if node.store().strong.get(StrongDb::FIRST, KEY.as_bytes()).is_some() {
+    let problem = if node.store().strong.get(StrongDb::FIRST, key.as_bytes()).is_some() {
         "has left its write behind"
     } else if is_killed && readings > READINGS {
         "ran on after SCRIPT KILL"
     } else if readings > 2 * READINGS {
         "ran on after script-timeout"
     } else {
-        return Ok(());
+        return Ok(readings > 0);
     };
     Err(Failure::new(
         Kind::Safety,
@@ -78,8 +78,16 @@ pub(super) fn end_race(node: &mut Node) -> Result<(), Failure> {
     ))
 }
 
-pub(super) fn request() -> Vec<u8> {
-    encode(&["EVAL", SCRIPT, "1", KEY])
+/// Returns a key for which `leader` runs the script itself, unless its shard has no slots.
+pub(super) fn key_at(leader: &Node) -> Option<String> {
+    let Some(state) = leader.shard_state() else { return Some(KEY.to_owned()) };
+    let slots = leader.store().slots();
+    let mut keys = (0..8 * slots).map(|number| format!("{KEY}{number}"));
+    keys.find(|key| state.serves(Slot::of(key.as_bytes(), slots).0))
+}
+
+pub(super) fn request(key: &str) -> Vec<u8> {
+    encode(&["EVAL", SCRIPT, "1", key])
 }
 
 pub(super) fn encode(words: &[&str]) -> Vec<u8> {

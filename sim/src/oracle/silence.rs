@@ -48,6 +48,10 @@ impl Hearing {
         Err(Failure::new(Kind::Liveness, "silence", &detail))
     }
 
+    pub fn last_turn_end_us(&self) -> Option<u64> {
+        self.turn_ends_us.last().copied()
+    }
+
     pub const fn has_had_many_long_turns(&self) -> bool {
         self.turn_ends_us.len() >= TURNS
     }

@@ -29,6 +29,7 @@ fn the_oracles_find_planted_bugs() {
         (Mutant::TracksAcrossShards, "caches"),
         (Mutant::ListensFromNow, "listeners"),
         (Mutant::AnswersBeforeCopies, "functions"),
+        (Mutant::RunsAbandonedWrites, "late"),
     ] {
         sim::batch::plant(Some(mutant));
         let mut failures = (0..100).filter_map(|seed| {

@@ -125,7 +125,7 @@ impl Draft {
             slow_reads::add(case);
         }
         if self.faults == Faults::Open {
-            late_writes::add(case);
+            late_writes::add(case, features);
             runaway::add(case);
         }
     }

@@ -2,15 +2,16 @@
 //! the key when the frozen node has woken.
 
 use crate::{
-    case::{Case, Fault, FaultKind, Op, When, value_of},
+    case::{Case, Fault, FaultKind, Features, Op, When, value_of},
     chance::Chance,
 };
 
 const FREEZE_MAX_MS: u64 = 12_000;
 
-pub(super) fn add(case: &mut Case) {
+pub(super) fn add(case: &mut Case, features: Features) {
     let (mut chance, config) = (Chance::new(case.seed, "late writes", 0), &case.config);
-    let (timeout_ms, join_ms, client) = (config.timeout_ms(), config.join_ms(), config.clients);
+    let timeout_ms = config.timeout_ms() + features.added_timeout_ms();
+    let (join_ms, client) = (config.join_ms(), config.clients);
     let for_ms = timeout_ms + join_ms;
     if config.nodes < 2 || for_ms > FREEZE_MAX_MS || !chance.percent(8) {
         return;

@@ -15,6 +15,8 @@ pub(super) fn add(case: &mut Case) {
     let when = When::At(chance.between(config.start_ms, config.span_ms));
     let for_ms = (chance.between(1, 6) * config.timing.silence.0).min(SCRIPT_MAX_MS);
     let remedy = chance.pick(&[None, Some(Remedy::Failover), Some(Remedy::Kill)]);
+    // The operator applies a remedy at another member.
+    let remedy = remedy.filter(|_| config.nodes > 1);
     case.faults.push(Fault { when, for_ms, kind: FaultKind::RunawayScript { node: 0, remedy } });
     case.faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
 }

@@ -2,10 +2,11 @@
 
 use base::{limits::Limits, probe::Hook};
 
+use super::slow_reads;
 use crate::{
     case::{
         Case, Chop, Config, Disks, Fault, FaultClass, FaultKind, Feature, Features, MoveStep,
-        Peers, Port, Room, Severity, Shards, Way, When, config::TIMING,
+        Peers, Port, Remedy, Room, Severity, Shards, Way, When, config::TIMING,
     },
     chance::Chance,
 };
@@ -85,6 +86,7 @@ pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
     let mut faults = draw_failures(seed, &config, &shards);
     faults.extend(draw_full_shards(seed, &shards, features.has(Feature::Eviction)));
     faults.extend(skew_clocks(seed, &mut config, shards.size));
+    faults.extend(draw_stalls(seed, features, &config, &shards));
     with_shards(seed, config, shards, faults)
 }
 
@@ -101,13 +103,14 @@ fn draw_workload(seed: u64, features: Features, size: Option<usize>) -> Shards {
     let chance = &mut Chance::new(seed, "shards", 0);
     let drawn = if features.has(Feature::Members) { 3 } else { chance.pick(&[1, 3]) };
     let size = size.unwrap_or(drawn);
+    let severity = match chance.below(10) {
+        0 => Severity::Healthy,
+        1 | 2 if size >= 3 => Severity::OneNode,
+        _ => Severity::Severe,
+    };
     Shards {
         size,
-        severity: match chance.below(10) {
-            0 => Severity::Healthy,
-            1 | 2 if size >= 3 => Severity::OneNode,
-            _ => Severity::Severe,
-        },
+        severity,
         commands: chance.between(4, 12),
         replacements: chance.pick(&[1, 3]) * u64::from(size >= 3 && features.has(Feature::Members)),
         databases: chance.pick(&[&[0][..], &[0], &[0, 3]]).to_vec(),
@@ -123,6 +126,7 @@ fn draw_workload(seed: u64, features: Features, size: Option<usize>) -> Shards {
         has_keyspace_events: features.has_any(&[Feature::Eviction, Feature::KeyspaceEvents]),
         has_functions: features.has(Feature::Functions),
         has_fields: features.has(Feature::Fields),
+        has_late_writes: severity != Severity::Healthy && chance.percent(30),
     }
 }
 
@@ -274,6 +278,47 @@ fn draw_failures(seed: u64, config: &Config, shards: &Shards) -> Vec<Fault> {
     for number in 0..chance.pick(&[6, 14, 28]) {
         let chance = Chance::new(seed, "shard fault", number);
         faults.extend(Drawing { chance, config, shards }.failure(&classes));
+    }
+    faults
+}
+
+/// Draws at most one each of a long freeze, a series of long turns, a fatal request and a runaway script.
+fn draw_stalls(seed: u64, features: Features, config: &Config, shards: &Shards) -> Vec<Fault> {
+    let chance = &mut Chance::new(seed, "shard stalls", 0);
+    let (size, is_severe) = (shards.size, shards.severity == Severity::Severe);
+    // Most runs reach these steps.
+    let early_step = |chance: &mut Chance| When::OnStep {
+        step: chance.pick(&MoveStep::ALL),
+        nth: chance.between(1, 2),
+        after_ms: 0,
+    };
+    let node_of_move = |chance: &mut Chance| chance.below(2 * size as u64) as usize;
+    let mut faults = Vec::new();
+    if shards.has_late_writes {
+        let kind = FaultKind::Pause { node: node_of_move(chance) };
+        let for_ms = TIMING.request.0 + features.added_timeout_ms() + 200;
+        faults.push(Fault { when: early_step(chance), for_ms, kind });
+    }
+    if shards.severity != Severity::Healthy && chance.percent(25) {
+        let (when, node) = (early_step(chance), node_of_move(chance));
+        faults.extend(slow_reads::series(chance, config, &when, node));
+        if is_severe && chance.percent(50) {
+            let kind = FaultKind::Isolation { node: chance.pick(&[0, size]), way: Way::Both };
+            faults.push(Fault { when, for_ms: slow_reads::duration_ms(config), kind });
+        }
+    }
+    // These two hit a leader that the fault does not name, so the other severities could not excuse it.
+    if is_severe && chance.percent(70) {
+        let panics = chance.percent(50);
+        let freezes = !panics && chance.percent(50);
+        let kind = FaultKind::FatalRequest { node: node_of_move(chance), freezes, panics };
+        faults.push(Fault { when: early_step(chance), for_ms: chance.pick(&[900, 2400]), kind });
+    }
+    if is_severe && chance.percent(90) {
+        let other = chance.pick(&[None, Some(Remedy::Failover)]);
+        let remedy = if size > 1 && chance.percent(80) { Some(Remedy::Kill) } else { other };
+        let kind = FaultKind::RunawayScript { node: chance.pick(&[0, size]), remedy };
+        faults.push(Fault { when: early_step(chance), for_ms: chance.pick(&[600, 1500]), kind });
     }
     faults
 }

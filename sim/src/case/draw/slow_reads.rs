@@ -1,7 +1,7 @@
 //! A steady series of long turns at one node, as slow reads cause, while another node or the same one is cut off.
 
 use crate::{
-    case::{Case, Fault, FaultKind, Way, When},
+    case::{Case, Config, Fault, FaultKind, Way, When},
     chance::Chance,
 };
 
@@ -11,8 +11,7 @@ const SERIES_MAX_MS: u64 = 12_000;
 
 pub(super) fn add(case: &mut Case) {
     let (mut chance, config) = (Chance::new(case.seed, "slow reads", 0), &case.config);
-    let (heartbeat_ms, silence_ms) = (config.timing.heartbeat.0, config.timing.silence.0);
-    let for_ms = TIMEOUTS * silence_ms;
+    let for_ms = duration_ms(config);
     // If the faults only slow the cluster down, the series must cause no error and no election.
     let slowed_from_ms = case.slowed_from_ms();
     if config.nodes < 2
@@ -29,14 +28,28 @@ pub(super) fn add(case: &mut Case) {
         let kind = FaultKind::Isolation { node: chance.pick(&[0, other]), way: Way::Both };
         case.faults.push(Fault { when: When::At(first_ms), for_ms, kind });
     }
-    let turn_ms = heartbeat_ms + chance.between(silence_ms / 8, silence_ms);
-    let period_ms = turn_ms + chance.between(1, heartbeat_ms);
-    for at_ms in (first_ms..first_ms + for_ms).step_by(period_ms as usize) {
-        case.faults.push(Fault {
-            when: When::At(at_ms),
-            for_ms: turn_ms,
-            kind: FaultKind::Busy { node },
-        });
-    }
+    case.faults.extend(series(&mut chance, config, &When::At(first_ms), node));
     case.faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
+}
+
+pub(super) const fn duration_ms(config: &Config) -> u64 {
+    TIMEOUTS * config.timing.silence.0
+}
+
+/// Draws the turns of a series that starts at `first`.
+pub(super) fn series(
+    chance: &mut Chance,
+    config: &Config,
+    first: &When,
+    node: usize,
+) -> Vec<Fault> {
+    let (heartbeat_ms, silence_ms) = (config.timing.heartbeat.0, config.timing.silence.0);
+    let for_ms = heartbeat_ms + chance.between(silence_ms / 8, silence_ms);
+    let period_ms = for_ms + chance.between(1, heartbeat_ms);
+    let turn = |after_ms| {
+        let kind =
+            if after_ms == 0 { FaultKind::Busy { node } } else { FaultKind::BusyAgain { node } };
+        Fault { when: first.later_by(after_ms), for_ms, kind }
+    };
+    (0..duration_ms(config)).step_by(period_ms as usize).map(turn).collect()
 }

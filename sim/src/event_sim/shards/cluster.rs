@@ -40,6 +40,13 @@ impl World<'_> {
         self.case.cluster_of(node).filter_map(term).max().map(|(_, id)| id)
     }
 
+    /// Whether a node runs and serves the data of the shards. A member that has not yet learned that its cluster has
+    /// joined still acts as a separate cluster.
+    pub(super) fn has_joined(&self, node: usize) -> bool {
+        let is_of_first = |at: &Node| at.votes() && self.case.cluster_of(node).contains(&0);
+        self.node(node).is_some_and(|at| at.shard_state().is_some() || is_of_first(at))
+    }
+
     /// Whether this node has a client that does not read its replies.
     pub(super) fn has_idle_reader(&self, node: usize) -> bool {
         let net = &self.net;

@@ -150,14 +150,20 @@ impl Faults {
         let active = || self.failures.iter().map(|index| world.fault_kinds[*index]);
         match self.severity {
             Severity::Healthy => false,
+            Severity::OneNode if matches!(kind, FaultKind::BusyAgain { .. }) => {
+                self.failures.is_empty()
+                    && self.replaced.is_none()
+                    && kind.nodes().iter().all(|node| world.was_just_busy(*node))
+            }
             Severity::OneNode => {
                 // Both leaders of a move may fail at one step.
                 let is_due = world.now_us() >= self.rests_until || world.now_us() == self.began_at;
                 let cluster = |kind: FaultKind| Some(world.case.cluster_of(*kind.nodes().first()?));
                 let is_first = active().all(|other| cluster(other) != cluster(kind));
                 // A node that starts while another one is busy can't connect to it, and so gets no `Busy` frames.
-                let has_busy =
-                    active().chain([kind]).any(|it| matches!(it, FaultKind::Busy { .. }));
+                let has_busy = active()
+                    .chain([kind])
+                    .any(|it| matches!(it, FaultKind::Busy { .. } | FaultKind::BusyAgain { .. }));
                 let is_alone = self.failures.is_empty() && self.replaced.is_none();
                 is_due && is_first && is_spared() && (is_alone || !has_busy)
             }
@@ -181,7 +187,7 @@ impl Faults {
         world.log(format_args!("fault {index} ends"));
         let term = |world: &World<'_>, id: usize| Some(world.node(id)?.raft().term());
         match world.fault_kinds[index] {
-            FaultKind::Busy { node }
+            FaultKind::Busy { node } | FaultKind::BusyAgain { node }
                 if self.severity == Severity::OneNode
                     && world
                         .case

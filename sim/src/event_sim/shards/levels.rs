@@ -149,10 +149,7 @@ impl<'a> LevelClient<'a> {
             idle.retain(|key| unread.contains(key) && is_ready(*key));
         }
         let node = self.chance.pick(context.open);
-        // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
-        let is_of_first = |at: &Node| at.votes() && world.case.cluster_of(node).contains(&0);
-        let has_joined = |at: &Node| at.shard_state().is_some() || is_of_first(at);
-        if !idle.is_empty() && world.node(node).is_some_and(has_joined) {
+        if !idle.is_empty() && world.has_joined(node) {
             self.ask(world, node, &idle);
         }
         Ok(())

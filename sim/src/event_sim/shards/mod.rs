@@ -24,6 +24,7 @@
 //! | `scans` | the client that lists keys |
 //! | `levels` | the client of database 1 or 2 |
 //! | `register` | the values that one key of database 1 or 2 may hold |
+//! | `late_writes` | the clients that give up at a frozen node |
 //! | `users` | the client that creates users and loads scripts |
 //! | `functions` | the client that loads and calls functions |
 //! | `pubsub` | subscribers, clients that cache keys, keyspace events and eviction |
@@ -37,6 +38,7 @@ mod faults;
 mod functions;
 mod history;
 mod idle;
+mod late_writes;
 mod levels;
 mod members;
 mod model;

@@ -14,6 +14,7 @@ use super::{
     connection::Connection,
     faults::Faults,
     functions::FunctionClient,
+    late_writes::LateWrites,
     levels::LevelClient,
     members::Replacements,
     model::Action,
@@ -27,7 +28,7 @@ use super::{
     users::UserClient,
 };
 use crate::{
-    case::{Case, Feature, MoveStep, Shards},
+    case::{Case, FATAL_KEY, FaultKind, Feature, MoveStep, Shards},
     event_sim::{World, net::Event},
     oracle::{Failure, Kind},
     report::Report,
@@ -55,6 +56,7 @@ struct Run<'a> {
     clients: Clients<'a>,
     scans: ScanClient,
     levels: [LevelClient<'a>; 2],
+    late_writes: LateWrites,
     users: UserClient<'a>,
     functions: FunctionClient<'a>,
     pubsub: PubSub<'a>,
@@ -78,6 +80,7 @@ pub fn run(case: &Case, shards: &Shards, events: bool) -> Report {
         clients: Clients::new(setup),
         scans: ScanClient::new(case.seed),
         levels: [Db::QUORUM, Db::EVENTUAL].map(|db| LevelClient::new(setup, db)),
+        late_writes: LateWrites::default(),
         users: UserClient::new(setup),
         functions: FunctionClient::new(setup),
         pubsub: PubSub::new(setup),
@@ -231,6 +234,7 @@ impl Run<'_> {
         self.wait_for("replica", |run| {
             Some(run.world.compare_redis_replicas().err()?.to_string())
         })?;
+        self.late_writes.check_stores(&self.world)?;
         self.world.check_histories()?;
         self.world.write_oversized()?;
         Ok(settled_ms)
@@ -388,6 +392,7 @@ impl Run<'_> {
         }
         taken.iter().for_each(|progress| self.world.log(format_args!("{progress:?}")));
         self.replacements.run(&mut self.world, &mut self.faults);
+        self.late_writes.run(&mut self.world)?;
         self.losses = self.world.losses();
         self.world.check_hosts()?;
         self.world.false_claim.take().map_or(Ok(()), Err)?;
@@ -402,10 +407,12 @@ impl Run<'_> {
             Event::Begin(index) if self.faults.begin(world, index) => {
                 self.capacity.on_fault_begun(world, &self.observer, world.fault_kinds[index]);
                 self.clients.speed_up(now, None);
+                self.send_requests_of(index);
             }
             Event::Begin(_) => {}
             Event::End(index) if self.faults.extend(world, index)? => return Ok(false),
             Event::End(index) => {
+                self.late_writes.before_fault_ends(world, index);
                 self.faults.end(world, index)?;
                 self.capacity.on_fault_ended(now, world.fault_kinds[index]);
                 self.clients.speed_up(now, None);
@@ -419,6 +426,22 @@ impl Run<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Sends the requests that belong to a fault which has just begun.
+    fn send_requests_of(&mut self, fault: usize) {
+        let world = &mut self.world;
+        match world.fault_kinds[fault] {
+            FaultKind::FatalRequest { node, .. } if world.has_joined(node) => {
+                Connection::open(world, node, 0).send(world, &format!("SET {FATAL_KEY} 1"));
+            }
+            FaultKind::Pause { node }
+                if self.setup.shards.has_late_writes && world.has_joined(node) =>
+            {
+                self.late_writes.on_frozen(world, fault, node);
+            }
+            _ => {}
+        }
     }
 
     fn report(mut self, ended: Result<u64, Failure>) -> Report {
