@@ -55,9 +55,11 @@ impl Headroom {
     /// Returns the error for a request that does not fit.
     #[inline(always)]
     #[must_use]
-    pub fn refusal(&self, demand: Demand) -> Option<&'static str> {
-        let largest = demand.growth.max(demand.logged).max(demand.written);
-        if Self::is_small(largest, self.excess) { None } else { self.refusal_of_large(demand) }
+    pub fn refusal(&self, Demand { growth, logged, written }: Demand) -> Option<&'static str> {
+        if Self::is_small(growth.max(logged).max(written), self.excess) {
+            return None;
+        }
+        self.refusal_of_large(growth, logged, written)
     }
 
     /// Whether a write of `size` bytes is refused only during a shortage.
@@ -86,8 +88,9 @@ impl Headroom {
         2 * self.memory_max.max(self.excess)
     }
 
+    /// Takes the fields of a [`Demand`] one by one, so that they stay in registers for small writes.
     #[cold]
-    fn refusal_of_large(&self, Demand { growth, logged, written }: Demand) -> Option<&'static str> {
+    fn refusal_of_large(&self, growth: i64, logged: i64, written: i64) -> Option<&'static str> {
         if planted(Mutant::KeepsOversizedWrite) {
             return None;
         }

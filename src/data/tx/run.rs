@@ -154,7 +154,7 @@ impl Requests {
                     tx.lookups = lookups;
                     return Err(Stop::Waits);
                 }
-                self.check(at, tx, before.changes, reply.size() - size)
+                self.check_with::<true>(at, tx, before.changes, reply.size() - size)
             }
             _ => {
                 let outcome = self.run_several(at, tx, lua, (reply, &mut replies.timing));
@@ -163,15 +163,15 @@ impl Requests {
                 }
                 let counts = !matches!(outcome, Err(Failure::Stop(_))) && !tx.is_on_copy();
                 lua.end_request(counts.then_some(&mut replies.failures));
+                if outcome.is_ok() && self.may_write(at) {
+                    tx.take_room(before.changes, reply.size() - size);
+                }
                 outcome
             }
         };
         tx.deadline = None;
         if let Err(failure) = outcome {
             return self.undo(failure, before, lookups, tx, replies);
-        }
-        if self.may_write(at) {
-            tx.take_room(before.changes, reply.size() - size);
         }
         if !tx.excerpts.is_empty() {
             replies.add_excerpts(&mut tx.excerpts);
@@ -287,6 +287,18 @@ impl Requests {
         changes: usize,
         reply_size: usize,
     ) -> Result<(), Failure> {
+        self.check_with::<false>(at, tx, changes, reply_size)
+    }
+
+    /// Like `check`. If the request `HAS_ENDED` and passes, it is also subtracted from the headroom.
+    #[inline(always)]
+    fn check_with<const HAS_ENDED: bool>(
+        &self,
+        at: usize,
+        tx: &mut Tx<'_>,
+        changes: usize,
+        reply_size: usize,
+    ) -> Result<(), Failure> {
         // The reply to a write may be logged with its changes.
         let size = tx.changes.len() - changes + reply_size;
         if tx.needs_leader {
@@ -295,12 +307,17 @@ impl Requests {
             Err(Failure::Time)
         } else if reply_size > tx.limits.reply_size_max {
             Err(Failure::Reply)
-        } else if self.may_write(at)
-            && (size > tx.limits.changes_size_max || !tx.has_room(changes, reply_size))
-        {
+        } else if !self.may_write(at) {
+            Ok(())
+        } else if size > tx.limits.changes_size_max {
             Err(Failure::Changes)
         } else {
-            Ok(())
+            let fits = if HAS_ENDED {
+                tx.try_take_room(changes, reply_size)
+            } else {
+                tx.has_room(changes, reply_size)
+            };
+            if fits { Ok(()) } else { Err(Failure::Changes) }
         }
     }
 

@@ -136,14 +136,23 @@ fn write_removal(some: Range<usize>, out: &mut Vec<u8>) {
     write_varint(some.len() as u64, |byte| out.push(byte));
 }
 
+/// The iterator of [`Steps::iter`]. Unlike that of `iter::from_fn`, its `next` is always inlined.
+struct StepIter<'a>(Steps<'a>);
+
+impl<'a> Iterator for StepIter<'a> {
+    type Item = Step<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Step<'a>> {
+        self.0.pop()
+    }
+}
+
 impl<'a> Steps<'a> {
     /// Iterates over the steps, and stops at the first one that can't be decoded.
     #[inline(always)]
-    pub fn iter(mut self) -> impl Iterator<Item = Step<'a>> {
-        std::iter::from_fn(
-            #[inline(always)]
-            move || self.pop(),
-        )
+    pub fn iter(self) -> impl Iterator<Item = Step<'a>> {
+        StepIter(self)
     }
 
     /// Returns the shortest prefix of whole steps that has at least `size` bytes, or all steps if there are fewer
@@ -162,7 +171,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the effect of the steps on a sequence of `len` elements, or `None` if a rank is out of range.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn effect_on(self, mut len: usize) -> Option<Effect> {
         let mut removed = 0;

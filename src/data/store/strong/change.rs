@@ -197,8 +197,16 @@ pub enum Change<'a> {
 
 impl<'a> Change<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let head =
-            |out, kind, db: StrongDb, version| Body::of(out).u8(kind).u8(db.0).version(version);
+        self.encode_inlined(out);
+    }
+
+    /// Like `encode`, for a hot path that knows the variant: only that arm remains.
+    #[inline(always)]
+    pub(crate) fn encode_inlined(&self, out: &mut Vec<u8>) {
+        #[inline(always)]
+        fn head(out: &mut Vec<u8>, kind: u8, db: StrongDb, version: Version) -> Body<'_> {
+            Body::of(out).rest(&[kind, db.0]).version(version)
+        }
         match *self {
             Self::Copy { db, version, key, from: (other, source, copied) } => {
                 let body = match copied {

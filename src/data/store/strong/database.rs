@@ -81,7 +81,7 @@ impl Counts {
         self.expiring + self.with_deadline > 0
     }
 
-    #[inline]
+    #[inline(always)]
     fn change(&mut self, record: &Record<'_>, by: i64) {
         self.keys = self.keys.wrapping_add_signed(by);
         self.bytes = self.bytes.wrapping_add_signed(by * stored_size(record) as i64);
@@ -211,16 +211,16 @@ impl Database {
         record: &Record<'_>,
         hashing: (u32, u64),
     ) -> &[u8] {
-        let found = match found {
-            Some(found @ Found { handle, .. })
-                if record.is_shaped_like(&self.arena.get(handle).record())
-                    && !self.arena.large(handle).is_some_and(Large::is_shared) =>
-            {
-                self.counts.change(&self.arena.get(handle).record(), -1);
-                record.encode_over(&mut self.arena.bytes_from_mut(handle)[..record.encoded_size()]);
-                found
-            }
-            _ => self.place(key, found, record, hashing),
+        let found = if let Some(found @ Found { handle, .. }) = found
+            && let old = self.arena.get(handle).record()
+            && record.is_shaped_like(&old)
+            && !self.arena.large(handle).is_some_and(Large::is_shared)
+        {
+            self.counts.change(&old, -1);
+            record.encode_over(&mut self.arena.bytes_from_mut(handle)[..record.encoded_size()]);
+            found
+        } else {
+            self.place(key, found, record, hashing)
         };
         self.count_in(key, found, record);
         self.encoded(found).bytes()

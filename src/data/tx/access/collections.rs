@@ -353,7 +353,7 @@ impl Tx<'_> {
             self.log_commands(key, steps, [held.stamp.1, expires_at_ms]);
         }
         Change::Edit { db, version, key: key.bytes, base, expires_at_ms, steps }
-            .encode(self.changes);
+            .encode_inlined(self.changes);
         let steps_at = self.changes.len() - steps.0.len();
         Some(LoggedEdit { stamp: (version, expires_at_ms), steps_at, removed: effect.removed })
     }

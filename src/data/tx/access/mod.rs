@@ -792,28 +792,25 @@ impl Tx<'_> {
     /// Checks the request so far against the headroom, and sets `lack_of_room` if it does not fit.
     #[inline(always)]
     pub(super) fn has_room(&mut self, start: usize, reply_size: usize) -> bool {
-        let Some(headroom) = &self.headroom else { return true };
-        let demand = Demand {
-            growth: self.tables.memory() as i64 - headroom.memory,
-            logged: self.logged(start, reply_size),
-            written: (self.changes.len() - start + self.unlogged) as i64,
-        };
-        if let Some(error) = headroom.refusal(demand) {
-            self.lack_of_room = Some(error);
-        }
-        self.lack_of_room.is_none()
+        self.demand(start, reply_size).is_none_or(|demand| self.fits(demand))
     }
 
     /// Subtracts a write that has ended from the headroom, and ends the turn if it has crossed a limit.
-    #[inline(always)]
     pub(super) fn take_room(&mut self, start: usize, reply_size: usize) {
-        let logged = self.logged(start, reply_size);
-        self.unlogged = 0;
-        if let Some(headroom) = &mut self.headroom
-            && headroom.take(self.tables.memory() as i64, logged)
-        {
-            self.charge(TURN_KEYS + 1, 0);
+        if let Some(demand) = self.demand(start, reply_size) {
+            self.subtract(demand);
         }
+    }
+
+    /// Like `has_room` followed by `take_room` if the write fits, but measures the write only once.
+    #[inline(always)]
+    pub(super) fn try_take_room(&mut self, start: usize, reply_size: usize) -> bool {
+        let Some(demand) = self.demand(start, reply_size) else { return true };
+        let fits = self.fits(demand);
+        if fits {
+            self.subtract(demand);
+        }
+        fits
     }
 
     /// Returns the size of the largest result that `max-memory` lets a command build, if that is less than the limit on
@@ -834,9 +831,35 @@ impl Tx<'_> {
         self.lack_of_room.is_none()
     }
 
+    /// Measures the request so far. Returns `None` if no headroom limits it.
     #[inline(always)]
-    const fn logged(&self, start: usize, reply_size: usize) -> i64 {
-        (self.changes.len() - start + if self.logs_replies { reply_size } else { 0 }) as i64
+    fn demand(&self, start: usize, reply_size: usize) -> Option<Demand> {
+        let size = self.changes.len() - start;
+        Some(Demand {
+            growth: self.tables.memory() as i64 - self.headroom.as_ref()?.memory,
+            logged: (size + if self.logs_replies { reply_size } else { 0 }) as i64,
+            written: (size + self.unlogged) as i64,
+        })
+    }
+
+    #[inline(always)]
+    fn fits(&mut self, demand: Demand) -> bool {
+        if let Some(headroom) = &self.headroom
+            && let Some(error) = headroom.refusal(demand)
+        {
+            self.lack_of_room = Some(error);
+        }
+        self.lack_of_room.is_none()
+    }
+
+    #[inline(always)]
+    fn subtract(&mut self, demand: Demand) {
+        self.unlogged = 0;
+        if let Some(headroom) = &mut self.headroom
+            && headroom.take(headroom.memory + demand.growth, demand.logged)
+        {
+            self.charge(TURN_KEYS + 1, 0);
+        }
     }
 }
 
