@@ -44,7 +44,7 @@ pub(super) struct Host {
     pub(super) node: Option<Box<Node>>,
     pub(super) incarnation: u64,
     /// This host's connection end of each link, indexed by link id.
-    links: Vec<Option<EndId>>,
+    pub(super) links: Vec<Option<EndId>>,
     free: Vec<u32>,
     /// Ids of the links that were closed in this turn. They can be reused from the next turn on.
     freed: Vec<u32>,

@@ -56,6 +56,13 @@ impl MemberAddress {
     /// Parses a member's name. Returns `None` unless it is in canonical form.
     pub fn decode(name: &[u8]) -> Option<Self> {
         let name = str::from_utf8(name).ok()?;
+        // Simulations with shards decode such names so often that the general parser takes 3 % of their time.
+        if let Some(port) = name.strip_prefix("localhost:")
+            && !port.starts_with(['+', '0'])
+            && let Ok(port) = port.parse()
+        {
+            return Some(Self::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)));
+        }
         Self::parse(name).ok().filter(|address| address.to_string() == name)
     }
 
@@ -151,3 +158,17 @@ impl fmt::Display for MembersError {
 }
 
 impl std::error::Error for MembersError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_canonical_name_of_localhost_decodes() {
+        for port in ["1", "9000", "65535", "65536", "0", "09000", "+9000", "-1", "9000 ", ""] {
+            let name = format!("localhost:{port}");
+            let parsed = MemberAddress::parse(&name).ok().filter(|it| it.to_string() == name);
+            assert_eq!(MemberAddress::decode(name.as_bytes()), parsed, "{name}");
+        }
+    }
+}

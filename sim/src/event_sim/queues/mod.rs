@@ -193,13 +193,15 @@ impl World<'_> {
         };
         let Queues { clients, connected, requests, topologies, topology_changes_us, .. } =
             &mut self.queues;
-        let mut links_to_nodes = host.ends();
-        links_to_nodes.retain(|end| self.net.caller(*end) < self.hosts.len());
-        let topology =
-            Topology { term: node.raft().term(), leader: node.raft().leader(), links_to_nodes };
-        topologies.resize(self.hosts.len(), Topology::default());
-        if topologies[id] != topology {
-            topologies[id] = topology;
+        let ends = host.links.iter().flatten().copied();
+        let links = ends.filter(|end| self.net.caller(*end) < self.hosts.len());
+        let (term, leader) = (node.raft().term(), node.raft().leader());
+        topologies.resize_with(self.hosts.len(), Topology::default);
+        let last = &mut topologies[id];
+        if (last.term, last.leader) != (term, leader)
+            || !links.clone().eq(last.links_to_nodes.iter().copied())
+        {
+            *last = Topology { term, leader, links_to_nodes: links.collect() };
             topology_changes_us.push(now_us);
         }
         // A leader that does not know of its successor yet also blocks clients, but that gives them no place in the

@@ -1,5 +1,7 @@
 //! One connection of a client, in RESP2 or RESP3. The client polls it for replies.
 
+use std::fmt::Write;
+
 use data::{command::op::Answer, tx::parse_reply};
 
 use crate::{
@@ -172,7 +174,11 @@ impl Value {
 }
 
 fn encode(command: &str) -> String {
-    let mut bytes = format!("*{}\r\n", command.split(' ').count());
-    command.split(' ').for_each(|word| bytes += &format!("${}\r\n{word}\r\n", word.len()));
+    let count = command.split(' ').count();
+    let mut bytes = String::with_capacity(command.len() + 8 * (count + 1));
+    let _ = write!(bytes, "*{count}\r\n");
+    for word in command.split(' ') {
+        let _ = write!(bytes, "${}\r\n{word}\r\n", word.len());
+    }
     bytes
 }

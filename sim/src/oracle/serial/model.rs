@@ -11,7 +11,8 @@ use data::check::Model;
 /// The state of the database: what each key holds, indexed by the key's number.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
-    held: Vec<Option<Rc<Held>>>,
+    /// Shared between clones until one of them changes, because the search discards most clones unchanged.
+    held: Rc<[Option<Rc<Held>>]>,
     /// A hash of the contents.
     pub(super) digest: u64,
 }
@@ -60,7 +61,7 @@ pub(super) fn digest_of(value: impl Hash) -> u64 {
 
 impl Keys {
     pub(super) fn empty(count: usize) -> Self {
-        Self { held: vec![None; count], digest: 0 }
+        Self { held: vec![None; count].into(), digest: 0 }
     }
 
     pub(super) fn term(&self, key: usize) -> Option<Term> {
@@ -81,7 +82,7 @@ impl Keys {
             for one in [before, held].into_iter().flatten() {
                 self.digest ^= digest_of((key, one));
             }
-            self.held[key] = held.map(Rc::new);
+            Rc::make_mut(&mut self.held)[key] = held.map(Rc::new);
         }
     }
 
