@@ -1,7 +1,7 @@
 //! Requests that need more memory or disk space than is left. The limits are scaled down from MiB to KiB.
 
-use base::limits::Limits;
-use data::command::parameters::Settings;
+use base::{limits::Limits, record::Db};
+use data::{command::parameters::Settings, rdb};
 use node::{Fullness, Measured, Space};
 
 use crate::stage::Stage;
@@ -10,15 +10,13 @@ const DISK_SIZE: u64 = 64 << 20;
 
 /// Gives each node a `max-memory` of `limit` bytes.
 fn with_memory(mut stage: Stage, limit: u64) -> Stage {
-    for id in 0..stage.cluster.len() {
-        let (node, _) = stage.cluster.drive(id).expect("the node is up");
-        node.set_settings(Settings {
-            memory_max: limit,
-            memory_excess: 32 << 10,
-            ..*node.settings()
-        });
-    }
+    (0..stage.cluster.len()).for_each(|id| limit_memory(&mut stage, id, limit));
     stage
+}
+
+fn limit_memory(stage: &mut Stage, id: usize, limit: u64) {
+    let (node, _) = stage.cluster.drive(id).expect("the node is up");
+    node.set_settings(Settings { memory_max: limit, memory_excess: 32 << 10, ..*node.settings() });
 }
 
 /// Tells a node that its disk has `room` bytes besides the reserve and the room for a checkpoint.
@@ -77,6 +75,85 @@ fn a_result_beyond_the_free_disk_space_is_refused_at_any_node() {
                 assert_eq!(stage.ask_in(db, node, "EXISTS large"), ":0");
             }
         }
+    }
+}
+
+/// Returns a RESTORE that replaces the key `k` with a string of `size` zeros. It is compressed to about a hundredth, so
+/// the size of the request does not show what it needs.
+fn restore_zeros(size: u32, options: &str) -> String {
+    // In LZF: one literal zero, and then references that each repeat the last byte 250 times.
+    assert_eq!(size % 250, 1);
+    let lzf = [vec![0, 0], [0xe0, 241, 0].repeat(size as usize / 250)].concat();
+    let lzf_size = (lzf.len() as u32).to_be_bytes();
+    let body = [&[0, 0xc3, 0x80][..], &lzf_size, &[0x80], &size.to_be_bytes(), &lzf].concat();
+    let payload = String::from_iter(rdb::seal(body, 9).iter().map(|byte| format!("\\x{byte:02x}")));
+    format!("RESTORE k 1000000 \"{payload}\" REPLACE {options}")
+}
+
+#[test]
+fn restore_needs_room_for_the_decompressed_value() {
+    for (memory, disk, error) in [(100_000, 10 << 20, "-OOM"), (0, 100_000, "-MISCONF")] {
+        for node in 0..3 {
+            let stage = &mut with_memory(Stage::new(1, 3), memory);
+            (0..3).for_each(|id| leave_disk(stage, id, disk));
+            assert_eq!(stage.ask(node, &restore_zeros(10_001, "")), "+OK");
+            for size in [150_001, 1_000_001] {
+                assert_eq!(stage.ask(node, &restore_zeros(size, "")), error, "{size} bytes");
+                assert_eq!(stage.ask(node, "STRLEN k"), ":10001");
+            }
+        }
+    }
+}
+
+#[test]
+fn restore_decompresses_nothing_far_beyond_the_memory_limit() {
+    // The value has expired and is never stored, so only the check in the decoder can refuse it.
+    let stage = &mut with_memory(Stage::new(1, 1), 100_000);
+    assert_eq!(stage.ask(0, &restore_zeros(150_001, "ABSTTL")), "+OK");
+    assert_eq!(stage.ask(0, &restore_zeros(1_000_001, "ABSTTL")), "-OOM");
+}
+
+/// Checks that a value of 200 kB in `db` stays at its shard while the new shard has only this much room, although that
+/// shard is not full, and that it moves once there is enough.
+fn moves_only_into_room(db: Db, limits: Limits, memory: u64, disk: u64) {
+    let (mut stage, value) = (Stage::with(2, 1, limits), "v".repeat(200_000));
+    let set_room = |stage: &mut Stage, memory, disk| {
+        limit_memory(stage, 1, memory);
+        leave_disk(stage, 1, disk);
+    };
+    let has_value = |stage: &Stage, node| {
+        stage.cluster.node(node).expect("it is up").store().bytes(db) > 200_000
+    };
+    assert_eq!(stage.ask_in(db.number(), 0, &format!("SET K2 {value}")), "+OK");
+    set_room(&mut stage, memory, disk);
+    stage.add(1);
+    assert!(!stage.run_until(2000, |stage| has_value(stage, 1)), "{db:?} has moved");
+    assert!(stage.ask_in(db.number(), 1, "GET K2") == value, "{db:?} before the move");
+
+    set_room(&mut stage, 0, 10 << 20);
+    let has_moved = |stage: &Stage| has_value(stage, 1) && !has_value(stage, 0);
+    assert!(stage.run_until(10_000, has_moved), "{db:?} has not moved");
+    assert!(stage.ask_in(db.number(), 1, "GET K2") == value, "{db:?} after the move");
+}
+
+#[test]
+fn a_slot_of_a_strong_database_waits_for_room_for_its_value() {
+    moves_only_into_room(Db::STRONG, Limits::DEFAULT, 100_000, 10 << 20);
+    moves_only_into_room(Db::STRONG, Limits::DEFAULT, 0, 100_000);
+}
+
+#[test]
+fn a_value_that_moves_in_pieces_needs_room_for_all_of_them() {
+    let limits = Limits { whole_value_max: 4096, checkpoint_slice: 4096, ..Limits::DEFAULT };
+    moves_only_into_room(Db::STRONG, limits, 100_000, 10 << 20);
+    moves_only_into_room(Db::STRONG, limits, 0, 100_000);
+}
+
+#[test]
+fn a_slot_of_a_weaker_database_waits_for_room_for_its_value() {
+    for db in [Db::QUORUM, Db::EVENTUAL] {
+        moves_only_into_room(db, Limits::DEFAULT, 100_000, 10 << 20);
+        moves_only_into_room(db, Limits::DEFAULT, 0, 100_000);
     }
 }
 
