@@ -46,6 +46,15 @@ groups:
           summary: "{{ $labels.instance }} reaches a majority but no leader, and refuses strong requests"
           runbook: docs/operate/failures.md#majority-lost
 
+      # The busy leader answers no scrape, so its followers report it.
+      - alert: QuorateLeaderBusy
+        expr: max by (job) (quorate_problem{problem="leader_busy"}) == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "A leader of {{ $labels.job }} is busy with one request, and all others wait"
+          runbook: docs/internals/node-failures.md#a-leader-that-stays-busy
+
       # A node that is cut off itself is not ready, and does not count.
       - alert: QuorateShardDown
         expr: max by (job) (quorate_problem{problem="shard_down"} and on (job, instance) quorate_ready == 1) == 1

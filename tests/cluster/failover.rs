@@ -136,6 +136,8 @@ fn the_subcommand_moves_the_leadership() {
     for id in ["0", "1", "2"] {
         assert_eq!(quorate(&["failover", &address(first), "--to", id]).code, Some(0));
     }
+    assert_eq!(quorate(&["failover", &address(first), "--to", "0", "--force"]).code, Some(0));
+    assert_eq!(quorate(&["failover", &address(first), "--force"]).code, Some(2));
     for wrong in ["7", "localhost:1"] {
         assert_eq!(quorate(&["failover", &address(first), "--to", wrong]).code, Some(2));
     }

@@ -13,7 +13,7 @@ Examples:
   quorate failover db1:9000 --to 2           the same by its id in quorate members
 
 Any member can be asked. With several shards, the leader of that member's shard changes. No write is
-lost, and no request fails.
+lost, and without --force no request fails.
 
 Exit code 0: the new leader serves. 1: the node or a majority did not answer, or no member took over
 within 5 seconds. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
@@ -30,6 +30,12 @@ pub(crate) struct Failover {
     /// That is the follower with the longest log. Nothing changes if the member already leads.
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
+
+    /// Replace a leader that is too busy to hand over; ask another member than that
+    ///
+    /// The request that keeps the leader busy may fail.
+    #[arg(long, requires = "to")]
+    force: bool,
 
     /// Print JSON
     #[arg(long)]
@@ -57,6 +63,9 @@ impl Failover {
                 )
             })?;
             request.extend(["TO", host, port]);
+        }
+        if self.force {
+            request.extend(["TIMEOUT", "5000", "FORCE"]);
         }
         call(&node, &options, &request)?;
         let after = list()?;
