@@ -41,6 +41,8 @@ pub struct MemoryLog {
     checkpoints: Vec<Checkpoint>,
     /// While this is set, nothing becomes durable.
     pub stalled: bool,
+    /// Whether checkpoints stay unfinished, while batches are written as usual.
+    pub stalls_checkpoints: bool,
 }
 
 /// The entries that replace the first `replaces` bytes of the log.
@@ -60,7 +62,7 @@ impl MemoryLog {
             node.handle_durable(now, batch);
             return true;
         }
-        if std::mem::take(&mut self.saving) {
+        if !self.stalls_checkpoints && std::mem::take(&mut self.saving) {
             self.synced = self.synced.max(self.image.replaces);
             self.checkpoints.push(std::mem::take(&mut self.image));
             node.handle_saved(now);

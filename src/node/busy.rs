@@ -26,6 +26,8 @@ pub struct Busy {
 pub struct Task {
     /// Identifies the turn within the node's incarnation.
     pub turn: u64,
+    /// Whether the node has got [`Interrupt::Resign`] in this turn. The frame is then no sign of life.
+    pub has_resigned: bool,
     /// See [`base::running::Running::script`].
     pub script: Option<u64>,
     pub command: Option<&'static str>,
@@ -40,7 +42,7 @@ pub enum Interrupt {
         incarnation: u64,
         script: u64,
     },
-    /// Send no more [`Busy`] frames in this turn. The other nodes then replace the member as if it had failed.
+    /// Give no more signs of life in this turn. The other nodes then replace the member as if it had failed.
     Resign {
         incarnation: u64,
         turn: u64,

@@ -298,15 +298,19 @@ impl Reactor {
                 _ => {
                     let change = self.sockets.on_event(event);
                     self.handle_link_event(now, change);
-                    if let Some(link) = self.sockets.hang_up_in(event) {
-                        self.node.handle_hang_up(link);
+                    match self.sockets.hang_up_in(event) {
+                        Some(link) if self.freezes.is_waking() => {
+                            self.node.handle_late_hang_up(link)
+                        }
+                        Some(link) => self.node.handle_hang_up(link),
+                        None => {}
                     }
                 }
             }
         }
         self.sockets.begin_turn(now.mono);
         if self.freezes.begin_turn(now.mono) {
-            self.wake_from_freeze(events);
+            self.catch_up(events);
         }
         self.accept(now);
         self.read_ready(now);
@@ -332,11 +336,13 @@ impl Reactor {
         Ok(())
     }
 
-    /// Tells the node of a freeze. That is repeated until the connections that came meanwhile have been accepted, and
-    /// their events have been seen.
+    /// Runs in each turn after a freeze or a very long request, until the connections that came meanwhile have been
+    /// accepted, and their events have been seen.
     #[cold]
-    fn wake_from_freeze(&mut self, events: &Events) {
-        self.node.handle_freeze();
+    fn catch_up(&mut self, events: &Events) {
+        if self.freezes.was_frozen() {
+            self.node.handle_freeze();
+        }
         let has_backlog = self.listeners.as_ref().and_then(Listeners::due_at).is_some();
         if !has_backlog && events.iter().count() < EVENTS_MAX {
             self.freezes.on_caught_up();

@@ -186,6 +186,11 @@ impl Cluster {
         self.hosts[node].disk.stalled = stalled;
     }
 
+    /// Stalls or resumes only the checkpoints of a node.
+    pub fn stall_checkpoints(&mut self, node: usize, stalled: bool) {
+        self.hosts[node].disk.stalls_checkpoints = stalled;
+    }
+
     /// Remembers the current end of the durable data on a node's disk, for `lose_tail` and `roll_disk_back`.
     pub fn mark_disk(&mut self, node: usize) {
         self.hosts[node].disk.mark();

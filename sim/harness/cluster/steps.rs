@@ -59,7 +59,8 @@ impl Cluster {
         }
         for (number, host) in self.hosts.iter().enumerate() {
             let Some(node) = &host.node else { continue };
-            if !(host.disk.stalled || (host.disk.is_idle() && host.disk.has_checkpoint_room())) {
+            let can_save = !host.disk.has_checkpoint_room() && !host.disk.stalls_checkpoints;
+            if !host.disk.stalled && (!host.disk.is_idle() || can_save) {
                 steps.push(Step::Disk(number));
             }
             if node.poll_timeout().is_some_and(|due| due <= host.clocks.read(self.mono).mono) {
@@ -90,6 +91,20 @@ impl Cluster {
             }
             Step::Disk(node) => _ = self.run_disk(node),
             Step::Timer(node) => self.wake(node),
+        }
+    }
+
+    /// Tells a node which of its links have ended, as a real driver does after a very long turn.
+    pub fn report_late_hang_ups(&mut self, node: usize) {
+        let Some(at) = &mut self.hosts[node].node else { return };
+        for (from, pipe) in &self.pipes {
+            if let End::Node(to, link) = pipe.to
+                && to == node
+                && (pipe.finished || pipe.closed)
+                && from.node().is_none_or(|from| !self.stalled.contains(&(from, to)))
+            {
+                at.handle_late_hang_up(link);
+            }
         }
     }
 

@@ -158,6 +158,7 @@ impl Requests {
             }
             _ => {
                 let outcome = self.run_several(at, tx, lua, (reply, &mut replies.timing));
+                replies.timing.was_stopped |= tx.is_overdue || lua.has_timed_out();
                 if lua.is_busy() {
                     tx.charge(TURN_KEYS + 1, 0);
                 }

@@ -36,6 +36,8 @@ pub struct Timing {
     pub ran_at: Instant,
     /// What that leader has reported with the replies.
     pub holdups: Option<Holdups>,
+    /// Whether a script or transaction was killed or has reached its time limit. Not sent to other nodes.
+    pub was_stopped: bool,
 }
 
 /// What may have delayed the replies to a relayed batch, in microseconds.
@@ -137,6 +139,7 @@ impl Timing {
     }
 
     pub fn clear(&mut self) {
+        self.was_stopped = false;
         self.requests.clear();
         self.queued.clear();
         self.queued.shrink_to(QUEUED_KEPT_MAX);

@@ -58,11 +58,12 @@ frames! {
             cluster: u64, member: NodeId, incarnation: u64, origin_id: u64, forwarder: NodeId, origin: u64, number: u64
         },
         /// Precedes a `Busy`, and says what the sender executes. `turn` and `script` are ids; `script` is 0 if none
-        /// runs. The name of the command and the address of its client are empty if unknown.
-        98 Task { turn: u64, script: u64, command: &'a [u8] as Short, client: &'a [u8] as Rest },
+        /// runs. The name of the command and the address of its client are empty if unknown. If the sender has
+        /// `resigned`, the `Busy` is no sign of life.
+        98 Task { turn: u64, script: u64, resigned: bool, command: &'a [u8] as Short, client: &'a [u8] as Rest },
         /// The receiver is to stop and undo this script.
         99 KillScript { incarnation: u64, script: u64 },
-        /// The receiver is to send no more `Busy` frames in this turn, so that it loses the leadership.
+        /// The receiver is to give no more signs of life in this turn, so that it loses the leadership.
         100 Resign { incarnation: u64, turn: u64 },
         /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
         59 Joined {

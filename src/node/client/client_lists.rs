@@ -36,6 +36,7 @@ pub(crate) struct ClientLists {
 #[derive(Clone, Debug, Hash)]
 struct PendingList {
     caller: Caller,
+    asked_at: Instant,
     until: Instant,
     missing: Votes,
     lines: String,
@@ -50,7 +51,10 @@ impl ClientLists {
             peer.ask(&Frame::ListClients { id });
             missing.add(peer.id);
         }
-        self.open.insert(id, PendingList { caller, until: now + TIMEOUT, missing, lines });
+        self.open.insert(
+            id,
+            PendingList { caller, asked_at: now, until: now + TIMEOUT, missing, lines },
+        );
     }
 
     pub(crate) fn on_answer(&mut self, from: NodeId, id: u64, lines: &[u8]) {
@@ -74,13 +78,17 @@ impl ClientLists {
         }
     }
 
-    /// Restarts the timeout of all requests, because a member has been busy until now.
-    pub(crate) fn postpone(&mut self, now: Instant) {
-        self.open.values_mut().for_each(|open| open.until = now + TIMEOUT);
+    /// Restarts the timeout of the requests that can still get an answer, because a member has been busy until now.
+    pub(crate) fn postpone(&mut self, now: Instant, peers: &Peers) {
+        for open in self.open.values_mut() {
+            if peers.may_answer(open.missing, open.asked_at) {
+                open.until = now + TIMEOUT;
+            }
+        }
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        self.open.values().next().map(|open| open.until)
+        self.open.values().map(|open| open.until).min()
     }
 
     pub(super) fn forget(&mut self, link: LinkId) {

@@ -49,6 +49,7 @@ pub(crate) struct ClientPause {
 #[derive(Clone, Debug, Hash)]
 struct PendingCommand {
     caller: Caller,
+    asked_at: Instant,
     until: Instant,
     /// The members whose confirmation is awaited.
     awaited: Votes,
@@ -211,14 +212,18 @@ impl ClientPause {
         }
     }
 
-    /// Restarts the timeout of all commands, because a member has been busy until now.
-    pub(crate) fn postpone(&mut self, now: Instant) {
-        self.commands.values_mut().for_each(|command| command.until = now + TIMEOUT);
+    /// Restarts the timeout of the commands that can still get an answer, because a member has been busy until now.
+    pub(crate) fn postpone(&mut self, now: Instant, peers: &Peers) {
+        for command in self.commands.values_mut() {
+            if peers.may_answer(command.awaited, command.asked_at) {
+                command.until = now + TIMEOUT;
+            }
+        }
     }
 
     pub(super) fn note_timers(&self, due: &mut Earliest) {
         due.maybe(self.current.map(|(_, end)| end));
-        due.maybe(self.commands.values().next().map(|command| command.until));
+        due.maybe(self.commands.values().map(|command| command.until).min());
     }
 
     pub(super) fn forget(&mut self, link: LinkId) {
@@ -245,7 +250,7 @@ impl ClientPause {
                 unreached.add(peer.id);
             }
         }
-        PendingCommand { caller, until: now + TIMEOUT, awaited, unreached }
+        PendingCommand { caller, asked_at: now, until: now + TIMEOUT, awaited, unreached }
     }
 
     /// Ends the pause at this node, and resumes the held clients in the order of their arrival.

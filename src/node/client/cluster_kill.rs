@@ -18,6 +18,7 @@ use base::{
     proto::Stored,
     record::NodeId,
     shards::ShardId,
+    silence::Silence,
     time::{Instant, Millis},
 };
 use strong::OriginId;
@@ -51,8 +52,8 @@ pub(crate) enum Asker {
 #[derive(Clone, Debug, Hash)]
 struct PendingKill {
     asker: Asker,
-    /// When the questions were sent, or a member was last busy.
-    since: Instant,
+    asked_at: Instant,
+    silence: Silence,
     members: Votes,
     shards: BTreeSet<ShardId>,
     /// The number of connections that are known to be closed.
@@ -63,7 +64,7 @@ struct PendingKill {
 
 impl PendingKill {
     fn until(&self) -> Instant {
-        self.since + if self.shards.is_empty() { TIMEOUT } else { Millis(2 * TIMEOUT.0) }
+        self.silence.since() + if self.shards.is_empty() { TIMEOUT } else { Millis(2 * TIMEOUT.0) }
     }
 }
 
@@ -90,7 +91,15 @@ impl ClusterKills {
             (Asker::Client(_), Some(shards)) => shards.ask_to_kill(id, options, &mut missed),
             _ => BTreeSet::new(),
         };
-        let kill = PendingKill { asker, since: now, members: awaited, shards, closed, missed };
+        let kill = PendingKill {
+            asker,
+            asked_at: now,
+            silence: Silence::new(now),
+            members: awaited,
+            shards,
+            closed,
+            missed,
+        };
         self.open.insert(id, kill);
     }
 
@@ -124,9 +133,15 @@ impl ClusterKills {
         }
     }
 
-    /// Restarts the timeout of all commands, because a member has been busy until now.
-    pub(crate) fn postpone(&mut self, now: Instant) {
-        self.open.values_mut().for_each(|kill| kill.since = now);
+    /// Restarts the timeout of the commands that can still get an answer, because a member has been busy until now.
+    pub(crate) fn postpone(&mut self, now: Instant, peers: &Peers) {
+        for kill in self.open.values_mut() {
+            if peers.may_answer(kill.members, kill.asked_at) {
+                kill.silence.on_sign_of_life(now);
+            } else if !kill.shards.is_empty() {
+                kill.silence.on_long_turn(now);
+            }
+        }
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {

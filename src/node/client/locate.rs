@@ -10,7 +10,7 @@ use crate::{
     wire::{Frame, SILENT, TOMBSTONE},
 };
 use base::{
-    members::Members,
+    members::{Members, Votes},
     record::{Db, NodeId, Version},
     time::{Instant, Millis},
 };
@@ -32,11 +32,12 @@ pub(crate) struct Locates {
 struct Locate {
     caller: Caller,
     db: Db,
+    asked_at: Instant,
     until: Instant,
     /// The log batch that must be durable before this node's own answer is shown.
     wait: Option<Batch>,
-    /// How many members have not answered yet.
-    missing: usize,
+    /// The members that have not answered yet.
+    missing: Votes,
     held: BTreeMap<NodeId, Holding>,
 }
 
@@ -59,21 +60,20 @@ impl Locates {
         peers: &mut Peers,
     ) {
         self.last_id += 1;
-        let (id, mut missing) = (self.last_id, 0);
+        let (id, mut missing) = (self.last_id, Votes::default());
         for peer in peers.iter_mut().filter(|peer| peer.links.is_live()) {
             peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
-            missing += 1;
+            missing.add(peer.id);
         }
         let (until, held) = (now + TIMEOUT, BTreeMap::from([own]));
-        self.open.insert(id, Locate { caller, db, until, wait, missing, held });
+        self.open.insert(id, Locate { caller, db, asked_at: now, until, wait, missing, held });
     }
 
     /// Records a member's answer about which version it holds.
     pub(crate) fn on_located(&mut self, from: NodeId, id: u64, holding: Holding) {
         let Some(locate) = self.open.get_mut(&id) else { return };
-        if locate.held.insert(from, holding).is_none() {
-            locate.missing = locate.missing.saturating_sub(1);
-        }
+        locate.held.insert(from, holding);
+        locate.missing.retract(from);
     }
 
     /// Replies to requests that are complete or have timed out.
@@ -92,16 +92,20 @@ impl Locates {
         }
         let over = self.open.extract_if(.., |_, locate| {
             locate.wait.is_none_or(|batch| replica.group_commit.is_durable(batch))
-                && (locate.missing == 0 || locate.until <= now || is_stopping)
+                && (locate.missing.count() == 0 || locate.until <= now || is_stopping)
         });
         for (_, locate) in over {
             table.reply(locate.caller, |writer| writer.lines(&locate.show(members, leader)));
         }
     }
 
-    /// Restarts the timeout of all requests, because a member has been busy until now.
-    pub(crate) fn postpone(&mut self, now: Instant) {
-        self.open.values_mut().for_each(|locate| locate.until = now + TIMEOUT);
+    /// Restarts the timeout of the requests that can still get an answer, because a member has been busy until now.
+    pub(crate) fn postpone(&mut self, now: Instant, peers: &Peers) {
+        for locate in self.open.values_mut() {
+            if peers.may_answer(locate.missing, locate.asked_at) {
+                locate.until = now + TIMEOUT;
+            }
+        }
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {

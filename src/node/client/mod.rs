@@ -41,6 +41,7 @@ pub(crate) mod client_lists;
 pub(crate) mod client_pause;
 pub(crate) mod cluster_kill;
 pub(crate) mod kill_filter;
+pub(crate) mod late_hang_ups;
 
 pub(crate) mod fan_out;
 
@@ -96,6 +97,7 @@ pub(crate) struct Clients {
     pub(crate) user_changes: user_changes::UserChanges,
     pub(crate) pauses: pause::Pauses,
     pub(crate) client_pause: client_pause::ClientPause,
+    pub(crate) late_hang_ups: late_hang_ups::LateHangUps,
     pub(crate) idle_check: idle::IdleCheck,
     /// The clients that wait for CONFIG REWRITE.
     pub(crate) rewrites: Vec<Caller>,
@@ -132,6 +134,7 @@ impl Clients {
             user_changes: Default::default(),
             pauses: Default::default(),
             client_pause: Default::default(),
+            late_hang_ups: Default::default(),
             idle_check: Default::default(),
             rewrites: Vec::new(),
             workspace: Workspace::default(),
@@ -248,6 +251,7 @@ impl Clients {
         self.unblocks.forget(link);
         self.user_changes.remove(link);
         self.client_pause.forget(link);
+        self.late_hang_ups.forget(link);
     }
 
     /// Reads the records of users and scripts that have changed.

@@ -21,7 +21,7 @@ use data::{
 const NEVER_HELD: [&str; 5] = ["auth", "hello", "reset", "status", "statusjson"];
 
 const ABANDONED: &str =
-    "NOREPLICAS the connection was closed while this node was paused or frozen; not written";
+    "NOREPLICAS the connection was closed while this node was paused, frozen or busy; not written";
 
 pub(super) fn pause<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let mode = match &args.get(3).unwrap_or(b"all").to_ascii_lowercase()[..] {

@@ -301,9 +301,10 @@ impl Connection {
     }
 
     /// Reports that the requests have been delayed for so long that a client may time out, and repeat them elsewhere.
-    /// If the client has closed the connection, it is assumed to have done so.
-    pub(crate) fn on_delayed(&mut self) {
+    /// If the client has closed the connection, it is assumed to have done so, and this returns true.
+    pub(crate) fn on_delayed(&mut self) -> bool {
         self.is_abandoned = (self.eof || self.has_hung_up) && !planted(Mutant::RunsAbandonedWrites);
+        self.is_abandoned
     }
 
     #[inline]

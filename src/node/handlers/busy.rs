@@ -88,6 +88,14 @@ impl Node {
             && self.peers.get(busy.member).is_some_and(|peer| {
                 peer.stream(&self.replica).cursor().incarnation == busy.incarnation
             });
+        if is_member && let Some(peer) = self.peers.get_mut(busy.member) {
+            let silence = self.setup.timing.silence;
+            peer.long_turn = Some(LongTurn::after(peer.busy(now.mono), busy, now.mono, silence));
+        }
+        // A member that has resigned only names its script, so that a client can still kill that.
+        if busy.task.is_some_and(|task| task.has_resigned) {
+            return;
+        }
         if is_member {
             self.on_busy_member(now, busy);
         }
@@ -101,16 +109,14 @@ impl Node {
     }
 
     fn on_busy_member(&mut self, now: Now, busy: &Busy) {
-        let Some(peer) = self.peers.get_mut(busy.member) else { return };
-        let silence = self.setup.timing.silence;
-        peer.long_turn = Some(LongTurn::after(peer.busy(now.mono), busy, now.mono, silence));
+        let Some(peer) = self.peers.get(busy.member) else { return };
         for link in [peer.links.accepted(), peer.links.dialed()].into_iter().flatten() {
             self.links.peer_mut(link).into_iter().for_each(|open| open.link.handle_alive(now.mono));
         }
         self.with_strong(now, |strong, turn| strong.handle_busy(turn, busy.member, busy.request));
         if self.raft().leader() == Some(busy.member) || self.peers.need_busy(now.mono) {
             self.strong.postpone_requests(now.mono);
-            self.peers.busy_until = now.mono + silence;
+            self.peers.busy_until = now.mono + self.setup.timing.silence;
         }
         self.postpone_for_member(now);
     }
@@ -119,6 +125,7 @@ impl Node {
     pub fn handle_long_turn(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.with_strong(now, Engine::handle_long_turn);
+        self.clients.late_hang_ups.on_long_turn();
         for link in self.peers.links() {
             self.links
                 .peer_mut(link)
@@ -250,17 +257,19 @@ impl Node {
             self.quorum.postpone(now);
         }
         self.peers.relays.postpone(now);
-        self.membership.postpone(now + timing.request);
         self.clients.accounts.admission.postpone(now);
-        self.clients.user_changes.postpone(now + self.setup.timing.request);
-        self.clients.locates.postpone(now);
-        self.clients.named.postpone(now);
-        self.clients.kills.postpone(now);
+        self.clients.locates.postpone(now, &self.peers);
+        self.clients.named.postpone(now, &self.peers);
+        self.clients.kills.postpone(now, &self.peers);
         self.clients.replicas.postpone(now);
-        self.clients.client_pause.postpone(now);
+        self.clients.client_pause.postpone(now, &self.peers);
         self.monitoring.postpone(now, timing);
-        self.sentinel.iter_mut().for_each(|sentinel| sentinel.postpone(now));
-        self.cluster_port.iter_mut().for_each(|port| port.postpone(now));
+        if self.strong.is_serving() || self.peers.have_quorum() {
+            self.clients.user_changes.postpone(now + timing.request);
+            self.membership.postpone(now + timing.request);
+            self.sentinel.iter_mut().for_each(|sentinel| sentinel.postpone(now));
+            self.cluster_port.iter_mut().for_each(|port| port.postpone(now));
+        }
     }
 
     /// Postpones timers because this node, another member or a node of another shard has been busy until now, or

@@ -58,14 +58,40 @@ impl Node {
         self.clients.table.change(link, |client| client.connection.has_hung_up = true);
     }
 
+    /// Like [`Node::handle_hang_up`], if the end may have arrived during a turn that lasted longer than a request waits
+    /// for a majority. The driver calls this after [`Node::handle_long_turn`], and before it reads.
+    #[cold]
+    pub fn handle_late_hang_up(&mut self, link: LinkId) {
+        match self.clients.table.get(link).map(|client| &client.connection) {
+            // This client has not left because of the turn, which may have run its own request.
+            Some(connection) if connection.has_hung_up || connection.has_ended() => {}
+            Some(_) => self.clients.late_hang_ups.add_client(link),
+            None => self.clients.late_hang_ups.add_peer_link(link),
+        }
+        self.handle_hang_up(link);
+        self.abandon_late_clients();
+    }
+
+    /// Refuses the further writes of the clients that have left during a long turn, unless this node still leads.
+    #[cold]
+    pub(crate) fn abandon_late_clients(&mut self) {
+        let leads = self.raft().leads().is_some();
+        for link in self.clients.late_hang_ups.take_abandoned(leads, &self.peers) {
+            if self.clients.table.change(link, |client| client.connection.on_delayed())
+                == Some(true)
+            {
+                self.strong.abandon(link);
+            }
+        }
+    }
+
     /// Reports that the process has been frozen for longer than a request waits for a majority. The writes of the
     /// clients that have hung up by now are refused (`docs/internals/requests.md#late-writes`). The driver calls this
     /// before it reads, in each turn until it has reported the hang-ups from the time of the freeze.
     #[cold]
     pub fn handle_freeze(&mut self) {
         self.clients.table.change_all(|link, client| {
-            client.connection.on_delayed();
-            if client.connection.is_abandoned() {
+            if client.connection.on_delayed() {
                 self.strong.abandon(link);
             }
         });

@@ -51,6 +51,9 @@ impl Node {
     pub fn end_inputs(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.update_status(now);
+        if self.clients.late_hang_ups.has_clients() {
+            self.abandon_late_clients();
+        }
         self.run_databases(now);
         self.run_waiting_requests(now);
         self.run_kills(now);

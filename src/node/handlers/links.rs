@@ -250,6 +250,9 @@ impl Node {
             cluster.handle_connected(to, incarnation, batch)
         });
         self.with_quorum(|quorum, replica| quorum.on_live(now, replica, to, is_resumed));
+        if let Some(peer) = self.peers.get_mut(to) {
+            peer.welcomed_at.0 = now.mono;
+        }
         self.actions.push_back(Action::DialKeepalive(link, Target::Member(to)));
         Ok(())
     }

@@ -65,6 +65,16 @@ pub(crate) struct Peer {
     pub(crate) health: HealthReports,
     /// Set by `Busy` frames, and cleared by a ping, which shows that the turn has ended.
     pub(crate) long_turn: Option<long_turn::LongTurn>,
+    pub(crate) welcomed_at: WelcomedAt,
+}
+
+/// When a peer has welcomed this node on the current link.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WelcomedAt(pub(crate) Instant);
+
+/// Only deadlines depend on the time, and the exhaustive search lets those pass at any point.
+impl std::hash::Hash for WelcomedAt {
+    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
 }
 
 impl Peer {
@@ -85,6 +95,7 @@ impl Peer {
             users: UsersReports::default(),
             health: HealthReports::default(),
             long_turn: None,
+            welcomed_at: WelcomedAt(now.mono),
         }
     }
 
@@ -261,6 +272,13 @@ impl Peers {
             .map(|peer| peer.id)
             .chain([self.me])
             .collect()
+    }
+
+    /// Whether one of `members` can still answer a question from the time `asked_at`. A question is lost with its link.
+    pub(crate) fn may_answer(&self, members: Votes, asked_at: Instant) -> bool {
+        let has_same_link = |peer: &Peer| peer.links.is_live() && peer.welcomed_at.0 <= asked_at;
+        members.contains(self.me)
+            || self.iter().any(|peer| members.contains(peer.id) && has_same_link(peer))
     }
 
     /// Whether a quorum is reachable, assuming that this node votes.

@@ -142,7 +142,13 @@ fn advance(
             session.last_read = Some((session.moment, turn.tables.version()))
                 .filter(|_| matches!(session.attempt, Attempt::Over(_)));
         }
-        Attempt::Confirming(needed) if raft.leads() != Some(needed.term) => session.restart(),
+        Attempt::Confirming(needed) if raft.leads() != Some(needed.term) => {
+            if session.replies.timing.was_stopped {
+                refuse_suspect(session);
+            } else {
+                session.restart();
+            }
+        }
         Attempt::Confirming(needed) => {
             let is_committed =
                 needed.saw <= log.committed_version() || planted(Mutant::ShowsUncommitted);
@@ -190,15 +196,24 @@ fn retry(session: &mut Session) {
     if session.is_hidden && has_effect && !planted(Mutant::RetriesHidden) {
         session.attempt =
             Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
-    } else if session.is_suspect && !planted(Mutant::RetriesSuspect) {
-        let (count, style) = (batch.requests.len() - batch.first, batch.requests.context.style);
-        session.restart();
-        session.replies = suspect_replies(count, style);
-        session.attempt = Attempt::Over(Outcome::Answered);
+    } else if (session.is_suspect || session.replies.timing.was_stopped)
+        && !planted(Mutant::RetriesSuspect)
+    {
+        refuse_suspect(session);
     } else {
         reached(Hook::RunAgain);
         session.restart();
     }
+}
+
+/// Fails a batch that has had no effect, because it would hold up the next leader too (L14).
+#[cold]
+fn refuse_suspect(session: &mut Session) {
+    let Some(batch) = session.batches.front() else { return };
+    let (count, style) = (batch.requests.len() - batch.first, batch.requests.context.style);
+    session.restart();
+    session.replies = suspect_replies(count, style);
+    session.attempt = Attempt::Over(Outcome::Answered);
 }
 
 /// Fails the overdue requests at the front of a session. `is_overdue` decides from a request's arrival time.

@@ -141,9 +141,10 @@ impl Connection {
             match (self.is_open, frame) {
                 (false, Frame::Keepalive) => self.is_open = true,
                 (false, _) => return Err(unexpected()),
-                (true, Frame::Task { turn, script, command, client }) => {
+                (true, Frame::Task { turn, script, resigned, command, client }) => {
                     self.task = Some(Task {
                         turn,
+                        has_resigned: resigned,
                         script: (script != 0).then_some(script),
                         command: Spec::named(command).map(|spec| spec.name),
                         client: str::from_utf8(client).ok().and_then(|text| text.parse().ok()),
@@ -198,10 +199,11 @@ pub(super) fn encode(busy: &Busy) -> Vec<u8> {
     let Busy { cluster, member, incarnation, origin_id, request, task } = *busy;
     let (forwarder, origin, number) = request.map_or((NodeId(0), 0, 0), RequestId::to_fields);
     let mut bytes = Vec::new();
-    if let Some(Task { turn, script, command, client }) = task {
+    if let Some(Task { turn, has_resigned: resigned, script, command, client }) = task {
         let client = client.map(|address| address.to_string()).unwrap_or_default();
         let (command, client) = (command.unwrap_or_default().as_bytes(), client.as_bytes());
-        Frame::Task { turn, script: script.unwrap_or(0), command, client }.encode(&mut bytes);
+        Frame::Task { turn, script: script.unwrap_or(0), resigned, command, client }
+            .encode(&mut bytes);
     }
     Frame::Busy { cluster, member, incarnation, origin_id, forwarder, origin, number }
         .encode(&mut bytes);

@@ -32,11 +32,11 @@ impl Tasks {
     }
 
     /// Returns what the reactor is executing in the turn with this id.
-    pub(super) fn current(&self, turn: u64) -> Task {
+    pub(super) fn current(&self, turn: u64, has_resigned: bool) -> Task {
         let number = self.running.command();
         let command = Spec::all().find(|spec| Some(spec.number) == number).map(|spec| spec.name);
         let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         let client = command.and_then(|_| *clients.get(self.running.client()?)?);
-        Task { turn, script: self.running.script(), command, client }
+        Task { turn, has_resigned, script: self.running.script(), command, client }
     }
 }

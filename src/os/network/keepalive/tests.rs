@@ -229,15 +229,18 @@ fn a_member_that_reads_tasks_learns_the_command_and_the_client() {
 }
 
 #[test]
-fn a_script_is_killed_from_another_node() {
+fn a_script_is_killed_by_a_member_without_a_link_after_its_node_has_resigned() {
     let Pair { dialer, acceptor, .. } = &mut Pair::new(None);
-    let running = acceptor.keepalive.running();
+    let (running, task_readers) = (dialer.keepalive.running(), Votes::from_iter([ROUTE]));
+    dialer.keepalive.set_frame(Template { frame: FRAME, busy_max: LONG, task_readers });
     running.begin_script();
-    acceptor.keepalive.begin_turn(acceptor.clock.mono());
-    let incarnation = spin_until(|| dialer.frames().pop()).1.incarnation;
-    dialer
-        .sockets
-        .interrupt(ROUTE, Interrupt::KillScript { incarnation, script: running.script().unwrap() });
+    dialer.keepalive.begin_turn(dialer.clock.mono());
+    let Busy { member, incarnation, .. } = FRAME;
+    let turn = spin_until(|| acceptor.frames().pop()?.1.task).turn;
+    acceptor.sockets.interrupt(member, Interrupt::Resign { incarnation, turn });
+    let script =
+        spin_until(|| acceptor.frames().pop()?.1.task.filter(|task| task.has_resigned)?.script);
+    acceptor.sockets.interrupt(member, Interrupt::KillScript { incarnation, script });
     spin_until(|| running.is_killed().then_some(()));
 }
 

@@ -124,7 +124,7 @@ impl Activity {
 #[derive(Debug)]
 pub(super) struct Observation {
     pub(super) began: Instant,
-    /// Whether another member has asked for silence for the rest of the turn.
+    /// Whether another member has asked that this node count as failed for the rest of the turn.
     pub(super) has_resigned: bool,
     /// The reactor's processor time at the last check.
     ticks: Option<u64>,

@@ -100,8 +100,17 @@ struct Peer {
     connection: Option<Connection>,
     /// How to dial the connection. `None` if the other side dialed it.
     dial: Option<Dial>,
+    /// The member that has sent a task on this connection. The connection outlasts this node's links to that member.
+    task_sender: Option<NodeId>,
     /// When to dial again if there is no connection, and the pause after the next failure.
     redial: (Instant, Millis),
+}
+
+impl Peer {
+    /// Returns the member or shard that this node has dialed, or `None` if the other side has dialed.
+    fn route(&self) -> Option<NodeId> {
+        self.dial.as_ref().map(|dial| dial.route)
+    }
 }
 
 impl Worker {
@@ -144,8 +153,8 @@ impl Worker {
                     Command::Adopt(stream, tls) => self.adopt(Connection::adopt(stream, tls)),
                     Command::Dial(dial) => self.add_dial(dial),
                     Command::Interrupt(member, interrupt) => self
-                        .send(&connection::encode_interrupt(interrupt), |route| {
-                            route == Some(member)
+                        .send(&connection::encode_interrupt(interrupt), |peer| {
+                            peer.task_sender == Some(member)
                         }),
                     Command::SetFrame(template) => self.template = Some(template),
                     Command::SetTls(tls) => self.set_tls(tls),
@@ -184,14 +193,15 @@ impl Worker {
         let observation = self.observation.get_or_insert_with(|| Observation::new(began));
         let verdict = observation.check(now, busy_max, turn.activity(), turn.request());
         let Verdict::Busy(request) = verdict else { return };
-        if !observation.has_resigned {
-            let task = Some(self.shared.tasks.current(began.as_micros()));
-            // Higher routes lead to other shards.
-            let reads_task = |route: Option<NodeId>| {
-                route.is_some_and(|id| id.index() < IDS_MAX && task_readers.contains(id))
-            };
-            self.send(&connection::encode(&Busy { request, task, ..frame }), reads_task);
-            self.send(&connection::encode(&Busy { request, ..frame }), |route| !reads_task(route));
+        let has_resigned = observation.has_resigned;
+        let task = Some(self.shared.tasks.current(began.as_micros(), has_resigned));
+        // Higher routes lead to other shards.
+        let reads_task = |peer: &Peer| {
+            peer.route().is_some_and(|id| id.index() < IDS_MAX && task_readers.contains(id))
+        };
+        self.send(&connection::encode(&Busy { request, task, ..frame }), reads_task);
+        if !has_resigned {
+            self.send(&connection::encode(&Busy { request, ..frame }), |peer| !reads_task(peer));
         }
         if let Some(watchdog) = &mut self.watchdog {
             watchdog.feed(now);
@@ -210,12 +220,9 @@ impl Worker {
         std::thread::sleep(Duration::from_millis(self.timing.heartbeat.0));
     }
 
-    /// Sends bytes on some connections. `is_meant` gets the route of each, or `None` if the other side has dialed it.
-    fn send(&mut self, bytes: &[u8], is_meant: impl Fn(Option<NodeId>) -> bool) {
-        let meant = self
-            .peers
-            .iter_mut()
-            .filter(|(_, peer)| is_meant(peer.dial.as_ref().map(|dial| dial.route)));
+    /// Sends bytes on some connections.
+    fn send(&mut self, bytes: &[u8], is_meant: impl Fn(&Peer) -> bool) {
+        let meant = self.peers.iter_mut().filter(|(_, peer)| is_meant(peer));
         let failures = meant
             .filter_map(|(key, peer)| Some((key, peer.connection.as_mut()?.send(bytes).err()?)));
         for (key, error) in Vec::from_iter(failures) {
@@ -265,7 +272,10 @@ impl Worker {
             peer.redial.1 = self.timing.redial_min;
         }
         if let Some(busy) = newest {
-            self.shared.put_frame(key, peer.dial.as_ref().map(|dial| dial.route), busy);
+            if busy.task.is_some() {
+                peer.task_sender = Some(busy.member);
+            }
+            self.shared.put_frame(key, peer.route(), busy);
             self.reactor.wake();
         }
         interrupts.into_iter().for_each(|interrupt| self.on_interrupt(interrupt));
@@ -289,7 +299,7 @@ impl Worker {
 
     fn insert(&mut self, dial: Option<Dial>) -> usize {
         let redial = (Instant::ZERO, self.timing.redial_min);
-        self.peers.insert(Peer { connection: None, dial, redial })
+        self.peers.insert(Peer { connection: None, dial, task_sender: None, redial })
     }
 
     fn dial(&mut self, key: usize) {
