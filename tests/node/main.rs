@@ -53,6 +53,7 @@ mod sharded_levels;
 mod shards;
 mod shards_view;
 mod shared_users;
+mod slow_disks;
 mod stage;
 mod stuck_disk;
 mod three;
