@@ -1,20 +1,23 @@
 //! A script that keeps the leader busy until `script-timeout`, SCRIPT KILL or a forced failover.
 
 use crate::{
-    case::{Case, Fault, FaultKind, Remedy, When},
+    case::{Case, Fault, FaultKind, Feature, Features, Remedy, When},
     chance::Chance,
 };
 
 const SCRIPT_MAX_MS: u64 = 8000;
 
-pub(super) fn add(case: &mut Case) {
+pub(super) fn add(case: &mut Case, features: Features) {
     let (mut chance, config) = (Chance::new(case.seed, "runaway script", 0), &case.config);
-    if !config.repairs() || !chance.percent(10) {
+    // A kill needs two upgraded members, which few cases with mixed versions have.
+    let percent = if features.has(Feature::MixedVersions) { 50 } else { 15 };
+    if !config.repairs() || !chance.percent(percent) {
         return;
     }
     let when = When::At(chance.between(config.start_ms, config.span_ms));
     let for_ms = (chance.between(1, 6) * config.timing.silence.0).min(SCRIPT_MAX_MS);
-    let remedy = chance.pick(&[None, Some(Remedy::Failover), Some(Remedy::Kill)]);
+    let remedy =
+        chance.pick(&[None, Some(Remedy::Failover), Some(Remedy::Kill), Some(Remedy::Kill)]);
     // The operator applies a remedy at another member.
     let remedy = remedy.filter(|_| config.nodes > 1);
     case.faults.push(Fault { when, for_ms, kind: FaultKind::RunawayScript { node: 0, remedy } });
