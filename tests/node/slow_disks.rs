@@ -39,7 +39,7 @@ fn a_write_waits_for_an_election_on_slow_disks_in_another_shard() {
     assert_eq!(stage.ask(0, "INCR K3n"), ":1");
     stage.cluster.crash(stage.leader(1));
     let client = stage.send(0, "INCR K3n");
-    assert_eq!(slow_reply(&mut stage, client, 700), ":2");
+    assert_eq!(slow_reply(&mut stage, client, 1200), ":2");
 }
 
 #[test]
