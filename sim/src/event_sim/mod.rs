@@ -438,7 +438,13 @@ impl<'c> World<'c> {
     }
 
     fn wake_session(&mut self, id: usize) {
+        let shard_state = |id| self.node(id)?.shard_state();
+        let assignments = (0..self.hosts.len()).filter_map(shard_state).map(|own| &own.assignment);
+        let newest = assignments.max_by_key(|assignment| assignment.number);
         let view = |(id, host): (usize, &Host)| NodeView {
+            is_in_listed_shard: shard_state(id).zip(newest).is_some_and(|(own, newest)| {
+                own.assignment.shards.len() > 1 && newest.get(own.me).is_some()
+            }),
             listens: host.node.is_some() && host.phase == Phase::Serving && self.open.contains(&id),
             incarnation: host.incarnation,
             lacks_switch: !host.has_lost()

@@ -99,7 +99,9 @@ impl Node {
             let error = numbering::needs_member(self.members.name(peer.id));
             return self.reply(caller.0, caller.1, |reply| reply.error(&error));
         }
-        if self.has_several_shards() {
+        let is_adding =
+            self.store().strong.shard_state().is_some_and(|own| own.assignment.shards.len() > 1);
+        if self.has_several_shards() || is_adding {
             return self.send_change(now, caller, change);
         }
         let answer = catalog_writer!(self, now).carry_out(&change);

@@ -204,11 +204,14 @@ impl<'c> Tasks<'c> {
         Err(Failure::new(Kind::Safety, "sentinel", &detail))
     }
 
-    /// Checks that all members have an acknowledged STRONGDATABASES. With shards, that concerns the nodes which served
-    /// clients from before the command until its reply.
+    /// Checks that all members have an acknowledged STRONGDATABASES. With shards, that concerns the nodes which were
+    /// in a listed shard from before the command until its reply.
     fn check_switch(&self, progress: &Progress, view: &View) -> Result<(), Failure> {
+        let asked = &progress.before.nodes[progress.session.node];
         let lacks = |(before, now): (&NodeView, &NodeView)| {
-            now.lacks_switch && (self.case.shards.is_none() || (before.listens && now.listens))
+            now.lacks_switch
+                && (self.case.shards.is_none()
+                    || [asked, before, now].iter().all(|node| node.is_in_listed_shard))
         };
         match progress.before.nodes.iter().zip(&view.nodes).position(lacks) {
             Some(node) if self.has_fixed_members() => {

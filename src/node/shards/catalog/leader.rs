@@ -327,12 +327,12 @@ fn joined(assignment: &TargetAssignment) -> impl Iterator<Item = &Shard> {
     assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining)
 }
 
-/// Returns a member of any shard that is not connected as an origin for which `counts` is true.
+/// Returns a member of any shard, even a joining one, that is not connected as an origin for which `counts` is true.
 fn missing_member<'a>(
     assignment: &'a TargetAssignment,
     origins: &Origins,
     counts: impl Fn(OriginId) -> bool,
 ) -> Option<&'a MemberAddress> {
-    let mut members = joined(assignment).flat_map(|shard| &shard.members);
+    let mut members = assignment.shards.iter().flat_map(|shard| &shard.members);
     members.find(|member| !origins.at(member).any(&counts))
 }
