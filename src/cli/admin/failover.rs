@@ -31,7 +31,7 @@ pub(crate) struct Failover {
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
 
-    /// Replace a leader that is too busy to hand over; ask another member than that
+    /// Replace a leader that is too busy; ask another member
     ///
     /// The request that keeps the leader busy may fail.
     #[arg(long, requires = "to")]
