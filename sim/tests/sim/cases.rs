@@ -178,6 +178,8 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::TakesCloneForMove, "convergence"),
         (Mutant::ServesRevokedUser, "access"),
         (Mutant::SwitchesWithoutAll, "switch"),
+        (Mutant::UsersOutsideLog, "revoked"),
+        (Mutant::TrustsOutdatedUsers, "revoked"),
         (Mutant::PausesAlone, "pause"),
         (Mutant::ReadOnlyStays, "counter"),
         (Mutant::NamesFirstMember, "sentinel"),
