@@ -392,7 +392,8 @@ impl World<'_> {
         disaster: bool,
     ) -> Option<Box<Node>> {
         let now = self.now(id);
-        let config = member_config(self.case, id, members, 0);
+        let mut config = member_config(self.case, id, members, 0);
+        config.protocol = self.case.config.protocol(id, self.hosts[id].incarnation);
         let home = Home::of(&config.members, config.slots);
         let seed = Chance::new(config.seed, "life", self.hosts[id].incarnation).bits();
         let segment_size = self.case.config.disks.segment_size;

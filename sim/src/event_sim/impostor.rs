@@ -137,7 +137,9 @@ impl World<'_> {
         is_foreign: bool,
     ) {
         let host = members.me().index();
-        let (now, config) = (self.impostor_now(host), member_config(self.case, host, members, 0));
+        let (now, mut config) =
+            (self.impostor_now(host), member_config(self.case, host, members, 0));
+        config.protocol = self.case.config.protocol(host, self.hosts[host].incarnation);
         let home = Home::of(&config.members, config.slots);
         let mut node = Box::new(Node::new(config, now));
         let mut drive = Drive::new(self.case.config.disks.everysec);
