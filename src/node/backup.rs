@@ -24,7 +24,7 @@ use std::{collections::VecDeque, fmt, ops::Range};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use crate::{
-    accounts::{events::KEY as EVENTS_KEY, is_user},
+    accounts::{events::KEY as EVENTS_KEY, is_user, logged::RESET_KEY},
     numbering::INITIAL_KEY as STRONG_DATABASES_KEY,
 };
 use base::{

@@ -130,6 +130,7 @@ fn a_node_of_the_last_release_gets_no_data_once_the_log_has_users() {
     three.cluster.start(three.nodes[2]);
     three.cluster.advance(Millis(3000));
     assert!(ask_for(&mut three, 2, "READONLY\r\nGET secret", 5000).contains('-'));
+    assert!(three.ask(1, "INFO replication").contains("link=down"));
     assert_eq!(three.ask(1, "ACL DELUSER joe"), ":1");
     restart_with(&mut three, 2, Protocol::NEWEST);
     assert_eq!(three.ask(2, "GET secret"), "1");
@@ -171,8 +172,32 @@ fn users_beyond_a_megabyte_reach_an_empty_member_and_outlast_a_restart() {
     for node in three.nodes {
         let node = three.cluster.node(node).expect("it is up");
         assert_eq!(
-            (node.users().len(), node.store().strong.users().catalog.entries.len()),
+            (node.users().len(), node.store().strong.users().catalog.created_after(0).count()),
             (41, 40)
         );
     }
+}
+
+#[test]
+fn a_user_that_is_created_again_inherits_no_login() {
+    let mut three = Three::new();
+    assert_eq!(three.ask(0, JOE), "+OK");
+    let [busy, idle] = [(); 2].map(|()| three.client(1, "AUTH joe pw", "+OK"));
+    change_behind_its_back(&mut three, "ACL DELUSER joe");
+    change_behind_its_back(&mut three, "ACL SETUSER joe on >other ~* +@all");
+    three.say(busy, "SET written 1");
+    three.cluster.heal();
+    assert_eq!(ask_for(&mut three, 1, "EXISTS written", 1000), ":0");
+    assert!(three.cluster.is_closed(idle));
+}
+
+#[test]
+fn the_parameters_beside_a_password_are_set_only_with_it() {
+    let mut three = Three::new();
+    three.isolate(1);
+    three.cluster.advance(Millis(3000));
+    let requests = "CONFIG SET timeout 77 requirepass x\r\nCONFIG GET timeout";
+    let refused = ask_for(&mut three, 1, requests, 3000);
+    assert!(refused.starts_with("-NOREPLICAS") && refused.ends_with("timeout 0"), "{refused}");
+    assert_eq!(three.ask(2, requests), "+OK timeout 77");
 }

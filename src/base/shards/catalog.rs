@@ -44,6 +44,19 @@ pub fn is_user(key: &[u8]) -> bool {
     !key.contains(&0)
 }
 
+/// Returns the key of the entry whose version says when a logged user was created. It tells a user that was deleted and
+/// created again from one that has changed.
+#[must_use]
+pub fn creation_key(name: &[u8]) -> Vec<u8> {
+    [name, b"\0"].concat()
+}
+
+/// Whether a key is a user name or a [`creation_key`].
+#[must_use]
+pub fn is_of_user(key: &[u8]) -> bool {
+    is_user(key.strip_suffix(b"\0").unwrap_or(key))
+}
+
 impl CatalogEntry {
     /// Returns the encoded size in bytes.
     #[must_use]
@@ -103,9 +116,15 @@ impl Catalog {
         self.version(USERS_KEY).tag()
     }
 
+    /// Returns the names of the users that were created after `stamp`.
+    pub fn created_after(&self, stamp: u64) -> impl Iterator<Item = &[u8]> {
+        let newer = self.entries.iter().filter(move |(_, entry)| entry.version.tag() > stamp);
+        newer.filter_map(|(key, _)| key.strip_suffix(b"\0"))
+    }
+
     /// Replaces the users by a copy of those in the log.
     pub fn set_users(&mut self, logged: &Self) {
-        self.entries.retain(|key, _| !is_user(key));
+        self.entries.retain(|key, _| !is_of_user(key));
         self.entries.extend(logged.entries.clone());
         self.merge(USERS_KEY, Version::NONE.with_tag(logged.number), Some(&[]));
     }
@@ -114,7 +133,7 @@ impl Catalog {
     #[must_use]
     pub fn users(&self) -> Self {
         let mut entries = self.entries.clone();
-        entries.retain(|key, _| is_user(key));
+        entries.retain(|key, _| is_of_user(key));
         Self { number: self.users_stamp(), initial: Box::default(), entries }
     }
 

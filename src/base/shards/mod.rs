@@ -21,7 +21,10 @@ mod slots;
 pub use assignment::{
     IDS_MAX, Phase, SHARDS_MAX, Shard, TargetAssignment, decode_addresses, encode_addresses,
 };
-pub use catalog::{CATALOG_SIZE_MAX, Catalog, CatalogEntry, USERS_KEY, USERS_SIZE_MAX, is_user};
+pub use catalog::{
+    CATALOG_SIZE_MAX, Catalog, CatalogEntry, USERS_KEY, USERS_SIZE_MAX, creation_key, is_of_user,
+    is_user,
+};
 pub use levels::{Levels, Move};
 pub use owners::{Owner, Owners, ShardId};
 pub use shard_state::{Holding, Release, ShardState};

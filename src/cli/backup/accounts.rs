@@ -12,7 +12,7 @@ use base::{
 };
 use data::acl::DEFAULT_USER;
 use log::Entry;
-use node::backup::{EVENTS_KEY, is_user};
+use node::backup::{EVENTS_KEY, RESET_KEY, is_user};
 
 use crate::cli::client::{Connection, Value};
 
@@ -60,13 +60,18 @@ impl Accounts {
     /// Returns the users and settings of a directory with these records, whose Raft log has the users `logged`. The
     /// copy of those in a record may be newer.
     pub(super) fn with_logged(&self, logged: &Catalog) -> Self {
-        let copy = self.records.get(USERS_KEY).and_then(|stored| stored.value.as_deref());
-        let copy = copy.and_then(|bytes| Catalog::decode(&mut Fields::of(bytes)));
+        let fields = |key| self.records.get(key)?.value.as_deref().map(Fields::of);
+        let copy = fields(USERS_KEY).and_then(|mut fields| Catalog::decode(&mut fields));
         let newest = copy.as_ref().filter(|copy| copy.number > logged.number).unwrap_or(logged);
         if newest.number == 0 {
             return self.clone();
         }
         let mut accounts = Self::of_catalog(newest);
+        if fields(RESET_KEY).and_then(|mut fields| fields.version())
+            == Some(newest.version(DEFAULT_USER))
+        {
+            accounts.records.remove(DEFAULT_USER);
+        }
         accounts.merge(EVENTS_KEY, Version::NONE, self.events());
         accounts
     }
@@ -88,7 +93,7 @@ impl Accounts {
 
     fn merge(&mut self, key: &[u8], version: Version, value: Option<&[u8]>) {
         let is_newer = self.records.get(key).is_none_or(|stored| stored.version < version);
-        if is_newer && (is_user(key) || key == EVENTS_KEY || key == USERS_KEY) {
+        if is_newer && (is_user(key) || [EVENTS_KEY, RESET_KEY, USERS_KEY].contains(&key)) {
             self.records.insert(key.into(), Stored { version, value: value.map(Box::from) });
         }
     }

@@ -6,7 +6,7 @@ use super::{password::PasswordHash, user::User, users::DEFAULT_USER};
 use base::{
     probe::{Mutant, planted},
     record::fields::{Body, Fields},
-    shards::Catalog,
+    shards::{Catalog, creation_key},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -69,6 +69,8 @@ impl Credentials {
         let version = users.version(name);
         if version.tag() <= self.stamp {
             return Review::Unchanged;
+        } else if name != DEFAULT_USER && users.version(&creation_key(name)).tag() > self.stamp {
+            return Review::Revoked;
         }
         let Ok(user) = User::with_rules(name, rules) else { return Review::Revoked };
         let is_accepted = match &self.method {

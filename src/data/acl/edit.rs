@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{user::User, users::DEFAULT_USER};
 use crate::command::op::Answer;
-use base::shards::{CATALOG_SIZE_MAX, Catalog, USERS_SIZE_MAX};
+use base::shards::{CATALOG_SIZE_MAX, Catalog, USERS_SIZE_MAX, is_user};
 
 const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
     restart; first create one, as in ACL SETUSER admin on >password ~* +@all";
@@ -88,7 +88,7 @@ impl EditTarget<'_> {
         if names.contains(&DEFAULT_USER) {
             return Err("ERR The 'default' user cannot be removed".into());
         }
-        names.retain(|name| self.users.value(name).is_some());
+        names.retain(|name| is_user(name) && self.users.value(name).is_some());
         names.sort_unstable();
         names.dedup();
         if self.are_last_administrators(&names) {
@@ -110,7 +110,7 @@ impl EditTarget<'_> {
     fn are_last_administrators(&self, names: &[&[u8]]) -> bool {
         let is_administrator = |name: &[u8]| self.user(name).is_administrator(self.by_certificate);
         let all = [DEFAULT_USER].into_iter().chain(self.users.entries.keys().map(|name| &**name));
-        let mut others = all.filter(|name| names.binary_search(name).is_err());
+        let mut others = all.filter(|name| is_user(name) && names.binary_search(name).is_err());
         names.iter().copied().any(is_administrator) && !others.any(is_administrator)
     }
 }

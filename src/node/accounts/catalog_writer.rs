@@ -13,7 +13,7 @@ use base::{
         Db, VALUE_SIZE_MAX, Version,
         fields::{Body, Fields},
     },
-    shards::{Catalog, USERS_KEY},
+    shards::{Catalog, USERS_KEY, is_of_user},
     time::Now,
 };
 use data::{
@@ -223,7 +223,7 @@ impl CatalogWriter<'_> {
 
 /// Whether an entry of a catalog is the copy of a record.
 fn is_from_record(key: &[u8], has_logged_users: bool) -> bool {
-    key != USERS_KEY && !(has_logged_users && is_user(key))
+    key != USERS_KEY && !(has_logged_users && is_of_user(key))
 }
 
 fn set_or_delete<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> Op<'a> {

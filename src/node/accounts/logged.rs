@@ -21,10 +21,12 @@ use data::{
 use leaderless::Replica;
 
 /// Key of the record that `--reset-default-user` writes. Its value is the version of the rules that no longer apply.
-pub(crate) const RESET_KEY: &[u8] = b"\0reset ";
-/// After the copy was stored, it is not stored again for one [`STORE_PAUSE`] per this many bytes.
-const SIZE_PER_PAUSE: usize = 64 * 1024;
-const STORE_PAUSE: Millis = Millis(100);
+pub const RESET_KEY: &[u8] = b"\0reset ";
+/// Bytes per millisecond at which the copy is stored on average, and how far a burst of changes may be ahead of that.
+const STORE_RATE: usize = 128;
+const STORE_BURST: Millis = Millis(2000);
+/// The pause after a refused attempt to store the copy.
+const RETRY_PAUSE: Millis = Millis(100);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct LoggedCopy {
@@ -32,7 +34,8 @@ pub(crate) struct LoggedCopy {
     users: Arc<Catalog>,
     /// The stamp of the copy in the record.
     stored: u64,
-    store_from: Instant,
+    /// The time that the copies stored so far take at [`STORE_RATE`].
+    busy_until: Instant,
     /// The value of the record [`RESET_KEY`].
     reset: Option<Version>,
 }
@@ -85,18 +88,18 @@ impl LoggedCopy {
 
     /// Writes the record if it is outdated, which it also is after a member with older users has written it.
     pub(crate) fn store(&mut self, now: Now, replica: &mut Replica) {
-        if self.stored >= self.stamp() || now.mono < self.store_from {
+        if self.stored >= self.stamp() || now.mono + STORE_BURST < self.busy_until {
             return;
         }
         let mut bytes = Vec::new();
         self.users.encode(Body::of(&mut bytes));
-        let mut pauses = (bytes.len() / SIZE_PER_PAUSE) as u64;
         let fits = bytes.len() <= VALUE_SIZE_MAX;
         if fits && replica.perform(now, Db::USERS, &Op::set(USERS_KEY, &bytes)) == Answer::Ok {
             self.stored = self.stamp();
+            self.busy_until =
+                self.busy_until.max(now.mono) + Millis((bytes.len() / STORE_RATE) as u64);
         } else {
-            pauses += 1;
+            self.busy_until = now.mono + STORE_BURST + RETRY_PAUSE;
         }
-        self.store_from = now.mono + Millis(pauses * STORE_PAUSE.0);
     }
 }

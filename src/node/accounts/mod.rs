@@ -301,9 +301,10 @@ impl Accounts {
         if self.catalog.is_some() {
             return;
         }
+        self.drop_replaced(&users, table);
         (self.stamp, self.is_dirty) = (users.number, true);
         let changed = before.differences(&users).into_iter().chain([DEFAULT_USER]);
-        let mut names = BTreeSet::from_iter(changed.map(Box::from));
+        let mut names = BTreeSet::from_iter(changed.filter(|key| is_user(key)).map(Box::from));
         if before.number == 0 || users.number == 0 {
             names.extend(self.hashes.keys().filter(|key| is_user(key)).cloned());
         }
@@ -313,6 +314,7 @@ impl Accounts {
     /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
     pub(crate) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
         let joins = self.catalog.replace(Arc::clone(catalog)).is_none();
+        self.drop_replaced(catalog, table);
         self.stamp = catalog.users_stamp();
         let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));
         let names = self.users.iter().map(|user| user.name()).chain(listed);
@@ -332,6 +334,17 @@ impl Accounts {
         }
         self.renew_logins(table);
         self.is_dirty = true;
+    }
+
+    /// Ends the logins of users that were deleted and created again on the way to `newer`.
+    fn drop_replaced(&mut self, newer: &Catalog, table: &mut Connections) {
+        let mut has_dropped = false;
+        for name in newer.created_after(self.stamp).filter(|name| *name != DEFAULT_USER) {
+            has_dropped |= self.users.remove(name);
+        }
+        if has_dropped {
+            self.renew_logins(table);
+        }
     }
 
     /// Closes the connections whose permissions change when this node gets its first catalog. Their blocked requests,

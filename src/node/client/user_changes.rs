@@ -6,7 +6,7 @@ use crate::{
     LinkId,
     connections::{Connections, state::Caller},
 };
-use base::{limits::Timing, time::Instant};
+use base::{limits::Timing, proto::Stored, time::Instant};
 use data::{acl::Edit, command::op::Answer};
 use leaderless::GroupCommit;
 use log::Batch;
@@ -22,6 +22,8 @@ pub(crate) struct UserChanges(BTreeMap<LinkId, Pending>);
 struct Pending {
     caller: Caller,
     edit: Edit,
+    /// The CONFIG SET that has asked for the edit, if it has other parameters too.
+    config_set: Option<Stored>,
     stage: Stage,
     /// The deadline of the stage.
     until: Option<Instant>,
@@ -48,8 +50,17 @@ pub(crate) struct Spread {
 }
 
 impl UserChanges {
-    pub(crate) fn begin(&mut self, caller: Caller, edit: Edit, until: Instant) {
-        self.0.insert(caller.0, Pending { caller, edit, stage: Stage::Unsent, until: Some(until) });
+    pub(crate) fn begin(
+        &mut self,
+        caller: Caller,
+        edit: Edit,
+        config_set: Option<Stored>,
+        until: Instant,
+    ) {
+        self.0.insert(
+            caller.0,
+            Pending { caller, edit, config_set, stage: Stage::Unsent, until: Some(until) },
+        );
     }
 
     #[inline]
@@ -73,6 +84,10 @@ impl UserChanges {
             pending.stage = Stage::Committed(pending.edit.answer(count), stamp);
             pending.until = Some(until);
         }
+    }
+
+    pub(crate) fn take_config_set(&mut self, link: LinkId) -> Option<Stored> {
+        self.0.get_mut(&link)?.config_set.take()
     }
 
     pub(crate) fn remove(&mut self, link: LinkId) -> Option<(Caller, Edit)> {

@@ -150,7 +150,7 @@ pub(super) fn who_am_i<'a>(
     Ok(())
 }
 
-pub(super) fn change_users(call: &mut Call<'_>, edit: Edit) {
+fn change_users(call: &mut Call<'_>, edit: Edit) {
     let caller = call.defer_alone();
-    call.node.change_users(call.now, caller, edit);
+    call.node.change_users(call.now, caller, edit, None);
 }

@@ -1,15 +1,17 @@
 //! CONFIG and STRONGDATABASES, which show and change settings.
 
-use super::{
-    acl,
-    call::{Call, Outcome, Reply, fail, ok},
-};
+use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
+    Addresses, LinkId, Node,
     accounts::catalog_writer::Change,
     client::sleep::Delayed,
     monitoring::{cross_slot::CrossSlot, observer::Observer},
 };
-use base::{proto::Args, record::Db};
+use base::{
+    proto::{Args, Stored},
+    record::Db,
+    time::Now,
+};
 use data::{
     acl::{DEFAULT_USER, Edit},
     command::{
@@ -21,8 +23,8 @@ use data::{
     crossings::Crossings,
 };
 
-const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a CONFIG SET of \
-    their own; nothing changed";
+pub(crate) const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a \
+    CONFIG SET of their own; nothing changed";
 const IN_SWITCHED_DATABASE: &str =
     "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
 
@@ -58,6 +60,22 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         call.node.send_change(call.now, caller, events.map_or_else(of_password, Change::Events));
         return Ok(());
     }
+    if let Some(password) = password {
+        // The password needs a majority, and the other parameters wait for it.
+        undo(&mut call.node.monitoring.observer);
+        if let Some(Answer::Error(error)) = events.and_then(|_| call.node.replica.write_refusal()) {
+            return fail(error, reply);
+        }
+        let (caller, mut request) = (call.defer_alone(), Stored::default());
+        request.push(args);
+        call.node.change_users(
+            call.now,
+            caller,
+            set_password(password),
+            (pairs.len() > 2).then_some(request),
+        );
+        return Ok(());
+    }
     if let Some(Answer::Error(error)) =
         events.map(|events| call.node.catalog_writer(call.now).set_events(events))
     {
@@ -67,9 +85,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     pairs.pairs().for_each(|(name, value)| warn_if_ambiguous(name, value));
     let limits_before = *call.node.clients.table.limits();
     call.node.set_settings(*call.node.settings());
-    if let Some(password) = password {
-        acl::change_users(call, set_password(password));
-    } else if events.is_some() {
+    if events.is_some() {
         // The leader must have the new `notify-keyspace-events` before the client's next write.
         let caller = call.defer_alone();
         call.node.answer_when_replicated(call.now, caller, Answer::Ok);
@@ -81,6 +97,22 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         reply.ok();
     }
     Ok(())
+}
+
+/// Sets the other parameters of a valid CONFIG SET whose `requirepass` has taken effect.
+pub(crate) fn finish_set(node: &mut Node, now: Now, link: LinkId, args: Args<'_>) {
+    let (pairs, events_before) = (args.from(2), node.settings().events);
+    let addresses =
+        node.clients.table.get(link).map_or(Addresses::UNKNOWN, |it| it.client_info.addresses);
+    let is_set = parameters_at(node, addresses.to).set(pairs).is_ok();
+    let events = node.settings().events;
+    if !is_set
+        || (events != events_before && node.catalog_writer(now).set_events(events) != Answer::Ok)
+    {
+        tracing::warn!("CONFIG SET has changed the password, but not all other parameters");
+    }
+    pairs.pairs().for_each(|(name, value)| warn_if_ambiguous(name, value));
+    node.set_settings(*node.settings());
 }
 
 pub(super) fn reset_stat<'a>(
@@ -130,8 +162,13 @@ pub(super) fn strong_databases<'a>(
 
 fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
     let address = call.client().client_info.addresses.to;
-    let Observer { settings, tuning, .. } = &mut call.node.monitoring.observer;
-    let unix_socket = call.node.clients.unix_socket.as_ref();
+    parameters_at(call.node, address)
+}
+
+/// Returns the parameters as a client sees them that has connected to `address`.
+fn parameters_at(node: &mut Node, address: std::net::SocketAddr) -> Parameters<'_> {
+    let Observer { settings, tuning, .. } = &mut node.monitoring.observer;
+    let unix_socket = node.clients.unix_socket.as_ref();
     let unix_socket = unix_socket.map(|socket| (socket.path.as_path(), socket.mode));
     Parameters { settings, tuning, address, unix_socket }
 }

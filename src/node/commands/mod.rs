@@ -45,6 +45,7 @@ mod scripting;
 mod topology;
 
 pub(crate) use call::Call;
+pub(crate) use config::{NOT_ALONE, finish_set as finish_config_set};
 pub(crate) use leaderless::finish as finish_fan_out;
 pub use loading::Loading;
 

@@ -5,13 +5,14 @@ use crate::{
     LinkId, Node,
     accounts::catalog_writer::{CatalogWriter, Change},
     client::user_changes::{NOT_READY, Spread},
+    commands::{NOT_ALONE, finish_config_set},
     conn::{After, Submission},
     connections::state::Caller,
 };
 use base::{
     probe::{Mutant, planted},
-    proto::Style,
-    protocol::Feature,
+    proto::{Stored, Style},
+    protocol::{Feature, Protocol},
     record::Version,
     shards::{Catalog, ShardId, ShardState},
     time::Now,
@@ -49,8 +50,14 @@ impl Node {
             || (self.cluster.all_have(Feature::LoggedUsers) && !planted(Mutant::UsersOutsideLog))
     }
 
-    /// Starts ACL SETUSER or ACL DELUSER.
-    pub(crate) fn change_users(&mut self, now: Now, caller: Caller, edit: Edit) {
+    /// Starts a change of users. `config_set` is a CONFIG SET whose other parameters take effect only with the change.
+    pub(crate) fn change_users(
+        &mut self,
+        now: Now,
+        caller: Caller,
+        edit: Edit,
+        config_set: Option<Stored>,
+    ) {
         if self.has_several_shards() {
             return self.send_change(now, caller, Change::Users(edit));
         }
@@ -58,12 +65,15 @@ impl Node {
             refusal
         } else if self.logs_users() {
             let until = now.mono + self.setup.timing.request;
-            return self.clients.user_changes.begin(caller, edit, until);
+            return self.clients.user_changes.begin(caller, edit, config_set, until);
         } else if self.peers.have_quorum() {
             catalog_writer!(self, now).carry_out(&Change::Users(edit))
         } else {
             Answer::Error(NO_MAJORITY.into())
         };
+        if let Some(request) = config_set.filter(|_| answer == Answer::Ok) {
+            finish_config_set(self, now, caller.0, request.get(0));
+        }
         self.answer_when_replicated(now, caller, answer);
     }
 
@@ -113,14 +123,22 @@ impl Node {
     #[cold]
     pub(crate) fn on_user_reply(&mut self, now: Now, link: LinkId, answer: &Answer<'_>) {
         let changes = &mut self.clients.user_changes;
+        let config_set = changes.take_config_set(link);
         if let Answer::List(results) = answer
             && let [Answer::Integer(stamp), Answer::Integer(count)] = results[..]
         {
             let until = now.mono + self.setup.timing.request;
-            return changes.on_committed(link, stamp as u64, count as usize, until);
+            changes.on_committed(link, stamp as u64, count as usize, until);
+            if let Some(request) = config_set {
+                finish_config_set(self, now, link, request.get(0));
+            }
+            return;
         }
         let Some((caller, edit)) = changes.remove(link) else { return };
         match answer {
+            Answer::Nil if config_set.is_some() => {
+                self.clients.table.reply(caller, |reply| reply.error(NOT_ALONE))
+            }
             Answer::Nil => self.send_change(now, caller, Change::Users(edit)),
             error => self.clients.table.reply(caller, |reply| error.write(reply)),
         }
@@ -212,15 +230,9 @@ impl Node {
         self.clients.accounts.logged.store(now, &mut self.replica);
     }
 
-    /// Returns why a node may not connect, if the log has users and its release would ignore them.
-    pub(crate) fn objection_to_release(&self, caller: &cluster::Caller<'_>) -> Option<String> {
-        let (name, protocol) = (&caller.name, caller.greeting.newest);
-        let is_too_old =
-            self.clients.accounts.logged.stamp() > 0 && !protocol.has(Feature::LoggedUsers);
-        is_too_old.then(|| format!(
-            "{name} uses version {protocol} of the protocol between nodes, and can't read the users of this \
-             cluster; start it with the release of the other members"
-        ))
+    /// Whether the log has users, and a release with this protocol would ignore them.
+    pub(crate) fn is_too_old_for_users(&self, protocol: Protocol) -> bool {
+        self.clients.accounts.logged.stamp() > 0 && !protocol.has(Feature::LoggedUsers)
     }
 
     pub(crate) fn follow_logged_users(&mut self, now: Now, users: Arc<Catalog>) {

@@ -28,6 +28,25 @@ use net::{
 
 /// On the node that accepted the link.
 impl Node {
+    /// Returns why a caller may not connect, if it can't read the users in the log. Stops sending to such a member.
+    fn objection_to_release(&mut self, now: Now, caller: &Caller<'_>) -> Option<String> {
+        let (name, from, protocol) = (&caller.name, caller.hello.from, caller.greeting.newest);
+        if !self.is_too_old_for_users(protocol) {
+            return None;
+        }
+        // While the member itself is connected, the caller is only a copy of it.
+        if let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.links.accepted().is_none())
+        {
+            let dialed = peer.links.dialed();
+            self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, protocol));
+            self.close_all(now, dialed);
+        }
+        Some(format!(
+            "{name} uses version {protocol} of the protocol between nodes, and can't read the users of this \
+             cluster; start it with the release of the other members"
+        ))
+    }
+
     pub(crate) fn on_hello(
         &mut self,
         now: Now,
@@ -39,7 +58,7 @@ impl Node {
         let slots = self.setup.slots;
         let mismatch = self
             .with_cluster(now, |cluster, _, _| cluster.handle_caller(&caller, slots, now.wall_ms));
-        if let Some(reason) = mismatch.or_else(|| self.objection_to_release(&caller)) {
+        if let Some(reason) = mismatch.or_else(|| self.objection_to_release(now, &caller)) {
             self.refuse_caller(link, 0, &reason);
             return Ok(());
         }
@@ -217,7 +236,9 @@ impl Node {
     ) -> Result<(), Hangup> {
         // An older release welcomes this node, but could not read what it sends. If the peer has been upgraded, its
         // next hello says so, and this node dials again.
-        if self.cluster.is_outdated(to) {
+        if self.cluster.is_outdated(to)
+            || self.cluster.protocol_of(to).is_some_and(|it| self.is_too_old_for_users(it))
+        {
             self.close(now, link);
             return Ok(());
         }

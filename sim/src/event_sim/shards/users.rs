@@ -336,6 +336,13 @@ impl<'a> UserClient<'a> {
             (Task::Use(number), [Answer::Integer(own)]) if *own == number as i64 => {
                 vec![(number, true)]
             }
+            // The node has admitted a user whose deletion it had not heard of, and the key's shard has refused it (U2).
+            (Task::Use(number), [Answer::Ok, own, _])
+                if begins(own, "NOPERM the user was deleted")
+                    && self.items[number].exists != Some(true) =>
+            {
+                vec![(number, true)]
+            }
             (Task::Use(number), [Answer::Ok, own, other]) => {
                 if !(*own == Answer::Nil || has_failed(own)) || !begins(other, "NOPERM") {
                     return Err(format!(

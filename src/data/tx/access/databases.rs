@@ -11,7 +11,7 @@ use crate::store::{
 };
 use base::{
     record::Version,
-    shards::{Catalog, SlotSet},
+    shards::{Catalog, SlotSet, creation_key},
 };
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
@@ -215,6 +215,11 @@ impl Tx<'_> {
         let stamp = self.wall_ms.max(self.users().number + 1);
         let edited = requested.with_tag(stamp);
         for (name, rules) in updates {
+            match (self.users().value(name), rules) {
+                (None, Some(_)) => self.change_user(edited, &creation_key(name), b"created"),
+                (Some(_), None) => self.change_user(edited, &creation_key(name), &[]),
+                (None, None) | (Some(_), Some(_)) => {}
+            }
             self.change_user(edited, name, rules.as_deref().unwrap_or_default());
         }
         self.change_user(edited, &[], &[]);

@@ -24,8 +24,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 const NO_LEADER: &str = "NOREPLICAS shard 0 keeps the users and scripts of all shards, and has no leader that this \
     node reaches; SHARDS shows its members; nothing changed";
-const IN_DOUBT: &str = "INDOUBT shard 0 has not confirmed the change, which may or may not take effect; SHARDS \
-    shows whether a shard is down; send it again";
+const IN_DOUBT: &str = "INDOUBT a shard has not confirmed the change, which may or may not take effect; SHARDS \
+    shows which one is down; send it again";
 const PARTLY_FLUSHED: &str = "INDOUBT shard 0 has flushed the scripts, but this node can't write now and may \
     still have some; send it again";
 
