@@ -30,6 +30,8 @@ pub(super) struct Faults {
     failures: Vec<usize>,
     /// The index of the active fault that limits memory or disk space.
     shortage: Option<usize>,
+    /// For each node, the time up to which a full disk may make the leader of its shard transfer the leadership.
+    transfers_until: Vec<u64>,
     /// When the last failure began.
     began_at: u64,
     /// With [`Severity::OneNode`], no further failure begins before this time.
@@ -53,6 +55,7 @@ impl Faults {
             is_enabled: false,
             failures: Vec::new(),
             shortage: None,
+            transfers_until: vec![0; nodes],
             began_at: 0,
             rests_until: 0,
             excused_until: vec![if severity == Severity::Severe { u64::MAX } else { 0 }; nodes],
@@ -102,6 +105,11 @@ impl Faults {
         }
         if is_shortage {
             self.shortage = Some(index);
+        }
+        if let FaultKind::LowDisk { node, .. } = kind {
+            // A transfer that begins at the last moment may take a failure-detection timeout.
+            let until = world.now_us() + (fault.for_ms + world.case.config.timing.silence.0) * MS;
+            self.transfers_until[world.case.cluster_of(node)].fill(until);
         }
         if is_failure {
             self.failures.push(index);
@@ -189,6 +197,7 @@ impl Faults {
         match world.fault_kinds[index] {
             FaultKind::Busy { node } | FaultKind::BusyAgain { node }
                 if self.severity == Severity::OneNode
+                    && self.transfers_until[node] <= self.began_at
                     && world
                         .case
                         .cluster_of(node)
