@@ -65,6 +65,16 @@ fn subscribers_are_served_at_a_shard_that_joins_again() {
 }
 
 #[test]
+fn a_new_member_closes_no_later_subscriber_because_of_a_shard_that_was_removed_long_ago() {
+    assert_eq!(failure(include_str!("subscriber_long_after_a_removal.json")), None);
+}
+
+#[test]
+fn a_leader_with_a_full_disk_may_hand_over_while_a_member_is_busy() {
+    assert_eq!(failure(include_str!("full_disk_beside_a_busy_member.json")), None);
+}
+
+#[test]
 fn a_recovered_node_runs_no_waiting_request_for_the_slot_of_another_shard() {
     assert_eq!(failure(include_str!("request_before_a_recovery.json")), None);
 }

@@ -31,6 +31,8 @@ pub(crate) struct IncomingStreams {
     /// This node's shard, and the other shards that may publish.
     pub(crate) me: ShardId,
     listed: BTreeSet<ShardId>,
+    /// The next shard ID of the current assignment. A later assignment adds no shard with a lower one.
+    next_id: ShardId,
     all: BTreeMap<ShardId, IncomingStream>,
     removed: RemovedShards,
     /// The number of the last subscription change at the last call of `run`.
@@ -116,6 +118,7 @@ impl IncomingStreams {
             self.removed.before = assignment.next_id();
             self.removed.listed = assignment.shards.iter().map(|shard| shard.id).collect();
         }
+        self.next_id = assignment.next_id();
         if me != self.me {
             self.merge.on_new_own_id(self.me, me);
         }
@@ -245,6 +248,9 @@ impl IncomingStreams {
         self.outage.lost.clear();
         for (shard, stream) in &mut self.all {
             let mut shard_link = shard_links.get_mut(shard);
+            // This node will never learn the addresses of a removed shard. Waiting for it would only extend the gap to
+            // later subscribers.
+            let is_gone = shard_link.is_none() && stream.ends_at.is_some() && *shard < self.next_id;
             if let Some(shard_link) =
                 shard_link.as_mut().filter(|of| stream.needs_restart && of.term().is_some())
             {
@@ -274,7 +280,8 @@ impl IncomingStreams {
                     counts,
                 }));
             }
-            let responsiveness = stream.responsiveness(now, timing);
+            let responsiveness =
+                if is_gone { Responsiveness::Lost } else { stream.responsiveness(now, timing) };
             self.merge.set_responsiveness(*shard, responsiveness);
             if responsiveness == Responsiveness::Lost {
                 // Messages that wait for the last ones of a removed shard must not be delivered before the gap is
@@ -486,6 +493,24 @@ mod tests {
             incoming.me = OTHER;
             incoming.end_own_stream(Instant::ZERO, &mut ShardLinks::default());
             assert_eq!((incoming.needs(OTHER), incoming.merge.has_gap), (false, has_messages));
+        }
+    }
+
+    #[test]
+    fn a_previous_owner_without_a_link_is_awaited_only_if_an_assignment_may_still_name_it() {
+        for (next_id, has_gap) in [(OTHER, false), (ShardId(2), true)] {
+            let mut counts = Subscriptions::default();
+            let mut incoming = IncomingStreams { next_id, ..after_an_end(&mut counts) };
+            incoming.on_succession(
+                ShardId::FIRST,
+                Succession { from: (OTHER, Index(8)), at: Index(20) },
+            );
+            incoming.run(
+                (Instant::ZERO, &Timing::DEFAULT),
+                &mut ShardLinks::default(),
+                &mut counts,
+            );
+            assert_eq!(incoming.merge.has_gap, has_gap);
         }
     }
 
