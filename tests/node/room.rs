@@ -138,21 +138,21 @@ fn moves_only_into_room(db: Db, limits: Limits, memory: u64, disk: u64) {
 
 #[test]
 fn a_slot_of_a_strong_database_waits_for_room_for_its_value() {
-    moves_only_into_room(Db::STRONG, Limits::DEFAULT, 100_000, 10 << 20);
+    moves_only_into_room(Db::STRONG, Limits::DEFAULT, 150_000, 10 << 20);
     moves_only_into_room(Db::STRONG, Limits::DEFAULT, 0, 100_000);
 }
 
 #[test]
 fn a_value_that_moves_in_pieces_needs_room_for_all_of_them() {
     let limits = Limits { whole_value_max: 4096, checkpoint_slice: 4096, ..Limits::DEFAULT };
-    moves_only_into_room(Db::STRONG, limits, 100_000, 10 << 20);
+    moves_only_into_room(Db::STRONG, limits, 150_000, 10 << 20);
     moves_only_into_room(Db::STRONG, limits, 0, 100_000);
 }
 
 #[test]
 fn a_slot_of_a_weaker_database_waits_for_room_for_its_value() {
     for db in [Db::QUORUM, Db::EVENTUAL] {
-        moves_only_into_room(db, Limits::DEFAULT, 100_000, 10 << 20);
+        moves_only_into_room(db, Limits::DEFAULT, 150_000, 10 << 20);
         moves_only_into_room(db, Limits::DEFAULT, 0, 100_000);
     }
 }
