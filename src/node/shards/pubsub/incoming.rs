@@ -298,6 +298,11 @@ impl IncomingStreams {
             }
         }
         self.outage.is_due |= self.outage.alive.is_some() && !was_cut_off;
+        self.poll_outage(now, timing, shard_links);
+    }
+
+    /// Once per failure-detection timeout, asks about the lost shards and has the outage judged again.
+    fn poll_outage(&mut self, now: Instant, timing: &Timing, shard_links: &mut ShardLinks) {
         if self.due_at.is_some() && self.asks_at <= now {
             (self.asks_at, self.outage.is_due) = (now + timing.silence, true);
             self.ask_about_lost(shard_links);
