@@ -80,6 +80,11 @@ fn a_recovered_node_runs_no_waiting_request_for_the_slot_of_another_shard() {
 }
 
 #[test]
+fn a_write_from_before_a_change_of_members_does_not_hold_up_a_move() {
+    assert_eq!(failure(include_str!("write_back_on_a_lost_link.json")), None);
+}
+
+#[test]
 fn a_stop_lasts_while_the_node_waits_for_a_client_to_read() {
     assert_eq!(failure(include_str!("stop_with_unread_replies.json")), None);
 }

@@ -82,6 +82,11 @@ impl<T: Replicated> Inflight<T> {
         self.streams[peer.bit()].push_back((end, number));
     }
 
+    /// Returns the writes for which a peer will vote by acknowledging its stream.
+    pub(crate) fn in_stream(&self, peer: NodeId) -> impl Iterator<Item = Number> {
+        self.streams.get(peer.bit()).into_iter().flatten().map(|(_, number)| *number)
+    }
+
     /// Switches to new quorums, and discards the votes of all peers (M3). Removes and returns the writes for which this
     /// node's own vote is enough.
     pub(crate) fn set_quorums(&mut self, quorums: Quorums) -> Vec<T> {

@@ -237,6 +237,7 @@ impl<T: Requester> Quorum<T> {
             return;
         }
         self.voided.retract(peer);
+        let streamed: BTreeSet<Number> = self.tasks.in_stream(peer).collect();
         for number in self.all() {
             let Some(task) = self.tasks.get(number) else { continue };
             let voted = self.tasks.votes(number).is_some_and(|votes| votes.contains(peer));
@@ -244,8 +245,9 @@ impl<T: Requester> Quorum<T> {
                 Stage::Querying(querying) if !querying.tally.answered().contains(peer) => {
                     self.again.entry(peer).or_default().push(number);
                 }
-                // The resumed stream carries the record.
-                Stage::Replicating(replicating) if replicating.assigned && resumed => {}
+                // The resumed stream carries the record, and its acknowledgement will count. That is not so for a write
+                // from an earlier session or configuration, whose write-back may have been lost with the last link.
+                Stage::Replicating(_) if streamed.contains(&number) => {}
                 Stage::Replicating(_) if !voted => self.write_back(replica, number, peer),
                 Stage::Querying(_) | Stage::Replicating(_) => {}
             }

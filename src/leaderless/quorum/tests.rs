@@ -536,3 +536,26 @@ fn reads_that_move_records_wait_for_room() {
     world.late();
     assert_eq!((world.answers().len(), world.quorum.charged), (2, 0));
 }
+
+#[test]
+fn a_lost_write_back_is_repeated_although_the_stream_resumes() {
+    let mut world = World::new();
+    world.set("v");
+    world.hear(A, NOTHING);
+    world.durable();
+    let mut reconnect = |resumed| {
+        world.with(|quorum, now, replica| {
+            quorum.on_lost(now, replica, A);
+            quorum.on_live(now, replica, A, resumed);
+        });
+        world.asked(A)
+    };
+    assert_eq!(reconnect(true), [], "the stream carries the write");
+    assert!(matches!(reconnect(false)[..], [Asked::Copy(_), Asked::Query(..)]));
+    let [Asked::Copy(_), Asked::Query(id, _)] = reconnect(true)[..] else {
+        panic!("the new session does not carry the write");
+    };
+    let own = world.own();
+    world.answer(A, id, &[own]);
+    assert_eq!(world.answers(), [Answer::Ok]);
+}
