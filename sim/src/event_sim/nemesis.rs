@@ -4,6 +4,7 @@ use super::{
     World,
     host::Host,
     net::{EndId, Event, Owner},
+    stop::Phase,
 };
 use crate::{
     case::{Fault, FaultClass, FaultKind, Peers, Port, Session, Task, Way, When},
@@ -415,7 +416,10 @@ impl World<'_> {
         let stays = config.core.len() == config.nodes && !self.case.changes_members();
         // A node sends nothing to its peers while it waits for certain syncs.
         let is_stalled = self.hosts.iter().any(|host| host.drive.slowed_until_us > self.net.now_us);
-        calm && !is_stalled && stays && self.has_wide_links()
+        // A node may still drain after its fault has ended, and accepts no connection meanwhile.
+        let is_stopping =
+            self.hosts.iter().any(|host| host.node.is_some() && host.phase != Phase::Serving);
+        calm && !is_stalled && !is_stopping && stays && self.has_wide_links()
     }
 
     pub(super) const fn has_wide_links(&self) -> bool {

@@ -114,9 +114,11 @@ impl World<'_> {
             let detail = known.collect::<Vec<_>>().join("; ");
             return Some(Failure::new(Kind::Liveness, "users", &detail));
         }
+        // Without a leader, only members that are down may have the last change.
+        let leads = |node: &Node| node.raft().leads().is_some() && node.raft().reaches_quorum();
         if settled
             && self.disaster_loss.last_start_us().is_none()
-            && let Some((_, node)) = self.members().next()
+            && let Some((_, node)) = self.members().find(|(_, node)| leads(node))
             && let Err(failure) = self.sessions.tasks.revocations.check_end(node)
         {
             return Some(failure);

@@ -100,7 +100,7 @@ impl Revocations {
         Ok(Next::Send(vec![command]))
     }
 
-    /// Checks a member of a cluster that has settled.
+    /// Checks the leader of a cluster that has settled.
     pub(in crate::event_sim) fn check_end(&self, node: &Node) -> Result<(), Failure> {
         let db = StrongDb::new(DB).expect("one of 16");
         if node.store().strong.get(db, FORBIDDEN.as_bytes()).is_some() {
