@@ -85,6 +85,11 @@ fn a_write_from_before_a_change_of_members_does_not_hold_up_a_move() {
 }
 
 #[test]
+fn a_node_that_was_frozen_within_a_turn_refuses_a_relayed_write_after_its_deadline() {
+    assert_eq!(failure(include_str!("relayed_write_at_a_frozen_node.json")), None);
+}
+
+#[test]
 fn a_stop_lasts_while_the_node_waits_for_a_client_to_read() {
     assert_eq!(failure(include_str!("stop_with_unread_replies.json")), None);
 }

@@ -259,7 +259,7 @@ impl<T: Requester> Quorum<T> {
             return Decided::Over(INVALID_RECORD);
         }
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
-        if task.origin.deadline().is_some_and(|until| until <= now.mono) {
+        if task.origin.deadline().is_some_and(|until| self.has_passed(now, until)) {
             return Decided::Over(TOO_LATE);
         }
         let batch = replica.group_commit.gathering();

@@ -123,6 +123,8 @@ pub struct Quorum<T> {
     size: usize,
     outcomes: Vec<(T, Outcome)>,
     deadlines: Deadlines,
+    /// The last clock reading that was taken after all inputs of a turn.
+    inputs_received_at: Instant,
     /// Number of abandoned tasks, which don't count as progress.
     given_up: u64,
 }
@@ -151,6 +153,7 @@ impl<T: Requester> Quorum<T> {
             size: 0,
             outcomes: Vec::new(),
             deadlines: Deadlines::default(),
+            inputs_received_at: Instant::ZERO,
             given_up: 0,
         }
     }
@@ -300,6 +303,18 @@ impl<T: Requester> Quorum<T> {
             let ((_, number), shown) = first.remove_entry();
             self.on_report(now, replica, self.me, number, shown);
         }
+    }
+
+    /// Reports a reading of the clock that was taken after all inputs of this turn had been received.
+    #[inline]
+    pub const fn on_inputs_received(&mut self, at: Instant) {
+        self.inputs_received_at = at;
+    }
+
+    /// Whether the [deadline](Requester::deadline) of a write has passed. `now` alone can't tell, because the process
+    /// may have been frozen since the turn began.
+    pub fn has_passed(&self, now: Now, deadline: Instant) -> bool {
+        deadline <= now.mono.max(self.inputs_received_at)
     }
 
     /// Whether [`Quorum::end_turn`] has nothing to do.

@@ -72,7 +72,7 @@ impl ServedParts {
         };
         let takes = !context.is_busy
             && (requester == Requester::Own || !context.stops)
-            && context.now.mono < until;
+            && !context.quorum.has_passed(context.now, until);
         // Refuse without a majority: another member may have one, and the sender will eventually connect to it.
         let has_quorum = requester == Requester::Own || context.peers.have_quorum();
         for ((db, task), index) in tasks.into_iter().zip(0..) {
