@@ -19,4 +19,13 @@ pub(super) fn add(case: &mut Case, features: Features) {
     {
         case.config.old_incarnations[founders..].fill(0);
     }
+    // In a shard, a new member is a later incarnation on the host of the member that it replaces.
+    if let Some(shards) = &case.shards
+        && shards.replacements > 0
+        && features.has_any(&[Feature::Scripts, Feature::Users])
+    {
+        for count in &mut case.config.old_incarnations {
+            *count = (*count).min(1);
+        }
+    }
 }
