@@ -138,6 +138,13 @@ impl Node {
         let heard = || self.peers.iter().filter(is_heard).map(|peer| peer.id).chain([me]).collect();
         let can_serve =
             leader.is_none() && is_fit && self.votes() && self.peers.quorums.is_met(heard());
-        LocalStatus { leader, can_serve, in_reach, term: raft.term().0 }
+        // A member that is out of reach may already lead the others.
+        let waits_for_election = can_serve
+            && self.members.peers().all(|id| in_reach.contains(id))
+            && self
+                .strong
+                .election_deadline()
+                .is_some_and(|at| now.mono + self.setup.timing.request < at);
+        LocalStatus { leader, can_serve, waits_for_election, in_reach, term: raft.term().0 }
     }
 }

@@ -655,9 +655,13 @@ impl Engine {
     /// closer, or a majority is holding an election.
     pub fn is_held_up(&self) -> bool {
         let (now, timing) = (self.log.now, &self.log.timing);
+        self.progress.is_recent(now, timing) || self.election_deadline().is_some_and(|at| now < at)
+    }
+
+    /// If a majority is holding an election, returns until when it is worth waiting for.
+    pub fn election_deadline(&self) -> Option<Instant> {
         let is_electing = !self.is_serving() && self.sessions.deadlines.has_majority();
-        self.progress.is_recent(now, timing)
-            || (is_electing && now < self.progress.served_at + timing.progress)
+        is_electing.then(|| self.progress.served_at + self.log.timing.progress)
     }
 
     /// Formats the term and leader like the ballots of earlier releases.

@@ -60,7 +60,7 @@ impl Fixture {
         let in_reach = in_reach.iter().copied().map(NodeId).collect();
         self.sentinel.look(
             self.now,
-            LocalStatus { leader, can_serve, in_reach, term: 5 },
+            LocalStatus { leader, can_serve, waits_for_election: false, in_reach, term: 5 },
             (&self.members, &self.directory),
         );
         self.take(LISTENER).replace("pmessage * ", "").replace('"', "")

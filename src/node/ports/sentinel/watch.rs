@@ -24,6 +24,9 @@ pub(crate) struct LocalStatus {
     /// Used while there is no leader: whether this node will serve once there is one, and has recently heard from a
     /// majority.
     pub(crate) can_serve: bool,
+    /// Whether this node reaches all members, and their election is not near its deadline. Clients would then be no
+    /// better off at another node.
+    pub(crate) waits_for_election: bool,
     /// The other members that this node has links to.
     pub(crate) in_reach: Votes,
     pub(crate) term: u64,
@@ -103,6 +106,9 @@ impl Watch {
         members: &Members,
     ) -> Vec<Event> {
         self.due = local_status.leader.is_none().then(|| self.due.unwrap_or(now + self.timeout));
+        if local_status.waits_for_election {
+            self.postpone(now);
+        }
         let before = std::mem::replace(&mut self.local_status, local_status);
         if before == local_status {
             return Vec::new();
@@ -146,8 +152,8 @@ impl Watch {
         is_due && self.sends_away()
     }
 
-    /// Restarts the timeout for finding a leader, because a member has been busy until now and may have delayed the
-    /// election.
+    /// Restarts the timeout for finding a leader, because a busy member or a slow disk may have delayed the election
+    /// until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
         if !self.is_cut_off {
             self.due = self.due.map(|_| now + self.timeout);
