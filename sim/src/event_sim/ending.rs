@@ -212,8 +212,9 @@ impl World<'_> {
         let slow = far || busy || !self.must_serve_majorities(node, true);
         let waits = self.quiet && self.takes_few() && slow;
         let usual_ms = self.case.config.timeout_ms() * if waits { Db::COUNT as u64 } else { 1 };
-        // A node sets no deadline while the pieces of an entry make progress.
-        let pieces_ms = self.case.window_delay_ms(self.quiet.then_some(PROBE_ENTRY_SIZE));
+        // A node sets no deadline while the pieces of an entry make progress. The probes of all nodes share the window.
+        let probes = if self.quiet { self.hosts.len() } else { 0 };
+        let pieces_ms = self.case.window_delay_ms(std::iter::repeat_n(PROBE_ENTRY_SIZE, probes));
         usual_ms + pieces_ms + self.slowed_by_ms
     }
 
