@@ -1,7 +1,7 @@
 //! Which keyspace events the cluster publishes.
 //!
 //! The setting is a record in the users database, under a key that can't be a user name. So it is logged, sent to all
-//! members and repaired like a user. Its value holds the letters of `notify-keyspace-events`.
+//! members and repaired like a script. Its value holds the letters of `notify-keyspace-events`.
 
 use super::Accounts;
 use base::record::Db;

@@ -34,7 +34,7 @@ pub(crate) struct LoggedCopy {
     users: Arc<Catalog>,
     /// The stamp of the copy in the record.
     stored: u64,
-    /// The time that the copies stored so far take at [`STORE_RATE`].
+    /// When the copies stored so far would be complete if they were written at [`STORE_RATE`].
     busy_until: Instant,
     /// The value of the record [`RESET_KEY`].
     reset: Option<Version>,

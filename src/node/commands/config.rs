@@ -165,7 +165,7 @@ fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
     parameters_at(call.node, address)
 }
 
-/// Returns the parameters as a client sees them that has connected to `address`.
+/// Returns the parameters for a client that has connected to `address`.
 fn parameters_at(node: &mut Node, address: std::net::SocketAddr) -> Parameters<'_> {
     let Observer { settings, tuning, .. } = &mut node.monitoring.observer;
     let unix_socket = node.clients.unix_socket.as_ref();
