@@ -21,7 +21,7 @@ pub use crate::{
     error::{PeerError, Refused},
     gc::GarbageCollector,
     quorum::{IN_DOUBT, Outcome, Quorum, Requester, TOO_LATE},
-    replica::{Replica, group_commit::GroupCommit, hlc_ms},
+    replica::{Replica, group_commit::GroupCommit},
     stream::{Connectivity, OldTableMerged, Output, Route, Stream},
 };
 

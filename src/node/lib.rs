@@ -53,7 +53,6 @@ pub use crate::{
     node::Node,
     numbering::StrongDatabases,
 };
-pub use leaderless::hlc_ms;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;

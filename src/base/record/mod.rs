@@ -24,7 +24,7 @@ use crate::probe::{Mutant, planted};
 pub mod fields;
 mod version;
 
-pub use version::{Ballot, NodeId, Version};
+pub use version::{Ballot, NodeId, Version, hlc_ms};
 
 /// The longest key, in bytes, because the size field has 16 bits. Redis allows 512 MiB, which nobody uses.
 pub const KEY_SIZE_MAX: usize = u16::MAX as usize;

@@ -52,6 +52,12 @@ impl Ballot {
     }
 }
 
+/// Returns the wall-clock part of a hybrid logical clock, in Unix milliseconds.
+#[must_use]
+pub const fn hlc_ms(hlc: u64) -> u64 {
+    hlc >> Version::COUNTER_BITS
+}
+
 /// Orders the records of a key. Zero is none, and older than any other.
 ///
 /// In databases 1 and 2, from the highest bit: hybrid logical clock (48 bits of milliseconds, 16 of
@@ -80,11 +86,6 @@ impl Version {
     /// The first version that `node` can assign in a millisecond.
     pub const fn at_unix_ms(ms: u64, node: NodeId) -> Self {
         Self::at(ms << Self::COUNTER_BITS, node, 0)
-    }
-
-    /// Returns the milliseconds of the hybrid logical clock.
-    pub const fn unix_ms(self) -> u64 {
-        self.hlc() >> Self::COUNTER_BITS
     }
 
     /// Returns the lowest 48 bits: the incarnation or, for a user in the log, the stamp of its last change.

@@ -32,7 +32,7 @@ use super::{
 };
 use accounts::Accounts;
 pub(crate) use accounts::{EVENTS, account_entry, listed_users};
-use base::shards::ShardId;
+use base::{record::hlc_ms, shards::ShardId};
 use clap::Args;
 pub(crate) use databases::DbFlag;
 use directory::{DirectoryScan, Item, read_directory};
@@ -42,7 +42,6 @@ use log::{
     Entry,
     backup::{self, Sizes, Writer},
 };
-use node::hlc_ms;
 use past::Past;
 use recovery::Before;
 pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use super::{password::PasswordHash, user::User, users::DEFAULT_USER};
 use base::{
     probe::{Mutant, planted},
-    record::fields::{Body, Fields},
+    record::{
+        fields::{Body, Fields},
+        hlc_ms,
+    },
     shards::{Catalog, creation_key},
 };
 
@@ -79,7 +82,7 @@ impl Credentials {
             LoginMethod::Password(hash) => user.accepts_hash(hash),
         };
         // As in Redis, a new password does not end earlier logins.
-        if is_accepted || self.login_ms <= version.unix_ms() {
+        if is_accepted || self.login_ms <= hlc_ms(version.hlc()) {
             Review::Changed(Arc::new(user))
         } else {
             Review::Revoked

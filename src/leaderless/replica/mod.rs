@@ -522,12 +522,6 @@ impl Replica {
     }
 }
 
-/// Returns the wall-clock part of a timestamp, in Unix milliseconds.
-#[must_use]
-pub const fn hlc_ms(hlc: u64) -> u64 {
-    hlc >> COUNTER_BITS
-}
-
 /// Whether `hlc` is a possible clock reading that leaves room for later versions.
 pub(crate) const fn is_possible(hlc: u64) -> bool {
     hlc < 3 << 62

@@ -1,6 +1,7 @@
 //! Tests the versions, log replay and GC watermark of one replica.
 
 use super::*;
+use base::record::hlc_ms;
 
 fn replica(me: u16) -> Replica {
     let names = ["localhost:9000".to_owned(), "localhost:9001".to_owned()];

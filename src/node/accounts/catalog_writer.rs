@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use super::{Accounts, events, is_user};
-use crate::{capacity::disk::Fullness, connections::Connections, hlc_ms, numbering};
+use crate::{capacity::disk::Fullness, connections::Connections, numbering};
 use base::{
     record::{
         Db, VALUE_SIZE_MAX, Version,
         fields::{Body, Fields},
+        hlc_ms,
     },
     shards::{Catalog, USERS_KEY, is_of_user},
     time::Now,

@@ -26,7 +26,7 @@ use admission::{Admission, Stage};
 use base::{
     limits::Limits,
     probe::{Mutant, planted},
-    record::{Db, Record, Version},
+    record::{Db, Record, Version, hlc_ms},
     shards::Catalog,
     time::{Instant, Millis, Now},
 };
@@ -323,7 +323,7 @@ impl Accounts {
             let initial = (*name == *DEFAULT_USER).then_some(&*catalog.initial);
             let has_changed = self.set_rules(&name, catalog.value(&name).or(initial));
             // The time at which a password file changed is not recorded.
-            let changed_ms = catalog.entries.get(&name).map(|entry| entry.version.unix_ms());
+            let changed_ms = catalog.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
             if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
                 times.insert(name, ms);
             }
@@ -456,7 +456,7 @@ impl Accounts {
 /// Returns the time at which a version was assigned, converted to this node's clock.
 fn time_of(version: Version, replica: &Replica) -> u64 {
     let offset_ms = replica.wall_clock.offset_ms(version.node()).unwrap_or(0);
-    version.unix_ms().saturating_add_signed(offset_ms.saturating_neg())
+    hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
 }
 
 /// Whether an address is this machine's own. The unspecified address, which simulated clients have, counts as local.

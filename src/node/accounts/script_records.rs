@@ -6,9 +6,9 @@ use super::{
     catalog_writer::CatalogWriter,
     scripts::{KEPT_SIZE_MAX, key_of},
 };
-use crate::{capacity::disk::Fullness, hlc_ms};
+use crate::capacity::disk::Fullness;
 use base::{
-    record::{Db, Version},
+    record::{Db, Version, hlc_ms},
     time::Millis,
 };
 use data::command::{

@@ -19,11 +19,15 @@ use crate::{
     setup::Setup,
 };
 use base::time::Now;
-use base::{members::Members, proto::Args, record::Db};
+use base::{
+    members::Members,
+    proto::Args,
+    record::{Db, hlc_ms},
+};
 use cluster::Cluster;
 use data::command::about::REDIS_VERSION;
 use data::messages::Topic;
-use leaderless::{Clock, hlc_ms};
+use leaderless::Clock;
 
 /// When INFO is asked, and on which port.
 #[derive(Clone, Copy)]
