@@ -10,15 +10,14 @@
 //! | `membership` | membership changes |
 //! | `failover` | operator requests to transfer the leadership |
 //! | `numbering` | changes to which databases the numbers 1 and 2 select |
-//! | `shards` | the links to other shards, and the requests for their strong databases |
+//! | `shards` | the links to other shards, the requests for their strong databases, and the catalog that they share |
 //! | `leaderless` | the operations on databases 1 and 2 |
-//! | `catalog` | the users in the log, and the users and scripts that all shards have in common |
+//! | `users` | changes of users, and the users in the log |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `disk` | startup, the log and checkpoints |
 //! | `end_of_turn` | timers, and the work at the end of a turn |
 
 mod busy;
-pub(crate) mod catalog;
 mod clients;
 mod disk;
 mod end_of_turn;
@@ -30,4 +29,5 @@ mod membership;
 mod numbering;
 mod ports;
 mod shards;
+mod users;
 mod voting;

@@ -1,7 +1,7 @@
 //! Feeds [`Numbering`](crate::numbering::Numbering) with what the node learns, and applies its value to the
 //! connections and the log.
 
-use super::catalog::catalog_writer;
+use super::users::catalog_writer;
 use crate::{
     Found, Node, StrongDatabases,
     accounts::{admission::Stage, catalog_writer::Change},
