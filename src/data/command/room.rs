@@ -28,25 +28,23 @@ enum Bound {
     Reply,
 }
 
-impl Tx<'_> {
+impl Room {
     /// Returns the size budget for the reply of one command.
     #[inline]
-    pub(super) const fn reply_room(&self) -> Room {
-        let limit = self.limits.reply_size_max;
-        Room { left: limit, limit, bound: Bound::Reply }
+    pub(super) const fn for_reply(tx: &Tx<'_>) -> Self {
+        let limit = tx.limits.reply_size_max;
+        Self { left: limit, limit, bound: Bound::Reply }
     }
 
     /// Returns the size budget for the changes of one command.
-    pub(super) fn changes_room(&self) -> Room {
-        let (limit, bound) = match self.memory_for_result() {
+    pub(super) fn for_changes(tx: &Tx<'_>) -> Self {
+        let (limit, bound) = match tx.memory_for_result() {
             Some(limit) => (limit, Bound::Memory),
-            None => (self.limits.changes_size_max, Bound::Changes),
+            None => (tx.limits.changes_size_max, Bound::Changes),
         };
-        Room { left: limit, limit, bound }
+        Self { left: limit, limit, bound }
     }
-}
 
-impl Room {
     /// Subtracts one value of `size` bytes from the budget, or fails if it does not fit.
     #[inline]
     pub(super) fn take(&mut self, size: usize) -> Checked {

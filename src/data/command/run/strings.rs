@@ -14,6 +14,7 @@ use crate::{
             float_sum,
         },
         parse::{expiry, keys, number, several, strings, word},
+        room::Room,
     },
     messages::Events,
     store::{Key, strong::Prefetched},
@@ -169,7 +170,7 @@ pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 #[cold]
 fn check_reply_size(tx: &Tx<'_>, keys: Args<'_>) -> Done<'static> {
     let values = keys.iter().filter_map(|key| tx.peek_string(tx.key(key)));
-    tx.reply_room().take_all(values.map(<[u8]>::len))
+    Room::for_reply(tx).take_all(values.map(<[u8]>::len))
 }
 
 pub(crate) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -2,7 +2,10 @@
 
 use std::num::NonZeroU64;
 
-use super::{Expired, Place, TURN_KEYS, Tx, WRONG_TYPE};
+use super::{
+    Expired, TURN_KEYS, Tx,
+    keys::{Place, WRONG_TYPE},
+};
 use crate::{
     command::{
         CommandError, Spec,

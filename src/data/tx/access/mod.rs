@@ -1,4 +1,5 @@
-//! The keys as a command sees them.
+//! The state in which commands run: the log entry, its rollback, and the limits on work, time and room. The submodules
+//! have the methods that read and change the data.
 //!
 //! A [`Tx`] applies each change at once, and appends its encoding to the log entry that is being built. It also tracks
 //! the newest change that it has seen, because the reply may be sent only when that change is committed (L3).
@@ -6,27 +7,21 @@
 use super::{
     excerpt::Excerpt,
     headroom::{Demand, Headroom},
-    removal::Removal,
     waiters::{Wait, Waiters},
 };
 use crate::{
     audit::Signature,
-    command::{
-        CommandError,
-        op::{Action, Answer, Expiry, Held, Op},
-        usage::{Estimate, KeyUsage, Measure},
-    },
+    command::usage::{Estimate, KeyUsage, Measure},
     messages::{Audience, Events, Topics},
     store::{
         Key,
-        sequence::Steps,
-        strong::{Change, Found, Kind, Prefetched, Savepoint, StrongDb, Tables, deadline_of},
+        strong::{Change, Savepoint, StrongDb, Tables},
     },
 };
 use base::{
     buffer::Shared,
     limits::RequestLimits,
-    record::{Db, Record, Version},
+    record::Version,
     rng::Rng,
     running::Running,
     time::{Clock, Deadline},
@@ -34,6 +29,7 @@ use base::{
 
 mod collections;
 mod databases;
+mod keys;
 mod options;
 mod publishing;
 mod records;
@@ -44,27 +40,12 @@ pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 
-/// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
-/// system call that it would need in a pipeline.
-const SHARED_SIZE_MIN: usize = 48 * 1024;
 /// The work limit of one turn: processing this many keys, or `TURN_BYTES` bytes, takes a few milliseconds. A request of
 /// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
 const TURN_BYTES: usize = 32 * 1024 * 1024;
-const WRONG_TYPE: CommandError<'static> =
-    CommandError::Fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
 
 const NEW: (Events, &str) = (Events::NEW, "new");
-
-/// The result of looking up a string: `None` if the key is absent, and an error if it holds a collection.
-type Looked<'t> = Result<Option<Held<'t>>, CommandError<'static>>;
-
-/// Where a key is in its table, and whether it has expired (`is_over`). Valid only until the next change.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
-    found: Option<Found>,
-    is_over: bool,
-}
 
 /// A state to which a request can be rolled back.
 #[derive(Clone, Copy, Debug)]
@@ -279,165 +260,6 @@ impl<'a> Tx<'a> {
         self.db = db;
     }
 
-    #[inline(always)]
-    #[must_use]
-    pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
-        match self.hint.and_then(|hint| hint.of(bytes)) {
-            Some(key) => key,
-            // The replica of database 1 or 2 hashes the key itself, and the tables are empty then.
-            None if self.records.is_some() => Key::unhashed(bytes),
-            None => self.tables.key(bytes),
-        }
-    }
-
-    /// Looks up a key of any type. Returns its type (`None` for a string) and the rest of its record, in which the
-    /// value of a collection is empty.
-    #[inline(always)]
-    pub fn meet(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
-        let found = self.find(key)?;
-        self.any(found)
-    }
-
-    /// Like `meet`, but counts a keyspace hit or miss. For the commands for which Redis does.
-    #[inline(always)]
-    pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
-        let found = self.look_up(key)?;
-        self.any(found)
-    }
-
-    /// Whether a key exists. Counts a keyspace hit or miss.
-    #[inline(always)]
-    pub(crate) fn exists(&mut self, key: Key<'_>) -> bool {
-        if self.is_leaderless() {
-            return self.test_record(key, Action::Exists);
-        }
-        self.look_up(key).is_some()
-    }
-
-    /// Looks up the string of a key.
-    #[inline(always)]
-    pub(crate) fn get(&mut self, key: Key<'_>) -> Looked<'_> {
-        let found = self.find(key);
-        self.string(found, true)
-    }
-
-    /// Like `get`, but counts a keyspace hit or miss. For the commands for which Redis does.
-    #[inline(always)]
-    pub(crate) fn read(&mut self, key: Key<'_>) -> Looked<'_> {
-        if self.is_leaderless() {
-            return Ok(self.read_record(key));
-        }
-        let found = self.look_up(key);
-        self.string(found, true)
-    }
-
-    /// Like [`Tx::get`], for a command whose work does not grow with the size of the value.
-    #[inline(always)]
-    pub(crate) fn get_part(&mut self, key: Key<'_>) -> Looked<'_> {
-        let found = self.find(key);
-        self.string(found, false)
-    }
-
-    /// Like [`Tx::read`], for a command whose work does not grow with the size of the value.
-    #[inline(always)]
-    pub(crate) fn read_part(&mut self, key: Key<'_>) -> Looked<'_> {
-        let found = self.look_up(key);
-        self.string(found, false)
-    }
-
-    /// Like [`Tx::get`], or [`Tx::read`] if `is_read` is true, but also returns the key's place for [`Tx::put_at`].
-    #[inline(always)]
-    pub(crate) fn get_to_put(&mut self, key: Key<'_>, is_read: bool) -> (Looked<'_>, Place) {
-        let place = self.place(key);
-        let found = place.found.filter(|_| !place.is_over);
-        if is_read {
-            self.count_lookup(key, found);
-        }
-        (self.string(found, true), place)
-    }
-
-    /// Looks up a string like [`Tx::read`] and passes it to `show`, for a command whose whole reply is that value. A
-    /// large value may instead become the reply without a copy, and then `show` is not called.
-    #[inline(always)]
-    pub(crate) fn read_as_reply(
-        &mut self,
-        key: Key<'_>,
-        show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
-        let usual = self.tables.record_of(self.db, key).filter(|record| {
-            record.expires_at_ms.is_none_or(|end| end > self.due_ms)
-                && record.encoded_size() < SHARED_SIZE_MIN
-        });
-        let Some(Record { version, value: Some(value), is_collection: false, .. }) = usual else {
-            return self.read_rare_reply(key, show);
-        };
-        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(version)));
-        self.needs_leader |= self.mode == Mode::Keyless;
-        (self.work, self.lookups.hits) =
-            ((self.work.0 + 1, self.work.1 + value.len()), self.lookups.hits + 1);
-        show(Some(value));
-        Ok(())
-    }
-
-    fn read_rare_reply(
-        &mut self,
-        key: Key<'_>,
-        show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
-        if self.is_leaderless() {
-            show(self.read_record(key).map(|held| held.value));
-            return Ok(());
-        }
-        let found = self.look_up(key);
-        self.reply_at(found, show)
-    }
-
-    /// Like [`Tx::read_as_reply`], for a key that this command has already looked up.
-    pub(crate) fn peek_as_reply(
-        &mut self,
-        key: Key<'_>,
-        show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
-        self.reply_at(self.tables.find(self.db, key), show)
-    }
-
-    fn reply_at(
-        &mut self,
-        found: Option<Found>,
-        show: impl FnOnce(Option<&[u8]>),
-    ) -> Result<(), CommandError<'static>> {
-        let is_large =
-            self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
-        self.shared = found
-            .filter(|_| is_large && self.may_share)
-            .and_then(|found| self.tables.share(self.db, found));
-        if self.shared.is_none() {
-            show(self.string(found, false)?.map(|held| held.value));
-        }
-        Ok(())
-    }
-
-    /// Looks up a string like [`Tx::read`], and returns the number of elements that `estimate` finds in it. The result
-    /// is cached until the key changes.
-    pub(crate) fn read_count(
-        &mut self,
-        key: Key<'_>,
-        estimate: fn(&[u8]) -> Result<i64, CommandError<'static>>,
-    ) -> Result<i64, CommandError<'static>> {
-        let Some(found) = self.look_up(key) else { return Ok(0) };
-        let Record { version, value: Some(value), is_collection: false, .. } =
-            self.tables.record(self.db, found)
-        else {
-            return Err(WRONG_TYPE);
-        };
-        if let Some(count) = self.tables.cached_count(key, version) {
-            return Ok(count);
-        }
-        let count = estimate(value)?;
-        self.tables.cache_count(key, version, count);
-        Ok(count)
-    }
-
     pub(super) const fn slots(&self) -> u32 {
         self.tables.slots()
     }
@@ -482,108 +304,6 @@ impl<'a> Tx<'a> {
     #[must_use]
     pub const fn has_done_enough(&self) -> bool {
         self.work.0 > TURN_KEYS || self.work.1 > TURN_BYTES
-    }
-
-    /// Sets a string that does not expire, whatever the key holds.
-    #[inline(always)]
-    pub(crate) fn overwrite(&mut self, key: Key<'_>, value: &[u8]) {
-        if self.is_leaderless() {
-            return self.set_record(key, value, Expiry::Never);
-        }
-        self.put(key, value, None);
-    }
-
-    #[inline(always)]
-    pub fn put(&mut self, key: Key<'_>, value: &[u8], expires_at_ms: Option<u64>) {
-        let place = Place { found: self.tables.find(self.db, key), is_over: false };
-        self.put_at((key, place), value, expires_at_ms);
-    }
-
-    /// Like `put`, without a lookup. Nothing may have changed since the key was found at `place`.
-    #[inline(always)]
-    pub(crate) fn put_at(
-        &mut self,
-        (key, place): (Key<'_>, Place),
-        value: &[u8],
-        expires_at_ms: Option<u64>,
-    ) {
-        self.put_record((key, place.found), (value, false), expires_at_ms);
-    }
-
-    #[inline(always)]
-    fn put_record(
-        &mut self,
-        (key, found): (Key<'_>, Option<Found>),
-        (value, is_collection): (&[u8], bool),
-        expires_at_ms: Option<u64>,
-    ) {
-        let Some(version) = self.next_version() else { return };
-        self.work.1 += value.len();
-        let record = Record {
-            db: Db::STRONG,
-            key: key.bytes,
-            version,
-            expires_at_ms,
-            value: Some(value),
-            is_collection,
-        };
-        Change::encode_put(self.db, self.tables.put_at(self.db, key, found, &record), self.changes);
-        self.on_change(key);
-        if found.is_none() {
-            self.notify(NEW, key);
-        }
-    }
-
-    /// Deletes a key. Returns whether it existed.
-    pub fn delete(&mut self, key: Key<'_>) -> bool {
-        if self.is_leaderless() {
-            return self.test_record(key, Action::Delete);
-        }
-        let existed = self.find(key).is_some();
-        if existed {
-            self.remove(key);
-        }
-        existed
-    }
-
-    /// Evicts a key of a strong database, and returns whether it existed.
-    pub fn evict(&mut self, key: Key<'_>) -> bool {
-        let existed = self.find(key).is_some();
-        if existed {
-            self.remove_unasked(key, Removal::Evicted);
-            self.notify((Events::EVICTED, "evicted"), key);
-        }
-        existed
-    }
-
-    /// Sets or clears the expiry time of a key, which must exist.
-    pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
-        match self.tables.edited(self.db, key) {
-            Some(held) => self.edit_at((key, held), at_ms, Steps::default()),
-            None => self.change(Some(key), |db, version| Change::Expire {
-                db,
-                version,
-                key: key.bytes,
-                at_ms,
-            }),
-        }
-    }
-
-    /// Overwrites a part of a string that was just looked up and has `size` bytes. The part must end within the size
-    /// limit for values.
-    pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
-        if self.lack_of_room.is_some() || (offset > size && !self.may_allocate(offset - size, 0)) {
-            return;
-        }
-        self.work.1 += offset.saturating_sub(size) + bytes.len();
-        self.notify_if_new(key);
-        self.change(Some(key), |db, version| Change::Splice {
-            db,
-            version,
-            key: key.bytes,
-            offset: offset as u32,
-            bytes,
-        });
     }
 
     pub(crate) fn may_use(&self, db: StrongDb) -> bool {
@@ -643,17 +363,6 @@ impl<'a> Tx<'a> {
         self.db = own;
     }
 
-    /// Prefetches the records of the first few `keys` into the CPU cache, and puts the hashed keys into `hashed`.
-    #[inline]
-    pub(crate) fn prefetch<'k>(
-        &self,
-        keys: impl Iterator<Item = &'k [u8]>,
-        hashed: &mut Prefetched<'k>,
-    ) {
-        hashed.clear();
-        self.tables.prefetch_in(self.db, keys, hashed);
-    }
-
     /// Whether a key that a blocked client waits for has changed.
     #[inline(always)]
     pub(super) fn has_ready(&self) -> bool {
@@ -666,94 +375,6 @@ impl<'a> Tx<'a> {
         if let Some(waiters) = &mut self.waiters {
             waiters.on_change(self.db, key);
         }
-    }
-
-    #[inline(always)]
-    fn any(&self, found: Found) -> Option<(Option<Kind>, Held<'_>)> {
-        let record = self.tables.record(self.db, found);
-        let value = if record.is_collection { Some(&[][..]) } else { record.value };
-        Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
-    }
-
-    /// Returns the string at `found`. If `is_whole` is true, the command processes the whole value, which counts as
-    /// work.
-    #[inline(always)]
-    fn string(&mut self, found: Option<Found>, is_whole: bool) -> Looked<'_> {
-        let Some(record) = found.map(|found| self.tables.record(self.db, found)) else {
-            return Ok(None);
-        };
-        self.work.1 += record.value.filter(|_| is_whole).map_or(0, <[u8]>::len);
-        if record.is_collection { Err(WRONG_TYPE) } else { Ok(Held::of(&record, 0)) }
-    }
-
-    #[inline(always)]
-    fn look_up(&mut self, key: Key<'_>) -> Option<Found> {
-        let found = self.find(key);
-        self.count_lookup(key, found);
-        found
-    }
-
-    #[inline(always)]
-    fn count_lookup(&mut self, key: Key<'_>, found: Option<Found>) {
-        if found.is_some() {
-            self.lookups.hits += 1;
-        } else {
-            self.lookups.misses += 1;
-            self.notify((Events::MISS, "keymiss"), key);
-        }
-    }
-
-    #[inline(always)]
-    fn find(&mut self, key: Key<'_>) -> Option<Found> {
-        let place = self.place(key);
-        place.found.filter(|_| !place.is_over)
-    }
-
-    #[inline(always)]
-    fn place(&mut self, key: Key<'_>) -> Place {
-        self.work.0 += 1;
-        self.needs_leader |= self.mode == Mode::Keyless;
-        let Some((found, record)) = self.tables.find_record(self.db, key) else {
-            self.saw = self.saw.max(self.tables.last_change(self.db, key, None));
-            return Place { found: None, is_over: false };
-        };
-        self.saw = self.saw.max(self.tables.last_change(self.db, key, Some(record.version)));
-        if record.expires_at_ms.is_some_and(|end| end <= self.due_ms) {
-            return self.expire(key);
-        }
-        if deadline_of(&record).is_some_and(|deadline| deadline <= self.due_ms) {
-            return self.expire_fields(key, found);
-        }
-        Place { found: Some(found), is_over: false }
-    }
-
-    /// Handles a key that has expired. The leader logs a deletion, so that no member shows the key afterwards (L9).
-    #[cold]
-    fn expire(&mut self, key: Key<'_>) -> Place {
-        if !self.only_hides() {
-            self.expired += Expired { keys: self.leads().into(), fields: 0 };
-            self.remove_unasked(key, Removal::Expired);
-            self.expiries.extend(self.events.is_on().then_some(self.saw));
-            self.notify((Events::EXPIRED, "expired"), key);
-        }
-        Place { found: self.tables.find(self.db, key), is_over: true }
-    }
-
-    /// Whether keys and fields whose time has passed count as absent, but stay. While the shard follows a source, only
-    /// that source deletes them.
-    fn only_hides(&self) -> bool {
-        self.mode == Mode::Copy || self.tables.following().is_on()
-    }
-
-    fn remove_unasked(&mut self, key: Key<'_>, why: Removal) {
-        if self.leads() {
-            why.encode(self.changes);
-        }
-        self.remove(key);
-    }
-
-    fn remove(&mut self, key: Key<'_>) {
-        self.change(Some(key), |db, version| Change::Delete { db, version, key: key.bytes });
     }
 
     fn change<'c>(
@@ -860,46 +481,5 @@ impl Tx<'_> {
         {
             self.charge(TURN_KEYS + 1, 0);
         }
-    }
-}
-
-/// Commands on database 1 or 2.
-impl Tx<'_> {
-    /// Whether the command runs on database 1 or 2.
-    #[inline(always)]
-    pub(crate) const fn is_leaderless(&self) -> bool {
-        self.records.is_some()
-    }
-
-    /// Performs an operation on database 1 or 2.
-    ///
-    /// # Panics
-    /// If the command runs on a strong database.
-    #[inline(never)]
-    pub(crate) fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
-        let RecordAccess { records, performed } =
-            self.records.as_mut().expect("the command runs on database 1 or 2");
-        let answer = records.perform(op);
-        performed.operations += 1;
-        if let Answer::Error(error) = &answer {
-            performed.errors.push(error.to_string());
-        }
-        answer
-    }
-
-    /// Sets a key of database 1 or 2. A relative expiry counts from when the write gets its version.
-    pub(crate) fn set_record(&mut self, key: Key<'_>, value: &[u8], expiry: Expiry) {
-        self.perform(&Op { key: key.bytes, value, action: Action::Set { expiry } });
-    }
-
-    /// Reads the value of a key of database 1 or 2. Its expiry and version are not read.
-    fn read_record(&mut self, key: Key<'_>) -> Option<Held<'_>> {
-        let value = self.perform(&Op::new(key.bytes, Action::Get)).borrowed_bulk()?;
-        Some(Held { value, expires_at_ms: None, version: Version::NONE })
-    }
-
-    /// Performs an operation on database 1 or 2 that answers whether its key existed.
-    fn test_record(&mut self, key: Key<'_>, action: Action) -> bool {
-        self.perform(&Op::new(key.bytes, action)) == Answer::Integer(1)
     }
 }

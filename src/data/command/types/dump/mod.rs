@@ -45,7 +45,7 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
         Some((None, current)) => Some(Value::String(current.value.to_vec())),
         Some((Some(_), _)) => {
             let current = tx.peek(key);
-            current.map_or(Ok(()), |current| check_size(tx.reply_room(), current))?;
+            current.map_or(Ok(()), |current| check_size(Room::for_reply(tx), current))?;
             current.map(convert::value_of)
         }
     };

@@ -11,9 +11,12 @@ use super::{
     query::{Order, Query, SearchCommand},
 };
 use crate::{
-    command::types::{
-        sorted_sets::{SortedSet, build_distinct, store},
-        words::{Done, Reply, key},
+    command::{
+        room::Room,
+        types::{
+            sorted_sets::{SortedSet, build_distinct, store},
+            words::{Done, Reply, key},
+        },
     },
     store::Key,
     tx::Tx,
@@ -51,7 +54,7 @@ pub(super) fn search<'a>(
         return store(tx, target, (len, built), reply);
     }
     let set = SortedSet::again(tx, source);
-    set.check_reply(tx.reply_room(), hits.iter().map(|hit| hit.rank))?;
+    set.check_reply(Room::for_reply(tx), hits.iter().map(|hit| hit.rank))?;
     reply.array(len);
     for hit in hits {
         let (member, score) = set.at(hit.rank);

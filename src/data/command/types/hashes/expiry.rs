@@ -35,7 +35,7 @@ pub(super) fn hexpire<'a>(
     (name, time): (&'static str, Time),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (key, (wall_ms, due_ms), room) = (key(tx, args, 1)?, tx.times(), tx.changes_room());
+    let (key, (wall_ms, due_ms), room) = (key(tx, args, 1)?, tx.times(), Room::for_changes(tx));
     let current = Members::of(tx.collection(key, Hash)?, Hash);
     let at_ms = time.parse((args, 2), name, wall_ms)?;
     let (names, condition) = fields_and_condition(args)?;
@@ -60,7 +60,7 @@ pub(super) fn hexpire<'a>(
 }
 
 pub(super) fn hpersist<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, room) = (key(tx, args, 1)?, tx.changes_room());
+    let (key, room) = (key(tx, args, 1)?, Room::for_changes(tx));
     let (current, names) = (Members::of(tx.collection(key, Hash)?, Hash), only_fields(args)?);
     check_room(room, current, names)?;
     let mut results: Results<_> = smallvec![ABSENT; names.len()];
@@ -147,7 +147,7 @@ fn get_and_change<'a>(
     expiry: Expiry,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (current, room) = (Members::of(tx.peek(key), Hash), tx.reply_room());
+    let (current, room) = (Members::of(tx.peek(key), Hash), Room::for_reply(tx));
     let most = current.elements.size().saturating_add(FRAMING_SIZE).saturating_mul(names.len());
     room.check(most, sizes(current, names))?;
     let (mut values, mut is_changed): (Results<_>, _) = (smallvec![None; names.len()], false);

@@ -12,6 +12,7 @@ use crate::{
             float_sum, is_float,
         },
         parse::wrong_count,
+        room::Room,
         types::{
             members::{self, Field, Members, Update, Verdict},
             words::{Checked, Done, Reply, count, is, key, number, signed, value_or_null, word},
@@ -83,7 +84,7 @@ pub(super) fn hget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 }
 
 pub(super) fn hmget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, fields, mut room) = (key(tx, args, 1)?, args.from(2), tx.reply_room());
+    let (key, fields, mut room) = (key(tx, args, 1)?, args.from(2), Room::for_reply(tx));
     let current = Members::of(tx.read_collection(key, Hash)?, Hash);
     let values: SmallVec<[_; 16]> = fields.iter().map(|field| current.value(field)).collect();
     room.take_all(values.iter().flatten().map(|value| value.len()))?;

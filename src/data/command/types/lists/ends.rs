@@ -6,6 +6,7 @@ use crate::{
     command::{
         error::CommandError,
         parse::wrong_count,
+        room::Room,
         types::words::{
             Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, checked_value, count, is,
             key, several_to_pop, timeout, word,
@@ -72,7 +73,7 @@ fn take<'a>(
     count_max: Option<usize>,
     reply: Reply<'_, '_>,
 ) -> Checked<'a, bool> {
-    let room = tx.reply_room();
+    let room = Room::for_reply(tx);
     let Some(all) = tx.collection(key, Kind::List)?.map(|list| list.elements) else {
         return Ok(false);
     };

@@ -4,6 +4,7 @@ use super::ends::LIST;
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         types::words::{
             Checked, Done, Reply, at_least, count, is, key, number, ranks, share_of, signed, value,
             value_or_null, word,
@@ -66,7 +67,7 @@ pub(super) fn llen<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(super) fn lrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (start, stop, key) = (number(args, 2)?, number(args, 3)?, key(tx, args, 1)?);
-    let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
+    let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max);
     let all = read(tx, key)?;
     let some = ranks(start, stop, all.len());
     if share_of(all, some.len()) > whole_size_max {

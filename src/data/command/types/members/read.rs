@@ -5,9 +5,12 @@ use super::{
     layout::Members,
 };
 use crate::{
-    command::types::{
-        hashed::{RandomRanks, Scan},
-        words::{Done, Reply, count, key, value_or_null},
+    command::{
+        room::Room,
+        types::{
+            hashed::{RandomRanks, Scan},
+            words::{Done, Reply, count, key, value_or_null},
+        },
     },
     store::{Key, strong::Kind},
     tx::Tx,
@@ -31,7 +34,7 @@ pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
+    let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max);
     let current = Members::of(tx.read_collection(key, kind)?, kind);
     let (len, size) = (current.len(), current.elements.size());
     let begin = |reply: Reply<'_, '_>| match kind {
@@ -104,7 +107,7 @@ pub(in crate::command::types) fn random<'a>(
     let live = current.live_ranks();
     let at =
         |rank| current.at(live.as_ref().and_then(|live| live.get(rank)).map_or(rank, |at| *at));
-    ranks.check(tx.reply_room(), current.elements.size(), |rank| {
+    ranks.check(Room::for_reply(tx), current.elements.size(), |rank| {
         reply_size(at(rank), true, with_values)
     })?;
     let wanted = ranks.len();
@@ -127,7 +130,7 @@ pub(in crate::command::types) fn scan<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (mut scan, key) = (Scan::new(tx, args)?, key(tx, args, 1)?);
-    let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
+    let (mut limit, mut room) = (Scan::time_limit(tx, args), Room::for_reply(tx));
     let current = Members::of(tx.read_collection(key, kind)?, kind);
     if !current.elements.is_empty() {
         scan = scan.with_options(args, kind)?;

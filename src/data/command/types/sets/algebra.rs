@@ -8,6 +8,7 @@ use std::{cell::Cell, collections::BTreeSet};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         types::{
             members::{self, Members},
             words::{Done, Reply, at_least, checked_key, count, is, key, word},
@@ -50,7 +51,7 @@ pub(super) fn show<'a, const HOW: u8>(
     if HOW == UNION {
         all = members::distinct(seed, all.into_iter());
     }
-    let fits = tx.reply_room().take_all(all.iter().map(|member| member.len()));
+    let fits = Room::for_reply(tx).take_all(all.iter().map(|member| member.len()));
     if fits.is_ok() {
         reply.set(all.len());
         all.into_iter().for_each(|member| reply.bulk(member));

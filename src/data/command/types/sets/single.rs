@@ -5,6 +5,7 @@ use std::iter::once;
 use crate::{
     command::{
         error::CommandError,
+        room::Room,
         types::{
             hashed::distinct_ranks,
             members::{self, Members},
@@ -50,7 +51,7 @@ pub(super) fn spop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let len = Members::of(tx.collection(key, Set)?, Set).len();
     let ranks = distinct_ranks(tx.rng, len, count_max);
     let current = Members::of(tx.peek(key), Set);
-    tx.reply_room()
+    Room::for_reply(tx)
         .check(current.elements.size(), ranks.iter().map(|rank| current.at(*rank).0.len()))?;
     reply.set(ranks.len());
     ranks.iter().for_each(|rank| reply.bulk(current.at(*rank).0));

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError::Fixed,
+        room::Room,
         types::{
             sets, sorted_sets,
             words::{Checked, Done, Reply, count, float, key, value_or_null},
@@ -50,7 +51,7 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     };
     let chosen = || order.iter().filter_map(|at| elements.get(*at));
     let target = options.store.map(|target| tx.key(target));
-    let room = if target.is_some() { tx.changes_room() } else { tx.reply_room() };
+    let room = if target.is_some() { Room::for_changes(tx) } else { Room::for_reply(tx) };
     let gets = if options.gets.is_empty() { &[Pattern::Element] } else { &options.gets[..] };
     let len = order.len().saturating_mul(gets.len());
     room.check_count(len, 0)?;
@@ -114,7 +115,7 @@ fn sorted<'a>(
     let mut named = None;
     if let Some(by) = options.by {
         // The weights are copied, and many elements can name the same large value.
-        pattern::look_up_all(tx, &[by], elements.iter().flatten(), tx.reply_room())?;
+        pattern::look_up_all(tx, &[by], elements.iter().flatten(), Room::for_reply(tx))?;
         let copies = named.insert(Values::default());
         pattern::values(tx, &[by], elements.iter().flatten())
             .for_each(|weight| copies.push(weight));

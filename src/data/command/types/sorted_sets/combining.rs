@@ -13,6 +13,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         spec::Spec,
         time_limit::TimeLimit,
         types::{
@@ -140,7 +141,7 @@ pub(super) fn combine<'a>(
         let built = (members.len(), build_distinct(seed, members.into_iter()));
         return store(tx, target, built, reply);
     }
-    tx.reply_room().take_all(members.iter().map(|(member, _)| member.len()))?;
+    Room::for_reply(tx).take_all(members.iter().map(|(member, _)| member.len()))?;
     members.sort_unstable_by_key(|(member, score)| (score::encode(*score), *member));
     write_members((members.len(), request.with_scores), members.into_iter(), reply);
     Ok(())

@@ -4,6 +4,7 @@ use super::{edits::remove_range, score, view::SortedSet};
 use crate::{
     command::{
         error::CommandError,
+        room::Room,
         types::words::{
             Checked, Done, NOT_POSITIVE, Reply, at_least, checked_key, key, several_to_pop,
             timeout, word,
@@ -104,7 +105,7 @@ fn take<'a>(
     (is_min, count_max, form): (bool, usize, ReplyFormat),
     reply: Reply<'_, '_>,
 ) -> Checked<'a, bool> {
-    let (room, set) = (tx.reply_room(), SortedSet::to_change(tx, key)?);
+    let (room, set) = (Room::for_reply(tx), SortedSet::to_change(tx, key)?);
     let (len, taken) = (set.len(), count_max.min(set.len()));
     if len == 0 {
         return Ok(false);

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         types::words::{Checked, Done, Reply, count, is, key, number},
     },
     store::{sequence::Edit, strong::Collection},
@@ -78,7 +79,7 @@ impl<'a> Query<'a> {
     #[inline]
     fn answer(self, tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
         let key = key(tx, args, 1)?;
-        let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
+        let (room, whole_size_max) = (Room::for_reply(tx), tx.whole_size_max);
         let set = SortedSet::read(tx, key)?;
         let some = self.ranks(set);
         let len = some.len();

@@ -9,7 +9,7 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         parse::wrong_count,
-        room::FRAMING_SIZE,
+        room::{FRAMING_SIZE, Room},
         types::{
             hashed::{RandomRanks, Scan},
             words::{Checked, Done, Reply, count, is, key, signed, value_or_null, word},
@@ -90,8 +90,8 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     let (ranks, set) = (RandomRanks::draw(tx.rng, len, wanted), SortedSet::again(tx, key));
     // In the reply, a score takes at least the framing of a string and one digit.
     let score_size = usize::from(with_scores) * (FRAMING_SIZE + 1);
-    tx.reply_room().check_count(ranks.len(), score_size)?;
-    ranks.check(tx.reply_room(), set.all.size(), |rank| set.at(rank).0.len() + score_size)?;
+    Room::for_reply(tx).check_count(ranks.len(), score_size)?;
+    ranks.check(Room::for_reply(tx), set.all.size(), |rank| set.at(rank).0.len() + score_size)?;
     score::write_members((ranks.len(), with_scores), ranks.iter().map(|rank| set.at(rank)), reply);
     Ok(())
 }
@@ -99,7 +99,7 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
 /// ZSCAN. A set in the small layout is returned as one page.
 pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (scan, key) = (Scan::new(tx, args)?, key(tx, args, 1)?);
-    let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
+    let (mut limit, mut room) = (Scan::time_limit(tx, args), Room::for_reply(tx));
     let set = SortedSet::read(tx, key)?;
     let scan = if set.is_empty() { scan } else { scan.with_options(args, Kind::SortedSet)? };
     let (ranks, cursor) = if set.seed.is_some() {

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        room::Room,
         types::words::{Checked, Done, Reply, at_least, is, key, word},
     },
     store::Key,
@@ -187,7 +188,7 @@ impl Claims {
         if !self.claim_options.wants_ids {
             let stream = Stream::again(tx, key);
             let entries = self.claimed.iter().filter_map(|id| stream.entry(*id));
-            stream.shapes().take_room(entries, &mut tx.reply_room())?;
+            stream.shapes().take_room(entries, &mut Room::for_reply(tx))?;
         }
         let (group, mut changes) = (self.group, Changes::default());
         let last_id = group.last_id.max(self.claim_options.last_id);

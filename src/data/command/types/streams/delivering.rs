@@ -142,9 +142,10 @@ pub(super) fn notify_of_consumer(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (
 impl<'a> Delivery<'a> {
     fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, SmallVec<[Asked<'a>; 2]>> {
         // The changes to each stream may contain the group's name once and the consumer's name twice.
-        tx.changes_room()
+        Room::for_changes(tx)
             .check_count(request.keys.len(), self.group.len() + 2 * self.consumer.len())?;
-        let (mut asked, mut room, mut counts) = (SmallVec::new(), tx.reply_room(), BTreeMap::new());
+        let (mut asked, mut room, mut counts) =
+            (SmallVec::new(), Room::for_reply(tx), BTreeMap::new());
         let mut idle_min_ms = self.idle_min_ms;
         for (at, id) in request.ids.iter().enumerate() {
             let key = key(tx, request.keys, at)?;

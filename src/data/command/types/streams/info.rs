@@ -14,6 +14,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError,
+        room::Room,
         types::words::{Checked, Done, Reply, is, key, number, word},
     },
     store::Key,
@@ -25,7 +26,7 @@ use base::proto::Args;
 const DEFAULT_COUNT: usize = 10;
 
 pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, mut room) = (key(tx, args, 2)?, tx.reply_room());
+    let (key, mut room) = (key(tx, args, 2)?, Room::for_reply(tx));
     let stream = existing(tx, key)?;
     let (full, entries) = (full_count(args)?, stream.entries());
     if let Some(count_max) = full {

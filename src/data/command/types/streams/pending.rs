@@ -12,6 +12,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError,
+        room::Room,
         types::words::{Checked, Done, Reply, count, is, key, word},
     },
     store::Key,
@@ -94,7 +95,7 @@ fn list<'a>(
     );
     // Each pending entry repeats the name of its consumer.
     let names = found.iter().map(|pending| stream.owner_name(group, *pending).len());
-    tx.reply_room().check(found.len() * KEY_SIZE_MAX, names)?;
+    Room::for_reply(tx).check(found.len() * KEY_SIZE_MAX, names)?;
     reply.array(found.len());
     for pending in found {
         reply.array(4);
