@@ -97,6 +97,7 @@
 //! | assignment | the list of shards, and which of them should own each slot |
 //! | origin, serving node | a node that relays its clients' requests to a shard; the member that executes them |
 //! | catalog | the users and settings that all shards share, as the first shard has logged them |
+//! | logged users | the ACL users in the Raft log, with or without shards; the type `Catalog` holds these too |
 //! | data loss | of a recovering member: it may have lost what it acknowledged, so its answers don't count |
 //! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests, repair and shards |
 //! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
