@@ -143,3 +143,35 @@ pub(crate) fn listed_users(reply: &Value) -> impl Iterator<Item = (&[u8], &[u8])
         Some((words.next()?, words.next().unwrap_or_default()))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::record::fields::Body;
+
+    #[test]
+    fn a_directory_omits_only_the_default_user_that_was_reset() {
+        let (reset, later) = (Version::NONE.with_tag(1), Version::NONE.with_tag(2));
+        let names = |accounts: Accounts| {
+            let names = accounts.users().map(|(name, _)| String::from_utf8_lossy(name));
+            names.collect::<Vec<_>>().join(" ")
+        };
+        let mut logged = Catalog { number: 1, ..Catalog::default() };
+        logged.merge(DEFAULT_USER, reset, Some(b"off"));
+        logged.merge(b"joe", reset, Some(b"on"));
+        let mut records = Accounts::default();
+        assert_eq!(names(records.with_logged(&logged)), "default joe");
+
+        records.take(account_entry(RESET_KEY, &reset.to_bits().to_le_bytes(), 1));
+        assert_eq!(names(records.with_logged(&logged)), "joe", "the users of the log");
+
+        let mut copy = Vec::new();
+        logged.encode(Body::of(&mut copy));
+        records.take(account_entry(USERS_KEY, &copy, 1));
+        assert_eq!(names(records.with_logged(&Catalog::default())), "joe", "the users of the copy");
+
+        logged.number = 2;
+        logged.merge(DEFAULT_USER, later, Some(b"on"));
+        assert_eq!(names(records.with_logged(&logged)), "default joe", "a change after the reset");
+    }
+}

@@ -103,3 +103,42 @@ impl LoggedCopy {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::{
+        limits::{Limits, Timing},
+        members::Members,
+    };
+
+    #[test]
+    fn the_copy_is_stored_at_a_bounded_rate_after_a_burst() {
+        let at = |ms: u64| Now { mono: Instant::ZERO + Millis(ms), wall_ms: 1000 + ms };
+        let (store, members) = (Store::new(4, 1, 2), Members::single(9000));
+        let mut replica = Replica::new(store, &members, 1, Limits::DEFAULT, Timing::DEFAULT, at(0));
+        // At 128 kB/s, one copy of these users takes 100 ms.
+        let mut users = Catalog::default();
+        users.merge(b"joe", Version::NONE.with_tag(1), Some(&[b'k'; 12_800]));
+
+        // The users change in each millisecond of the first second.
+        let (mut copy, mut stored_at, mut last) =
+            (LoggedCopy::default(), Vec::new(), Version::NONE);
+        for ms in 0..2000 {
+            if ms < 1000 {
+                users.number += 1;
+                copy.replace(Arc::new(users.clone()));
+            }
+            copy.store(at(ms), &mut replica);
+            let version = replica.store.get(Db::USERS, USERS_KEY).expect("a copy").version;
+            if version != last {
+                stored_at.push(ms);
+                last = version;
+            }
+        }
+
+        let burst_then_paced: Vec<u64> = (0..=20).chain((100..=1000).step_by(100)).collect();
+        assert_eq!(stored_at, burst_then_paced);
+        assert_eq!(*LoggedCopy::default().read_records(&replica.store), users, "the last change");
+    }
+}
