@@ -103,7 +103,7 @@ impl World<'_> {
             return;
         }
         if matches!(self.fault_kinds[fault], FaultKind::FatalRequest { freezes: true, .. }) {
-            self.set_keepalive_paused(leader, true);
+            self.set_frozen(leader, true);
         } else {
             self.end_incarnation(leader, true);
             self.try_again(leader);
@@ -117,7 +117,7 @@ impl World<'_> {
         }
         // Another leader may have run the request meanwhile, so `self.fatal` need not name the one that hangs.
         if let Some(leader) = (0..self.hosts.len()).find(|id| self.is_kept_busy(*id, fault)) {
-            self.set_keepalive_paused(leader, false);
+            self.set_frozen(leader, false);
             self.end_long_turn(leader, fault);
         }
     }

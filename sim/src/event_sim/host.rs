@@ -267,6 +267,7 @@ impl World<'_> {
         self.hosts[id].drive.end_process(closes, &mut chance);
         let host = &mut self.hosts[id];
         (host.paused, host.phase, host.signalled) = (false, Phase::Serving, false);
+        self.net.frozen[id] = false;
         (host.long_turn, host.early_clock_us) = (None, None);
         for end in self.hosts[id].ends() {
             if tells_peers {

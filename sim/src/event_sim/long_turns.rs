@@ -64,8 +64,9 @@ impl World<'_> {
         }
     }
 
-    /// Pauses or resumes the keepalive thread, because the whole process is paused or resumed.
-    pub(super) fn set_keepalive_paused(&mut self, id: usize, is_paused: bool) {
+    /// Tells the network and the keepalive thread that the whole process is paused or resumed.
+    pub(super) fn set_frozen(&mut self, id: usize, is_paused: bool) {
+        self.net.frozen[id] = is_paused;
         self.hosts[id].long_turn.iter_mut().for_each(|turn| turn.is_paused = is_paused);
     }
 

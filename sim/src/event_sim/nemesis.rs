@@ -237,7 +237,7 @@ impl World<'_> {
 
     fn pause(&mut self, node: usize) {
         self.note_away(node);
-        self.set_keepalive_paused(node, true);
+        self.set_frozen(node, true);
         let (host, leases) = (&mut self.hosts[node], self.case.config.leases.as_ref());
         if leases.is_some_and(|leases| leases.pauses_within_turns)
             && !host.paused
@@ -280,7 +280,7 @@ impl World<'_> {
             FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
             FaultKind::Pause { node } => {
                 self.back(node);
-                self.set_keepalive_paused(node, false);
+                self.set_frozen(node, false);
                 self.continue_if_free(node);
             }
             FaultKind::RunawayScript { node, .. } => {

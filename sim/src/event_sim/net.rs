@@ -239,6 +239,8 @@ pub(super) struct Net {
     nodes: usize,
     /// For each host, whether it is without power.
     pub(super) dark: Vec<bool>,
+    /// For each node, whether its whole process is paused.
+    pub(super) frozen: Vec<bool>,
     pub(super) cut_writes: u64,
     pub(super) cut_reads: u64,
     /// Records all messages, if the run is recorded.
@@ -268,6 +270,7 @@ impl Net {
             narrow: Vec::new(),
             nodes: config.nodes,
             dark: vec![false; hosts],
+            frozen: vec![false; config.nodes],
             cut_writes: 0,
             cut_reads: 0,
             recording: None,
@@ -420,7 +423,10 @@ impl Net {
         }
         let window = if to.is_full { 0 } else { self.window };
         let room = window.saturating_sub(to.in_flight + to.inbox.len());
-        let most = self.cut(from).map_or(usize::MAX, |chop| chop.write_max);
+        // A node takes the rest of a cut write for a sign of life, so only the window limits its writes to a frozen
+        // node.
+        let may_cut = self.place(from) >= self.nodes || self.frozen.get(to.place) != Some(&true);
+        let most = self.cut(from).filter(|_| may_cut).map_or(usize::MAX, |chop| chop.write_max);
         let taken = bytes.len().min(room).min(most);
         if taken < bytes.len() {
             self.ends[from].short = true;
@@ -574,6 +580,28 @@ impl Net {
     fn lose(&mut self, end: EndId, number: u64) {
         if let Some(recording) = &mut self.recording {
             recording.on_lost(self.now_us, end, number);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_window_limits_a_write_to_a_frozen_node() {
+        let mut case = Case::draw(1);
+        case.config.nodes = 3;
+        case.config.slow_link = None;
+        case.config.window_bytes = 100;
+        case.config.chop =
+            Some(Chop { read_max: 10, write_max: 10, stall_percent: 0, whole_percent: 0 });
+        let mut net = Net::new(&case);
+        let (end, _) = net.connect(0, 1);
+        assert_eq!(net.send(end, &[0; 50]), 10);
+        net.frozen[1] = true;
+        for taken in [50, 40, 0] {
+            assert_eq!(net.send(end, &[0; 50]), taken);
         }
     }
 }
