@@ -207,10 +207,10 @@ impl Leader {
         is_fit
     }
 
-    /// Returns the voter that can take over the leadership soonest.
+    /// Returns the voter that can take over the leadership soonest. A fit voter is preferred to a reluctant one.
     pub(crate) fn successor(&self, now: Instant, local: &Local) -> Option<NodeId> {
-        let fit = self.peers.iter().rev().filter(|peer| can_lead(now, local, peer));
-        fit.max_by_key(|peer| peer.matched).map(|peer| peer.id)
+        let able = self.peers.iter().rev().filter(|peer| can_lead(now, local, peer));
+        able.max_by_key(|peer| (peer.fitness == Fitness::Fit, peer.matched)).map(|peer| peer.id)
     }
 
     /// Handles an acknowledgement. Returns false if it acknowledges an entry or a round that was never sent.
@@ -619,7 +619,14 @@ impl Leader {
 
 /// Whether a follower could lead, and would have the whole log soon.
 fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
-    (peer.data_loss, peer.fitness) == (DataLoss::None, Fitness::Fit)
+    let is_suitable = match peer.fitness {
+        Fitness::Fit => true,
+        // A leader that is not among the new voters is about to be removed, so it can't wait for a fit successor.
+        Fitness::Reluctant => !local.voters.configuration().candidates().any(|id| id == local.me),
+        Fitness::Void => false,
+    };
+    is_suitable
+        && peer.data_loss == DataLoss::None
         && peer.is_replicating()
         && !peer.lacks_dropped(&local.log)
         && local.connected.contains(peer.id)

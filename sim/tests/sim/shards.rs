@@ -50,6 +50,11 @@ fn a_node_that_was_cut_off_finds_the_leaders_once_it_reaches_a_majority() {
 }
 
 #[test]
+fn a_leaving_leader_hands_over_although_all_disks_are_full() {
+    assert_eq!(failure(include_str!("leader_leaves_a_full_shard.json")), None);
+}
+
+#[test]
 fn a_script_flush_that_took_effect_is_not_reported_as_refused() {
     assert_eq!(failure(include_str!("flush_at_a_leaving_member.json")), None);
 }
