@@ -3,7 +3,10 @@
 use base::{limits::Timing, record::NodeId, time::Millis};
 use harness::cluster::Cluster;
 
-use crate::{stage::Stage, three::Three};
+use crate::{
+    stage::Stage,
+    three::{Three, words},
+};
 
 /// Longer than every deadline of a request, and than a stop may take.
 const LONG: Millis = Millis(12_000);
@@ -130,4 +133,57 @@ fn a_change_of_users_and_a_subscription_wait_for_a_busy_first_shard() {
     assert!(stage.heard(subscriber).starts_with("subscribe"));
     assert_eq!(stage.ask(0, "PUBLISH K0 news"), ":1");
     assert!(stage.heard(subscriber).ends_with("news"));
+}
+
+/// Lets a node have long turns for eight seconds, with short pauses between them.
+fn run_slow_reads(cluster: &mut Cluster, node: usize) {
+    for _ in 0..40 {
+        keep_busy(cluster, &[node], Millis(180));
+        cluster.advance(Millis(20));
+    }
+}
+
+#[test]
+fn a_node_with_slow_reads_closes_its_subscribers_only_without_a_majority() {
+    let mut three = Three::new();
+    let subscriber = three.client(1, "SUBSCRIBE news", "subscribe news :1");
+    for (victim, is_closed) in [(0, false), (2, true)] {
+        three.cluster.crash(three.nodes[victim]);
+        run_slow_reads(&mut three.cluster, three.nodes[1]);
+        assert_eq!(three.cluster.is_closed(subscriber), is_closed);
+    }
+}
+
+#[test]
+fn slow_reads_do_not_hide_from_a_subscriber_that_a_shard_is_down() {
+    let mut stage = Stage::balanced(2, 3);
+    let [node, _] = stage.followers(0);
+    let subscriber = stage.send(node, "SUBSCRIBE K3");
+    assert!(stage.heard(subscriber).starts_with("subscribe"));
+    (3..6).for_each(|member| stage.cluster.crash(member));
+    run_slow_reads(&mut stage.cluster, node);
+    assert!(stage.cluster.is_closed(subscriber));
+}
+
+#[test]
+fn slow_reads_do_not_keep_a_request_waiting_for_a_shard_that_is_down() {
+    for (down, db, request, error) in [
+        (0, 0, "ACL SETUSER alice on", "-NOREPLICAS"),
+        (1, 0, "ACL SETUSER alice on", "-INDOUBT"),
+        (1, 1, "SET K3 new", "-NOREPLICAS"),
+        (1, 2, "SET K3 new", "-NOREPLICAS"),
+    ] {
+        let mut stage = Stage::balanced(2, 3);
+        let [node, _] = stage.followers(1 - down);
+        (3 * down..3 * down + 3).for_each(|member| stage.cluster.crash(member));
+        stage.run(100);
+        let client = stage.send_in(db, node, request);
+        stage.run(5);
+        run_slow_reads(&mut stage.cluster, node);
+        let reply = words(stage.cluster.take_received(client));
+        assert!(
+            reply.starts_with(error),
+            "{request} in database {db} without shard {down}: {reply}"
+        );
+    }
 }
