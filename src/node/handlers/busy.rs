@@ -276,7 +276,9 @@ impl Node {
     /// because a leader reports that it is delayed.
     pub(crate) fn postpone_for_any_node(&mut self, now: Now) {
         let (now, timing) = (now.mono, self.setup.timing);
-        self.clients.listeners.postpone(now, &timing);
+        if self.strong.is_serving() || self.peers.have_quorum() {
+            self.clients.listeners.postpone(now, &timing);
+        }
         self.shards.iter_mut().for_each(|shards| shards.postpone(now));
         self.levels.iter_mut().for_each(|levels| levels.postpone(now, &timing));
         if self.stopping.draining.is_some()

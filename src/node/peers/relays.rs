@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::reply_to::ReplyTo;
-use base::{record::NodeId, time::Instant};
+use base::{record::NodeId, silence::Silence, time::Instant};
 use data::command::op::{KeptOp, Op};
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -17,8 +17,8 @@ pub(crate) struct Relays {
     pub(crate) to: Option<NodeId>,
     last_id: u64,
     size: usize,
-    /// When a member was last busy.
-    busy_at: Instant,
+    /// When a member was last busy, as far as that postpones the timeout.
+    silence: Silence,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -31,6 +31,9 @@ pub(crate) struct Relay {
 
 impl Relays {
     pub(crate) fn submit(&mut self, since: Instant, origin: ReplyTo, op: &Op<'_>) {
+        if self.oldest().is_none() {
+            self.silence.on_sign_of_life(since);
+        }
         let relay = Relay { origin, op: op.kept(), is_read: op.is_read(), since };
         self.size += relay.op.size();
         self.waiting.push_back(relay);
@@ -48,11 +51,17 @@ impl Relays {
     /// Returns when the oldest operation started waiting, or when a member was last busy if that is later.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         let oldest = self.sent.values().next().or_else(|| self.waiting.front());
-        oldest.map(|relay| relay.since.max(self.busy_at))
+        oldest.map(|relay| relay.since.max(self.silence.since()))
     }
 
-    pub(crate) const fn postpone(&mut self, now: Instant) {
-        self.busy_at = now;
+    /// Restarts the timeout, because a member has been busy until now. While there is no member to ask, the number of
+    /// restarts is limited.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        if self.to.is_some() {
+            self.silence.on_sign_of_life(now);
+        } else {
+            self.silence.on_long_turn(now);
+        }
     }
 
     /// Marks the next waiting operation as sent, and returns it with its id. The first id comes from the random source
@@ -70,5 +79,22 @@ impl Relays {
     pub(crate) fn take_oldest(&mut self) -> Option<Relay> {
         let sent = self.sent.pop_first().map(|(_, relay)| relay);
         sent.or_else(|| self.waiting.pop_front()).inspect(|relay| self.size -= relay.op.size())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::time::Millis;
+
+    #[test]
+    fn long_turns_keep_postponing_a_relay_only_while_a_member_can_answer() {
+        let at = |ms| Instant::ZERO + Millis(ms);
+        for (to, expected) in [(Some(NodeId(1)), 400), (None, 200)] {
+            let mut relays = Relays { to, ..Relays::default() };
+            relays.submit(at(0), ReplyTo::Part { fan_out: 0, index: 0 }, &Op::set(b"k", b"v"));
+            [100, 200, 300, 400].into_iter().for_each(|ms| relays.postpone(at(ms)));
+            assert_eq!(relays.oldest(), Some(at(expected)));
+        }
     }
 }

@@ -196,11 +196,15 @@ impl Shards {
         self.is_dirty = true;
     }
 
-    /// Restarts the timeouts of everything that waits for a shard, because a node has been busy until `now`.
+    /// Restarts the timeouts of what waits for a shard that is not down, because a node has been busy until `now`.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.busy_at = now;
-        self.incoming.postpone(now, &self.timing);
-        self.catalog_sync.postpone(now + self.timing.request);
+        self.incoming.postpone(now, &self.timing, &self.shard_links);
+        let until = now + self.timing.request;
+        self.catalog_sync.leader.postpone(until);
+        if !self.shard_links.is_down(ShardId::FIRST, now, &self.timing) {
+            self.catalog_sync.client.postpone(until);
+        }
     }
 
     /// Returns whether a dialed node has reported since the last call that its shard is held up.

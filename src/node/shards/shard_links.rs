@@ -42,6 +42,12 @@ impl ShardLinks {
         self.all.get(&shard).is_some_and(|shard_link| shard_link.term().is_some())
     }
 
+    /// Whether the shard's leader has been unreachable for as long as a request may wait. A busy node is no reason to
+    /// wait for such a shard.
+    pub(super) fn is_down(&self, shard: ShardId, now: Instant, timing: &Timing) -> bool {
+        self.all.get(&shard).and_then(|shard_link| shard_link.lost_for(now)) >= Some(timing.request)
+    }
+
     /// Returns the state last received from the shard.
     pub(super) fn state(&self, shard: ShardId) -> Option<&State> {
         self.all.get(&shard)?.state.as_ref()

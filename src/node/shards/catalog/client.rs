@@ -2,7 +2,7 @@
 //! leader of the first shard, and reports when it has caught up with that leader. A node outside the first shard
 //! catches up by comparing its scripts with the leader's.
 
-use super::message::{Query, Reply};
+use super::message::{IN_DOUBT, Query, Reply};
 use crate::{
     LinkId,
     accounts::catalog_writer::{CatalogWriter, Change, FLUSHED},
@@ -24,8 +24,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 const NO_LEADER: &str = "NOREPLICAS shard 0 keeps the users and scripts of all shards, and has no leader that this \
     node reaches; SHARDS shows its members; nothing changed";
-const IN_DOUBT: &str = "INDOUBT a shard has not confirmed the change, which may or may not take effect; SHARDS \
-    shows which one is down; send it again";
 const PARTLY_FLUSHED: &str = "INDOUBT shard 0 has flushed the scripts, but this node can't write now and may \
     still have some; send it again";
 
@@ -95,7 +93,7 @@ impl CatalogClient {
 
     /// Moves the deadlines to `until`, except for SCRIPT LOAD: a script works without the first shard, so it does not
     /// wait while that is busy.
-    pub(super) fn postpone(&mut self, until: Instant) {
+    pub(in crate::shards) fn postpone(&mut self, until: Instant) {
         let waits = |pending: &&mut PendingChange| !matches!(pending.change, Change::LoadScript(_));
         self.changes.values_mut().filter(waits).for_each(|pending| pending.until = until);
         self.offered.iter_mut().for_each(|(_, ends_at)| *ends_at = until);

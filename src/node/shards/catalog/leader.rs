@@ -5,7 +5,7 @@
 //! leader. The change is confirmed when all have reported, or after one heartbeat. See [`Spread`] for the changes that
 //! wait for more.
 
-use super::message::{Query, Reply};
+use super::message::{IN_DOUBT, Query, Reply};
 use crate::{
     accounts::{
         catalog_writer::{CatalogWriter, Change, FLUSHED},
@@ -62,8 +62,10 @@ struct UnconfirmedChange {
     catalog: Option<u64>,
     /// The sync round that the change waits for.
     round: Option<u64>,
-    /// At this time the change is confirmed if it only waits for connected nodes, and otherwise dropped.
+    /// At this time the change is confirmed if it only waits for connected nodes, and is otherwise in doubt.
     until: Instant,
+    /// Whether a shard or member that the change needs is down, so that a busy node does not postpone `until`.
+    is_blocked: bool,
 }
 
 /// What a change waits for before it is confirmed.
@@ -90,8 +92,8 @@ impl CatalogLeader {
         changes.chain(self.is_round_due.then_some(self.quiet_until)).min()
     }
 
-    pub(super) fn postpone(&mut self, until: Instant) {
-        let waiting = self.changes.iter_mut().filter(|unconfirmed| !unconfirmed.is_safe());
+    pub(in crate::shards) fn postpone(&mut self, until: Instant) {
+        let waiting = self.changes.iter_mut().filter(|it| !it.is_safe() && !it.is_blocked);
         waiting.for_each(|unconfirmed| unconfirmed.until = until);
     }
 
@@ -199,6 +201,7 @@ impl CatalogLeader {
             catalog,
             round,
             until,
+            is_blocked: false,
         });
         self.checked = None;
     }
@@ -272,17 +275,33 @@ impl CatalogLeader {
             self.synced.retain(|origin, _| origins.get(*origin).is_some());
             origins.send_to_all(&ShardAnswer::Catalog(Reply::Round(self.round)));
         }
-        self.changes.retain(|unconfirmed| {
-            let is_late = unconfirmed.until <= now;
-            let Some(round) = unconfirmed.round else { return !is_late };
-            let is_synced = |origin| self.synced.get(&origin).is_some_and(|last| *last >= round);
-            let is_confirmed = if unconfirmed.is_safe() {
-                is_late || origins.ids().all(is_synced)
-            } else {
-                missing_member(assignment, origins, is_synced).is_none()
+        let is_down = |shard: &Shard| {
+            shard.id != ShardId::FIRST && shard_links.is_down(shard.id, now, timing)
+        };
+        self.changes.retain_mut(|unconfirmed| {
+            unconfirmed.is_blocked = match unconfirmed.needs.spread {
+                Spread::FirstShard => false,
+                Spread::AllShards => joined(assignment).any(is_down),
+                Spread::AllMembers => missing_member(assignment, origins, |_| true).is_some(),
             };
-            if is_confirmed {
-                let reply = Reply::Changed(unconfirmed.number, unconfirmed.answer.clone());
+            let is_late = unconfirmed.until <= now;
+            let is_confirmed = unconfirmed.round.is_some_and(|round| {
+                let is_synced =
+                    |origin| self.synced.get(&origin).is_some_and(|last| *last >= round);
+                if unconfirmed.is_safe() {
+                    is_late || origins.ids().all(is_synced)
+                } else {
+                    missing_member(assignment, origins, is_synced).is_none()
+                }
+            });
+            // A late change is answered too, because busy nodes may keep postponing the origin's own deadline.
+            if is_confirmed || is_late {
+                let answer = if is_confirmed {
+                    unconfirmed.answer.clone()
+                } else {
+                    Answer::Error(IN_DOUBT.into())
+                };
+                let reply = Reply::Changed(unconfirmed.number, answer);
                 origins.send(unconfirmed.origin, &ShardAnswer::Catalog(reply));
             }
             !is_confirmed && !is_late

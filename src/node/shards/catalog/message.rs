@@ -13,6 +13,9 @@ use data::{
 use net::encoding::{Counted, Long, Plain, Utf8};
 use std::borrow::Cow;
 
+pub(super) const IN_DOUBT: &str = "INDOUBT a shard has not confirmed the change, which may or may not take effect; \
+    SHARDS shows which one is down; send it again";
+
 net::messages! {
     /// A message from a node to the leader.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]

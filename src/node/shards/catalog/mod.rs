@@ -26,12 +26,6 @@ pub(super) struct CatalogSync {
 }
 
 impl CatalogSync {
-    /// Moves the deadlines of pending changes to `until`.
-    pub(super) fn postpone(&mut self, until: Instant) {
-        self.leader.postpone(until);
-        self.client.postpone(until);
-    }
-
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.leader.next_timer().into_iter().chain(self.client.next_timer()).min()
     }

@@ -73,7 +73,7 @@ struct Item {
     db: Db,
     job: Job,
     since: Instant,
-    /// When the item was first refused, or could not be routed.
+    /// When the item was first refused, or could not be routed. Busy nodes postpone this, unless the shard is down.
     deferred_at: Option<Instant>,
 }
 
@@ -282,7 +282,11 @@ impl PendingRequests {
         (shard, why): (ShardId, fn(ShardId) -> String),
     ) {
         let now = context.now.mono;
-        let since = self.busy_at.max(*item.deferred_at.get_or_insert(now));
+        let mut since = item.deferred_at.unwrap_or(now);
+        if !context.shards.shard_links.is_down(shard, now, &context.shards.timing) {
+            since = since.max(self.busy_at);
+        }
+        item.deferred_at = Some(since);
         if since + context.shards.timing.request <= now {
             pending.given_up = Some((shard, now));
         } else if pending.given_up.is_none_or(|(on, at)| on != shard || at <= item.since) {

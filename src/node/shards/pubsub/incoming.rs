@@ -309,11 +309,17 @@ impl IncomingStreams {
         }
     }
 
-    /// Restarts the timeouts of the shards that are not lost yet, because a node has been busy until `now`.
-    pub(in crate::shards) fn postpone(&mut self, now: Instant, timing: &Timing) {
-        for (_, stream) in
-            self.all.iter_mut().filter(|(shard, _)| !self.outage.lost.contains(shard))
-        {
+    /// Restarts the timeouts of the shards that are neither lost nor down, because a node has been busy until `now`.
+    pub(in crate::shards) fn postpone(
+        &mut self,
+        now: Instant,
+        timing: &Timing,
+        shard_links: &ShardLinks,
+    ) {
+        for (shard, stream) in &mut self.all {
+            if self.outage.lost.contains(shard) || shard_links.is_down(*shard, now, timing) {
+                continue;
+            }
             stream.lost_since = stream.lost_since.map(|_| now);
             stream.unconfirmed_since = stream.unconfirmed_since.map(|_| now);
         }
