@@ -9,6 +9,9 @@ use net::wire::FrameStep;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const NOTHING: Report = Report { version: Version::NONE, record: false, watermark: 0 };
+/// The only requester whose writes have a deadline.
+const RELAYED: u64 = u64::MAX;
+const DEADLINE: Instant = Instant::from_micros(900_000);
 
 struct World {
     quorum: Quorum<u64>,
@@ -25,7 +28,7 @@ impl Requester for u64 {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        None
+        (*self == RELAYED).then_some(DEADLINE)
     }
 }
 
@@ -558,4 +561,24 @@ fn a_lost_write_back_is_repeated_although_the_stream_resumes() {
     let own = world.own();
     world.answer(A, id, &[own]);
     assert_eq!(world.answers(), [Answer::Ok]);
+}
+
+#[test]
+fn a_relayed_write_does_not_replace_a_newer_one_after_a_freeze_within_a_turn() {
+    for is_frozen in [false, true] {
+        let mut world = World::new();
+        let op = Op::set(b"k", b"relayed");
+        world.with(|quorum, now, replica| quorum.submit(now, replica, RELAYED, &op));
+        let id = world.query(A);
+        // These inputs have the time at which the turn began, even if they have arrived during a freeze.
+        let other = world.merge(5000, "other");
+        world.answer(A, id, &[NOTHING]);
+        world.quorum.on_inputs_received(if is_frozen { DEADLINE } else { world.now.mono });
+        world.with(Quorum::end_turn);
+        if is_frozen {
+            assert_eq!((world.own(), world.answers()), (other, vec![TOO_LATE]));
+        } else {
+            assert!(world.own().version > other.version);
+        }
+    }
 }
