@@ -20,7 +20,7 @@ use base::{
         planted, reached,
     },
     record::{Db, NodeId, Record, Version},
-    time::Now,
+    time::{Instant, Now},
 };
 use data::command::op::{Action, Answer, Held};
 use net::wire::{self, Frame, Watermark};
@@ -185,6 +185,13 @@ impl<T: Requester> Quorum<T> {
                 Ok(()) => Some(number),
                 Err(_) => self.finish(number, INVALID_RECORD),
             },
+            Step::Decide if !self.is_ending_turn && is_write_with_deadline(task) => {
+                // Flushes are left to `try_flush`, which runs at the end of each turn.
+                if !task.is_flush() {
+                    self.deferred.insert(number);
+                }
+                None
+            }
             Step::Decide => {
                 let decided = self.execute(now, replica, number);
                 self.on_decided(replica, number, decided)
@@ -440,4 +447,9 @@ fn send_watermark(replica: &mut Replica, to: NodeId) {
         let watermark = Watermark { begins, sound, clock, promised, hlc, incarnations, row };
         replica.streams.request(to, &Frame::Watermark(watermark));
     }
+}
+
+fn is_write_with_deadline<T: Requester>(task: &Task<T>) -> bool {
+    task.origin.deadline().is_some_and(|until| until < Instant::FAR)
+        && task.op().is_none_or(|op| !op.is_read())
 }

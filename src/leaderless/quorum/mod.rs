@@ -125,6 +125,10 @@ pub struct Quorum<T> {
     deadlines: Deadlines,
     /// The last clock reading that was taken after all inputs of a turn.
     inputs_received_at: Instant,
+    /// Writes with a deadline that are ready for a version. They get it only while `is_ending_turn`, when that reading
+    /// is newer than every input.
+    deferred: BTreeSet<Number>,
+    is_ending_turn: bool,
     /// Number of abandoned tasks, which don't count as progress.
     given_up: u64,
 }
@@ -154,6 +158,8 @@ impl<T: Requester> Quorum<T> {
             outcomes: Vec::new(),
             deadlines: Deadlines::default(),
             inputs_received_at: Instant::ZERO,
+            deferred: BTreeSet::new(),
+            is_ending_turn: false,
             given_up: 0,
         }
     }
@@ -329,8 +335,13 @@ impl<T: Requester> Quorum<T> {
 
     /// Continues waiting tasks, and sends the queries that were collected in this turn.
     pub fn end_turn(&mut self, now: Now, replica: &mut Replica) {
+        self.is_ending_turn = true;
+        while let Some(number) = self.deferred.pop_first() {
+            self.decide_from(now, replica, Some(number));
+        }
         self.run_queue(now, replica);
         self.try_flush(now, replica);
+        self.is_ending_turn = false;
         self.copied.clear();
         if self.tasks.span() == 0 && self.gathering.is_empty() && self.again.is_empty() {
             return;
