@@ -253,7 +253,7 @@ impl Progress {
         let (needed, (before, heartbeats)) = (self.needed.min(log.commit()), self.stuck.0);
         let is_stuck = before == self.matched && self.next <= needed;
         self.stuck.0 = (self.matched, if is_stuck { heartbeats.saturating_add(1) } else { 0 });
-        if !is_stuck || heartbeats < STUCK_HEARTBEATS {
+        if !is_stuck || heartbeats < STUCK_HEARTBEATS || planted(Mutant::WaitsForHungDisk) {
             return window;
         }
         let unacknowledged = log.size(self.matched, self.next.previous());

@@ -114,6 +114,9 @@ impl Raft {
     #[must_use]
     pub fn progress(&self) -> u64 {
         let awaited = self.local.log.last_piece().max(self.commit());
+        if planted(Mutant::IgnoresCatchUp) && awaited == self.commit() {
+            return awaited.0;
+        }
         let disks = self.followers().map(|(_, matched, _)| matched).chain([self.durable()]);
         disks.fold(self.commit().0, |sum, index| sum.wrapping_add(index.min(awaited).0))
     }

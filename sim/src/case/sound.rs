@@ -98,6 +98,43 @@ impl Case {
             && request.min(progress).0 >= self.config.hand_over_ms()
     }
 
+    /// Whether the only fault is one disk that is slow or hangs, or one slow disk and then the kill of another node. No
+    /// request may fail then at a node that runs, however long the slow disk takes to catch up.
+    pub fn has_only_a_lagging_disk(&self) -> bool {
+        let (config, Timing { heartbeat, silence, .. }) = (&self.config, self.config.timing);
+        let [disk, others @ ..] = &self.faults[..] else { return false };
+        let FaultKind::SlowDisk { node: slow, by_ms } = disk.kind else { return false };
+        let has_majority = match others {
+            [] => true,
+            // An election that needs the slow disk must not time out.
+            [kill @ Fault { kind: FaultKind::Kill { node }, .. }] => {
+                *node != slow && kill.at_ms() > disk.at_ms() && 3 * by_ms <= silence.0
+            }
+            _ => false,
+        };
+        // A follower whose disk hangs gets one window per heartbeat, and sees no progress until it has a whole write.
+        has_majority
+            && config.slowest_ms() <= 1
+            && 5 * heartbeat.0 <= silence.0
+            && self.largest_value() <= 3 * config.limits.entries_window
+            && disk.at_ms() >= Some(2 * config.join_ms())
+            && config.is_sound()
+            && self.has_only_single_writes()
+    }
+
+    /// Whether one fixed cluster without leases or old nodes gets only SET and GET, with one SET in a pipeline at most.
+    fn has_only_single_writes(&self) -> bool {
+        let is_single = |step: &Step| {
+            let is_get = |op: &Op| matches!(op, Op::Get { .. });
+            let sets = usize::from(matches!(step.ops.first(), Some(Op::Set { .. })));
+            step.torn.is_none() && step.ops.iter().skip(sets).all(is_get)
+        };
+        (self.shards.is_none() && !self.changes_members())
+            && (self.config.leases.is_none() && !self.config.has_old_nodes())
+            && (self.queues.is_empty() && self.pubsub.is_empty() && self.sessions.is_empty())
+            && self.workload.steps.iter().all(is_single)
+    }
+
     /// Returns the time from which no producer or consumer may get an error from a node that is itself available. There
     /// is such a time in the runs that `keeps_serving` describes, even if they also have link resets or no fault at
     /// all, and in those that `slowed_from_ms` describes.
@@ -162,7 +199,9 @@ impl Case {
         let ends = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let last_ms = ends.max().unwrap_or(0);
         let added_ms = |first_ms| last_ms - first_ms + self.stall_ms() + self.backlog_ms();
-        self.slowed_from_ms().map_or(0, added_ms)
+        let lags = self.has_only_a_lagging_disk();
+        let from_ms = if lags { self.faults[0].at_ms() } else { self.slowed_from_ms() };
+        from_ms.map_or(0, added_ms)
     }
 
     /// Returns how long the writes to database 0 may take to commit if they are all waiting when the faults end.

@@ -417,7 +417,8 @@ impl World<'_> {
             backups: std::mem::take(&mut self.backups),
             replicas: self.replicas(),
             held: self.watches.take(),
-            stops: self.case.keeps_serving().then(|| self.stops()),
+            stops: (self.case.keeps_serving() || self.case.has_only_a_lagging_disk())
+                .then(|| self.stops()),
         };
         if let Some(recording) = &mut self.net.recording {
             recording.evidence = Observed {

@@ -2,7 +2,7 @@
 //!
 //! While nodes go down one at a time and there is no other fault, no request to the strong database at another node may
 //! be refused, in doubt or unanswered. The other databases are not checked, because they have no leadership to
-//! transfer.
+//! transfer. The same holds while [one disk lags](crate::case::Case::has_only_a_lagging_disk).
 
 use super::{Failure, Kind, Observed, Stops};
 use crate::{

@@ -52,6 +52,33 @@ fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {
     assert_eq!(failure(seed, 100_000), None);
 }
 
+fn cases_with_a_lagging_disk() -> impl Iterator<Item = Case> {
+    (77..3000).step_by(100).map(Case::draw)
+}
+
+#[test]
+fn no_request_fails_while_one_disk_lags() {
+    for case in cases_with_a_lagging_disk().take(6) {
+        assert!(case.has_only_a_lagging_disk(), "{case}");
+        assert_eq!(run_twice(&case, Simulator::Event).failure, None, "{case}");
+    }
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn errors_while_one_disk_lags_are_found() {
+    use base::probe::plant;
+    use sim::runner::run_case;
+
+    for mutant in [Mutant::IgnoresCatchUp, Mutant::WaitsForHungDisk] {
+        plant(Some(mutant));
+        let failure = cases_with_a_lagging_disk()
+            .find_map(|case| run_case(&case, Simulator::Event, false).failure);
+        plant(None);
+        assert_eq!(failure.map(|failure| failure.oracle), Some("handover"), "{}", mutant.name());
+    }
+}
+
 #[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");

@@ -239,6 +239,10 @@ named! {
         RunsAbandonedWrites => "runs_abandoned_writes",
         /// A leader that lacks the link to a follower does not hand over to a member that reaches both.
         LeadsDespiteBrokenLink => "leads_despite_broken_link",
+        /// A follower that stores committed entries does not count as progress.
+        IgnoresCatchUp => "ignores_catch_up",
+        /// A follower whose disk hangs is not sent the entries that hold the replies for its clients.
+        WaitsForHungDisk => "waits_for_hung_disk",
         /// A subscription is confirmed before the leader knows it.
         SubscribesAtOnce => "subscribes_at_once",
         /// A node that skips entries keeps its subscribers, and tells no client to drop its cache.

@@ -14,6 +14,7 @@ mod cluster;
 mod config;
 mod directories;
 mod fields;
+mod lagging_disk;
 mod late_writes;
 mod leases;
 mod long_work;
@@ -79,6 +80,10 @@ impl Case {
     pub fn draw_with(seed: u64, options: Options) -> Self {
         let (features, Options { nodes, operations, .. }) = (options.features(seed), options);
         let is_sized = nodes.is_some() || operations.is_some();
+        let is_plain = options.with.is_empty() && !features.has_any(Options::NOT_IN_TURMOIL);
+        if is_plain && !is_sized && lagging_disk::is_drawn(seed) {
+            return lagging_disk::draw(seed);
+        }
         let mut case = if features.has(Feature::Shards) {
             shards::draw(seed, features, nodes)
         } else if features.has(Feature::Members) {
