@@ -5,6 +5,7 @@ import os
 import pty
 import re
 import select
+import signal
 import struct
 import subprocess
 import termios
@@ -47,6 +48,8 @@ class Terminal:
         os.write(self.fd, text.encode())
 
     def end(self):
+        # Closing the terminal is not enough under nohup, where the process ignores SIGHUP.
+        os.kill(self.id, signal.SIGKILL)
         os.close(self.fd)
         os.waitpid(self.id, 0)
 
