@@ -13,6 +13,17 @@ use super::frame::Seq;
 const INCARNATIONS_MAX: usize = 64;
 /// Stands for the last frame of an incarnation that is still running.
 const OPEN: Seq = Seq(u64::MAX);
+/// Maximum distance from one incarnation to the next while the wall clock is behind.
+const STEP_MAX: u64 = 1 << 16;
+
+/// Returns a new incarnation above `last`, which is the wall clock time if that is higher.
+///
+/// A node whose disk was rolled back or lost may have had a successor of `last` already, and peers would mistake a
+/// second run with that number for the first. So the result depends on the clock even if the clock is behind.
+pub fn incarnation_after(last: u64, wall_ms: u64) -> u64 {
+    let step = if wall_ms < last { 1 + wall_ms % STEP_MAX } else { 1 };
+    wall_ms.max(last.saturating_add(step))
+}
 
 /// Each incarnation with its last frame, the oldest first. Incarnations before the first one are not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

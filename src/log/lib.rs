@@ -65,7 +65,7 @@ pub use header::Owner;
 pub use identity::{
     Format, Home, Loss, RunInfo, recovered, renumbered, save_configuration, upgraded,
 };
-pub use incarnations::{Incarnations, Shortfall};
+pub use incarnations::{Incarnations, Shortfall, incarnation_after};
 pub use listing::{Listing, Origin, ReadError};
 pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};

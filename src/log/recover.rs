@@ -20,7 +20,7 @@ use super::{
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
     identity::{Format, Home, IDENTITY, Identity, Loss, RunInfo, UNFINISHED_IDENTITY},
-    incarnations::Incarnations,
+    incarnations::{Incarnations, incarnation_after},
     kept,
     scan::{Cut, Fault, Files, Finding, Progress, Scan},
 };
@@ -262,7 +262,7 @@ fn next_incarnation(found: &Found, home: &Home, run_info: &RunInfo, wall_ms: u64
     let (incarnation, directory_id, loss, begun) = match found {
         Found::Mine(last) => {
             let incarnation =
-                wall_ms.max(last.incarnation.max(last.history.newest()).saturating_add(1));
+                incarnation_after(last.incarnation.max(last.history.newest()), wall_ms);
             let loss = last.loss.max(if run_info.disaster { Loss::Tail } else { Loss::None });
             (incarnation, last.directory_id, loss, last.begun)
         }

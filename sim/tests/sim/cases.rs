@@ -34,6 +34,13 @@ fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// The node starts twice from the same state of its disk, with a clock that is behind its last incarnation.
+#[test]
+fn a_node_on_a_disk_snapshot_ignores_the_replies_to_its_previous_run() {
+    let case = Case::from_json(include_str!("snapshot_after_a_clock_jump.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// In every fourth seed with leases, the leader is deposed while clients read from it.
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {

@@ -22,7 +22,7 @@ use base::{
 use data::store::{PageCursor, Store};
 use group_commit::GroupCommit;
 use horizon::{Horizon, Taken};
-use log::{Batch, Entry};
+use log::{Batch, Entry, incarnation_after};
 use net::wire;
 use refill::Refill;
 use watermark::{Watermark, Watermarks};
@@ -244,8 +244,8 @@ impl Replica {
     }
 
     /// Moves to an incarnation above `known`, a later incarnation of this node that a peer has met. All sessions end.
-    pub fn outlive(&mut self, known: u64) {
-        self.begin_incarnation(self.incarnation().max(known.saturating_add(1)));
+    pub fn outlive(&mut self, known: u64, wall_ms: u64) {
+        self.begin_incarnation(self.incarnation().max(incarnation_after(known, wall_ms)));
         self.streams.iter_mut().for_each(|stream| stream.outbox.give_up());
     }
 

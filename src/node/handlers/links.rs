@@ -599,7 +599,7 @@ impl Node {
         if incarnation <= self.replica.incarnation() {
             return;
         }
-        self.replica.outlive(incarnation);
+        self.replica.outlive(incarnation, now.wall_ms);
         self.cluster.handle_renumbered(self.replica.incarnation());
         self.actions.push_back(Action::SaveIncarnation);
         let links = self.peers.iter().flat_map(|peer| [peer.links.dialed(), peer.links.accepted()]);

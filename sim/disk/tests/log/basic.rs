@@ -3,7 +3,7 @@
 use super::{MemoryDisk, entry, home, number, put, reopen, replay};
 use base::record::NodeId;
 use log::{
-    CheckpointWriter, Disk, DiskError, Entry, Fault, Home, Mode, OpenError, Owner, Seq,
+    CheckpointWriter, Disk, DiskError, Entry, Fault, Home, Mode, OpenError, Owner, Seq, Shortfall,
     header::{FORMAT, Header, Kind},
 };
 use quorate_disk::{MemoryFile, backup, open, verify};
@@ -48,7 +48,22 @@ fn incarnations_rise_even_if_the_clock_goes_back() {
         let opened = open(&mut disk, &home(), wall_ms, &Mode::Normal, &mut |_| {}, &mut |_| {});
         opened.expect("a healthy disk").incarnation
     };
-    assert_eq!([start(100), start(100), start(7), start(500)], [100, 101, 102, 500]);
+    assert_eq!([start(100), start(100), start(7), start(500)], [100, 101, 109, 500]);
+}
+
+#[test]
+fn starts_from_one_snapshot_get_different_incarnations_while_the_clock_is_behind() {
+    let start = |disk: &mut MemoryDisk, wall_ms| {
+        let opened = open(disk, &home(), wall_ms, &Mode::Normal, &mut |_| {}, &mut |_| {});
+        opened.expect("a healthy disk")
+    };
+    let mut disk = MemoryDisk::default();
+    start(&mut disk, 18_000_000);
+    let mut snapshot = disk.clone();
+    let forgotten = start(&mut disk, 2000).incarnation;
+    let opened = start(&mut snapshot, 4000);
+    assert_ne!(opened.incarnation, forgotten);
+    assert_eq!(opened.report.history.shortfall(forgotten, Seq(1)), Some(Shortfall::Incarnation));
 }
 
 /// Opens the directory, expects a refusal, and returns its message.

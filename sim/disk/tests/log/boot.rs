@@ -188,9 +188,9 @@ fn the_history_stays_until_the_node_has_recovered() {
     assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}"));
     renumbered(&mut disk, 70).expect("a healthy disk");
     let (fourth, history) = open_and_crash(&mut disk);
-    assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}:3 70:3 71"));
+    assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}:3 70:3 76"));
     recovered(&mut disk).expect("a healthy disk");
-    assert_eq!(open_and_crash(&mut disk).1.to_string(), format!("{fourth}:4 72"));
+    assert_eq!(open_and_crash(&mut disk).1.to_string(), format!("{fourth}:4 82"));
 }
 
 #[test]

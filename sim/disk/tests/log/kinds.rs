@@ -116,12 +116,12 @@ fn a_backup_has_data_only() {
 #[test]
 fn a_directory_keeps_its_id() {
     let mut disk = MemoryDisk::default();
-    let mut directory_ids = [300, 200, 400].map(|wall_ms| {
+    let mut directory_ids = [300, 200, 600].map(|wall_ms| {
         let opened = open(&mut disk, &home(), wall_ms, &Mode::Normal, &mut |_| {}, &mut |_| {});
         let opened = opened.expect("a healthy disk");
         (opened.incarnation, opened.directory_id)
     });
-    assert_eq!(directory_ids, [(300, 300), (301, 300), (400, 300)]);
+    assert_eq!(directory_ids, [(300, 300), (501, 300), (600, 300)]);
     assert_eq!(verified(&mut disk).directory_id, 300);
     directory_ids[0] = {
         let opened = healthy(&mut MemoryDisk::default()).0;
@@ -198,7 +198,7 @@ fn a_directory_of_the_older_format_is_read_and_goes_on_in_the_newer() {
     assert!(identity.starts_with(b"quorate identity 2\n"));
     assert!(String::from_utf8_lossy(identity).contains("\nbirth 5\n"));
     append(&mut opened, &mut disk, &[entry(28, 1)]);
-    for incarnation in 101..104 {
+    for incarnation in [101, 202, 303] {
         let (opened, shown) = healthy(&mut disk);
         assert_eq!((opened.incarnation, opened.directory_id), (incarnation, 5));
         assert_eq!(numbers(&shown), [7, 14, 21, 28]);
