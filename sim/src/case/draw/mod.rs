@@ -108,6 +108,7 @@ impl Case {
         if features.has(Feature::Leases) {
             leases::add(&mut case);
         }
+        sessions::limit_heartbeat(&mut case);
         case
     }
 

@@ -71,6 +71,15 @@ pub(super) fn add(case: &mut Case, features: Features) {
     }
 }
 
+/// Sends five heartbeats per `silence`, as in production, if a case has Sentinel ports and allows no errors. Rarer
+/// heartbeats delay a change of leader, and make a node without a leader disconnect its clients sooner.
+pub(super) fn limit_heartbeat(case: &mut Case) {
+    if case.config.has_sentinel_ports && case.keeps_serving() {
+        let timing = &mut case.config.timing;
+        timing.heartbeat.0 = timing.heartbeat.0.min(timing.silence.0 / 5);
+    }
+}
+
 /// Draws a session that revokes a user at about `at_ms`, which may be during a fault that began after its creation.
 fn revocation(chance: &mut Chance, nodes: usize, at_ms: u64) -> Session {
     let [node, used_at] = [(); 2].map(|()| chance.below(nodes as u64) as usize);
