@@ -109,6 +109,11 @@ fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
 }
 
 #[test]
+fn elections_do_not_extend_a_stop() {
+    assert_eq!(failure(include_str!("stop_during_elections.json")), None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

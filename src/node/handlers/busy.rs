@@ -142,10 +142,17 @@ impl Node {
         self.postpone_deadlines(now);
     }
 
-    /// Postpones what is kept for other shards or waits for them, because some node has been busy until now.
+    /// Postpones a shutdown, and what is kept for other shards or waits for them, because some node has been busy.
     fn postpone_deadlines(&mut self, now: Now) {
         self.strong.postpone_retention(now.mono);
         self.postpone_for_any_node(now);
+        // A shard's report of a delay does not extend a shutdown, because the shutdown may be what causes the delay.
+        if self.stopping.draining.is_some()
+            && (self.under_way().0 > 0 || self.strong.can_hand_over())
+        {
+            self.stopping.draining =
+                self.stopping.draining.max(Some(now.mono + self.setup.timing.drain));
+        }
     }
 }
 
@@ -281,10 +288,5 @@ impl Node {
         }
         self.shards.iter_mut().for_each(|shards| shards.postpone(now));
         self.levels.iter_mut().for_each(|levels| levels.postpone(now, &timing));
-        if self.stopping.draining.is_some()
-            && (self.under_way().0 > 0 || self.strong.can_hand_over())
-        {
-            self.stopping.draining = self.stopping.draining.max(Some(now + timing.drain));
-        }
     }
 }
