@@ -41,6 +41,12 @@ fn a_node_on_a_disk_snapshot_ignores_the_replies_to_its_previous_run() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+#[test]
+fn a_removed_node_of_the_last_release_stops_although_the_log_has_users() {
+    let case = Case::from_json(include_str!("old_release_is_removed.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// In every fourth seed with leases, the leader is deposed while clients read from it.
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {

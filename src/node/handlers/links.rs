@@ -58,7 +58,7 @@ impl Node {
         let slots = self.setup.slots;
         let mismatch = self
             .with_cluster(now, |cluster, _, _| cluster.handle_caller(&caller, slots, now.wall_ms));
-        if let Some(reason) = mismatch.or_else(|| self.objection_to_release(now, &caller)) {
+        if let Some(reason) = mismatch {
             self.refuse_caller(link, 0, &reason);
             return Ok(());
         }
@@ -72,6 +72,11 @@ impl Node {
                 link,
                 &Frame::Configuration { configuration: &self.configuration().encode() },
             );
+        }
+        // This refusal follows the configuration, from which a removed node learns that it must stop (M11).
+        if let Some(reason) = self.objection_to_release(now, &caller) {
+            self.refuse_caller(link, 0, &reason);
+            return Ok(());
         }
         // A caller that meant to reach another member has found this node at that member's address. It may be unable to
         // find the member, so this node dials it instead.
