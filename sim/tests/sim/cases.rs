@@ -47,6 +47,12 @@ fn a_removed_node_of_the_last_release_stops_although_the_log_has_users() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+#[test]
+fn a_freeze_within_a_turn_does_not_shorten_a_client_pause() {
+    let case = Case::from_json(include_str!("client_pause_at_a_frozen_node.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// In every fourth seed with leases, the leader is deposed while clients read from it.
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {

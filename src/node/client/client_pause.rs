@@ -35,6 +35,11 @@ pub(crate) enum PauseMode {
 pub(crate) struct ClientPause {
     /// The mode and the end of the pause, if there is one.
     current: Option<(PauseMode, Instant)>,
+    /// The longest pause that was asked for in this turn, or 0. It counts from `inputs_received_at`, because the
+    /// process may have been frozen between the start of the turn and the request.
+    new_span: Millis,
+    /// The last clock reading that was taken after all inputs of a turn.
+    inputs_received_at: Instant,
     /// Whether only clients of this node have asked for the current pause.
     is_own: bool,
     /// The clients that have a held request, numbered in the order of their arrival.
@@ -74,6 +79,11 @@ impl ClientPause {
     /// Returns the mode and the end of the pause.
     pub(crate) const fn current(&self) -> Option<(PauseMode, Instant)> {
         self.current
+    }
+
+    #[inline]
+    pub(crate) const fn on_inputs_received(&mut self, at: Instant) {
+        self.inputs_received_at = at;
     }
 
     /// Starts CLIENT PAUSE.
@@ -121,6 +131,7 @@ impl ClientPause {
         let (old_mode, old_end) =
             self.current.filter(|(_, end)| *end > now).unwrap_or((mode, Instant::ZERO));
         self.current = Some((mode.max(old_mode), old_end.max(now + span)));
+        self.new_span = self.new_span.max(span);
         self.is_own = false;
         self.owed.push(OwedConfirmation { to: from, id, since: now });
     }
@@ -183,6 +194,12 @@ impl ClientPause {
         peers: &mut Peers,
         table: &mut Connections,
     ) {
+        let span = std::mem::take(&mut self.new_span);
+        if span > Millis(0)
+            && let Some((_, end)) = &mut self.current
+        {
+            *end = (self.inputs_received_at + span).max(*end);
+        }
         if self.current.is_some_and(|(_, end)| end <= now) {
             self.end(table);
         }
@@ -256,6 +273,7 @@ impl ClientPause {
     /// Ends the pause at this node, and resumes the held clients in the order of their arrival.
     fn end(&mut self, table: &mut Connections) {
         self.current = None;
+        self.new_span = Millis(0);
         let mut held = Vec::from_iter(std::mem::take(&mut self.held));
         held.sort_unstable_by_key(|(_, number)| *number);
         for (link, _) in held {

@@ -35,13 +35,14 @@ const NO_MAJORITY: &str = "no majority answered in time";
 
 /// The end of a turn, and timers.
 impl Node {
-    /// Reports a reading of the monotonic clock that was taken after the last socket of this turn was read. Read leases
-    /// and the deadlines of relayed writes rely on it, because the process may have been frozen since the turn began.
-    /// A driver whose time stands still during a turn need not call this.
+    /// Reports a reading of the monotonic clock that was taken after the last socket of this turn was read. Read
+    /// leases, CLIENT PAUSE and the deadlines of relayed writes rely on it, because the process may have been frozen
+    /// since the turn began. A driver whose time stands still during a turn need not call this.
     #[inline]
     pub fn handle_inputs_received(&mut self, at: Instant) {
         self.strong.handle_inputs_received(at);
         self.quorum.on_inputs_received(at);
+        self.clients.client_pause.on_inputs_received(at);
     }
 
     /// Runs after all inputs of a turn, and sends all the messages that its requests need at once. Part of
