@@ -53,6 +53,12 @@ fn a_freeze_within_a_turn_does_not_shorten_a_client_pause() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+#[test]
+fn the_history_of_a_single_node_keeps_its_entries_if_a_repair_loses_the_term() {
+    let case = Case::from_json(include_str!("repair_loses_the_term.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// In every fourth seed with leases, the leader is deposed while clients read from it.
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {
