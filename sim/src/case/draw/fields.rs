@@ -1,5 +1,7 @@
 //! Draws the clients that use expiring hash fields and function libraries.
 
+use base::limits::Limits;
+
 use super::queues::{is_wide, moment_ms};
 use crate::{
     case::{
@@ -174,6 +176,9 @@ impl Style<'_> {
     /// Draws a request for the field `name`, to which `value` was written.
     fn further(&mut self, key: String, name: &str, value: String) -> Op {
         let for_ms = self.ttl_ms();
+        // A script is charged for the expired fields that its commands remove. `MANY` of them exceed a lowered limit.
+        let fits_script = self.group < MANY
+            || self.case.config.limits.script_steps_max >= Limits::DEFAULT.script_steps_max;
         match (self.chance.below(20), name) {
             (0..3, _) => Op::Ttl { key },
             (3, _) => Op::Persist { key },
@@ -181,8 +186,10 @@ impl Style<'_> {
             (5, _) if self.chance.percent(50) => Op::Del { key },
             (5, _) => Op::GetDel { key },
             (6..10, "sum") => Op::Add { key, by: 1 },
-            (6..8, "a" | "b" | "c") => Op::Extend { key, value, for_ms, by_hash: false },
-            (8, "a" | "b" | "c") => Op::Release { key, value, by_hash: false },
+            (6..8, "a" | "b" | "c") if fits_script => {
+                Op::Extend { key, value, for_ms, by_hash: false }
+            }
+            (8, "a" | "b" | "c") if fits_script => Op::Release { key, value, by_hash: false },
             _ => Op::Get { key },
         }
     }
