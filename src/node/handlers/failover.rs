@@ -49,7 +49,10 @@ impl Node {
     pub(crate) fn compare_connectivity(&mut self, now: Now, id: NodeId) {
         let is_better = self.raft().leads().is_some()
             && !self.configuration().is_changing()
-            && self.peers.get(id).is_some_and(|peer| self.peers.is_better_connected(peer));
+            && self
+                .peers
+                .get(id)
+                .is_some_and(|peer| self.peers.is_better_connected(now.mono, peer));
         let Some(peer) = self.peers.get_mut(id) else { return };
         let since = peer.health.better_since.unwrap_or(now.mono);
         peer.health.better_since = is_better.then_some(since);

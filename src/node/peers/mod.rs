@@ -296,13 +296,16 @@ impl Peers {
 
     /// Whether `candidate` could serve all members that this node can serve as the leader, and at least one more. That
     /// takes a link in each direction.
-    pub(crate) fn is_better_connected(&self, candidate: &Peer) -> bool {
+    pub(crate) fn is_better_connected(&self, now: Instant, candidate: &Peer) -> bool {
         let misses = |peer: &Peer, id| {
             peer.health.received.is_some_and(|health| health.unreached.contains(id))
         };
         let (mut own, mut its) = (Votes::default(), Votes::default());
         for peer in self.iter().filter(|peer| peer.id != candidate.id) {
-            if peer.links.is_live() && !misses(peer, self.me) {
+            // A busy peer can't correct a report from before its link to this node was established.
+            let reaches_me = !misses(peer, self.me)
+                || (peer.busy(now).is_some() && peer.links.accepted().is_some());
+            if peer.links.is_live() && reaches_me {
                 own.add(peer.id);
             }
             if !misses(candidate, peer.id) && !misses(peer, candidate.id) {
