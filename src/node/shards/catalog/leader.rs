@@ -16,7 +16,6 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    members::MemberAddress,
     probe::{Mutant, planted},
     record::Version,
     shards::{CATALOG_SIZE_MAX, Catalog, Phase, Shard, ShardId, TargetAssignment, USERS_KEY},
@@ -346,12 +345,16 @@ fn joined(assignment: &TargetAssignment) -> impl Iterator<Item = &Shard> {
     assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining)
 }
 
-/// Returns a member of any shard, even a joining one, that is not connected as an origin for which `counts` is true.
-fn missing_member<'a>(
-    assignment: &'a TargetAssignment,
+/// Names a member of any shard, even a joining one, that is not connected as an origin for which `counts` is true.
+fn missing_member(
+    assignment: &TargetAssignment,
     origins: &Origins,
     counts: impl Fn(OriginId) -> bool,
-) -> Option<&'a MemberAddress> {
+) -> Option<String> {
+    // Until its leader has reported its token and members, a shard is listed with only the address from SHARDS ADD.
+    if let Some(shard) = assignment.those(Phase::Joining).find(|shard| shard.token == 0) {
+        return Some(format!("the leader of shard {}", shard.id));
+    }
     let mut members = assignment.shards.iter().flat_map(|shard| &shard.members);
-    members.find(|member| !origins.at(member).any(&counts))
+    members.find(|member| !origins.at(member).any(&counts)).map(ToString::to_string)
 }
