@@ -104,6 +104,20 @@ fn errors_while_one_disk_lags_are_found() {
     }
 }
 
+/// The follower has reported that it lacks a link to the leader, and becomes busy before the next heartbeat.
+#[test]
+fn the_outdated_report_of_a_busy_follower_causes_no_election() {
+    let case = Case::from_json(include_str!("busy_after_connecting.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+/// A cluster agrees to become a shard, and loses its leader before the first shard has listed its members.
+#[test]
+fn strong_databases_needs_the_unlisted_members_of_a_joining_shard() {
+    let case = Case::from_json(include_str!("switch_while_a_shard_joins.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");
