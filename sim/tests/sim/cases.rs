@@ -118,6 +118,13 @@ fn strong_databases_needs_the_unlisted_members_of_a_joining_shard() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// A cluster joins again with a new id, and then a member restarts with the old id as its committed state.
+#[test]
+fn the_operator_does_not_wipe_a_shard_that_has_joined_again() {
+    let case = Case::from_json(include_str!("restart_after_joining_again.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");

@@ -189,7 +189,9 @@ impl Observer {
     /// had shown before.
     fn on_committed(&mut self, node: usize, shard_state: &ShardState) -> Result<bool, Failure> {
         let ShardState { me, holding, assignment, .. } = shard_state;
-        self.shards[node / self.size] = Some(*me);
+        // A cluster that joins again gets a higher id, but a member that restarts or lags may still show the old one.
+        let shard = &mut self.shards[node / self.size];
+        *shard = Some(*me).max(*shard);
         self.homes.insert(*me, node / self.size);
         self.named.extend((0..self.slots).map(|slot| (holding.owners.of(slot).shard, slot)));
         let mut has_changed = !self.plans.contains_key(&assignment.number);
