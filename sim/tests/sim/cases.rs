@@ -125,6 +125,14 @@ fn the_operator_does_not_wipe_a_shard_that_has_joined_again() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// The leader that has received CLIENT PAUSE hands over because of a FAILOVER that was sent during a runaway script.
+#[test]
+fn a_forced_failover_may_end_a_pause() {
+    let case =
+        Case::from_json(include_str!("pause_during_a_forced_failover.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");

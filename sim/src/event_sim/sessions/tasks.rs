@@ -12,7 +12,7 @@ use super::{
     step::{Next, NodeView, View},
 };
 use crate::{
-    case::{Case, FaultClass, Feature, Features, Op, Port, Session, Task},
+    case::{Case, FaultClass, FaultKind, Feature, Features, Op, Port, Remedy, Session, Task},
     node_config::{MASTER_NAME, port_of},
     oracle::{Failure, Kind},
 };
@@ -235,7 +235,13 @@ impl<'c> Tasks<'c> {
         let node = members.start + (progress.session.node + 1) % members.len();
         let (before, now) = (progress.before.nodes[node], view.nodes[node]);
         let has_stayed = now.listens && before.incarnation == now.incarnation;
-        let may_end = self.case.classes().contains(&FaultClass::Failover);
+        let may_end = self.case.faults.iter().any(|fault| {
+            fault.kind.class() == FaultClass::Failover
+                || matches!(
+                    fault.kind,
+                    FaultKind::RunawayScript { remedy: Some(Remedy::Failover), .. }
+                )
+        });
         if !has_stayed || may_end || !self.has_fixed_members() {
             return Next::Close;
         }
