@@ -23,8 +23,19 @@ use base::{
 /// A disaster recovery start skips this many terms, because lost disks may have had higher terms than any remaining
 /// disk (L12).
 pub const TERMS_SKIPPED: u64 = 1 << 20;
+/// The terms per millisecond in [`Raft::skip_lost_terms`]. That outpaces three disaster recovery starts a second, and
+/// terms stay exact as JSON numbers until 2039.
+const TERMS_PER_MS: u64 = 1 << 12;
+/// The latest time that [`Raft::skip_lost_terms`] uses, so that a wrong clock can't give a term too high to decode.
+const TIME_MAX_MS: u64 = 1 << 46;
 
 impl Raft {
+    /// Raises the term to one derived from the Unix time `time_ms`, and so above those that this member has used. For
+    /// the only member of a cluster, whose disk may have lost the term, and which has no peer to learn it from.
+    pub fn skip_lost_terms(&mut self, now: Instant, time_ms: u64, rng: &mut Rng) {
+        self.follow(now, Term(time_ms.min(TIME_MAX_MS) * TERMS_PER_MS), rng);
+    }
+
     /// Becomes a follower without a leader.
     pub(crate) fn follow(&mut self, now: Instant, term: Term, rng: &mut Rng) {
         if term > self.local.promise.term {

@@ -33,6 +33,7 @@ mod pipelines;
 mod queued;
 mod quorum;
 mod redis_replicas;
+mod repair;
 mod replies;
 mod revoked_users;
 mod room;

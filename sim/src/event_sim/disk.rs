@@ -461,7 +461,7 @@ impl World<'_> {
     fn note_loss_of_only_replica(&mut self, id: usize) {
         self.disaster_loss.on_loss(0);
         self.disaster_loss.on_disaster_start(self.net.now_us);
-        self.raft_log(id).on_only_member_repaired();
+        self.raft_log(id).forget_all();
     }
 
     fn new_node(&self, id: usize, config: NodeConfig) -> Box<Node> {

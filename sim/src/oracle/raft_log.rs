@@ -8,7 +8,7 @@
 //! - The commit index never points at a piece of an incomplete large request.
 //! - Terms jump ahead, and committed entries may be lost, only in a disaster recovery start.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use base::record::Version;
 use data::store::strong::Tables;
@@ -43,9 +43,6 @@ pub struct RaftLog {
     /// Whether the term may jump by `LEAP`: the members have agreed on a disaster recovery start, or start from
     /// backups.
     may_leap: bool,
-    /// The terms that the only member led before a repair. Its history still has their entries, and a repair that loses
-    /// the term lets the new log use the same terms or lower ones.
-    terms_before_repair: BTreeSet<Term>,
 }
 
 impl RaftLog {
@@ -55,14 +52,7 @@ impl RaftLog {
 
     /// Resets the oracle for a new log. Called when no disk has the old log any more.
     pub fn forget_all(&mut self) {
-        let terms_before_repair = std::mem::take(&mut self.terms_before_repair);
-        *self = Self { may_leap: true, terms_before_repair, ..Self::default() };
-    }
-
-    /// Resets the oracle when the only member is repaired, which may leave it with a new log.
-    pub fn on_only_member_repaired(&mut self) {
-        self.terms_before_repair.extend(self.leaders.keys().copied());
-        self.forget_all();
+        *self = Self { may_leap: true, ..Self::default() };
     }
 
     pub fn on_started(&mut self, node: usize) {
@@ -124,15 +114,13 @@ impl RaftLog {
 
     /// Returns the [`digest_of_keys`] after a committed entry, if a member was seen in that state.
     pub fn keys_after(&self, at: Position) -> Option<u128> {
-        self.keys.get(&at).copied().filter(|_| !self.terms_before_repair.contains(&at.term))
+        self.keys.get(&at).copied()
     }
 
     /// Whether the entry `at` can't have been committed, because another one was at its index.
     pub fn rules_out(&self, at: Position) -> bool {
         let committed = self.committed.get(&at.index);
-        at.term >= self.first_term
-            && !self.terms_before_repair.contains(&at.term)
-            && committed.is_some_and(|(term, _)| *term != at.term)
+        at.term >= self.first_term && committed.is_some_and(|(term, _)| *term != at.term)
     }
 
     /// Checks the version and the digest of the tables after the committed entry at `index`.

@@ -58,6 +58,11 @@ impl Node {
                 self.strong.handle_disaster_recovery(found.loss == Loss::Tail && !found.disaster);
                 self.set_data_loss(now, DataLoss::Accepted);
             }
+            // Shards raise their versions above each other's, so jumps of this size would add up among them.
+            if found.loss == Loss::More && !found.had_shards {
+                // The incarnation is the time of this start, and rises even if the clock was set back.
+                self.strong.skip_lost_terms(now.mono, found.incarnation, &mut self.rng);
+            }
         }
     }
 

@@ -172,6 +172,11 @@ impl Engine {
         self.log.raft.set_data_loss(turn.now.mono, data_loss, turn.rng);
     }
 
+    /// See [`Raft::skip_lost_terms`].
+    pub fn skip_lost_terms(&mut self, now: Instant, time_ms: u64, rng: &mut Rng) {
+        self.log.raft.skip_lost_terms(now, time_ms, rng);
+    }
+
     /// See [`Raft::learn_configuration`].
     pub fn learn_configuration(&mut self, configuration: &Configuration) {
         self.log.raft.learn_configuration(configuration);
