@@ -187,3 +187,26 @@ fn slow_reads_do_not_keep_a_request_waiting_for_a_shard_that_is_down() {
         );
     }
 }
+
+#[test]
+fn slow_reads_do_not_postpone_a_strong_request_for_a_shard_that_has_just_failed() {
+    let load = "FUNCTION LOAD \"#!lua name=f\\nredis.register_function('f', function() end)\"";
+    for (request, error) in [
+        ("GET K3", "-NOREPLICAS"),
+        ("SET K3 new", "-NOREPLICAS"),
+        ("PUBLISH K3 news", "-NOREPLICAS"),
+        ("DBSIZE", "-NOREPLICAS"),
+        (load, "-INDOUBT"),
+    ] {
+        let mut stage = Stage::balanced(2, 3);
+        let [node, _] = stage.followers(0);
+        (3..6).for_each(|member| stage.cluster.crash(member));
+        stage.run(100);
+        let client = stage.send(node, request);
+        stage.run(5);
+        assert_eq!(stage.cluster.peek_received(client), 0, "{request} waits for shard 1");
+        run_slow_reads(&mut stage.cluster, node);
+        let reply = words(stage.cluster.take_received(client));
+        assert!(reply.starts_with(error), "{request}: {reply}");
+    }
+}

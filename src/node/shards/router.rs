@@ -5,7 +5,7 @@
 //! yet. It sends nothing itself: its owner sends the parts of each round, and passes it the responses.
 
 use super::{
-    routing_table::{Destination, RoutingTable},
+    routing_table::RoutingTable,
     scatter::{Part, Scatter},
 };
 use crate::LinkId;
@@ -267,16 +267,14 @@ impl Router {
                 .parts
                 .iter()
                 .filter_map(|part| routing.shard_links.get(&part.shard));
+            let earliest = since + timing.request;
             // A busy node is no reason to wait for a shard that is down.
-            let is_down =
-                |part: &Part| matches!(routing.to_shard(part.shard), Destination::Down(_));
-            let is_lost =
-                !pending.scatter.parts.is_empty() && pending.scatter.parts.iter().all(is_down);
+            let is_lost = earliest <= now
+                && pending.scatter.awaits_only_down_shards(&routed.batch.requests, routing);
             let from = if is_lost { since } else { since.max(busy_at) };
-            let earliest = from + timing.request;
             let mut deadline = shard_links
                 .map(|shard_link| shard_link.deadlines.of(since, timing))
-                .fold(earliest, Instant::max);
+                .fold(from + timing.request, Instant::max);
             if deadline <= now
                 && pending.scatter.parts.is_empty()
                 && pending.scatter.awaits_move(&routed.batch.requests, routing)

@@ -307,6 +307,25 @@ impl Scatter {
         !routed.is_empty() && routed.iter().all(|(destination, ..)| routing.is_served(*destination))
     }
 
+    /// Whether all shards that the requests wait for are down. They wait for the answers to the parts that were sent,
+    /// or else for a copy of the libraries, or for a leader to be sent to.
+    pub(super) fn awaits_only_down_shards(
+        &self,
+        requests: &Requests,
+        routing: &RoutingTable<'_>,
+    ) -> bool {
+        let is_down = |destination: Destination| matches!(destination, Destination::Down(_));
+        if !self.parts.is_empty() {
+            return self.parts.iter().all(|part| is_down(routing.to_shard(part.shard)));
+        }
+        if let Some(Item::Held(held)) = self.items.front() {
+            let behind = routing.without_libraries(held.1);
+            return behind.is_some_and(|shard| is_down(routing.to_shard(shard)));
+        }
+        let routed = self.routed(requests, routing, self.items.len());
+        !routed.is_empty() && routed.iter().all(|(destination, ..)| is_down(*destination))
+    }
+
     /// Fails the requests whose shard is unavailable, after a timeout. With `all`, also fails those that reachable
     /// shards have kept refusing. Returns whether any were failed.
     pub(super) fn give_up(
