@@ -409,3 +409,15 @@ fn strong_databases_needs_every_member_of_every_shard() {
         ask_slowly(&mut shards, 0, "STRONGDATABASES DEFAULT").starts_with("-INDOUBT")
     });
 }
+
+#[test]
+fn a_change_that_was_sent_to_a_crashed_leader_is_in_doubt_and_not_resent() {
+    let mut shards = Shards::new(2);
+    let (leader, client) = (shards.leader(0), shards.0.connect(4));
+    part(&mut shards, 4..5, leader..leader + 1);
+    assert_eq!(shards.say(client, "ACL SETUSER ann on"), "");
+    shards.0.crash(leader);
+    let reply = shards.heard(client, 4000);
+    assert!(reply.starts_with("-INDOUBT the leader of shard 0"), "{reply}");
+    assert!(!knows(&shards, 4, "ann"));
+}

@@ -2,7 +2,7 @@
 //! leader of the first shard, and reports when it has caught up with that leader. A node outside the first shard
 //! catches up by comparing its scripts with the leader's.
 
-use super::message::{IN_DOUBT, Query, Reply};
+use super::message::{IN_DOUBT, LEADER_LOST, Query, Reply};
 use crate::{
     LinkId,
     accounts::catalog_writer::{CatalogWriter, Change, FLUSHED},
@@ -256,7 +256,8 @@ impl PendingChange {
             }
             (_, ChangeState::Answered(answer, _)) => answer,
             (_, ChangeState::Unsent) => Answer::Error(NO_LEADER.into()),
-            (_, ChangeState::Sent | ChangeState::Lost) => Answer::Error(IN_DOUBT.into()),
+            (_, ChangeState::Sent) => Answer::Error(IN_DOUBT.into()),
+            (_, ChangeState::Lost) => Answer::Error(LEADER_LOST.into()),
         }
     }
 }

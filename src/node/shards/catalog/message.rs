@@ -13,8 +13,10 @@ use data::{
 use net::encoding::{Counted, Long, Plain, Utf8};
 use std::borrow::Cow;
 
-pub(super) const IN_DOUBT: &str = "INDOUBT a shard has not confirmed the change, which may or may not take effect; \
-    SHARDS shows which one is down; send it again";
+pub(super) const IN_DOUBT: &str = "INDOUBT the change was not confirmed in time, and may or may not take effect; \
+    SHARDS shows whether a shard is down; send it again";
+pub(super) const LEADER_LOST: &str = "INDOUBT the leader of shard 0 has changed or become unreachable before it \
+    confirmed the change, which may or may not take effect; send it again";
 
 net::messages! {
     /// A message from a node to the leader.
