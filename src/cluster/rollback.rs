@@ -106,7 +106,8 @@ impl RollbackCheck {
         reached(Hook::OlderThanRemembered);
         tracing::warn!(
             "this node's data are older than they once were: {evidence}. It recovers the missing \
-             writes from its peers"
+             writes from its peers. If it has already voted with these data, acknowledged writes may be lost: see \
+             docs/operate/failures.md#diverged-logs"
         );
         Some(Rollback::Loss)
     }

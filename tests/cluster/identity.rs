@@ -163,6 +163,37 @@ fn a_disk_that_is_rolled_back_brings_no_key_back_though_all_nodes_were_stopped()
 }
 
 #[test]
+fn diverged_logs_are_reported_and_the_advice_keeps_the_chosen_writes() {
+    let mut fleet = Fleet::found(3, &[]);
+    let [a, b, c, ..] = fleet.ports[..] else { unreachable!() };
+    [b, c].into_iter().for_each(|port| fleet.kill(port));
+    copy(&fleet.directory(c), &fleet.directory(0));
+    fleet.restart(c);
+    (0..30).for_each(|value| client(a, 0).wait_for(&format!("SET k {value}"), "OK"));
+    fleet.kill(a);
+    fleet.wipe(c);
+    fs::rename(fleet.directory(0), fleet.directory(c)).expect("it is ours");
+    // Each restart forces an election, so the term of these two passes the one that `a` knows.
+    for _ in 0..4 {
+        [b, c].into_iter().for_each(|port| fleet.kill(port));
+        [b, c].into_iter().for_each(|port| fleet.restart(port));
+        client(b, 0).wait_for("SET later v", "OK");
+    }
+    // Without `c`, only `b` can win an election, and it needs the vote of `a`.
+    fleet.kill(c);
+    fleet.restart(a);
+    let report = "the logs have diverged";
+    wait_until("a warning", || fleet.running[&a].logged().contains(report));
+    wait_until("a problem", || quorate(&["status", &name(a)]).stdout.contains(report));
+
+    fleet.kill(a);
+    [b, c].into_iter().for_each(|port| fleet.wipe(port));
+    fleet.start(a, &["--peers", &names(&[a, b, c]), "--cold-start"]);
+    [b, c].into_iter().for_each(|port| fleet.restart(port));
+    [a, b, c].into_iter().for_each(|port| client(port, 0).wait_for("GET k", "29"));
+}
+
+#[test]
 fn a_clone_that_meets_its_original_is_fenced() {
     for names_its_own_address in [true, false] {
         let mut fleet = Fleet::found(3, &[]);

@@ -17,6 +17,8 @@ use base::time::Now;
 pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
     let fenced = node.fence_reason().map(|text| (Kind::Fenced, text.to_owned()));
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
+    let diverged = node.monitoring.observer.reach.divergence(node.strong.applied());
+    let stuck = stuck.or_else(|| diverged.map(|text| (Kind::Stuck, text.to_owned())));
     let clock = node.replica.wall_clock.is_wrong().then(|| {
         let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
         (Kind::ClockWrong, format!("{}; {until}", node.replica.wall_clock.error()))
