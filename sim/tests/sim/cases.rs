@@ -118,6 +118,13 @@ fn strong_databases_needs_the_unlisted_members_of_a_joining_shard() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// A user is revoked just before the second shard joins, and then reads a key that has moved there.
+#[test]
+fn a_shard_joins_only_with_the_latest_users() {
+    let case = Case::from_json(include_str!("revocation_during_a_join.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// A cluster joins again with a new id, and then a member restarts with the old id as its committed state.
 #[test]
 fn the_operator_does_not_wipe_a_shard_that_has_joined_again() {

@@ -9,7 +9,7 @@ use crate::monitoring::problems::size;
 use base::{
     members::Votes,
     record::Version,
-    shards::{Phase, Shard, ShardId, TargetAssignment},
+    shards::{Catalog, Phase, Shard, ShardId, TargetAssignment},
     time::{Instant, Millis},
 };
 
@@ -38,6 +38,8 @@ pub(super) struct Planner<'a> {
     pub(super) survey: &'a Survey,
     /// The members of this shard that this node reaches, including itself.
     pub(super) in_reach: Votes,
+    /// The stamp of the last change of users in the log, or 0 if there is none.
+    pub(super) users_stamp: u64,
 }
 
 impl Planner<'_> {
@@ -61,7 +63,9 @@ impl Planner<'_> {
             match shard.phase {
                 Phase::Joining if state.is_some_and(|state| state.role.lacks_users) => {}
                 Phase::Joining if state.is_some_and(|state| state.keys == 0) => {
-                    if !self.shard_links.has_libraries(shard.id, libraries) {
+                    if !self.shard_links.has_libraries(shard.id, libraries)
+                        || self.awaits_users(shard.id, &assignment.catalog)
+                    {
                         continue;
                     }
                     tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");
@@ -112,6 +116,13 @@ impl Planner<'_> {
             .map(|shard| shard.id)
             .filter(|id| self.has_other_numbering(*id))
             .collect()
+    }
+
+    /// Whether a joining shard has yet to commit the last change of users, which has not waited for it (U4).
+    fn awaits_users(&self, shard: ShardId, catalog: &Catalog) -> bool {
+        let has_them = catalog.users_stamp() >= self.users_stamp
+            && self.shard_links.has_assignment(shard, catalog.number);
+        self.users_stamp > 0 && catalog.is_whole() && !has_them
     }
 
     fn has_other_numbering(&self, shard: ShardId) -> bool {

@@ -96,6 +96,7 @@ impl Shards {
             own,
             survey: &self.survey,
             in_reach,
+            users_stamp: turn.tables.users().catalog.number,
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
         let (libraries, mut to_renumber) = (turn.tables.libraries().stamp, Vec::new());
