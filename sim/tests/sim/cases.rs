@@ -111,6 +111,13 @@ fn the_outdated_report_of_a_busy_follower_causes_no_election() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// The leader's disk delays a follower's subscription for longer than the request timeout.
+#[test]
+fn a_subscription_waits_for_the_slow_disk_of_the_leader() {
+    let case = Case::from_json(include_str!("subscription_and_slow_disk.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// A cluster agrees to become a shard, and loses its leader before the first shard has listed its members.
 #[test]
 fn strong_databases_needs_the_unlisted_members_of_a_joining_shard() {

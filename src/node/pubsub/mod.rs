@@ -178,6 +178,10 @@ impl Listeners {
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
         if is_due && strong.is_progressing(now.mono) {
             self.subscribers.put_off(now.mono + timing.request);
+        } else if is_due {
+            // The deadline is checked again soon, because it moves closer if the majority is lost.
+            let until = strong.earliest_deadline().min(now.mono + timing.heartbeat);
+            self.subscribers.put_off_unconfirmed(until);
         }
         self.subscribers.end_overdue(now, strong.subscriptions_mut(), table);
         let until = now.mono + timing.request;

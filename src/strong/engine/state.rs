@@ -656,6 +656,11 @@ impl Engine {
         self.sessions.deadlines.is_progressing(now, &self.log.timing)
     }
 
+    /// Returns the time before which no request fails, however long it has waited, assuming that nothing changes.
+    pub fn earliest_deadline(&self) -> Instant {
+        self.sessions.deadlines.of(Instant::ZERO, &self.log.timing)
+    }
+
     /// Whether the requests of other shards should wait, although nothing is committed: a slow commit is getting
     /// closer, or a majority is holding an election.
     pub fn is_held_up(&self) -> bool {

@@ -289,9 +289,13 @@ impl Subscribers {
     /// Extends to at least `until` the deadlines of unconfirmed subscriptions, and of transactions that wait to appear
     /// in a log.
     pub(super) fn put_off(&mut self, until: Instant) {
-        self.open.values_mut().for_each(|open| open.until = open.until.max(until));
+        self.put_off_unconfirmed(until);
         let held = self.announced.values_mut().filter_map(|of| of.held.as_mut());
         held.for_each(|held| held.until = held.until.map(|at| at.max(until)));
+    }
+
+    pub(super) fn put_off_unconfirmed(&mut self, until: Instant) {
+        self.open.values_mut().for_each(|open| open.until = open.until.max(until));
     }
 
     /// Closes the clients whose requests were not confirmed in time. It is unknown whether the leader counts them, so
