@@ -118,6 +118,13 @@ fn a_subscription_waits_for_the_slow_disk_of_the_leader() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// A node of a new shard gets its first subscriber while an ownership hint still names a removed shard.
+#[test]
+fn an_outdated_hint_closes_no_subscriber() {
+    let case = Case::from_json(include_str!("hint_of_a_removed_shard.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// A cluster agrees to become a shard, and loses its leader before the first shard has listed its members.
 #[test]
 fn strong_databases_needs_the_unlisted_members_of_a_joining_shard() {

@@ -123,8 +123,12 @@ impl IncomingStreams {
             self.merge.on_new_own_id(self.me, me);
         }
         let joined = assignment.shards.iter().filter(|shard| shard.phase != Phase::Joining);
-        let all = joined.map(|shard| shard.id).chain(owners.runs().map(|(_, owner)| owner.shard));
-        (self.me, self.listed) = (me, all.filter(|shard| *shard != me).collect());
+        // Until this node has heard from a slot's current owner, the hint may name a shard that is long gone.
+        let hinted = owners.runs().map(|(_, owner)| owner.shard);
+        let hinted = hinted.filter(|shard| !self.removed.predates_subscribers(*shard));
+        let all = joined.map(|shard| shard.id).chain(hinted);
+        self.listed = all.filter(|shard| *shard != me).collect();
+        self.me = me;
     }
 
     /// Ends the stream from this node's own shard. A node of a shard that joins again has one if it sees the new ID in
@@ -377,8 +381,13 @@ impl RemovedShards {
     fn covers(&self, shard: ShardId, last: Index) -> bool {
         match self.ended.get(&shard) {
             Some(received) => *received >= last,
-            None => shard < self.before && !self.listed.contains(&shard),
+            None => self.predates_subscribers(shard),
         }
+    }
+
+    /// Whether `shard` was removed before this node had its first subscriber, or before its cluster joined.
+    fn predates_subscribers(&self, shard: ShardId) -> bool {
+        shard < self.before && !self.listed.contains(&shard)
     }
 
     /// Returns the last entry whose messages were received from a shard that currently has no stream.
