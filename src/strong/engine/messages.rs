@@ -222,15 +222,6 @@ impl Engine {
         self.on_message(turn, from, message)
     }
 
-    fn on_progress_report(&mut self, now: Instant) {
-        if self.leader.is_some() {
-            return self.progress.on_step();
-        }
-        // Not a step of this follower, which would report it back.
-        self.sessions.deadlines.on_progress(now);
-        self.progress.is_election_reported |= !self.log.is_serving();
-    }
-
     fn on_message(
         &mut self,
         turn: &mut Turn<'_>,
@@ -273,7 +264,9 @@ impl Engine {
                 check(self.sessions.on_replies(number, replies, self.log.now))?;
             }
             Message::Notice { .. } => {}
-            Message::Progress => self.on_progress_report(now),
+            Message::Progress if self.leader.is_some() => self.progress.on_step(),
+            // Not a step of this follower, which would report it back.
+            Message::Progress => self.sessions.deadlines.on_progress(now),
             Message::Suggest(configuration) => self
                 .log
                 .propose_configuration(&Configuration::decode(configuration).ok_or(MALFORMED)?),
