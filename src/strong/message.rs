@@ -36,7 +36,8 @@ net::messages! {
         /// Ignored. A leader of protocol 19 sends it while it remembers an older member.
         13 Notice { term: Term, span: Millis },
         /// There is [progress](crate::progress) without a commit. A leader also sends this while it receives many
-        /// bytes of requests, which may delay the pings of their sender.
+        /// bytes of requests, which may delay the pings of their sender. Between members without a leader, it reports
+        /// an election that waits for the sender's disk.
         16 Progress,
         /// An encoded configuration that the leader should append.
         5 Suggest(configuration: &'a [u8] as Rest),

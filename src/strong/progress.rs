@@ -13,6 +13,8 @@ pub(crate) struct ProgressSignal {
     steps: u64,
     /// When this node last had a leader that served requests.
     pub(crate) served_at: Instant,
+    /// Whether this node has sent or received a report of an election since `served_at`.
+    pub(crate) is_election_reported: bool,
     /// The commit index, and since when later entries have been waiting behind it.
     stalled: Option<(Index, Instant)>,
     /// The position and the time of the last report.

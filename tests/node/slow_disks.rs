@@ -43,6 +43,27 @@ fn a_write_waits_for_an_election_on_slow_disks_in_another_shard() {
 }
 
 #[test]
+fn writes_at_both_followers_wait_while_the_candidate_syncs_its_term() {
+    let mut stage = Stage::new(1, 3);
+    stage.run(1000);
+    let followers = stage.followers(0);
+    for node in followers {
+        stage.cluster.stall_disk(node, true);
+    }
+    let clients = followers.map(|node| stage.send(node, &format!("INCR n{node}")));
+    stage.run(10);
+    stage.cluster.crash(stage.leader(0));
+    stage.run(2 * Timing::DEFAULT.request.0);
+    for node in followers {
+        stage.cluster.stall_disk(node, false);
+    }
+    stage.run(2000);
+    for client in clients {
+        assert_eq!(words(stage.cluster.take_received(client)), ":1");
+    }
+}
+
+#[test]
 fn a_write_waits_for_its_slot_to_move_to_slow_disks() {
     let mut stage = Stage::new(2, 3);
     stage.add(1);

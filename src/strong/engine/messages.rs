@@ -222,6 +222,18 @@ impl Engine {
         self.on_message(turn, from, message)
     }
 
+    fn on_progress_report(&mut self, from: NodeId, now: Instant) {
+        if self.leader.is_some() {
+            self.progress.on_step();
+        } else if self.log.is_serving() || self.log.other_leader() == Some(from) {
+            // The leader's step is not one of this follower, which would report it back.
+            self.sessions.deadlines.on_progress(now);
+        } else {
+            // An election that waits for a disk shows a majority, but no progress.
+            self.progress.is_election_reported = true;
+        }
+    }
+
     fn on_message(
         &mut self,
         turn: &mut Turn<'_>,
@@ -264,9 +276,7 @@ impl Engine {
                 check(self.sessions.on_replies(number, replies, self.log.now))?;
             }
             Message::Notice { .. } => {}
-            Message::Progress if self.leader.is_some() => self.progress.on_step(),
-            // Not a step of this follower, which would report it back.
-            Message::Progress => self.sessions.deadlines.on_progress(now),
+            Message::Progress => self.on_progress_report(from, now),
             Message::Suggest(configuration) => self
                 .log
                 .propose_configuration(&Configuration::decode(configuration).ok_or(MALFORMED)?),

@@ -337,6 +337,7 @@ impl Engine {
         if self.log.is_serving() {
             self.served_in = Some(raft.term());
             self.progress.served_at = now;
+            self.progress.is_election_reported = false;
             self.leaderless_since = None;
             return deadlines.observe(now, true, position);
         }
@@ -348,8 +349,29 @@ impl Engine {
             is_leaderless.then(|| self.leaderless_since.unwrap_or(self.log.now));
         // A new term starts only after a pre-vote or a leadership transfer, so a majority was reachable. The election
         // waits for several disks in sequence, which may all be slow.
-        let is_electing = could_elect && self.served_in.is_some_and(|served| served < raft.term());
+        let is_reported = self.progress.is_election_reported;
+        let is_electing =
+            could_elect && self.served_in.is_some_and(|served| is_reported || served < raft.term());
         deadlines.observe(now, is_electing, position);
+        if is_electing && !is_reported {
+            self.report_slow_election(now);
+        }
+    }
+
+    /// Tells the other members of an election that waits for this node's disk. Raft sends nothing until the new term
+    /// is synced, so their requests would fail as if there were no majority.
+    fn report_slow_election(&mut self, now: Instant) {
+        let is_slow =
+            self.leaderless_since.is_some_and(|since| since + self.log.timing.silence <= now);
+        if !is_slow || !self.log.raft.holds_messages() {
+            return;
+        }
+        self.progress.is_election_reported = true;
+        for member in self.log.raft.configuration().voters() {
+            if member != self.log.me && self.connected.contains(member) {
+                self.post.send(member, &Message::Progress);
+            }
+        }
     }
 
     fn report_progress(&mut self, now: Instant, position: u64) {
