@@ -18,6 +18,8 @@ use super::{
     backups::{address, json_of},
     common::{Nodes, Outcome, PATIENCE, Process, free_ports, installed, quorate, wait_until},
     directory::expect_refusal,
+    handbook::{nodes_with_slow_disks, slow_disk_mark},
+    import_follow,
     shard_backups::sharded,
 };
 
@@ -25,33 +27,39 @@ use super::{
 pub(super) struct Redis {
     pub(super) port: u16,
     pub(super) folder: TempDir,
-    flags: &'static [&'static str],
-    process: Process,
+    /// The program, and the flags after the file's name.
+    command: Vec<String>,
+    pub(super) process: Process,
 }
 
 impl Redis {
     pub(super) fn start(lines: &str) -> Self {
-        Self::start_with(&format!("save \"\"\nrepl-diskless-sync-delay 0\n{lines}"), &[])
+        Self::start_program("redis-server", lines)
     }
 
-    fn start_with(lines: &str, flags: &'static [&'static str]) -> Self {
+    pub(super) fn start_program(program: &str, lines: &str) -> Self {
+        Self::start_with(&format!("save \"\"\nrepl-diskless-sync-delay 0\n{lines}"), &[program])
+    }
+
+    fn start_with(lines: &str, command: &[&str]) -> Self {
+        let command = Vec::from_iter(command.iter().map(|word| (*word).to_owned()));
         let (port, folder) = (free_ports(1)[0], tempfile::tempdir().expect("a folder"));
         let text = format!("port {port}\nbind 127.0.0.1\n{lines}\n");
         fs::write(folder.path().join("redis.conf"), text).expect("a written file");
-        Self { process: Self::spawn(folder.path(), port, flags), port, folder, flags }
+        Self { process: Self::spawn(folder.path(), port, &command), port, folder, command }
     }
 
-    fn spawn(folder: &Path, port: u16, flags: &[&str]) -> Process {
-        let mut command = Command::new("redis-server");
-        command.arg(folder.join("redis.conf")).args(flags).current_dir(folder);
+    fn spawn(folder: &Path, port: u16, words: &[String]) -> Process {
+        let mut command = Command::new(&words[0]);
+        command.arg(folder.join("redis.conf")).args(&words[1..]).current_dir(folder);
         let process = Process::spawn(command);
         wait_until("a Redis", || ask(port, "PING").map_or_else(|it| !it.is_io_error(), |_| true));
         process
     }
 
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.process.kill();
-        self.process = Self::spawn(self.folder.path(), self.port, self.flags);
+        self.process = Self::spawn(self.folder.path(), self.port, &self.command);
     }
 
     fn replica(&self) -> Self {
@@ -228,7 +236,7 @@ fn a_sentinel_names_the_primary_and_the_replicas_that_are_down() {
     let (nodes, redis) = (Nodes::start(1), Redis::start(""));
     let [up, mut down] = [redis.replica(), redis.replica()];
     let lines = format!("sentinel monitor main 127.0.0.1 {} 1", redis.port);
-    let sentinel = Redis::start_with(&lines, &["--sentinel"]);
+    let sentinel = Redis::start_with(&lines, &["redis-server", "--sentinel"]);
     wait_until("two replicas", || text(sentinel.port, "INFO").contains("slaves=2"));
     down.process.kill();
     let writers = writers([redis.port, nodes.ports[0]]);
@@ -364,4 +372,69 @@ fn a_second_run_finishes_what_a_killed_one_began() {
     expect_success(&done);
     assert!(done.stderr.contains("a restart lifts the fence"), "{}", done.stderr);
     finish(writers, to);
+}
+
+#[test]
+fn databases_that_stay_behind_are_stopped_only_on_request() {
+    if !installed("redis-server") {
+        return;
+    }
+    let (nodes, redis) = (Nodes::start(1), Redis::start(""));
+    for words in ["SET other 1", "MOVE other 5"] {
+        ask(redis.port, words).unwrap();
+    }
+    let _follower = import_follow::follow(&url(redis.port), &nodes, &["--db", "0"]);
+    wait_for_copy(nodes.ports[0]);
+    // The Sentinel takes the tool for a replica, which is no reason for a warning.
+    let lines = format!("sentinel monitor main 127.0.0.1 {} 1", redis.port);
+    let sentinel = Redis::start_with(&lines, &["redis-server", "--sentinel"]);
+    wait_until("a replica", || text(sentinel.port, "INFO").contains("slaves=1"));
+    expect_refusal(&cut_over(sentinel.port, nodes.ports[0]), 2, &["in database 5"]);
+    assert_eq!(refusal(redis.port), None);
+    let (source, to) = (url(sentinel.port), address(&nodes));
+    let done = quorate(&[
+        "import",
+        &source,
+        "--cut-over",
+        "--to",
+        &to,
+        "--max-pause=10s",
+        "--stop-all-databases",
+    ]);
+    assert_eq!((done.code, done.stderr.as_str()), (Some(0), ""));
+}
+
+#[test]
+fn a_redis_that_has_dropped_a_command_is_not_opened_until_it_has_copied_again() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let (source, replicate) = (nodes.ports[0], format!("replicaof 127.0.0.1 {}", nodes.ports[0]));
+    let redis = Redis::start(&format!("rename-command SADD \"\"\n{replicate}"));
+    redis.wait_for_link();
+    ask(source, "SADD set a").unwrap();
+    expect_refusal(&cut_over(source, redis.port), 1, &["lacks writes", "is as it was before"]);
+    assert_eq!(refusal(source), None);
+    for words in ["REPLICAOF NO ONE", "CONFIG RESETSTAT", &replicate] {
+        ask(redis.port, words).unwrap();
+    }
+    redis.wait_for_link();
+    expect_success(&cut_over(source, redis.port));
+    assert_eq!(text(redis.port, "SRANDMEMBER set"), "a");
+}
+
+#[test]
+fn a_standby_of_a_member_that_lags_is_not_opened_until_it_has_all_writes() {
+    let (old, new) = (nodes_with_slow_disks(), Nodes::start(1));
+    let (source, to, mark) = (old.ports[1], new.ports[0], slow_disk_mark(&old, 1));
+    let _follower = follow(source, &new);
+    fs::write(&mark, "hang").unwrap();
+    for number in 0..300 {
+        ask(old.ports[0], &format!("SET k{number} {}", "x".repeat(50_000))).unwrap();
+    }
+    expect_refusal(&cut_over(source, to), 1, &["is as it was before"]);
+    fs::remove_file(mark).unwrap();
+    wait_until("a cut-over", || cut_over(source, to).code == Some(0));
+    assert_eq!(ask(to, "DBSIZE").unwrap(), Value::Int(300));
 }

@@ -235,7 +235,7 @@ fn the_same_steps_undo_a_flush_of_two_shards() {
 }
 
 /// Starts three nodes, of which the first leads. A node's disk is slow while its [`slow_disk_mark`] exists.
-fn nodes_with_slow_disks() -> Nodes {
+pub(super) fn nodes_with_slow_disks() -> Nodes {
     // The test expects one leader throughout, also on a busy machine.
     let mut nodes = Nodes::prepare(3, &["--suspect-timeout", "2s"]);
     let library = nodes.data.path().join("slow_disk.so");
@@ -256,7 +256,7 @@ fn nodes_with_slow_disks() -> Nodes {
     nodes
 }
 
-fn slow_disk_mark(nodes: &Nodes, node: usize) -> std::path::PathBuf {
+pub(super) fn slow_disk_mark(nodes: &Nodes, node: usize) -> std::path::PathBuf {
     nodes.directory(node).with_extension("slow")
 }
 

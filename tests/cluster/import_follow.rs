@@ -24,13 +24,13 @@ use super::{
 
 const FLAGS: &str = "--repl-diskless-sync-delay 0 --repl-backlog-size 64mb";
 
-fn follow(source: &str, nodes: &Nodes, flags: &[&str]) -> Process {
+pub(super) fn follow(source: &str, nodes: &Nodes, flags: &[&str]) -> Process {
     let to = names(&nodes.ports);
     let args = [&["import", source, "--follow", "--to", &to], flags].concat();
     Process::start(&Vec::from_iter(args.into_iter().map(str::to_owned)))
 }
 
-fn wait_for_output(tool: &Process, text: &str) {
+pub(super) fn wait_for_output(tool: &Process, text: &str) {
     wait_until(text, || tool.printed().contains(text) || tool.logged().contains(text));
 }
 
@@ -75,9 +75,8 @@ fn a_server_is_copied_and_followed_until_the_target_stops() {
         );
         let mut tool = follow(&redis.url(""), &nodes, &["--db", "0,1=3", "--json"]);
         wait_for_output(&tool, r#""state":"following""#);
-        // WAIT returns only once the target has committed the transaction.
-        let replies = redis.ask("MULTI\nINCR a\nSELECT 1\nINCR moved\nEXEC\nWAIT 1 20000");
-        assert!(replies.ends_with("\n1\n"), "{replies}");
+        redis.ask("MULTI\nINCR a\nSELECT 1\nINCR moved\nEXEC");
+        client.wait_for("GET a", "2");
         let reads = ["GET a", "HGET h f", "LLEN big", "PEXPIRETIME big", "SELECT 3", "GET moved"];
         assert_eq!(
             reads.map(|read| client.ask(read)),
@@ -175,10 +174,11 @@ fn a_sentinel_leads_to_the_new_primary_without_another_copy() {
 
     let tool = follow(&sentinel.url(""), &nodes, &[]);
     wait_for_output(&tool, "following");
-    primary.ask("SELECT 5\nINCR count\nWAIT 2 20000");
+    primary.ask("SELECT 5\nINCR count");
     // The Sentinel's own messages must have reached the replica too, or the tool would be ahead of it.
     sentinel.ask("SENTINEL REMOVE main");
-    primary.ask("SET last 1\nWAIT 2 20000");
+    primary.ask("SET last 1\nWAIT 1 20000");
+    nodes.wait_for_value("last", "1");
     primary.process.kill();
     replica.ask("REPLICAOF NO ONE\nSELECT 5\nINCR count");
     sentinel.ask(&format!("SENTINEL {}", watch(&replica)));

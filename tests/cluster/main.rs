@@ -30,6 +30,7 @@ mod failover;
 mod fields_and_libraries;
 mod file_modes;
 mod fleet;
+mod followed_sources;
 mod formats;
 mod frozen;
 mod full_disk;

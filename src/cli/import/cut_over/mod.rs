@@ -10,6 +10,7 @@ mod server;
 mod successor;
 
 use std::{
+    collections::BTreeSet,
     panic, thread,
     time::{Duration, Instant},
 };
@@ -46,6 +47,13 @@ pub(super) struct CutOverFlags {
     /// Give up if writers wait this long [default: 900ms]
     #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
     max_pause: Option<Duration>,
+
+    /// Also stop the writers of databases that were not followed
+    ///
+    /// A server can only be closed as a whole. Without this flag, the cut-over refuses a source that has keys outside
+    /// the --db of --follow.
+    #[arg(long, requires = "cut_over")]
+    stop_all_databases: bool,
 }
 
 impl CutOverFlags {
@@ -64,6 +72,7 @@ pub(super) struct CutOver {
     target: Successor,
     max_pause: Duration,
     patience: Duration,
+    stops_all_databases: bool,
     /// What could not be ensured.
     warnings: Vec<String>,
 }
@@ -85,7 +94,17 @@ impl CutOver {
             return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
         }
         let (replicas, warnings) = (Vec::new(), Vec::new());
-        Ok(Self { source, topology, primaries, replicas, target, max_pause, patience, warnings })
+        Ok(Self {
+            source,
+            topology,
+            primaries,
+            replicas,
+            target,
+            max_pause,
+            patience,
+            stops_all_databases: flags.stop_all_databases,
+            warnings,
+        })
     }
 
     pub(super) fn run(mut self, is_json: bool) -> Result<(), Failure> {
@@ -110,6 +129,7 @@ impl CutOver {
             )));
         }
         if !is_open {
+            self.check_other_databases()?;
             self.await_small_lag()?;
         }
         self.fence_replicas(&goals)?;
@@ -128,6 +148,27 @@ impl CutOver {
         self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
         self.target.open(&goals, self.patience)?;
         Ok(Some(start.elapsed()))
+    }
+
+    /// Fails if the fence would stop the writers of a database that stays behind, unless the user has agreed.
+    fn check_other_databases(&mut self) -> Result<(), Failure> {
+        let followed = self.target.followed_databases()?;
+        if followed.is_empty() || self.stops_all_databases {
+            return Ok(());
+        }
+        let in_use = in_parallel(&mut self.primaries, Server::databases_in_use)?;
+        let others =
+            BTreeSet::from_iter(in_use.iter().flatten().filter(|db| !followed.contains(db)));
+        if others.is_empty() {
+            return Ok(());
+        }
+        let list = Vec::from_iter(others.iter().map(|db| format!("database {db}"))).join(", ");
+        Err(Failure::Refused(format!(
+            "{} has keys outside the --db of --follow, in {list}. The cut-over would stop their writers too; to \
+             accept that, add --stop-all-databases. Otherwise stop only your own writers, wait until `quorate \
+             compare` finds no difference, and send FOLLOW STOP to the target",
+            self.name()
+        )))
     }
 
     /// Returns where the stream of each primary ends now.

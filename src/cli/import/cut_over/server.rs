@@ -9,8 +9,8 @@ use crate::cli::{
     client::{ConnectOptions, Target, Value},
     failure::Failure,
     import::{
-        follow::status,
-        remote::{Remote, elements},
+        follow::{link, status},
+        remote::{Remote, databases_with_keys, elements},
     },
 };
 
@@ -66,7 +66,8 @@ pub(super) struct Server {
     pub(super) remote: Remote,
     kind: Kind,
     fence: Fence,
-    is_paused: bool,
+    /// The length of the pause, once it has begun.
+    pause: Option<Duration>,
     /// Why the settings could not be written to the configuration file.
     pub(super) unsaved: Option<String>,
 }
@@ -98,7 +99,7 @@ impl Server {
             (Kind::Redis(redis), value >= FENCE && max_lag > 0)
         };
         let fence = if is_fenced { Fence::Inherited } else { Fence::Absent };
-        Ok(Self { remote, kind, fence, is_paused: false, unsaved: None })
+        Ok(Self { remote, kind, fence, pause: None, unsaved: None })
     }
 
     pub(super) const fn address(&self) -> &Target {
@@ -128,9 +129,7 @@ impl Server {
     /// Returns a point behind all writes that this primary has acknowledged. `None` if it has no stream.
     pub(super) fn end_of_stream(&mut self) -> Result<Option<Point>, Failure> {
         if self.is_quorate() {
-            // A linearizable read makes a follower apply all that is committed.
-            self.remote.call(&["FOLLOW", "STATUS"])?;
-            return Ok(Point::of(&self.replication()?, "psync_replid", "psync_offset"));
+            return self.end_of_quorate_stream();
         }
         let info = self.replication()?;
         if info.info_field("role") != Some("master") {
@@ -138,6 +137,34 @@ impl Server {
             return Err(Failure::Remote(text));
         }
         Ok(Point::of(&info, "master_replid", "master_repl_offset"))
+    }
+
+    /// A linearizable read would not show that this member's stream is current, because a member that lags lets the
+    /// leader answer.
+    fn end_of_quorate_stream(&mut self) -> Result<Option<Point>, Failure> {
+        let end = |info: Value| Point::of(&info, "psync_replid", "psync_offset");
+        let Some(Point { id, offset }) = end(self.replication()?) else { return Ok(None) };
+        let timeout = self.pause.or_else(|| self.remote.options.timeout());
+        let options = self.remote.options.clone().with_timeout(timeout);
+        link::await_acknowledged_writes(self.address(), &options, &id, offset).map_err(
+            |failure| {
+                Failure::Remote(format!(
+                    "{} may lack writes of its cluster: {failure}",
+                    self.address()
+                ))
+            },
+        )?;
+        Ok(end(self.replication()?))
+    }
+
+    /// Returns the databases that have keys, and whose writers the fence would stop.
+    pub(super) fn databases_in_use(&mut self) -> Result<Vec<u64>, Failure> {
+        let info = self.remote.call(&["INFO", "keyspace"])?;
+        let mut databases = Vec::from_iter(databases_with_keys(&info).iter().map(|(db, _)| *db));
+        if matches!(self.kind, Kind::Quorate { has_weak_databases: true }) {
+            databases.retain(|db| !matches!(db, 1 | 2));
+        }
+        Ok(databases)
     }
 
     pub(super) fn check_is_replica(&mut self) -> Result<(), Failure> {
@@ -151,15 +178,18 @@ impl Server {
     /// because its pause fails while a member is down.
     pub(super) fn pause(&mut self, time: Duration) -> Result<(), Failure> {
         self.remote.set_timeout(time)?;
+        self.pause = Some(time);
         if !self.is_quorate() {
-            self.is_paused = true;
             self.remote.call(&["CLIENT", "PAUSE", &time.as_millis().to_string(), "WRITE"])?;
         }
         Ok(())
     }
 
     pub(super) fn unpause(&mut self) -> Result<(), Failure> {
-        if self.is_paused { self.remote.call(&["CLIENT", "UNPAUSE"]).map(drop) } else { Ok(()) }
+        if self.pause.is_some() && !self.is_quorate() {
+            self.remote.call(&["CLIENT", "UNPAUSE"])?;
+        }
+        Ok(())
     }
 
     /// Sets the fence, or completes it. A quorate source names `successor` in its errors from then on.

@@ -13,7 +13,7 @@ use super::{
     server::{Point, Server},
 };
 use crate::cli::{
-    client::{ConnectOptions, Targets},
+    client::{ConnectOptions, Targets, Value},
     failure::Failure,
     import::{
         follow::{position::Position, source::Primary, status},
@@ -67,6 +67,14 @@ impl Successor {
         self.may_be_open
     }
 
+    /// Returns the source databases that are followed, or none if all are.
+    pub(super) fn followed_databases(&mut self) -> Result<Vec<u64>, Failure> {
+        let Kind::Quorate(remote) = &mut self.kind else { return Ok(Vec::new()) };
+        let shards = status::of_target(&remote.call(&["FOLLOW", "STATUS"])?, &self.nodes)?;
+        let position = shards[0].positions.values().find_map(|text| Position::parse(text));
+        Ok(position.map(|position| position.databases).unwrap_or_default())
+    }
+
     pub(super) fn set_timeout(&mut self, timeout: Duration) -> Result<(), Failure> {
         match &mut self.kind {
             Kind::Quorate(remote) | Kind::Redis(Server { remote, .. }) => {
@@ -117,12 +125,15 @@ impl Successor {
                 Ok(shards.into_iter().map(streams).collect())
             }
             Kind::Redis(server) => {
-                let info = server.replication()?;
+                let info = server.remote.call(&["INFO"])?;
                 let point = Point::of(&info, "master_replid", "slave_repl_offset");
                 let point = point.filter(|_| info.info_field("master_link_status") == Some("up"));
                 let all =
                     Primary { address: server.address().clone(), slots: vec![(0, SLOTS - 1)] };
                 let is_replica = info.info_field("role") != Some("master");
+                if is_replica {
+                    check_no_command_failed(&info, &self.nodes)?;
+                }
                 Ok(vec![is_replica.then(|| Streams::from([(all.stream(), point)]))])
             }
         }
@@ -179,6 +190,18 @@ impl Successor {
         let missed = lift_replicas(server).unwrap_or_else(|failure| vec![failure.to_string()]);
         let still_fenced = |why| format!("a replica may still have its fence: {why}");
         warnings.extend(missed.into_iter().map(still_fenced));
+    }
+}
+
+/// Fails if a Redis replica has dropped commands of its primary, which count toward its offset all the same.
+fn check_no_command_failed(info: &Value, replica: &Targets) -> Result<(), Failure> {
+    match info.info_field("unexpected_error_replies").and_then(|count| count.parse::<u64>().ok()) {
+        None | Some(0) => Ok(()),
+        Some(count) => Err(Failure::Remote(format!(
+            "{replica} lacks writes, because {count} of its primary's commands have failed there; its log names \
+             them. Correct the cause. Then send it REPLICAOF NO ONE, CONFIG RESETSTAT and REPLICAOF with the source, \
+             so that it copies all keys again"
+        ))),
     }
 }
 

@@ -9,11 +9,15 @@ use base::{
     limits::Limits,
     proto::{Args, integer},
 };
-use data::command::{Spec, table};
+use data::{
+    command::{Spec, table},
+    rdb,
+};
 
 use super::{
     halt::Halt,
     report::Report,
+    rewrite,
     selection::{Routes, Selection},
 };
 use crate::cli::{client::append_request, output::display_key};
@@ -26,6 +30,12 @@ const IGNORED: [&str; 3] = ["ping", "replconf", "script"];
 const SLOT_MOVES: [&str; 4] = ["cluster", "restore-asking", "sflush", "trimslots"];
 pub(super) const OTHER_LIBRARIES: &str = "libraries of functions are taken only from the primary with slot 0; those \
                                           of the other primaries are assumed to be the same";
+const NO_PRODUCERS: &str =
+    "the entries of XADD with IDMP or IDMPAUTO are copied, but quorate lacks these options";
+/// RENAME of a key that may have been left out. The key that it replaces must go in either case.
+const RENAME_IF_COPIED: &[u8] =
+    b"if redis.call('EXISTS', KEYS[1]) == 0 then return redis.call('DEL', KEYS[2]) end \
+    return redis.call('RENAME', KEYS[1], KEYS[2])";
 
 pub(super) struct Translator<'a> {
     selection: &'a Selection,
@@ -73,7 +83,7 @@ impl<'a> Translator<'a> {
         } else if let Some(spec) = table::lookup(name).filter(|_| !IGNORED.iter().any(is)) {
             self.translate(spec, args, raw)?;
         } else if !IGNORED.iter().any(is) && self.destination(self.db)?.is_some() {
-            self.skip_unknown(args)?;
+            self.skip(args, &name_of(args))?;
         }
         if self.bytes.len() > UNIT_SIZE_MAX {
             return Err(Halt::CopyAnew(
@@ -124,10 +134,9 @@ impl<'a> Translator<'a> {
                 }
             }
             "copy" | "move" => return self.translate_transfer(spec, args, raw),
-            "lset" => return self.translate_lset(args),
             _ => {
                 if let Some(db) = self.destination(self.db)? {
-                    return self.route(spec, db, args, raw);
+                    return self.translate_write(spec, db, args, raw);
                 }
             }
         }
@@ -142,7 +151,15 @@ impl<'a> Translator<'a> {
         let at = if is_move { Some(2) } else { (4..args.len()).rfind(follows_db) };
         let to = at.map_or(Ok(self.db), |at| self.database_at(args, at))?;
         let key = args.get(1).unwrap_or_default();
-        match (self.destination(self.db)?, self.destination(to)?, at) {
+        let (from, to) = (self.destination(self.db)?, self.destination(to)?);
+        // The original may have been left out. The key that its copy replaces must go in either case.
+        if !is_move
+            && self.selection.skips_unsupported
+            && let Some((to, copy)) = to.zip(args.get(2))
+        {
+            self.push(self.shard_of(copy)?, to, &[b"DEL", copy]);
+        }
+        match (from, to, at) {
             (Some(db), Some(_), None) => return self.route(spec, db, args, raw),
             (Some(db), Some(to), Some(at)) => {
                 let (to, mut words) = (to.to_string(), Vec::from_iter(args.iter()));
@@ -158,9 +175,52 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
+    /// Translates a command on keys of the target's database `db`.
+    fn translate_write(
+        &mut self,
+        spec: &Spec,
+        db: u8,
+        args: Args<'_>,
+        raw: &[u8],
+    ) -> Result<(), Halt> {
+        let (skips, key) = (self.selection.skips_unsupported, args.get(1).unwrap_or_default());
+        let mut words = Vec::new();
+        match spec.name {
+            "geosearchstore" if rewrite::searches_polygon(&Vec::from_iter(args.iter())) => {
+                self.skip(args, "GEOSEARCHSTORE with BYPOLYGON")?;
+                words.extend([b"DEL", key]);
+            }
+            "hpexpireat" => {
+                words.extend(args.iter());
+                rewrite::limit_field_expiry(&mut words, 2);
+            }
+            "hsetex" => {
+                words.extend(args.iter());
+                rewrite::hsetex(&mut words);
+            }
+            "lset" => return self.translate_lset(db, args),
+            "rename" | "renamenx" if skips => {
+                words.extend([b"EVAL", RENAME_IF_COPIED, b"2"]);
+                words.extend(args.iter().skip(1));
+            }
+            "restore" if skips && args.get(3).is_some_and(has_unsupported_type) => {
+                self.skip(args, "RESTORE of another type")?;
+                words.extend([b"DEL", key]);
+            }
+            "xadd" | "xtrim" => {
+                words.extend(args.iter());
+                if rewrite::stream_options(&mut words) {
+                    self.report.warn_once(NO_PRODUCERS);
+                }
+            }
+            _ => return self.route(spec, db, args, raw),
+        }
+        self.push(self.only_shard(args)?, db, &words);
+        Ok(())
+    }
+
     /// Redis uses only the low 32 bits of the index of LSET, but sends its replicas all of them.
-    fn translate_lset(&mut self, args: Args<'_>) -> Result<(), Halt> {
-        let Some(db) = self.destination(self.db)? else { return Ok(()) };
+    fn translate_lset(&mut self, db: u8, args: Args<'_>) -> Result<(), Halt> {
         let Some(index) = args.get(2).and_then(integer) else {
             return Err(self.cannot(args, "the stream is damaged: it names no index"));
         };
@@ -235,15 +295,18 @@ impl<'a> Translator<'a> {
         db.ok_or_else(|| self.cannot(args, "the stream is damaged: it names no database"))
     }
 
-    fn skip_unknown(&self, args: Args<'_>) -> Result<(), Halt> {
+    /// Counts a command that needs `what`, which quorate lacks. Fails without `--skip-unsupported`.
+    fn skip(&self, args: Args<'_>, what: &str) -> Result<(), Halt> {
         if !self.selection.skips_unsupported {
             return Err(self.cannot(
                 args,
-                "quorate lacks it; to leave out such commands, add --skip-unsupported",
+                &format!(
+                    "quorate lacks {what}; to leave out such commands, add --skip-unsupported"
+                ),
             ));
         }
         self.report.skipped.fetch_add(1, Relaxed);
-        self.report.warn_once(&format!("leaving out every {}, which quorate lacks", name_of(args)));
+        self.report.warn_once(&format!("leaving out every {what}, which quorate lacks"));
         Ok(())
     }
 
@@ -285,6 +348,14 @@ impl<'a> Translator<'a> {
             self.report.source
         ))
     }
+}
+
+fn has_unsupported_type(payload: &[u8]) -> bool {
+    // With a size limit of 0, the value is not built.
+    matches!(
+        rdb::load(payload, 0),
+        Ok(Err(rdb::Unfit::Type(_))) | Err(rdb::BadPayload::UnknownType(_))
+    )
 }
 
 fn name_of(args: Args<'_>) -> String {

@@ -33,3 +33,14 @@ impl From<Failure> for Halt {
         Self::Failed(failure)
     }
 }
+
+impl From<Halt> for Failure {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::CopyAnew(why) | Halt::Lost(why) | Halt::Unstable(why) => Self::Remote(why),
+            Halt::Ended => Self::Remote("the target has stopped following".to_owned()),
+            Halt::Failed(failure) => failure,
+            Halt::Overtaken => Self::Remote("another import writes to the target".to_owned()),
+        }
+    }
+}

@@ -1,4 +1,7 @@
 //! The connection to one primary: the handshake of a replica, and then the loop that receives and acknowledges.
+//!
+//! Redis must not rely on this tool, which can't become a primary. So the tool acknowledges only offset 0, and neither
+//! WAIT nor FAILOVER counts it. quorate relies on no replica, and gets the true offset for INFO to show.
 
 use std::{
     io::{self, BufRead as _, ErrorKind, Read as _},
@@ -14,6 +17,7 @@ use super::{
 };
 use crate::cli::{
     client::{ConnectOptions, Connection, Target, Value, append_request},
+    failure::Failure,
     output::escape_controls,
 };
 
@@ -30,6 +34,20 @@ const TEMPORARY: [&str; 6] =
     ["BUSY", "LOADING", "MASTERDOWN", "NOMASTERLINK", "NOREPLICAS", "TRYAGAIN"];
 /// Valkey writes a snapshot in the newest format that this version of itself reads.
 const VALKEY_VERSION: &str = "9.0.0";
+/// Valkey moves a slot only when all replicas of version 8 or later have acknowledged that. So the tool takes back its
+/// version once the format of the snapshot is settled. The ACK suppresses the reply, for which Valkey would close it.
+const WITHDRAW_VERSION: [&str; 5] = ["REPLCONF", "version", "7.2.0", "ACK", "0"];
+/// INFO has this field while a server waits for its replicas before it exits.
+const SHUTDOWN_FIELD: &str = "shutdown_in_milliseconds";
+/// How long a server may take to say whether it is shutting down.
+const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Product {
+    Quorate,
+    Redis,
+    Valkey,
+}
 
 /// The source's answer to PSYNC.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,6 +61,7 @@ pub(super) enum Answer {
 pub(super) struct Link {
     address: Target,
     connection: Connection,
+    product: Product,
     /// The replication id in the request.
     id: String,
 }
@@ -63,16 +82,24 @@ impl Link {
         if let Some(error) = reply.error() {
             return Err(refusal(address, error));
         }
-        // Valkey may call itself Redis, and Redis just refuses this option.
-        if connection.server.as_deref() != Some("quorate") {
-            connection.call(&["REPLCONF", "version", VALKEY_VERSION]).map_err(lost)?;
+        let info = connection.call(&["INFO", "server"]).map_err(lost)?;
+        if info.info_field(SHUTDOWN_FIELD).is_some() {
+            return Err(Halt::Lost(format!("{address} is shutting down")));
+        }
+        let mut product = Product::Quorate;
+        if connection.server.as_deref() != Some("quorate")
+            && info.info_field("quorate_version").is_none()
+        {
+            // Valkey may call itself Redis, but only Redis refuses this option.
+            let reply = connection.call(&["REPLCONF", "version", VALKEY_VERSION]).map_err(lost)?;
+            product = if reply.error().is_some() { Product::Redis } else { Product::Valkey };
         }
         let (id, next) = match from {
             Some(from) => (from.id.clone(), (from.offset + 1).to_string()),
             None => ("?".to_owned(), "-1".to_owned()),
         };
         send(&mut connection, &["PSYNC", &id, &next]).map_err(lost)?;
-        Ok(Self { address: address.clone(), connection, id })
+        Ok(Self { address: address.clone(), connection, product, id })
     }
 
     pub(super) fn answer(&mut self) -> Result<Answer, Halt> {
@@ -83,10 +110,13 @@ impl Link {
             }
             Value::read(input)
         };
-        let reply =
-            read().map_err(|error| Halt::Lost(self.address.unreachable(&error).to_string()))?;
+        let lost = |error| Halt::Lost(self.address.unreachable(&error).to_string());
+        let reply = read().map_err(lost)?;
         if let Some(error) = reply.error() {
             return Err(refusal(&self.address, error));
+        }
+        if self.product == Product::Valkey {
+            send(&mut self.connection, &WITHDRAW_VERSION).map_err(lost)?;
         }
         let text = reply.lossy_text();
         parse_answer(&text, &self.id).ok_or_else(|| {
@@ -98,10 +128,10 @@ impl Link {
         })
     }
 
-    /// Moves the source's bytes into `spool` until either has ended, and acknowledges the offset in `committed`.
+    /// Moves the source's bytes into `spool` until either has ended. `committed` is the target's offset.
     ///
-    /// During a copy the committed offset is 0. The tool acknowledges that too, because a source that has sent a
-    /// snapshot without a size starts its stream only after an acknowledgement.
+    /// Acknowledgements are sent during a copy too, because a source that has sent a snapshot without a size starts its
+    /// stream only after one.
     pub(super) fn receive(mut self, spool: &Spool, committed: &AtomicU64) {
         if let Err(error) = self.pump(spool, committed) {
             spool.end(&format!("lost the connection to {}: {error}", self.address));
@@ -114,7 +144,7 @@ impl Link {
         let (mut heard, mut acknowledged) = (Instant::now(), None::<(u64, Instant)>);
         let mut can_send = true;
         while spool.why_ended().is_none() {
-            let offset = committed.load(Relaxed);
+            let offset = if self.product == Product::Quorate { committed.load(Relaxed) } else { 0 };
             if can_send
                 && acknowledged
                     .is_none_or(|(last, at)| last != offset || at.elapsed() >= ACK_INTERVAL)
@@ -147,6 +177,24 @@ impl Link {
         }
         Ok(())
     }
+}
+
+/// Waits until the stream of a quorate node has every write that its cluster has acknowledged, which is when the node
+/// answers PSYNC. `id` and `offset` are a recent point in that stream.
+pub(crate) fn await_acknowledged_writes(
+    node: &Target,
+    options: &ConnectOptions,
+    id: &str,
+    offset: u64,
+) -> Result<(), Failure> {
+    Link::request(node, options, Some(&Position::new(id.to_owned(), offset, 0)))?.answer()?;
+    Ok(())
+}
+
+pub(super) fn is_shutting_down(server: &Target, options: &ConnectOptions) -> bool {
+    Connection::open(server, options, false, SHUTDOWN_CHECK_TIMEOUT)
+        .and_then(|mut connection| connection.call(&["INFO", "server"]))
+        .is_ok_and(|info| info.info_field(SHUTDOWN_FIELD).is_some())
 }
 
 fn closed() -> io::Error {

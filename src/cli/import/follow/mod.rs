@@ -2,8 +2,6 @@
 //!
 //! ```text
 //!   for each primary:   link -> spool -> snapshot, commands -> a writer for each shard -> FOLLOW APPLY
-//!                         ^                                                 |
-//!                         +--------- REPLCONF ACK, once committed ----------+
 //! ```
 //! The program keeps no state of its own: the target stores each stream's position together with the data.
 //! `docs/internals/following.md` has the rules.
@@ -11,10 +9,12 @@
 mod checks;
 mod commands;
 mod halt;
-mod link;
+pub(super) mod link;
 mod plan;
 pub(super) mod position;
 mod report;
+mod rewrite;
+mod round;
 mod selection;
 mod session;
 mod snapshot;

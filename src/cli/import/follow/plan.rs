@@ -14,6 +14,7 @@ pub(super) fn stored_positions(
     primaries: &[Primary],
     shards: &[ShardStatus],
 ) -> Result<Vec<Vec<Position>>, &'static str> {
+    // A new copy empties a shard before it forgets the old streams, so their positions can outlast their keys.
     let mut texts = shards.iter().flat_map(|shard| shard.positions.values());
     if texts.any(|text| Position::parse(text).is_none()) {
         return Err("the last copy was interrupted");
@@ -96,7 +97,7 @@ impl Refusal {
         all.sort_by_key(|(at, ..)| *at);
         Ok(all
             .into_iter()
-            .map(|(_, link, id, offset)| (link, Position { id, offset, db: 0, settings }))
+            .map(|(_, link, id, offset)| (link, Position::new(id, offset, settings)))
             .collect())
     }
 }
@@ -114,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_is_ahead_must_share_the_history_of_the_source() {
-        let at = |id: &str, offset| Position { id: id.to_owned(), offset, db: 0, settings: 0 };
+        let at = |id: &str, offset| Position::new(id.to_owned(), offset, 0);
         for (other, id, expected) in [
             (at("old", 5), "new", true),
             (at("old", 9), "old", true),

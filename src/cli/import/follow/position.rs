@@ -5,7 +5,8 @@ use std::fmt;
 /// Number of hex digits in a replication id.
 const ID_SIZE: usize = 40;
 
-/// How much of a replication stream has been applied, after a complete copy. Its text is `ID:OFFSET:DB:SETTINGS`.
+/// How much of a replication stream has been applied, after a complete copy. Its text is `ID:OFFSET:DB:SETTINGS`,
+/// followed by `:DB,DB,...` if the user chose the databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     /// The source's replication id.
@@ -16,24 +17,37 @@ pub(crate) struct Position {
     pub(crate) db: u64,
     /// A hash of the flags that decide what is copied. A run with other flags must not continue from here.
     pub(crate) settings: u32,
+    /// The source databases that are followed. Empty if all are, or if an earlier release wrote the position.
+    pub(crate) databases: Vec<u64>,
 }
 
 impl Position {
+    pub(super) const fn new(id: String, offset: u64, settings: u32) -> Self {
+        Self { id, offset, db: 0, settings, databases: Vec::new() }
+    }
+
     /// Returns `None` for any other text, such as that of an [incomplete copy](incomplete).
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let [id, offset, db, settings] = Vec::from_iter(text.split(':')).try_into().ok()?;
+        let parts = Vec::from_iter(text.splitn(5, ':'));
+        let (&[id, offset, db, settings], list) = parts.split_first_chunk()?;
+        let databases = list.iter().flat_map(|list| list.split(','));
         Some(Self {
             id: is_id(id).then(|| id.to_owned())?,
             offset: parse_offset(offset)?,
             db: db.parse().ok()?,
             settings: u32::from_str_radix(settings, 16).ok()?,
+            databases: databases.map(|db| db.parse().ok()).collect::<Option<_>>()?,
         })
     }
 }
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}:{}:{:08x}", self.id, self.offset, self.db, self.settings)
+        write!(f, "{}:{}:{}:{:08x}", self.id, self.offset, self.db, self.settings)?;
+        for (index, db) in self.databases.iter().enumerate() {
+            write!(f, "{}{db}", if index == 0 { ':' } else { ',' })?;
+        }
+        Ok(())
     }
 }
 
@@ -57,8 +71,13 @@ mod tests {
 
     #[test]
     fn only_a_complete_copy_has_a_position() {
-        let position = Position { id: "ab".repeat(20), offset: 77, db: 5, settings: 0xbeef };
-        assert_eq!(Position::parse(&position.to_string()), Some(position));
+        for (list, databases) in [("", vec![]), (":0,5", vec![0, 5])] {
+            let position =
+                Position { db: 5, databases, ..Position::new("ab".repeat(20), 77, 0xbeef) };
+            let text = format!("{}:77:5:0000beef{list}", position.id);
+            assert_eq!(position.to_string(), text);
+            assert_eq!(Position::parse(&text), Some(position));
+        }
         for text in [String::new(), incomplete(1, 2), "ab:1:0:0".to_owned()] {
             assert_eq!(Position::parse(&text), None, "{text}");
         }

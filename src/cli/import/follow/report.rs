@@ -32,6 +32,21 @@ pub(super) struct Gauges {
     pub(super) read: AtomicU64,
     /// The offset that is committed on all shards. Both offsets are 0 during a copy.
     pub(super) committed: AtomicU64,
+    /// Whether the primary has sent REPLCONF GETACK since the last check.
+    pub(super) is_ack_requested: AtomicBool,
+}
+
+impl Gauges {
+    /// Creates the state of one of this many streams, which continues after `offset`, or else begins with a snapshot.
+    pub(super) fn new(streams: usize, offset: Option<u64>) -> Self {
+        Self {
+            spool: Spool::new(streams),
+            is_copying: AtomicBool::new(offset.is_none()),
+            read: AtomicU64::new(offset.unwrap_or(0)),
+            committed: AtomicU64::new(offset.unwrap_or(0)),
+            is_ack_requested: AtomicBool::new(false),
+        }
+    }
 }
 
 pub(super) struct Report {
@@ -148,7 +163,7 @@ impl Report {
         let mut state = self.lock();
         let phase = match state.is_copying() {
             true => "copying",
-            false if state.streams.is_empty() => "connecting",
+            false if !state.is_connected() => "connecting",
             false => "following",
         };
         if self.is_json {
@@ -189,7 +204,7 @@ impl Report {
     fn print_json(&self, state: &mut State, phase: &str) {
         state.printed = Instant::now();
         // Without a connection the lag is unknown.
-        let lag = (!state.streams.is_empty()).then(|| state.lag());
+        let lag = state.is_connected().then(|| state.lag());
         let line = json!({
             "state": phase, "source": self.source, "to": self.to, "copies": state.copies,
             "keys": self.keys.load(Relaxed), "left_out": state.left_out.json(),
@@ -202,6 +217,11 @@ impl Report {
 }
 
 impl State {
+    fn is_connected(&self) -> bool {
+        !self.streams.is_empty()
+            && self.streams.iter().all(|stream| stream.spool.why_ended().is_none())
+    }
+
     fn is_copying(&self) -> bool {
         self.streams.iter().any(|stream| stream.is_copying.load(Relaxed))
     }

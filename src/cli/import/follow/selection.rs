@@ -32,6 +32,11 @@ impl Selection {
         }
     }
 
+    /// Returns the source databases that the user chose, or none if all are followed.
+    pub(super) fn chosen_databases(&self) -> Vec<u64> {
+        if self.is_explicit { self.databases.keys().copied().collect() } else { Vec::new() }
+    }
+
     /// Returns a hash of the databases and of whether libraries are copied.
     pub(super) fn fingerprint(&self) -> u32 {
         let pairs = self.databases.iter().map(|(from, to)| format!("{from}={to},"));

@@ -1,19 +1,12 @@
 //! Starts the streams, watches them, and starts them again after a failure.
 //!
-//! The streams of all primaries start and stop together, in rounds. A round begins by reading the target's positions
-//! and finding the source's primaries, so resuming after a failover is the same as resuming after a crash of this
-//! program.
+//! The streams run in [rounds](super::round). A round begins by reading the target's positions and finding the source's
+//! primaries, so resuming after a failover is the same as resuming after a crash of this program.
 
 use std::{
+    convert::Infallible,
     hash::{BuildHasher as _, RandomState},
-    mem,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-        mpsc,
-    },
-    thread,
+    mem, slice, thread,
     time::{Duration, Instant},
 };
 
@@ -23,12 +16,11 @@ use super::{
     link::Link,
     plan::{self, Refusal},
     position::{self, Position},
-    report::{Gauges, Report},
-    selection::{Routes, Selection},
+    report::Report,
+    round::Round,
+    selection::Selection,
     source::{Primary, Source},
-    spool::Spool,
     status::ShardStatus,
-    stream::Stream,
     target::Client,
     writer::Writer,
 };
@@ -42,13 +34,12 @@ use crate::cli::{
 /// How often the target is asked whether it still follows, and the source for its primaries.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// For this long, the primaries of a cluster may disagree about their slots, as they do in a failover.
+const UNSTABLE_MAX: Duration = Duration::from_secs(2);
 /// A round that lasts this long ends a series of failures, even if the source sent nothing.
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 /// How often a run may find positions that it did not write. The last batches of a killed run can cause that once.
 const OVERTAKEN_MAX: u32 = 2;
-const NOT_EMPTY: &str = "To delete them, run this command once with --replace-all";
-const EMPTY_SOURCE: &str = "The source shows no keys, so it may have lost them, and a new copy would delete these too. \
-                            To keep them and take writes, send FOLLOW STOP";
 
 pub(super) struct Session<'a> {
     source: Source,
@@ -149,6 +140,9 @@ impl<'a> Session<'a> {
             Err(Failure::Remote(why)) => return Err(Halt::Lost(why)),
             Err(failure) => return Err(failure.into()),
         };
+        if self.following.is_none() {
+            checks::warn_if_counted(&primaries, &self.source.options, self.report);
+        }
         let refusal = if self.replaces_all || shards.iter().all(|shard| shard.positions.is_empty())
         {
             None
@@ -157,12 +151,6 @@ impl<'a> Session<'a> {
                 Ok(links) => {
                     self.following.clone_from(&shards[0].source);
                     self.copy_users(&primaries)?;
-                    for (primary, (_, at)) in primaries.iter().zip(&links) {
-                        self.report.say(
-                            "resumed",
-                            format_args!("{} at offset {}", primary.address, at.offset),
-                        );
-                    }
                     return Ok(self.run_streams(&primaries, links, &shards, None));
                 }
                 Err(refusal) => Some(refusal),
@@ -192,7 +180,11 @@ impl<'a> Session<'a> {
                 self.report.to
             )));
         }
-        plan::resume(primaries, &self.source.options, &stored)
+        let links = plan::resume(primaries, &self.source.options, &stored)?;
+        for (primary, (_, at)) in primaries.iter().zip(links.iter().flatten()) {
+            self.report.say("resumed", format_args!("{} at offset {}", primary.address, at.offset));
+        }
+        Ok(links)
     }
 
     /// Copies everything, and then follows. `refusal` says why the target's positions are of no use, if it has any. The
@@ -214,7 +206,7 @@ impl<'a> Session<'a> {
                 "{to} follows {other}, and {name} does not continue that"
             )));
         }
-        let total = checks::check_source(
+        let sizes = checks::check_source(
             primaries,
             &self.source.options,
             self.selection,
@@ -222,23 +214,20 @@ impl<'a> Session<'a> {
         )?;
         let must_be_empty = refusal.is_none() && !self.replaces_all;
         if must_be_empty {
-            checks::check_empty(self.selection, &mut self.target, NOT_EMPTY)?;
+            checks::check_empty(self.selection, &mut self.target)?;
         }
         if let Some(Refusal { why, .. }) = &refusal {
-            if total == 0 {
-                checks::check_empty(self.selection, &mut self.target, EMPTY_SOURCE)?;
-            }
+            checks::check_not_emptied(&sizes, shards, self.selection, &mut self.target)?;
             self.report.warn(format_args!("copying everything anew, because {why}"));
         }
-        self.report.begin_copy(total);
+        self.report.begin_copy(checks::total_keys(&sizes));
         let (options, settings) = (&self.source.options, self.selection.fingerprint());
         let links = refusal.unwrap_or_default().request_snapshots(primaries, options, settings)?;
         if self.following.is_none() && shards.iter().any(|shard| shard.source.is_none()) {
             self.target.call(&["FOLLOW", "START", followed.next().unwrap_or(name)])?;
             // A client may have written since the first check.
             if must_be_empty
-                && let Err(failure) =
-                    checks::check_empty(self.selection, &mut self.target, NOT_EMPTY)
+                && let Err(failure) = checks::check_empty(self.selection, &mut self.target)
             {
                 self.target.call(&["FOLLOW", "STOP"])?;
                 return Err(failure.into());
@@ -302,7 +291,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Runs two threads for each primary, until the first of them halts or [`Self::watch`] finds a reason to.
+    /// Runs the streams until there is a reason to stop all of them.
     fn run_streams(
         &mut self,
         primaries: &[Primary],
@@ -310,73 +299,73 @@ impl<'a> Session<'a> {
         shards: &[ShardStatus],
         copy: Option<u64>,
     ) -> Halt {
-        let starts =
-            Vec::from_iter(links.iter().map(|(_, at)| if copy.is_some() { 0 } else { at.offset }));
-        let gauges = Vec::from_iter(starts.iter().map(|offset| {
-            let (spool, is_copying) = (Spool::new(starts.len()), AtomicBool::new(copy.is_some()));
-            Arc::new(Gauges {
-                spool,
-                is_copying,
-                read: AtomicU64::new(*offset),
-                committed: AtomicU64::new(*offset),
-            })
-        }));
-        let (nodes, selection, report, begun) =
-            (self.target.nodes, self.selection, self.report, Instant::now());
-        report.set_streams(gauges.clone());
-        let (halts, first_halt) = mpsc::channel();
+        let (nodes, selection, report) = (self.target.nodes, self.selection, self.report);
+        let begun = Instant::now();
         let halt = thread::scope(|scope| {
-            for ((primary, (link, position)), gauges) in primaries.iter().zip(links).zip(&gauges) {
-                let halts = halts.clone();
-                scope.spawn(move || link.receive(&gauges.spool, &gauges.committed));
-                scope.spawn(move || {
-                    let (name, routes) = (primary.stream(), &Routes::new(&primary.slots, shards));
-                    let writers =
-                        shards.iter().map(|shard| Writer::new(nodes, shard, &name)).collect();
-                    let stream = Stream { selection, report, routes, gauges, writers, position };
-                    // After a panic, the other threads must not go on as if all were well.
-                    let halt = catch_unwind(AssertUnwindSafe(|| stream.run(copy)));
-                    halts.send(halt.unwrap_or_else(|_| Halt::failed("internal error".to_owned())))
-                });
+            let mut round = Round::new(scope, nodes, selection, report, primaries);
+            for (index, (link, position)) in links.into_iter().enumerate() {
+                round.start(index, link, position, shards, copy);
             }
-            let halt = loop {
-                if let Some(halt) =
-                    first_halt.recv_timeout(WATCH_INTERVAL).ok().or_else(|| self.watch(primaries))
-                {
-                    break halt;
-                }
-            };
-            // What has arrived is still applied if the streams may continue, because the backlog may no longer have it.
-            let is_copying = gauges.iter().any(|stream| stream.is_copying.load(Relaxed));
-            for stream in &gauges {
-                stream.spool.end("stopped");
-                if is_copying || !matches!(halt, Halt::Lost(_) | Halt::Unstable(_)) {
-                    stream.spool.discard();
-                }
+            let Err(halt) = self.watch(&mut round);
+            if round.stop(&halt) || begun.elapsed() >= HEALTHY_AFTER {
+                self.failing_since = None;
             }
             halt
         });
         report.set_streams(Vec::new());
-        let has_advanced =
-            gauges.iter().zip(starts).any(|(stream, start)| stream.committed.load(Relaxed) > start);
-        if has_advanced || begun.elapsed() >= HEALTHY_AFTER {
-            self.failing_since = None;
-        }
         halt
     }
 
-    /// Returns a reason to stop the streams that they would not notice themselves.
-    fn watch(&mut self, primaries: &[Primary]) -> Option<Halt> {
-        if self.has_ended() {
-            return Some(Halt::Ended);
-        }
-        match self.source.primaries().ok()? {
-            Ok(now) if now == primaries => None,
-            Ok(_) => {
-                Some(Halt::Lost(format!("the primaries of {} have changed", self.report.source)))
+    /// Looks for the changes at the source and the target that the streams would not notice themselves.
+    fn watch(&mut self, round: &mut Round<'_, '_>) -> Result<Infallible, Halt> {
+        let (mut watched, mut unstable_since) = (Instant::now(), None);
+        loop {
+            round.wait(RETRY_INTERVAL)?;
+            round.leave_stopping_primaries(&self.source.options);
+            if watched.elapsed() < WATCH_INTERVAL && round.lost().next().is_none() {
+                continue;
             }
-            Err(why) => Some(Halt::Unstable(why)),
+            watched = Instant::now();
+            if self.has_ended() {
+                return Err(Halt::Ended);
+            }
+            match self.source.primaries() {
+                Ok(Ok(primaries)) => {
+                    unstable_since = None;
+                    round.on_primaries(primaries)?;
+                    self.resume_lost(round)?;
+                }
+                Ok(Err(why)) => {
+                    if unstable_since.get_or_insert_with(Instant::now).elapsed() >= UNSTABLE_MAX {
+                        return Err(Halt::Unstable(why));
+                    }
+                }
+                // The streams notice themselves if their primaries are unreachable.
+                Err(_) => {}
+            }
+            round.check_patience()?;
         }
+    }
+
+    /// Tries to continue the streams that have lost their primaries.
+    fn resume_lost(&mut self, round: &mut Round<'_, '_>) -> Result<(), Halt> {
+        for (index, primary) in Vec::from_iter(round.lost()) {
+            let mut shards = self.target.status()?;
+            // The other streams of this round may still be copying.
+            for shard in &mut shards {
+                shard.positions.retain(|name, _| *name == primary.stream());
+            }
+            let links = match self.resume(slice::from_ref(&primary), &shards) {
+                Ok(Ok(links)) => links,
+                Ok(Err(refusal)) => return Err(Halt::CopyAnew(refusal.why)),
+                Err(Halt::Lost(_)) => continue,
+                Err(halt) => return Err(halt),
+            };
+            for (link, position) in links {
+                round.start(index, link, position, &shards, None);
+            }
+        }
+        Ok(())
     }
 
     fn has_ended(&mut self) -> bool {

@@ -50,8 +50,11 @@ impl Snapshot<'_, '_> {
     pub(super) fn load(&mut self, input: &mut SpoolReader<'_>) -> Result<u64, Halt> {
         let (spool, source) = (input.spool, &self.report.source);
         let damaged = |error: io::Error| {
-            let end = spool.why_ended().map(|why| format!(" ({why})")).unwrap_or_default();
-            Halt::failed(format!("can't read the snapshot of {source}: {error}{end}"))
+            let text = format!("can't read the snapshot of {source}: {error}");
+            match spool.why_ended() {
+                Some(why) => Halt::Lost(format!("{text} ({why})")),
+                None => Halt::failed(text),
+            }
         };
         let framing = read_framing(input).map_err(damaged)?;
         let mut bytes = input.take(if let Framing::Size(size) = framing { size } else { u64::MAX });

@@ -64,6 +64,10 @@ impl Primary {
         }
     }
 
+    pub(super) fn slot_count(&self) -> u32 {
+        self.slots.iter().map(|(first, last)| last - first + 1).sum()
+    }
+
     fn of_all_slots(address: Target) -> Self {
         Self { address, slots: vec![(0, SLOTS - 1)] }
     }
@@ -200,7 +204,8 @@ impl Source {
             .and_then(|mut connection| connection.call_checked(&["SENTINEL", "REPLICAS", name]))
             .map_err(|error| sentinel.unreachable(&error))?;
         let address = |replica| {
-            let port = text_field(replica, "port").parse().ok()?;
+            // Programs that act as replicas, such as this one, have no port.
+            let port = text_field(replica, "port").parse().ok().filter(|port| *port > 0)?;
             Target::parse_with(&text_field(replica, "ip"), Some(port)).ok()
         };
         Ok(elements(&reply).iter().filter_map(address).collect())

@@ -7,13 +7,16 @@ use std::{
 
 use super::status::{self, ShardStatus};
 use crate::cli::{
-    client::{ConnectOptions, Connection, Targets, Value},
+    client::{ConnectOptions, Connection, Target, Targets, Value},
     failure::Failure,
     output::{duration, escape_controls},
 };
 
-/// A node that does not answer for this long is given up for another one.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// A node that does not answer for this long is given up for another one. The timeout grows by the time for which
+/// requests have been failing, so that a batch which really takes long gets through.
+const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// The longest timeout, and the one that applies if there is no other node.
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The codes of the errors that an election or a restart causes.
 const TEMPORARY: [&str; 6] =
@@ -30,13 +33,23 @@ pub(super) struct Nodes {
 pub(super) struct Client<'a> {
     pub(super) nodes: &'a Nodes,
     connection: Option<Connection>,
+    /// The nodes in the order in which they are tried. The one in use is last, so it is avoided after a failure.
+    order: Targets,
     /// When the current series of failures began.
     failing_since: Option<Instant>,
 }
 
+/// What a node is to its cluster, from the least to the most useful.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    CutOff,
+    Follower,
+    Leader,
+}
+
 impl<'a> Client<'a> {
-    pub(super) const fn new(nodes: &'a Nodes) -> Self {
-        Self { nodes, connection: None, failing_since: None }
+    pub(super) fn new(nodes: &'a Nodes) -> Self {
+        Self { nodes, connection: None, order: nodes.addresses.clone(), failing_since: None }
     }
 
     /// Returns the connection. A new one goes to a leader if possible, which saves forwarding every batch.
@@ -44,24 +57,46 @@ impl<'a> Client<'a> {
         if let Some(connection) = self.connection.take() {
             return Ok(self.connection.insert(connection));
         }
-        let (mut best, mut failure) = (None, io::Error::other("there is no node"));
-        for address in self.nodes.addresses.iter() {
-            let opened = Connection::connect(address, &self.nodes.options, TIMEOUT).and_then(
-                |mut connection| Ok((connection.call(&["INFO", "replication"])?, connection)),
-            );
-            match opened {
-                Ok((info, connection)) if info.info_field("role") == Some("master") => {
-                    return Ok(self.connection.insert(connection));
-                }
-                Ok((info, connection)) => {
-                    if best.is_none() || info.info_field("master_link_status") == Some("up") {
-                        best = Some(connection);
+        let mut best: Option<(Role, Target, Connection)> = None;
+        let mut failure = io::Error::other("there is no node");
+        for address in self.order.clone().iter() {
+            match self.open(address) {
+                Ok((role, connection)) => {
+                    if best.as_ref().is_none_or(|(best, ..)| role > *best) {
+                        best = Some((role, address.clone(), connection));
+                    }
+                    if role == Role::Leader {
+                        break;
                     }
                 }
-                Err(error) => failure = error,
+                Err(error) => {
+                    self.order.demote(address);
+                    failure = error;
+                }
             }
         }
-        Ok(self.connection.insert(best.ok_or(failure)?))
+        let (_, address, connection) = best.ok_or(failure)?;
+        self.order.demote(&address);
+        Ok(self.connection.insert(connection))
+    }
+
+    fn open(&self, address: &Target) -> io::Result<(Role, Connection)> {
+        let mut connection = Connection::connect(address, &self.nodes.options, self.timeout())?;
+        let info = connection.call(&["INFO", "strong"])?;
+        let role = match (info.info_field("majority_reached"), info.info_field("slots_led")) {
+            (Some("1"), Some("0")) => Role::Follower,
+            (Some("1"), _) => Role::Leader,
+            _ => Role::CutOff,
+        };
+        Ok((role, connection))
+    }
+
+    fn timeout(&self) -> Duration {
+        if self.order.len() == 1 {
+            return TIMEOUT_MAX;
+        }
+        let failing = self.failing_since.map_or(Duration::ZERO, |since| since.elapsed());
+        TIMEOUT_MAX.min(TIMEOUT_MIN + failing)
     }
 
     /// Reads the next reply. An error that is only temporary counts as a failure of the connection.
@@ -83,8 +118,15 @@ impl<'a> Client<'a> {
     }
 
     /// Ends a series of failures.
-    pub(super) const fn note_success(&mut self) {
-        self.failing_since = None;
+    pub(super) fn note_success(&mut self) {
+        if self.failing_since.take().is_some() {
+            let timeout = self.timeout();
+            if let Some(connection) = &mut self.connection
+                && connection.set_timeout(timeout).is_err()
+            {
+                self.connection = None;
+            }
+        }
     }
 
     /// Sends a request once. After a failure, the next request uses a new connection.
@@ -102,7 +144,9 @@ impl<'a> Client<'a> {
                 Err(error) => self.back_off(&error)?,
             }
         };
-        self.failing_since = failing_before;
+        if failing_before.is_none() {
+            self.note_success();
+        }
         let Some(error) = reply.error() else { return Ok(reply) };
         let (nodes, request) = (&self.nodes.addresses, words.join(" "));
         Err(Failure::Remote(format!("{nodes} refused {request}: {}", escape_controls(error))))
