@@ -1,6 +1,6 @@
 //! The readers of backups, directories and RDB files, on real files and on damaged ones.
 //!
-//! Each file of `fuzz/seeds/rdb` was saved by the server in its name after `redis-cli < all_types.txt`. Older
+//! Each file of `RDB_FILES` was saved by the server in its name after `redis-cli < all_types.txt`. Older
 //! servers refuse some of these commands. The folder `raft-directory` is that of a node alone which was killed after
 //! `redis-cli < all_changes.txt`, and `fuzz/seeds/backup/format-3` is its backup. The folder `shard-directory`
 //! is that of a node alone, after a second shard was added and removed again. Its checkpoint is from the time between.

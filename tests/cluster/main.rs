@@ -54,6 +54,7 @@ mod messages;
 mod misread;
 mod monitoring;
 mod moving;
+mod newer_sources;
 mod nightly;
 mod pages;
 mod partial_restores;

@@ -108,6 +108,8 @@ impl Server {
             is_replica: reports("role", b"replica"),
             is_cluster: reports("mode", b"cluster"),
             reports_quorate: reports("server", b"quorate"),
+            reports_valkey: reports("server", b"valkey"),
+            version: hello.field("version").map(|version| version.lossy_text().into_owned()),
         })
     }
 

@@ -3,6 +3,10 @@
 //! INFO has most of the information, but a read-only user may not run it. HELLO needs no permission, and shows whether
 //! the server is a replica. Each message returned here continues a sentence that begins with the server's name.
 
+use data::rdb::Newest;
+
+use crate::cli::output::escape_controls;
+
 /// A replica counts as stale after this many seconds without data from its primary. By default a primary pings its
 /// replicas every 10 seconds, and Redis reports a link as up until it has been silent for a minute.
 const SILENCE_SECONDS_MAX: u64 = 30;
@@ -10,10 +14,12 @@ const SILENCE_SECONDS_MAX: u64 = 30;
 pub(super) struct SourceState {
     /// The reply to INFO. `None` if the server refuses that command.
     pub(super) info: Option<String>,
-    /// Whether HELLO reports the role replica. The next two fields also come from HELLO.
+    /// Whether HELLO reports the role replica. The following fields also come from HELLO.
     pub(super) is_replica: bool,
     pub(super) is_cluster: bool,
     pub(super) reports_quorate: bool,
+    pub(super) reports_valkey: bool,
+    pub(super) version: Option<String>,
 }
 
 impl SourceState {
@@ -87,7 +93,7 @@ impl SourceState {
     }
 
     /// Returns warnings for the user that don't stop the import.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = &'static str> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let warnings = [
             (self.info.is_none(), "refuses INFO, so the keys of other databases are not counted"),
             (
@@ -95,7 +101,28 @@ impl SourceState {
                 "is a replica, and may be stale: only INFO shows whether it is in sync",
             ),
         ];
-        warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+        let warnings = warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text));
+        warnings.map(str::to_owned).chain(self.why_newer())
+    }
+
+    /// Describes the server's version if it is newer than all known ones.
+    fn why_newer(&self) -> Option<String> {
+        // Valkey can be configured to pose as Redis 7.2 in HELLO.
+        let (newest, version) = match self.field("valkey_version") {
+            Some(version) => (Newest::VALKEY, version),
+            None if self.reports_valkey => (Newest::VALKEY, self.version.as_deref()?),
+            None => {
+                (Newest::REDIS, self.version.as_deref().or_else(|| self.field("redis_version"))?)
+            }
+        };
+        if self.is_quorate() || !newest.is_older_than(version) {
+            return None;
+        }
+        Some(format!(
+            "has version {}, which is newer than quorate knows ({newest}); an import leaves out keys in new \
+             encodings, and --follow stops at them",
+            escape_controls(version)
+        ))
     }
 }
 
@@ -109,6 +136,8 @@ mod tests {
             is_replica: false,
             is_cluster: false,
             reports_quorate: false,
+            reports_valkey: false,
+            version: None,
         }
     }
 
@@ -128,6 +157,29 @@ mod tests {
         }
         assert_eq!(state("master_link_status:up master_last_io_seconds_ago:9").why_stale(), None);
         assert_eq!(state("role:master").why_stale(), None);
+    }
+
+    #[test]
+    fn a_newer_release_causes_a_warning() {
+        for (fields, is_newer) in [
+            ("redis_version:7.10.0", false),
+            ("redis_version:8.8.9", false),
+            ("redis_version:8.10.0", true),
+            ("redis_version:9.0.0", true),
+            ("redis_version:unknown", false),
+            ("redis_version:9.0.0 quorate_version:1.0.0", false),
+            ("redis_version:7.2.4 valkey_version:9.1.3", false),
+            ("redis_version:7.2.4 valkey_version:9.2.0", true),
+        ] {
+            assert_eq!(
+                state(fields).warnings().any(|text| text.contains("newer")),
+                is_newer,
+                "{fields}"
+            );
+        }
+        let without_info = SourceState { info: None, version: Some("9.1.0".into()), ..state("") };
+        assert!(without_info.why_newer().is_some());
+        assert_eq!(SourceState { reports_valkey: true, ..without_info }.why_newer(), None);
     }
 
     #[test]

@@ -10,6 +10,11 @@ use SkippedPart::{Bytes, Each, Element, Module, Numbers, Text};
 pub(super) const KEY_METADATA: u8 = 243;
 pub(super) const METADATA_CLASSES: &[SkippedPart] = &[Each(&[Bytes(4), Module])];
 
+/// The code with which Valkey announces an unfinished import of slots. It is followed by `SLOT_IMPORT_JOB`: the name of
+/// the job, and the first and last slot of each range.
+pub(super) const SLOT_IMPORT: u8 = 243;
+pub(super) const SLOT_IMPORT_JOB: &[SkippedPart] = &[Text, Each(&[Numbers(2)])];
+
 /// A part of a value. Each takes at least one byte, so a loop over a declared count stops at the end of the file.
 #[derive(Clone, Copy)]
 pub(super) enum SkippedPart {

@@ -12,6 +12,7 @@
 //! | `decode`, `streams` | reading each type code |
 //! | `layout` | skipping data that is not supported here |
 //! | `opcodes` | the codes of what is not a key |
+//! | `newest` | the newest releases whose formats are known |
 //! | `output`, `encode` | writing numbers and strings, and a value |
 //! | `file` | writing what a file has around its values |
 //! | `libraries` | the payload of FUNCTION DUMP |
@@ -24,6 +25,7 @@ pub(crate) mod file;
 mod input;
 mod layout;
 mod libraries;
+mod newest;
 mod opcodes;
 pub(crate) mod output;
 mod packed;
@@ -34,6 +36,7 @@ mod value;
 pub use decode::Decoded;
 pub use decoder::Unfit;
 pub use libraries::{dump_libraries, load_libraries};
+pub use newest::Newest;
 pub use payload::{BadPayload, dump, load, seal};
 pub use value::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value};
 
@@ -42,7 +45,7 @@ use std::io::{self, BufRead, Read as _};
 use crate::store::strong::{LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX};
 use base::{proto::integer, record::KEY_SIZE_MAX};
 use input::Input;
-use layout::{KEY_METADATA, METADATA_CLASSES, SkippedPart, skip};
+use layout::{KEY_METADATA, METADATA_CLASSES, SLOT_IMPORT, SLOT_IMPORT_JOB, SkippedPart, skip};
 use opcodes::{
     DB_SIZES, END, EXPIRY_MS, EXPIRY_SECONDS, FREQUENCY, FUNCTIONS, IDLE_TIME, MODULE_DATA,
     PROPERTY, SELECT, SLOT_SIZES,
@@ -56,7 +59,7 @@ const CHECKED_SINCE: u16 = 5;
 const END_MARK_SIZE: usize = 40;
 
 /// Number of bytes that are kept of the name and of the value of an auxiliary field.
-const PROPERTY_SIZE_MAX: usize = 32;
+const PROPERTY_SIZE_MAX: usize = 256;
 
 /// A key that was read from an RDB file.
 #[derive(Clone, Debug, PartialEq)]
@@ -85,6 +88,9 @@ pub struct Reader<R> {
     pub verified: bool,
     /// Whether the file declares itself the base of a multi-part AOF, whose later writes are in other files.
     pub is_aof_base: bool,
+    /// Whether the server was receiving slots in an atomic slot migration. The file then has some of their keys,
+    /// although another primary still owns them. Servers write this before the first key.
+    pub is_importing_slots: bool,
     /// The database that the replication stream has selected where it continues after this snapshot.
     pub stream_db: u64,
     /// Whether other bytes follow the file, which must be left unread.
@@ -109,6 +115,7 @@ impl<R: BufRead> Reader<R> {
             libraries_too_large: 0,
             verified: false,
             is_aof_base: false,
+            is_importing_slots: false,
             stream_db: 0,
             is_transfer: false,
         })
@@ -124,6 +131,16 @@ impl<R: BufRead> Reader<R> {
         self.input.checksum()
     }
 
+    /// Describes the file's version if it is newer than all known ones. The text continues a sentence that begins with
+    /// the file's name.
+    pub fn why_newer(&self) -> Option<String> {
+        let newest = if self.valkey { Newest::VALKEY } else { Newest::REDIS };
+        let (version, known) = (self.version, newest.rdb_version);
+        (version > known).then(|| {
+            format!("has RDB version {version}, which is newer than quorate knows ({known}, of {newest})")
+        })
+    }
+
     /// Returns the next key, or `None` once the file has ended correctly. No key should be trusted until then.
     pub fn next_key(&mut self) -> io::Result<Option<Key<'_>>> {
         let mut expiry = None;
@@ -137,21 +154,17 @@ impl<R: BufRead> Reader<R> {
                     expiry = Some(1000 * i64::from(i32::from_le_bytes(input.array()?)))
                 }
                 DB_SIZES => skip(input, &[SkippedPart::Numbers(2)])?,
-                PROPERTY => {
-                    let mut value = Vec::new();
-                    input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
-                    input.string(PROPERTY_SIZE_MAX, &mut value)?;
-                    self.is_aof_base |= self.name == b"aof-base" && value != b"0";
-                    if self.name == b"repl-stream-db" {
-                        self.stream_db = integer(&value).map_or(0, |db| db.max(0) as u64);
-                    }
-                }
+                PROPERTY => self.property()?,
                 FREQUENCY => input.skip(1)?,
                 IDLE_TIME => skip(input, &[SkippedPart::Numbers(1)])?,
                 MODULE_DATA => skip(input, &[SkippedPart::Numbers(1), SkippedPart::Module])?,
                 SLOT_SIZES => skip(input, &[SkippedPart::Numbers(3)])?,
                 FUNCTIONS => self.library()?,
                 KEY_METADATA if !self.valkey => skip(input, METADATA_CLASSES)?,
+                SLOT_IMPORT if self.valkey => {
+                    skip(input, SLOT_IMPORT_JOB)?;
+                    self.is_importing_slots = true;
+                }
                 code => return self.key(code, expiry.map(|ms| ms.max(0) as u64)).map(Some),
             }
         }
@@ -161,17 +174,33 @@ impl<R: BufRead> Reader<R> {
         let is_known = decode::is_known(code, self.valkey);
         let fits = is_known && self.input.string(KEY_SIZE_MAX, &mut self.name)?;
         let Some(content) = decode::value(&mut self.input, (code, self.valkey), u64::MAX)? else {
-            return Err(self.input.invalid(format_args!(
-                "unknown type {code} in RDB version {}: the file is damaged, or so new that only its \
-                 running server can be imported",
-                self.version
-            )));
+            let why = self.why_newer().unwrap_or_else(|| {
+                "is damaged, or from a server with types that quorate does not know".to_owned()
+            });
+            return Err(self.input.invalid(format_args!("unknown type {code}: the file {why}")));
         };
         if content.as_ref().is_ok_and(Value::has_duplicates) {
             return Err(self.input.invalid("damaged: a value has a member twice"));
         }
         let content = content.and_then(|value| if fits { Ok(value) } else { Err(Unfit::TooLarge) });
         Ok(Key { db: self.db, name: &self.name, expires_at_ms, content })
+    }
+
+    fn property(&mut self) -> io::Result<()> {
+        let mut value = Vec::new();
+        self.input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
+        self.input.string(PROPERTY_SIZE_MAX, &mut value)?;
+        match &self.name[..] {
+            b"aof-base" => self.is_aof_base |= value != b"0",
+            // Redis describes an atomic slot migration as `id:source:destination:operation:state:slots`.
+            b"cluster-asm-task" => {
+                let operation = value.split(|byte| *byte == b':').nth(3);
+                self.is_importing_slots |= matches!(operation, Some(b"import"));
+            }
+            b"repl-stream-db" => self.stream_db = integer(&value).map_or(0, |db| db.max(0) as u64),
+            _ => {}
+        }
+        Ok(())
     }
 
     fn library(&mut self) -> io::Result<()> {
