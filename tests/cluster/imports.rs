@@ -24,11 +24,14 @@ fn a_file_is_checked_and_then_imported() {
         (&changed[..], "checksum does not match; nothing was imported"),
         (&good[..good.len() - 1], "cut off"),
         (b"REDIS0099\x63", "unknown type 99"),
+        (&fs::read(fixture("rdb/valkey-9.1-importing")).unwrap(), "only some of their keys"),
         (b"", "is not an RDB file"),
     ] {
         fs::write(&file, bytes).unwrap();
         expect_refusal(&quorate(&["import", &file, "--to", &to]), 2, &[why]);
     }
+    fs::write(&file, b"REDIS0015\xff\0\0\0\0\0\0\0\0").unwrap();
+    assert!(run(&["import", &file, "--dry-run"]).stderr.contains("newer than quorate knows"));
     fs::write(&file, b"REDIS0004\xfd\x01\x00\x00\x00\x00\x01k\x01v\xff").unwrap();
     let old = run(&["import", &file, "--to", &to]);
     assert!(old.stdout.contains("expired: 1 key") && old.stderr.contains("has no checksum"));

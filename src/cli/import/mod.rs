@@ -325,6 +325,17 @@ impl Import {
                 append_only::ADVICE
             ));
         }
+        if checked.is_importing_slots {
+            let why = format!(
+                "{} was saved while its server imported slots, and has only some of their keys; save it again \
+                 after the migration",
+                input.name
+            );
+            self.refuse_if_stale(&why).map_err(Failure::Refused)?;
+        }
+        if let Some(why) = checked.why_newer() {
+            warn(format_args!("{} {why}, but all its types are known", input.name));
+        }
         if total == 0 {
             warn(format_args!("{} has no keys", input.name));
         }
