@@ -1,19 +1,24 @@
 //! Replays the commands of `docs/move/from-redis.md` and `docs/operate/standby.md`, and tests what a move checks and
 //! copies besides keys.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{
+    env, fs,
+    path::Path,
+    process::{Command, Output},
+};
 
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::{
     backups::{address, json_of},
-    common::{Nodes, Process, installed, quorate},
+    common::{Nodes, Process, free_ports, installed, private_file, quorate, wait_until},
     copies::run,
     cut_over::{Redis, Writer, ask, refusal, text, url, wait_for_copy},
     directory::expect_refusal,
 };
 
+const PRODUCTION: &str = include_str!("../../docs/operate/production-cluster.md");
 const ALL_STRONG: [&str; 2] = ["--strong-databases", "auto"];
 
 /// The commands of a page that have not been replayed yet, with local addresses in place of its host names.
@@ -36,21 +41,64 @@ impl Page {
         }
         // The tests share a busy machine.
         let text = text.replace(" --cut-over\n", " --cut-over --max-pause 10s\n");
+        let text = text.replace("/etc/quorate/", "");
         let blocks = text.split("```").skip(1).step_by(2);
         let lines = blocks.flat_map(|block| block.trim_end().lines().skip(1));
         let commands = Vec::from_iter(lines.map(|line| line.trim().to_owned()));
-        Self { commands: commands.into_iter(), folder: tempfile::tempdir().expect("a folder") }
+        let folder = tempfile::tempdir().expect("a folder");
+        private_file(folder.path(), "quorate.toml", "");
+        Self { commands: commands.into_iter(), folder }
     }
 
     /// Returns the page's next command, which must contain `part`. `prefix` goes before it.
     fn next(&mut self, prefix: &str, part: &str) -> Command {
         let line = self.commands.next().expect("another command");
         assert!(line.contains(part), "{line}");
+        self.shell(&format!("{prefix} {line}"))
+    }
+
+    /// Returns a shell that runs `line`, in the environment that the page on the production cluster sets up.
+    fn shell(&self, line: &str) -> Command {
         let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().expect("a folder");
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("{prefix} {line}")]).current_dir(self.folder.path());
+        shell.args(["-c", line]).current_dir(self.folder.path());
+        shell.env("QUORATE_CONFIG", "quorate.toml");
         shell.env("PATH", format!("{}:{}", programs.display(), env::var("PATH").expect("PATH")));
         shell
+    }
+
+    /// Runs a command that is not on the page.
+    fn output(&self, line: &str) -> Output {
+        self.shell(&format!("timeout 60 {line}")).output().expect("a shell")
+    }
+
+    /// Returns the reply of the node at `port`, with the login of the page.
+    fn ask(&self, port: u16, words: &str) -> String {
+        let output = self.output(&format!("quorate cli -p {port} {words} 2>&1"));
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    /// Starts a node at each port, with the configuration file of the production cluster.
+    fn start_production_cluster(&self, ports: &[u16], flags: &str) -> Vec<Process> {
+        let file = PRODUCTION.split("```").find_map(|block| block.strip_prefix("toml"));
+        let has_no_address = |line: &&str| {
+            !["peers", "listen", "sentinel-port", "http"].iter().any(|key| line.contains(key))
+        };
+        let lines = Vec::from_iter(file.expect("a file").lines().filter(has_no_address));
+        private_file(self.folder.path(), "quorate.toml", &lines.join("\n"));
+        private_file(self.folder.path(), "client.password", "open-sesame\n");
+        self.output("quorate secret > cluster.secret");
+        self.output("quorate ca --secret-file cluster.secret > ca.pem");
+        let peers = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}"))).join(",");
+        let start = |port| {
+            Process::spawn(
+                self.shell(&format!("exec quorate {port} --data {port} --peers {peers} {flags}")),
+            )
+        };
+        let nodes = ports.iter().map(start).collect();
+        wait_until("a cluster", || ports.iter().all(|port| self.ask(*port, "EXISTS a") == "0\n"));
+        assert!(ask(ports[0], "PING").is_err(), "it requires TLS");
+        nodes
     }
 
     /// Runs the next command, which must succeed. Returns its output.
@@ -97,6 +145,10 @@ fn the_move_page_leads_to_quorate_and_back() {
     assert_eq!(refusal(old).as_deref(), Some("NOREPLICAS"));
     assert_eq!(text(new, "AUTH app sesame"), "OK");
 
+    // This cluster needs no login.
+    for part in ["certificate", "tls-replication", "masterauth"] {
+        page.next("", part);
+    }
     assert_eq!(page.run("REPLICAOF"), "OK\n");
     redis.wait_for_link();
     assert!(page.run("compare").ends_with("equal\n"));
@@ -106,14 +158,98 @@ fn the_move_page_leads_to_quorate_and_back() {
     assert_eq!(refusal(new).as_deref(), Some("READONLY"));
 
     ask(new, "FOLLOW STOP").unwrap();
+    import_once(page, &redis);
+}
+
+/// Replays the end of the page on moving, with a Redis that has three keys.
+fn import_once(mut page: Page, redis: &Redis) {
     page.run("--replace-all");
     assert!(page.run("compare").ends_with("equal\n"));
-    ask(old, "SAVE").unwrap();
+    ask(redis.port, "SAVE").unwrap();
     fs::copy(redis.folder.path().join("dump.rdb"), page.folder.path().join("dump.rdb")).unwrap();
     for part in ["dump.rdb", "--rdb", "--db"] {
         assert!(page.run(part).contains("imported    3 keys"), "{part}");
     }
     page.finish();
+}
+
+#[test]
+fn the_move_page_works_on_the_production_cluster() {
+    if !installed("redis-server") || !installed("redis-cli") {
+        return;
+    }
+    let (ports, redis) = (free_ports(3), Redis::start(""));
+    let (old, new) = (redis.port, ports[0]);
+    let hosts = [("redis1", old), ("db1", new), ("db2", ports[1]), ("db3", ports[2])];
+    let mut page = Page::read("move/from-redis.md", &hosts);
+    let _nodes = page.start_production_cluster(&ports, "");
+    ask(old, "SET first 1").unwrap();
+    page.run("--dry-run");
+    let mut follower = Process::spawn(page.next("exec", "--follow"));
+    wait_until("a complete copy", || {
+        page.ask(new, "GET first") == "1\n" && !page.ask(new, "FOLLOW STATUS").contains("copy:")
+    });
+    page.run("compare");
+    page.run("--cut-over");
+    assert!(follower.wait().success());
+    assert_eq!(page.ask(new, "SET second 2"), "OK\n");
+
+    page.run("certificate");
+    for name in ["ca.pem", "redis.pem"] {
+        fs::copy(page.folder.path().join(name), redis.folder.path().join(name)).unwrap();
+    }
+    for part in ["tls-replication", "masterauth", "REPLICAOF"] {
+        assert_eq!(page.run(part), "OK\n");
+    }
+    redis.wait_for_link();
+    page.run("compare");
+    assert_eq!(page.ask(new, "SET third 3"), "OK\n");
+    page.run("--cut-over");
+    assert_eq!([text(old, "GET second"), text(old, "GETSET third 4")], ["2", "3"]);
+    assert!(page.ask(new, "SET third 5").contains("READONLY"));
+
+    page.ask(new, "FOLLOW STOP");
+    import_once(page, &redis);
+}
+
+#[test]
+fn source_and_target_have_their_own_authority_and_login() {
+    let [near, far] = [(); 2].map(|()| Page::read("operate/standby.md", &[]));
+    let (from, to) = (free_ports(1)[0], free_ports(1)[0]);
+    let _nodes = [
+        near.start_production_cluster(&[from], "--tls-clients optional"),
+        far.start_production_cluster(&[to], ""),
+    ];
+    near.ask(from, "SET name john");
+    near.ask(from, "ACL SETUSER mover on '>other' '~*' +@all");
+    let password = private_file(near.folder.path(), "mover.password", "other");
+    near.output("quorate certificate --secret-file cluster.secret --user mover > mover.pem");
+    let login = format!("--source-user mover --source-password-file {password}");
+    let folder = near.folder.path().display();
+    let ca = format!("--source-cacert {folder}/ca.pem");
+    for (flags, error) in [
+        (format!("{login} {ca} --cacert ca.pem"), None),
+        (format!("--source-config {folder}/quorate.toml"), None),
+        (format!("{login} --source-insecure"), None),
+        // Only a source without TLS flags of its own shares those of the target.
+        (format!("{login} --insecure"), None),
+        (format!("{login} --insecure --source-cacert ca.pem"), Some("not trusted")),
+        (format!("{login} --cacert ca.pem"), Some("--source-cacert")),
+        (format!("{login} {ca} --source-sni 'a b'"), Some("not a valid name")),
+        (format!("{login} --source-insecure --cacert {folder}/ca.pem"), Some("not trusted")),
+        (format!("{login} --insecure --source-tls"), Some("trusted")),
+        (format!("{ca} --source-cert {folder}/mover.pem --source-key {folder}/mover.pem"), None),
+        (ca, Some("password is missing")),
+    ] {
+        far.ask(to, "DEL name");
+        for (tool, flag) in [("import", "--to"), ("compare", "")] {
+            let line = format!("quorate {tool} rediss://127.0.0.1:{from} {flag} {to} {flags}");
+            let output = far.output(&line);
+            let told = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.success(), error.is_none(), "{line}: {told}");
+            assert!(error.is_none_or(|error| told.contains(error)), "{line}: {told}");
+        }
+    }
 }
 
 #[test]

@@ -52,7 +52,7 @@ impl Defaults {
             .map_err(|failure| failure.and("the variable QUORATE_CONFIG names this file"))
     }
 
-    fn read(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let (document, mut defaults) = (config_file::read(path)?, Self::default());
         for (name, item) in document.iter() {
             let line = config_file::line_of(document.raw(), item.span());

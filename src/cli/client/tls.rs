@@ -52,7 +52,7 @@ pub(crate) struct TlsFlags {
 
     /// Accept every certificate; an attacker can then impersonate the server
     #[arg(long)]
-    insecure: bool,
+    pub(super) insecure: bool,
 
     /// The cluster's secret, from which the authorities are derived if there is no `cacert`.
     #[arg(skip)]
@@ -224,7 +224,8 @@ fn describe_certificate_error(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "the CA that signed the server's certificate is not trusted; give its certificate \
-             with --cacert FILE (`quorate ca` prints that of a cluster)"
+             with --cacert FILE (`quorate ca` prints that of a cluster), or with --source-cacert for the source \
+             of import or compare"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "the server's certificate has expired; renew it, or correct the clock of this machine"

@@ -12,13 +12,13 @@ mod read;
 mod report;
 mod side;
 
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
 use data::store::strong::StrongDb;
 
 use super::{
-    client::{Login, Targets, login},
+    client::{Login, SourceLogin, Targets},
     durations,
     failure::Failure,
     import::{
@@ -48,10 +48,9 @@ the time of --wait. Keys that keep changing on both sides are listed, but are no
 
 The exit code is 0 if the sides are equal, 1 if they differ, and 2 if they could not be compared.
 
-As with import, the login flags, their variables and --config apply to B. Give the password of A in
-its URL or with --source-password-file. A uses TLS, with the TLS flags but not their variables, if
-its URL begins with rediss://. --timeout applies to both; the default is 60 seconds, and 5 to
-connect.";
+The login flags, their variables and --config apply to B, and the --source flags to A. If A is a
+rediss:// URL without TLS flags of its own, it uses those of B, but not their variables.
+--timeout applies to both; the default is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -95,14 +94,6 @@ pub(crate) struct Compare {
     #[arg(long, value_name = "COUNT", default_value_t = 20)]
     show: usize,
 
-    /// Log in to A with the password in this file
-    #[arg(long, value_name = "FILE")]
-    source_password_file: Option<PathBuf>,
-
-    /// Log in to A as this user [default: its default user]
-    #[arg(long, value_name = "USER", requires = "source_password_file")]
-    source_user: Option<String>,
-
     #[command(flatten)]
     sentinel: SourceFlags,
 
@@ -112,6 +103,9 @@ pub(crate) struct Compare {
 
     #[command(flatten)]
     login: Login,
+
+    #[command(flatten)]
+    source_login: SourceLogin,
 }
 
 impl Compare {
@@ -166,10 +160,7 @@ impl Compare {
     }
 
     fn connect(&self, a: &Targets, b: &Targets) -> Result<[Side; 2], Failure> {
-        let mut options = self.login.for_other_server(None);
-        if let Some(file) = &self.source_password_file {
-            options.set_credentials(self.source_user.clone(), login::read_password(file)?);
-        }
+        let options = self.source_login.options(&self.login)?;
         let mut a = a.clone();
         if a.len() == 1 {
             let options = options.for_target(&a[0])?;

@@ -31,7 +31,7 @@ use data::{
 use serde_json::json;
 
 use super::{
-    client::{ConnectOptions, Login, Target, Targets, login},
+    client::{ConnectOptions, Login, SourceLogin, Target, Targets},
     failure::Failure,
     files::InputFile,
     loader::{Content, Destination, Loader, ResumeFlags},
@@ -85,10 +85,9 @@ first. An unreachable source or cluster is tried again for as long as --timeout.
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
 
-The login flags, their variables and --config apply to the cluster. Give the source's password in
-its URL or with --source-password-file. The source uses TLS, with the TLS flags but not their
-variables, if its URL begins with rediss://. --timeout applies to both; the default is 60 seconds,
-and 5 to connect.";
+The login flags, their variables and --config apply to --to, and the --source flags to the source.
+A rediss:// source without TLS flags of its own uses those of --to, but not their variables.
+--timeout applies to both; the default is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -154,14 +153,6 @@ pub(crate) struct Import {
     #[arg(long, value_name = "FILE")]
     left_out: Option<PathBuf>,
 
-    /// Log in to the source with the password in this file
-    #[arg(long, value_name = "FILE")]
-    source_password_file: Option<PathBuf>,
-
-    /// Log in to the source as this user [default: its default user]
-    #[arg(long, value_name = "USER", requires = "source_password_file")]
-    source_user: Option<String>,
-
     #[command(flatten)]
     sentinel: SourceFlags,
 
@@ -174,6 +165,9 @@ pub(crate) struct Import {
 
     #[command(flatten)]
     login: Login,
+
+    #[command(flatten)]
+    source_login: SourceLogin,
 }
 
 /// The state of an import in progress.
@@ -358,11 +352,7 @@ impl Import {
     }
 
     fn source_options(&self, source: &Target) -> Result<ConnectOptions, Failure> {
-        let mut options = self.login.for_other_server(None);
-        if let Some(file) = &self.source_password_file {
-            options.set_credentials(self.source_user.clone(), login::read_password(file)?);
-        }
-        options.for_target(source)
+        self.source_login.options(&self.login)?.for_target(source)
     }
 
     fn follow_server(&self, address: Option<Target>, mut run: ImportState) -> Result<(), Failure> {
