@@ -89,6 +89,24 @@ struct LeavingMember {
 }
 
 impl Change {
+    /// Whether the change was cancelled. The arguments are replies to MEMBERS JSON, from before the request and from
+    /// when no change was in progress any more.
+    fn was_cancelled(&self, before: &Value, after: &Value) -> bool {
+        let mut members = after["members"].as_array().into_iter().flatten();
+        let is_missing = match self {
+            Self::Add { address } => {
+                let parse = |name: &str| MemberAddress::parse(&name.to_lowercase()).ok();
+                !members.any(|member| member["address"].as_str().and_then(parse) == parse(address))
+            }
+            Self::Remove(leaving) | Self::Replace { member: leaving, .. } => {
+                let id = leaving.id.trim_start_matches(['n', 'N']).parse().ok();
+                members.any(|member| member["id"].as_u64() == id)
+            }
+            Self::Rescue { .. } | Self::Stop => false,
+        };
+        is_missing && after["epoch"] != before["epoch"]
+    }
+
     fn request(&self) -> Vec<String> {
         let list;
         let (words, flag) = match self {
@@ -155,7 +173,7 @@ impl Members {
         mut last: Value,
         options: &ConnectOptions,
     ) -> Result<(Target, Vec<Target>), Failure> {
-        let mut replied_at = Instant::now();
+        let (before, mut replied_at) = (last.clone(), Instant::now());
         let mut printer = ProgressPrinter::new(self.cluster.json);
         let (mut failures, mut epoch_min) = (0, last["epoch"].as_u64());
         let mut is_first = self.change.is_some();
@@ -169,6 +187,9 @@ impl Members {
                     last = next;
                     replied_at = Instant::now();
                     let Some(progress) = last["change"]["text"].as_str() else {
+                        if self.change.as_ref().is_some_and(|it| it.was_cancelled(&before, &last)) {
+                            return Err(Failure::refused("the change was cancelled meanwhile"));
+                        }
                         return Ok((node, members_of(&last)?));
                     };
                     printer.print(format!("{progress}\n"));

@@ -25,16 +25,15 @@ pub(super) fn run_once(
     let reply = session.call(words).map_err(|error| Failure::Remote(error.to_string()))?;
     let refused = reply.error().map(str::to_owned);
     // In JSON, the error is also in the output.
-    if (refused.is_none() || format == Format::Json) && !print_bytes(&format.render(&reply)) {
-        return Ok(());
-    }
+    let is_printed =
+        (refused.is_none() || format == Format::Json) && print_bytes(&format.render(&reply));
     match refused {
         // A shell does not treat curly quotes as quotes: a pasted value may have come as several words.
         Some(error) => Err(Failure::Remote(match words.iter().find_map(|word| lookalike(word)) {
             Some(found) => format!("{error}; {found}"),
             None => error,
         })),
-        None if session.is_listening() => listen(session, format),
+        None if is_printed && session.is_listening() => listen(session, format),
         None => Ok(()),
     }
 }

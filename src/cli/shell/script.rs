@@ -72,7 +72,7 @@ fn run_lines(
     lines: &mut Lines<impl Read>,
 ) -> Result<(), Failure> {
     let (mut sent, mut refused) = (0, 0);
-    let mut ended = false;
+    let (mut ended, mut is_output_closed) = (false, false);
     while !ended {
         let mut invalid = InvalidLines::default();
         let mut requests = Vec::new();
@@ -91,23 +91,30 @@ fn run_lines(
         let may_listen =
             session.listens || requests.iter().any(|request| starts_stream(&request.words));
         for requests in requests.chunks(if may_listen { 1 } else { WINDOW }) {
+            if is_output_closed {
+                return Err(Failure::Remote(format!(
+                    "the replies can't be printed, so only the first {sent} commands were sent"
+                )));
+            }
             sent += requests.len();
             let replies =
                 session.call_all(requests).map_err(|error| fail(requests.first(), &error))?;
             for (request, reply) in requests.iter().zip(replies) {
                 let reply = reply.map_err(|error| fail(Some(request), &error))?;
                 refused += usize::from(reply.error().is_some());
-                if !show(format, request, &reply) {
-                    return Ok(());
-                }
+                is_output_closed |= !show(format, request, &reply);
             }
-            if session.is_listening() {
+            if session.is_listening() && !is_output_closed {
                 return listen(session, format);
             }
         }
     }
     if refused > 0 {
         return Err(Failure::Remote(format!("{refused} of {sent} commands failed")));
+    }
+    if session.queued() > 0 {
+        let text = "the input ends without EXEC, so the commands after MULTI were not executed";
+        return Err(Failure::Remote(text.to_owned()));
     }
     Ok(())
 }

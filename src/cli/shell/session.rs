@@ -142,6 +142,11 @@ impl Session {
         self.listens = false;
     }
 
+    /// Returns the number of requests that wait for EXEC.
+    pub(super) fn queued(&self) -> usize {
+        self.transaction.as_ref().map_or(0, Vec::len)
+    }
+
     /// Whether a stream of messages follows the last reply.
     pub(super) const fn is_listening(&self) -> bool {
         self.listens && self.transaction.is_none()
