@@ -45,6 +45,7 @@ mod restore;
 mod server;
 mod settings;
 mod shell;
+mod strict;
 
 use std::ffi::OsString;
 
@@ -181,6 +182,14 @@ pub(crate) fn run() -> Result<(), Failure> {
     // The demo prints what to try, which the logs of three nodes would hide.
     let level = if matches!(command, Command::Demo(_)) { "warn" } else { "info" };
     let _flushes_logs_when_dropped = Logs::start(&LogFlags::from_env(level)?)?;
+    run_subcommand(command)?;
+    match output::stdout_error() {
+        Some(error) => Err(Failure::disk("write", "standard output", error)),
+        None => Ok(()),
+    }
+}
+
+fn run_subcommand(command: Command) -> Result<(), Failure> {
     match command {
         Command::Backup(backup) => backup.run(),
         Command::Bench(bench) => bench.run(),

@@ -3,11 +3,15 @@
 use std::{
     fmt,
     io::{self, Write as _},
+    sync::OnceLock,
     time::{Duration, UNIX_EPOCH},
 };
 
 /// Maximum number of bytes of a key that are shown.
 pub(super) const KEY_DISPLAY_MAX: usize = 100;
+
+/// The first error that has lost output, such as a full disk. A reader that has left is not an error.
+static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// Prints to stdout and flushes. A closed stdout is not an error: a node must not exit because of it.
 pub(super) fn print(text: fmt::Arguments<'_>) {
@@ -17,7 +21,16 @@ pub(super) fn print(text: fmt::Arguments<'_>) {
 /// Prints to stdout and flushes. Returns false if stdout is closed.
 pub(super) fn print_bytes(bytes: &[u8]) -> bool {
     let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).is_ok()
+    let Err(error) = out.write_all(bytes).and_then(|()| out.flush()) else { return true };
+    if error.kind() != io::ErrorKind::BrokenPipe {
+        STDOUT_ERROR.get_or_init(|| error);
+    }
+    false
+}
+
+/// Returns why some of the output could not be written, if so.
+pub(super) fn stdout_error() -> Option<&'static io::Error> {
+    STDOUT_ERROR.get()
 }
 
 /// Formats a size, like `99 B` or `9.0 MiB`.

@@ -26,6 +26,7 @@ mod differential;
 mod directory;
 mod encrypted;
 mod encrypted_shards;
+mod exit_codes;
 mod failover;
 mod fields_and_libraries;
 mod file_modes;

@@ -29,6 +29,7 @@ use super::{
     failure::Failure,
     files::OutputFile,
     output::{duration, now_ms, print, size, warn},
+    strict,
 };
 use accounts::Accounts;
 pub(crate) use accounts::{EVENTS, account_entry, listed_users};
@@ -130,6 +131,10 @@ pub(crate) struct Backup {
     #[arg(long)]
     with_users: bool,
 
+    /// Fail if the backup may lack writes or shards; it is still written
+    #[arg(long)]
+    strict: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -163,8 +168,9 @@ impl Backup {
         let (begun, mut contents) = (Instant::now(), Contents::default());
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
-        let begun_ms = now_ms();
-        let find = |_| sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login);
+        let (begun_ms, mut skipped) = (now_ms(), Vec::new());
+        let find =
+            |_| sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login, &mut skipped);
         let groups = self.before.as_ref().map(find).transpose()?.unwrap_or_default();
         let origin = match (&self.before, &self.dir) {
             (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
@@ -221,7 +227,8 @@ impl Backup {
             // The backup itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
             None => drop(io::stderr().write_all(report.as_bytes())),
         }
-        Ok(())
+        skipped.extend((!complete).then_some(origin));
+        strict::check(self.strict, skipped)
     }
 
     /// Returns the users and settings if `--with-users` asks for them, from the directory that was read or else from

@@ -50,13 +50,15 @@ pub(crate) struct Proof {
 }
 
 /// Returns the groups in the folder `dir`, or else those of the cluster at `from`, where the first shard comes first.
+/// Folders that can't be read cause a warning, which is also added to `skipped`.
 pub(crate) fn find(
     dir: Option<&Path>,
     from: Option<&str>,
     login: &Login,
+    skipped: &mut Vec<String>,
 ) -> Result<Vec<Group>, Failure> {
     if let Some(dir) = dir {
-        return find_in(dir);
+        return find_in(dir, skipped);
     }
     let from = Targets::parse(from.unwrap_or_default())?;
     let options = login.options()?.for_targets(&from)?.required(true);
@@ -77,7 +79,7 @@ pub(crate) fn find(
 
 /// Returns the addresses of each shard's members. Without shards `target` comes first, since it may be the only address
 /// that can be reached from here.
-fn members(
+pub(crate) fn members(
     connection: &mut Connection,
     target: &Target,
 ) -> io::Result<BTreeMap<Option<ShardId>, Vec<String>>> {
@@ -100,7 +102,7 @@ fn members(
 }
 
 /// `dir` is the folder of one node, or has such folders.
-fn find_in(dir: &Path) -> Result<Vec<Group>, Failure> {
+fn find_in(dir: &Path, skipped: &mut Vec<String>) -> Result<Vec<Group>, Failure> {
     let own = Source::Folder(dir.to_owned());
     if !own.open().map_err(Failure::Refused)?.1.is_empty() {
         return Ok(vec![Group { shard: None, sources: vec![own] }]);
@@ -110,14 +112,19 @@ fn find_in(dir: &Path) -> Result<Vec<Group>, Failure> {
     folders.retain(|folder| folder.is_dir() && !folder.ends_with("lost+found"));
     folders.sort();
     let mut clusters: BTreeMap<u64, Vec<Source>> = BTreeMap::new();
+    let mut skip = |source: &Source, why: &str| {
+        let text = format!("{} is left out: {why}", source.name());
+        warn(format_args!("{text}"));
+        skipped.push(text);
+    };
     for source in folders.into_iter().map(Source::Folder) {
         match source.open() {
             Ok((_, timeline)) if timeline.is_empty() => {}
             Ok((_, timeline)) => match timeline.home() {
                 Some(home) => clusters.entry(home.cluster).or_default().push(source),
-                None => warn(format_args!("{} is left out: it has no identity", source.name())),
+                None => skip(&source, "it has no identity"),
             },
-            Err(why) => warn(format_args!("{} is left out: {why}", source.name())),
+            Err(why) => skip(&source, &why),
         }
     }
     if clusters.is_empty() {

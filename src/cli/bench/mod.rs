@@ -21,6 +21,7 @@ use super::{
     failure::Failure,
     output::{count, print},
     progress::Progress,
+    strict,
 };
 use load::{End, LoadOptions};
 use report::SubjectResults;
@@ -160,6 +161,10 @@ pub(crate) struct Bench {
     #[arg(long)]
     no_fill: bool,
 
+    /// Fail if a node is left out, or a request fails
+    #[arg(long)]
+    strict: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -206,7 +211,11 @@ impl Bench {
             print(format_args!("{}", report::text(&results)));
         }
         match results.iter().find(|one| one.done() == 0) {
-            None => Ok(()),
+            None => {
+                let nodes = subjects.into_iter().flat_map(|subject| subject.failures);
+                let errors = results.iter().filter_map(SubjectResults::first_error);
+                strict::check(self.strict, nodes.chain(errors))
+            }
             Some(one) => {
                 let why = one.first_error().unwrap_or_else(|| "there was no answer".to_owned());
                 Err(Failure::Remote(format!("no request succeeded with {}: {why}", one.name)))

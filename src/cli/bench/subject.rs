@@ -20,6 +20,8 @@ pub(super) struct Subject {
     /// The database, as the argument of SELECT.
     pub(super) db: String,
     pub(super) options: ConnectOptions,
+    /// Why nodes were left out.
+    pub(super) failures: Vec<String>,
 }
 
 impl Subject {
@@ -48,7 +50,7 @@ impl Subject {
         }
         failures.iter().for_each(|failure| warn(format_args!("left out: {failure}")));
         let db = db.or_else(|| targets.database()).unwrap_or(0).to_string();
-        Ok(Self { name: targets.to_string(), nodes, db, options })
+        Ok(Self { name: targets.to_string(), nodes, db, options, failures })
     }
 }
 

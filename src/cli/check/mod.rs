@@ -31,6 +31,7 @@ use super::{
     failure::Failure,
     output::{escape_controls, print},
     progress::Progress,
+    strict,
 };
 use client::Client;
 use workload::Keys;
@@ -85,6 +86,10 @@ pub(crate) struct Check {
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
+    /// Fail if the search leaves a key undecided
+    #[arg(long)]
+    strict: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -114,7 +119,8 @@ impl Check {
         progress.show(0, 0, || format!("{} requests", events.len()));
         let judgement = keys::judge(&events, &Budget::default());
         drop(progress);
-        let verdict = verdict(&events, &judgement);
+        let verdict = verdict(&events, &judgement)
+            .and_then(|()| strict::check(self.strict, undecided(&judgement)));
         if self.json {
             let mut report = to_json(&events, &judgement, self.clients, took);
             report["passed"] = verdict.is_ok().into();
@@ -289,6 +295,10 @@ fn verdict(events: &[Event], judgement: &CheckReport) -> Result<(), Failure> {
     Ok(())
 }
 
+fn undecided(judgement: &CheckReport) -> impl Iterator<Item = String> {
+    judgement.undecided.iter().map(|key| format!("{} is undecided", key.escape_ascii()))
+}
+
 #[cfg(test)]
 mod tests {
     use data::{
@@ -304,6 +314,15 @@ mod tests {
     fn read(start: u64, fate: Fate) -> Event {
         let asked = Request::Key(Asked::new(b"k", Action::Get));
         Event { process: 0, asked, start, end: start + 1, fate }
+    }
+
+    #[test]
+    fn an_undecided_key_fails_only_a_strict_check() {
+        let judgement =
+            CheckReport { keys: 1, undecided: vec![b"k".to_vec()], violations: Vec::new() };
+        strict::check(false, undecided(&judgement)).expect("it is only reported");
+        let failure = strict::check(true, undecided(&judgement)).expect_err("it is a skip");
+        assert!(failure.to_string().ends_with("k is undecided"));
     }
 
     #[test]

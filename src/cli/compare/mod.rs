@@ -27,6 +27,7 @@ use super::{
     },
     loader::Destination,
     output::print,
+    strict,
 };
 use database::Tolerance;
 use report::Report;
@@ -97,6 +98,10 @@ pub(crate) struct Compare {
     #[command(flatten)]
     sentinel: SourceFlags,
 
+    /// Exit with 2 if keys change too often to be compared
+    #[arg(long)]
+    strict: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -118,7 +123,7 @@ impl Compare {
             print(format_args!("{report}"));
         }
         if report.is_equal() {
-            return Ok(());
+            return strict::check(self.strict, report.skipped()).map_err(Failure::refused);
         }
         let advice = if report.has_unreplicated {
             "; --replicated-only leaves out the details of consumer groups that Redis does not replicate"

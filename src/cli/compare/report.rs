@@ -87,6 +87,12 @@ impl Report {
         self.different.total() == 0
     }
 
+    /// Describes what could not be compared, if anything.
+    pub(super) fn skipped(&self) -> Option<String> {
+        let total = self.changing.total();
+        (total > 0).then(|| format!("keys or libraries that kept changing: {}", count(total)))
+    }
+
     pub(super) fn json(&self) -> Json {
         let named = |tally: &Tally| Json::from_iter(tally.named.iter().map(|(_, one)| one.clone()));
         json!({

@@ -17,7 +17,7 @@ use super::{
     client::Login,
     failure::Failure,
     output::{print, warn},
-    points,
+    points, strict,
 };
 use events::{Detector, Event};
 use report::Report;
@@ -78,6 +78,10 @@ pub(crate) struct History {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
     limit: u32,
 
+    /// Fail if a node or folder can't be read, or --limit cuts the list
+    #[arg(long)]
+    strict: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -106,7 +110,9 @@ impl History {
         {
             return Err(Failure::refused("--since is later than --until; swap them"));
         }
-        let groups = sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login)?;
+        let mut skipped = Vec::new();
+        let groups =
+            sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login, &mut skipped)?;
         let is_position = |point: &Option<Point>| matches!(point, Some(Point::Position(_)));
         if groups.len() > 1 && [self.since, self.until].iter().any(is_position) {
             return Err(Failure::refused("each shard has its own log and positions; give a time"));
@@ -145,7 +151,10 @@ impl History {
         } else if coverages().any(is_unread) {
             Err(Failure::Remote("the list lacks the shards that could not be read".to_owned()))
         } else {
-            Ok(())
+            if report.left_out > 0 {
+                skipped.push(format!("earlier events left out: {}", report.left_out));
+            }
+            strict::check(self.strict, skipped.into_iter().chain(failures))
         }
     }
 

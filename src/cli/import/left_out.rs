@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 use crate::cli::{
     failure::Failure,
     files::OutputFile,
-    output::{display_key, keys},
+    output::{display_key, keys, warn},
 };
 
 /// Maximum number of example keys for each reason.
@@ -28,6 +28,10 @@ pub(super) struct LeftOut {
     list: Option<(BufWriter<File>, OutputFile)>,
     /// Number of Lua function libraries that were left out.
     pub(super) libraries: u64,
+    /// Number of left-out keys that exist at the source, and that no flag excludes.
+    wanted: u64,
+    /// The warnings about what may be missing, and can't be counted.
+    warnings: Vec<String>,
 }
 
 #[derive(Default)]
@@ -42,7 +46,7 @@ impl LeftOut {
             Some(output) => Some((BufWriter::new(output.file.try_clone()?), output)),
             None => None,
         };
-        Ok(Self { reasons: BTreeMap::new(), list, libraries: 0 })
+        Ok(Self { list, ..Self::default() })
     }
 
     pub(super) fn add(&mut self, reason: &str, db: u64, key: &[u8]) -> Result<(), Failure> {
@@ -56,6 +60,29 @@ impl LeftOut {
 
     pub(super) fn add_unnamed(&mut self, reason: &str, count: u64) {
         self.count(reason, count);
+    }
+
+    /// Records that the user has asked for `count` of the keys that are left out.
+    pub(super) const fn on_wanted(&mut self, count: u64) {
+        self.wanted = self.wanted.saturating_add(count);
+    }
+
+    /// Warns that something may be missing.
+    pub(super) fn warn(&mut self, text: String) {
+        warn(format_args!("{text}"));
+        self.warnings.push(text);
+    }
+
+    /// Describes what `--strict` fails on.
+    pub(super) fn skipped(&self, wants_libraries: bool) -> Vec<String> {
+        let mut skipped = self.warnings.clone();
+        if self.wanted > 0 {
+            skipped.push(format!("{} left out", keys(self.wanted)));
+        }
+        if wants_libraries && self.libraries > 0 {
+            skipped.push(format!("libraries of functions left out: {}", self.libraries));
+        }
+        skipped
     }
 
     fn count(&mut self, reason: &str, count: u64) -> &mut ReasonCount {

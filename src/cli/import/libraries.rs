@@ -6,17 +6,15 @@ use super::{
     scan::{Libraries, Server},
     source_state::SourceState,
 };
-use crate::cli::{
-    client::Target,
-    failure::Failure,
-    output::{display_key, warn},
-};
+use crate::cli::{client::Target, failure::Failure, output::display_key};
 
 #[derive(Default)]
 pub(super) struct SourceLibraries {
     pub(super) readable: Libraries,
     /// The highest number of libraries on a server that does not show them.
     pub(super) denied: u64,
+    /// Warnings about libraries that are not imported.
+    pub(super) warnings: Vec<String>,
 }
 
 impl SourceLibraries {
@@ -29,7 +27,7 @@ impl SourceLibraries {
     ) -> Result<(), Failure> {
         let Some(libraries) = server.libraries()? else {
             if state.library_count() != Some(0) {
-                warn(format_args!(
+                self.warnings.push(format!(
                     "{target} refuses FUNCTION LIST, so it may have libraries of functions that are not imported; \
                      give the user +function|list"
                 ));
@@ -39,7 +37,7 @@ impl SourceLibraries {
         };
         for (name, code) in libraries {
             if self.readable.get(&name).is_some_and(|first| *first != code) {
-                warn(format_args!(
+                self.warnings.push(format!(
                     "the library {} of {target} is not imported, because another primary has other code for it",
                     display_key(&name)
                 ));

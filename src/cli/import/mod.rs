@@ -37,6 +37,7 @@ use super::{
     loader::{Content, Destination, Loader, ResumeFlags},
     output::{duration, escape_controls, keys, now_ms, print, warn},
     progress::Progress,
+    strict,
 };
 use cluster::Cluster;
 use cut_over::{CutOver, CutOverFlags};
@@ -158,6 +159,12 @@ pub(crate) struct Import {
 
     #[command(flatten)]
     resume: ResumeFlags,
+
+    /// Fail if keys, libraries or users are left out
+    ///
+    /// The rest is still imported. Expired keys don't count, nor does what a flag excludes.
+    #[arg(long, conflicts_with = "skip_unsupported")]
+    strict: bool,
 
     /// Print the result as JSON
     #[arg(long)]
@@ -312,7 +319,7 @@ impl Import {
             );
             self.refuse_if_stale(&why).map_err(Failure::Refused)?;
         } else if let Some(newer) = input.path.as_deref().and_then(append_only::newer_than) {
-            warn(format_args!(
+            run.left_out.warn(format!(
                 "{} may lack writes: the append-only file {} is newer; for those, {}",
                 input.name,
                 escape_controls(newer.display()),
@@ -348,7 +355,7 @@ impl Import {
         run.prepare(self.replace_all)?;
         let read =
             if self.dry_run { Ok(()) } else { read_file(&input, |key, _| run.take(key)).map(drop) };
-        run.finish(&input.name, read, self.json)
+        run.finish(&input.name, read, self)
     }
 
     fn source_options(&self, source: &Target) -> Result<ConnectOptions, Failure> {
@@ -423,8 +430,11 @@ impl Import {
         let options = self.source_options(source)?;
         let mut first = Server::connect(source, &options)?;
         let state = first.state()?;
-        let cluster =
-            if state.is_in_cluster() { self.cluster(source, &mut first, &options)? } else { None };
+        let cluster = if state.is_in_cluster() {
+            self.cluster(source, &mut first, &options, &mut run.left_out)?
+        } else {
+            None
+        };
         let (targets, states) = match &cluster {
             Some(Cluster { primaries, .. }) => {
                 let state = |primary| Server::connect(primary, &options)?.state();
@@ -435,12 +445,15 @@ impl Import {
         let mut libraries = SourceLibraries::default();
         for (target, state) in targets.iter().zip(&states) {
             self.refuse_stale_server(target, state.why_stale())?;
-            state.warnings().for_each(|text| warn(format_args!("{target} {text}")));
+            state.warnings().for_each(|text| run.left_out.warn(format!("{target} {text}")));
             let mut primary =
                 cluster.is_some().then(|| Server::connect(target, &options)).transpose()?;
             libraries.add(target, primary.as_mut().unwrap_or(&mut first), state)?;
         }
         run.left_out.libraries = libraries.denied;
+        if !self.skip_functions {
+            libraries.warnings.into_iter().for_each(|text| run.left_out.warn(text));
+        }
         if self.dry_run {
             run.survey = Some(Survey::of(targets, &options)?);
         } else {
@@ -472,7 +485,7 @@ impl Import {
             self.refuse_stale_server(source, cluster.why_incomplete(&options)?)
         });
         let names = Vec::from_iter(targets.iter().map(Target::to_string));
-        run.finish(&names.join(","), read, self.json)
+        run.finish(&names.join(","), read, self)
     }
 
     /// Returns the Redis Cluster that a server belongs to. `None` with `--one-node`, or if the user may not list its
@@ -482,6 +495,7 @@ impl Import {
         source: &Target,
         server: &mut Server,
         options: &ConnectOptions,
+        left_out: &mut LeftOut,
     ) -> Result<Option<Cluster>, Failure> {
         if self.one_node {
             return Ok(None);
@@ -489,7 +503,7 @@ impl Import {
         let cluster = Cluster::find(source, server, options)?;
         match &cluster {
             Some(cluster) => self.refuse_stale_server(source, cluster.why_unstable())?,
-            None => warn(format_args!(
+            None => left_out.warn(format!(
                 "{source} has only a part of a Redis Cluster, and does not name the other nodes; import each \
                  primary, or give the user +cluster|slots +cluster|nodes"
             )),
@@ -536,7 +550,12 @@ impl ImportState {
         for (db, count) in states.iter().flat_map(SourceState::databases) {
             if self.databases.contains_key(&db) {
                 total = total.saturating_add(count);
-            } else if denied.contains(&db) {
+                continue;
+            }
+            if self.has_default_databases {
+                self.left_out.on_wanted(count);
+            }
+            if denied.contains(&db) {
                 self.left_out.add_unnamed(&format!("no permission for database {db}"), count);
             } else {
                 self.left_out.add_unnamed(&not_selected(db), count);
@@ -559,12 +578,14 @@ impl ImportState {
         self.loader.as_mut().map_or(Ok(()), |loader| loader.load_libraries(codes))
     }
 
-    /// Flushes the destination databases if `replace_all` is set, and otherwise warns if they have keys. Does nothing
-    /// in a resumed run.
+    /// Does what precedes the first key. Unless the run is resumed, it flushes the destination databases if
+    /// `replace_all` is set, and otherwise warns if they have keys.
     fn prepare(&mut self, replace_all: bool) -> Result<(), Failure> {
-        let Some(loader) = self.loader.as_mut().filter(|loader| !loader.is_resumed()) else {
+        let Some(loader) = &mut self.loader else { return Ok(()) };
+        loader.watch_evictions()?;
+        if loader.is_resumed() {
             return Ok(());
-        };
+        }
         let mut databases = self.databases.values().copied();
         if replace_all {
             return databases.try_for_each(|db| loader.run_in(db, &["FLUSHDB"]));
@@ -621,10 +642,12 @@ impl ImportState {
     fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {
         let of_key = key.expires_at_ms;
         let ends_at_ms = key.content.as_ref().map_or(of_key, |value| value.ends_at_ms(of_key));
+        let is_expired = ends_at_ms.is_some_and(|end| end <= now_ms());
         let reason = match (self.databases.get(&key.db), &key.content) {
-            (None, _) => not_selected(key.db),
-            _ if ends_at_ms.is_some_and(|end| end <= now_ms()) => "expired".to_owned(),
-            (_, Err(Unfit::Empty)) => "empty".to_owned(),
+            (None, _) if self.has_default_databases && !is_expired => not_selected(key.db),
+            (None, _) => return self.pass_over(&not_selected(key.db), key.db, key.name),
+            _ if is_expired => return self.pass_over("expired", key.db, key.name),
+            (_, Err(Unfit::Empty)) => return self.pass_over("empty", key.db, key.name),
             (_, Err(Unfit::TooLarge)) => "too large".to_owned(),
             (_, Err(Unfit::Type(name))) => format!("type {name}"),
             (Some(db), Ok(value)) => match (value, db.is_strong().or(self.all_are_strong)) {
@@ -656,7 +679,14 @@ impl ImportState {
             .map_or(Ok(()), |loader| loader.set(db, key.name, content, key.expires_at_ms))
     }
 
+    /// Leaves out a key that the user has asked for.
     fn leave_out(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
+        self.left_out.on_wanted(1);
+        self.pass_over(reason, db, name)
+    }
+
+    /// Lists a key as left out. By itself, that does not make `--strict` fail.
+    fn pass_over(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
         if let Some(loader) = &mut self.loader {
             loader.advance();
         }
@@ -672,7 +702,7 @@ impl ImportState {
         mut self,
         source: &str,
         read: Result<(), Failure>,
-        json: bool,
+        flags: &Import,
     ) -> Result<(), Failure> {
         let (outcome, written, before, refused) = match &mut self.loader {
             Some(loader) => {
@@ -682,24 +712,32 @@ impl ImportState {
             None => (read, 0, 0, 0),
         };
         let outcome = outcome.and_then(|()| self.left_out.publish());
+        let mut skipped = self.left_out.skipped(!flags.skip_functions);
+        skipped.extend(users::skipped(self.copied_users.as_deref().unwrap_or_default()));
+        let outcome = outcome.and_then(|()| strict::check(flags.strict, skipped));
+        let evicted = self.loader.as_ref().map_or(0, |loader| loader.evicted);
         let (to, took) = (self.loader.map(|_| self.to.to_string()), self.begun.elapsed());
-        if json {
+        if flags.json {
             let report = json!({
                 "source": source, "to": to, "complete": outcome.is_ok(), "importable": self.taken,
                 "written": written, "written_before": before, "refused": refused, "existing": self.kept,
                 "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
-                "libraries": self.libraries, "seconds": took.as_secs_f64(),
+                "libraries": self.libraries, "evicted": evicted, "seconds": took.as_secs_f64(),
                 "check": self.survey.as_ref().map(Survey::json),
                 "copied_users": self.copied_users.map(BTreeMap::from_iter),
             });
             print(format_args!("{report}\n"));
             return outcome;
         }
+        let present = written.saturating_sub(evicted);
         let result = match to {
-            Some(to) => format!("imported    {} into {to} in {}", keys(written), duration(took)),
+            Some(to) => format!("imported    {} into {to} in {}", keys(present), duration(took)),
             None => format!("importable  {}; nothing was written", keys(self.taken)),
         };
         print(format_args!("source      {source}\n{result}\n"));
+        if evicted > 0 {
+            print(format_args!("evicted     {}\n", keys(evicted)));
+        }
         if self.libraries > 0 {
             print(format_args!("libraries   {}\n", self.libraries));
         }

@@ -67,7 +67,8 @@ pub(super) fn copy(
     options: &ConnectOptions,
     target: &mut Remote,
 ) -> Result<Copied, Failure> {
-    let (users, events) = read(primaries, options)?;
+    let mut copied = Copied::new();
+    let (users, events) = read(primaries, options, &mut copied)?;
     let mut present = Users::default();
     present.add(&target.call(&ACL_LIST)?);
     let present =
@@ -77,7 +78,7 @@ pub(super) fn copy(
         let text = format!("the user for {} may not run ACL SETUSER", target.address);
         return Err(Failure::Refused(text).and("nothing was copied"));
     }
-    let (mut copied, mut changes) = (Copied::new(), Vec::new());
+    let mut changes = Vec::new();
     for (name, user) in users.parsed() {
         let (shown, old) = (display_key(name), present.get(name));
         let outcome = match user {
@@ -118,8 +119,20 @@ pub(super) fn copy(
     Ok(copied)
 }
 
-/// Returns the users of all primaries, and the letters of `notify-keyspace-events` that any of them has.
-fn read(primaries: &[Target], options: &ConnectOptions) -> Result<(Users, String), Failure> {
+/// Describes what `--strict` fails on. That excludes the user `default`, which is never copied.
+pub(super) fn skipped(copied: &[(String, &str)]) -> Vec<String> {
+    let missed =
+        copied.iter().filter(|(what, outcome)| *outcome == "kept" && what != "user default");
+    missed.map(|(what, _)| format!("{what} is not copied")).collect()
+}
+
+/// Returns the users of all primaries, and the letters of `notify-keyspace-events` that any of them has. If a primary
+/// does not show that setting, this is recorded in `copied`.
+fn read(
+    primaries: &[Target],
+    options: &ConnectOptions,
+    copied: &mut Copied,
+) -> Result<(Users, String), Failure> {
     let (mut users, mut events) = (Users::default(), String::new());
     for primary in primaries {
         let mut source = Remote::open(primary, options)?;
@@ -129,7 +142,10 @@ fn read(primaries: &[Target], options: &ConnectOptions) -> Result<(Users, String
                 let new = String::from_iter(letters.chars().filter(|it| !events.contains(*it)));
                 events += &new;
             }
-            Err(why) => warn(format_args!("{EVENTS} is not copied, because {why}")),
+            Err(why) => {
+                warn(format_args!("{EVENTS} is not copied, because {why}"));
+                copied.push((EVENTS.to_owned(), "kept"));
+            }
         }
     }
     if Events::parse(events.as_bytes()).is_none() {

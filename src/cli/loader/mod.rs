@@ -6,6 +6,7 @@
 
 pub(super) mod chunks;
 mod destination;
+mod evictions;
 mod pipeline;
 
 use std::{
@@ -29,6 +30,7 @@ use super::{
     progress::Progress,
 };
 pub(crate) use destination::Destination;
+use evictions::{Evicted, EvictionCheck};
 use pipeline::Pipeline;
 pub(crate) use pipeline::{CHECKED_KEYS_MAX, Content};
 
@@ -52,6 +54,7 @@ pub(super) struct ResumeFlags {
 
 pub(super) struct Loader {
     to: Targets,
+    options: ConnectOptions,
     pub(super) pipeline: Pipeline,
     /// The error that stopped the pipeline.
     connection_error: Option<io::Error>,
@@ -68,6 +71,10 @@ pub(super) struct Loader {
     pub(super) written_before: u64,
     /// The last skipped key that has no expiry, and its database. `check_sample` verifies that it exists.
     sample: Option<(Destination, Vec<u8>)>,
+    /// `None` if the cluster does not evict.
+    eviction_check: Option<EvictionCheck>,
+    /// Number of keys that were acknowledged, but were gone at the end.
+    pub(super) evicted: u64,
 }
 
 impl Loader {
@@ -80,6 +87,7 @@ impl Loader {
         Ok(Self {
             pipeline: Pipeline::connect(to, options)?,
             to: to.clone(),
+            options: options.clone(),
             connection_error: None,
             resume_file: None,
             saved: None,
@@ -89,6 +97,8 @@ impl Loader {
             resumed_at: 0,
             written_before: 0,
             sample: None,
+            eviction_check: None,
+            evicted: 0,
         })
     }
 
@@ -119,6 +129,12 @@ impl Loader {
             })?;
         }
         self.resume_file = Some((path, head));
+        Ok(())
+    }
+
+    /// Makes [`Self::finish`] fail if the cluster evicts keys of this run. Call it before the first key is written.
+    pub(super) fn watch_evictions(&mut self) -> Result<(), Failure> {
+        self.eviction_check = EvictionCheck::begin(&mut self.pipeline, &self.options)?;
         Ok(())
     }
 
@@ -235,6 +251,9 @@ impl Loader {
         expires_at_ms: Option<u64>,
     ) -> Result<(), Failure> {
         self.advance();
+        if let Some(check) = &mut self.eviction_check {
+            check.record(db, key, content.ends_at_ms(expires_at_ms))?;
+        }
         if self.position <= self.resumed_at {
             self.written_before += 1;
             if content.ends_at_ms(expires_at_ms).is_none() {
@@ -264,7 +283,7 @@ impl Loader {
         if read.is_ok() && connection_error.is_none() && refused == 0 {
             // Usually the file does not exist. One that can't be removed only affects a run with --resume.
             let _ = self.resume_file.as_ref().map(|(path, _)| fs::remove_file(path));
-            return Ok(());
+            return self.check_evictions();
         }
         self.save();
         let how =
@@ -280,6 +299,23 @@ impl Loader {
         let list = self.pipeline.refusals.join("\n");
         Err(Failure::Remote(format!(
             "{refused} records were refused and not written; the first of them:\n{list}"
+        )))
+    }
+
+    fn check_evictions(&mut self) -> Result<(), Failure> {
+        let Some(check) = self.eviction_check.take() else { return Ok(()) };
+        let is_resumed = self.is_resumed();
+        let Evicted { count, examples } = check.finish(&mut self.pipeline, is_resumed)?;
+        self.evicted = count;
+        if count == 0 {
+            return Ok(());
+        }
+        Err(Failure::Remote(format!(
+            "{} lacks {} that it had accepted: they were evicted, unless a client has deleted them. Raise max-memory, \
+             and run the command again. The first of them:\n{}",
+            self.to,
+            keys(count),
+            examples.join("\n")
         )))
     }
 

@@ -234,6 +234,12 @@ impl Pipeline {
         self.connection.call(request)
     }
 
+    /// Waits for all replies, and returns the connection. The caller must not select another database.
+    pub(super) fn idle_connection(&mut self) -> io::Result<&mut Connection> {
+        self.finish()?;
+        Ok(&mut self.connection)
+    }
+
     fn select(&mut self, db: Destination) -> io::Result<()> {
         self.try_select(db)?.map_or(Ok(()), |error| {
             Err(io::Error::other(format!("SELECT {}: {}", db.number(), escape_controls(error))))

@@ -9,7 +9,7 @@ use crate::cli::{
     backup::BackupFile,
     failure::Failure,
     loader::{CHECKED_KEYS_MAX, Content, Loader},
-    output::{count, display_key},
+    output::{count, display_key, keys},
     progress::Progress,
 };
 
@@ -88,6 +88,15 @@ impl Forecast {
             all.iter_mut().try_for_each(|db| db.check(loader))?;
         }
         Ok(Self(all))
+    }
+
+    /// Describes the keys that the cluster would refuse.
+    pub(super) fn refusals(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter_map(|Database { route, tallies, .. }| {
+            let refused = tallies[Outcome::Refused as usize].keys;
+            (refused > 0)
+                .then(|| format!("database {} would refuse {}", route.to.number(), keys(refused)))
+        })
     }
 
     pub(super) fn json(&self) -> Json {

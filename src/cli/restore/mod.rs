@@ -36,6 +36,7 @@ use super::{
     loader::{Destination, Loader, ResumeFlags},
     output::{escape_controls, keys, print, size, warn},
     progress::Progress,
+    strict,
 };
 use dry_run::Forecast;
 use rdb::{Conversion, Converted, numbered};
@@ -140,6 +141,10 @@ pub(crate) struct Restore {
     #[command(flatten)]
     resume: ResumeFlags,
 
+    /// Fail if users are left out, or the backup has only one shard
+    #[arg(long)]
+    strict: bool,
+
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -182,6 +187,23 @@ impl Restore {
             warn(format_args!("{name} has only a part of its cluster: {part}{advice}"));
         }
         Ok(backup)
+    }
+
+    /// Describes what the destination does not get, although no flag excludes it.
+    fn skipped(&self, backup: &BackupFile) -> Vec<String> {
+        let part =
+            backup.part().map(|part| format!("the backup has only a part of its cluster: {part}"));
+        let mut skipped = Vec::from_iter(part);
+        if self.leaves_out_users(&backup.contents) {
+            skipped
+                .push("the users of the backup are left out; --skip-users accepts that".to_owned());
+        }
+        skipped
+    }
+
+    fn leaves_out_users(&self, contents: &Contents) -> bool {
+        let restores_users = self.data.is_some() || self.with_users || self.only_users;
+        !restores_users && !self.skip_users && contents.accounts.users().next().is_some()
     }
 
     fn fill_directory(&self, data: &Path) -> Result<(), Failure> {
@@ -232,7 +254,7 @@ impl Restore {
                 ));
             }
         }
-        Ok(())
+        strict::check(self.strict, self.skipped(&backup))
     }
 
     fn write_rdb(&self, path: &Path) -> Result<(), Failure> {
@@ -270,7 +292,12 @@ impl Restore {
             // The file itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
             None => drop(io::stderr().write_all(report.as_bytes())),
         }
-        Ok(())
+        if self.leaves_out_users(&backup.contents) {
+            warn(format_args!(
+                "the users of the backup were left out, because an RDB file has none"
+            ));
+        }
+        strict::check(self.strict, self.skipped(&backup))
     }
 
     /// Reports what a new directory or RDB file would get.
@@ -293,7 +320,7 @@ impl Restore {
         let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
         let forecast = Forecast::make(&backup, (&self.selection, &routes), None)?;
         self.print_forecast(&backup, &forecast, &users);
-        Ok(())
+        strict::check(self.strict, self.skipped(&backup))
     }
 
     fn print_forecast(&self, backup: &BackupFile, forecast: &Forecast, users: &UserPlan) {
@@ -336,7 +363,7 @@ impl Restore {
         if self.dry_run {
             let forecast = Forecast::make(&backup, (&self.selection, &routes), Some(&mut loader))?;
             self.print_forecast(&backup, &forecast, &users);
-            return Ok(());
+            return strict::check(self.strict, forecast.refusals().chain(self.skipped(&backup)));
         }
         let mut counts = Counts::default();
         let mut outcome = Ok(());
@@ -351,12 +378,13 @@ impl Restore {
         } else {
             users = UserPlan::default();
         }
+        let outcome = outcome.and_then(|()| strict::check(self.strict, self.skipped(&backup)));
         if self.json {
             let (Counts { deleted, expired, libraries }, pipeline) = (counts, &loader.pipeline);
             let report = json!({
                 "to": to.to_string(), "complete": outcome.is_ok(), "written": pipeline.written,
                 "written_before": loader.written_before, "skipped": pipeline.kept,
-                "refused": pipeline.refused, "deleted": deleted, "expired": expired,
+                "refused": pipeline.refused, "evicted": loader.evicted, "deleted": deleted, "expired": expired,
                 "libraries": libraries, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json),
             });
@@ -402,6 +430,7 @@ impl Restore {
         let mode = if self.missing_only { " missing only" } else { "" };
         let job = self.selection.job(&backup.contents, routes) + mode;
         loader.enable_resume(&self.resume, &backup.input, &job)?;
+        loader.watch_evictions()?;
         let codes = self.libraries(&backup.contents);
         if self.missing_only {
             return loader.load_missing_libraries(&codes);
@@ -443,6 +472,9 @@ impl Restore {
         print(format_args!(
             "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
         ));
+        if loader.evicted > 0 {
+            print(format_args!("evicted again: {}\n", keys(loader.evicted)));
+        }
         if self.missing_only {
             print(format_args!("skipped {} that existed\n", keys(loader.pipeline.kept)));
         }
@@ -453,7 +485,7 @@ impl Restore {
         if loader.written_before > 0 {
             print(format_args!("resumed after {}\n", keys(loader.written_before)));
         }
-        if !self.with_users && !self.skip_users && contents.accounts.users().next().is_some() {
+        if self.leaves_out_users(contents) {
             print(format_args!(
                 "the users of the backup were left out; --only-users restores them\n"
             ));

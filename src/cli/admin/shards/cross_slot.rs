@@ -54,6 +54,11 @@ impl CrossSlotCounts {
         }
     }
 
+    /// Describes the members whose requests are not counted.
+    pub(super) fn skipped(&self) -> impl Iterator<Item = String> {
+        self.missing.iter().map(|member| format!("{member} is not counted"))
+    }
+
     pub(super) fn text(&self) -> String {
         let (all, time) = (count(self.count), duration(Duration::from_secs(self.seconds)));
         let head =

@@ -14,6 +14,7 @@ use crate::cli::{
     client::Target,
     failure::Failure,
     output::{print, warn},
+    strict,
 };
 pub(crate) use client::ShardsClient;
 pub(crate) use list::nodes;
@@ -67,7 +68,11 @@ enum Action {
         yes: bool,
     },
     /// Shows the requests that needed several slots, and would fail with a second shard
-    CrossSlot,
+    CrossSlot {
+        /// Fail if a member does not answer
+        #[arg(long)]
+        strict: bool,
+    },
     /// Lets a shard that was rolled back continue without what it has lost
     ///
     /// The list of shards explains when this is needed.
@@ -114,8 +119,10 @@ impl Shards {
                 self.check_requests(&client, *yes)?;
                 add(&mut client, address, *yes)?;
             }
-            Some(Action::CrossSlot) => {
+            Some(Action::CrossSlot { strict }) => {
                 let counts = client.cross_slot()?;
+                // This comes first, because with --json a failure is the only output.
+                strict::check(*strict, counts.skipped())?;
                 let text =
                     if self.cluster.json { format!("{}\n", counts.json()) } else { counts.text() };
                 print(format_args!("{text}"));
