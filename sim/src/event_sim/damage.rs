@@ -90,10 +90,8 @@ impl Drive {
             self.medium.lose_power(&mut || chance.pick(fates), &mut |count| count);
         }
         // Data that other damage hides does not count as missing: the next start reports that damage, or it is undone.
-        let left = memory_disk::verify(
-            &mut self.sound().unwrap_or_else(|| self.medium.clone()),
-            &mut |_| {},
-        );
+        let left =
+            memory_disk::verify(&mut self.sound().unwrap_or_else(|| self.copy()), &mut |_| {});
         let last = left.map(|verified| verified.last).unwrap_or_default();
         let lost = last < if self.everysec { seen.last } else { seen.synced };
         self.note_shorter(lost);

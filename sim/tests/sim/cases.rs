@@ -59,6 +59,12 @@ fn the_history_of_a_single_node_keeps_its_entries_if_a_repair_loses_the_term() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+#[test]
+fn a_cut_that_removes_nothing_acknowledged_is_no_loss_on_an_unreadable_disk() {
+    let case = Case::from_json(include_str!("cut_on_an_unreadable_disk.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// In every fourth seed with leases, the leader is deposed while clients read from it.
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {
