@@ -371,6 +371,8 @@ fn a_second_run_finishes_what_a_killed_one_began() {
     let done = cut_over(redis.port, to);
     expect_success(&done);
     assert!(done.stderr.contains("a restart lifts the fence"), "{}", done.stderr);
+    let strict = quorate(&["import", &url(redis.port), "--cut-over", "--to", &url(to), "--strict"]);
+    expect_refusal(&strict, 1, &["a restart lifts the fence", "is open all the same"]);
     finish(writers, to);
 }
 

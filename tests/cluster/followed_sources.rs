@@ -1,11 +1,12 @@
 //! A source works as usual while `quorate import --follow` follows it, and the tool goes on whatever the source does.
 
+use redis::Value;
+
 use super::{
     common::{Nodes, free_ports, installed, program_in, wait_until},
     cut_over::{Redis, ask, text, url, wait_for_copy},
     import_follow::{follow, wait_for_output},
 };
-use redis::Value;
 
 fn send(redis: &Redis, requests: &str) {
     for request in requests.split("; ") {
@@ -80,6 +81,28 @@ fn valkey_moves_a_slot_and_its_own_options_are_followed() {
     }
     send(&second, "SET a 1");
     nodes.wait_for_value("a", "1");
+}
+
+#[test]
+fn the_tool_waits_for_an_atomic_slot_migration() {
+    for (variable, at, request) in [
+        ("QUORATE_REDIS_SERVER", 1, "CLUSTER MIGRATION IMPORT 3300 3300"),
+        ("QUORATE_VALKEY_SERVER", 0, "CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE ID"),
+    ] {
+        let Some(program) = program_in(variable) else { continue };
+        let (nodes, all) = (Nodes::start(1), cluster(&program, "rdbcompression no"));
+        for number in 0..50 {
+            send(&all[0], &format!("SET {{b}}{number} {}", "x".repeat(20_000)));
+        }
+        let tool = follow(&url(all[0].port), &nodes, &[]);
+        wait_for_copy(nodes.ports[0]);
+        send(&all[0], "CONFIG SET rdb-key-save-delay 100000");
+        send(&all[at], &request.replace("ID", &text(all[1].port, "CLUSTER MYID")));
+        wait_for_output(&tool, "is moving slots");
+        wait_until("the slot", || ask(all[1].port, "SET b 1").is_ok());
+        nodes.wait_for_value("b", "1");
+        nodes.client(0).wait_for("DBSIZE", "51");
+    }
 }
 
 #[test]

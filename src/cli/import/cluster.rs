@@ -6,7 +6,10 @@
 
 use base::slot::SLOTS;
 
-use super::scan::Server;
+use super::{
+    remote::{elements, text_field},
+    scan::Server,
+};
 use crate::cli::{
     client::{ConnectOptions, Target, Value},
     failure::Failure,
@@ -14,6 +17,8 @@ use crate::cli::{
 
 /// Number of fields before the slots in a line of CLUSTER NODES.
 const FIELDS_BEFORE_SLOTS: usize = 8;
+/// The states of the migrations that Valkey still lists after their end.
+const ENDED_STATES: [&str; 3] = ["cancelled", "failed", "success"];
 
 pub(crate) struct Cluster {
     pub(crate) primaries: Vec<Target>,
@@ -83,7 +88,9 @@ impl Cluster {
             let nodes = server.cluster("NODES")?.unwrap_or(Value::Null);
             let own_slots =
                 nodes.text().and_then(|text| OwnedSlots::read(str::from_utf8(text).ok()?));
-            own_slots.ok_or_else(|| server.unexpected(&nodes))
+            let mut own_slots = own_slots.ok_or_else(|| server.unexpected(&nodes))?;
+            own_slots.is_moving |= is_migrating_atomically(&mut server)?;
+            Ok(own_slots)
         };
         self.primaries.iter().map(fetch).collect()
     }
@@ -108,6 +115,17 @@ impl OwnedSlots {
         }
         Some(own_slots)
     }
+}
+
+/// Whether a primary takes part in an atomic slot migration of Redis 8.4 or Valkey 9, which CLUSTER NODES does not show.
+fn is_migrating_atomically(server: &mut Server) -> Result<bool, Failure> {
+    if server.state()?.is_valkey() {
+        let migrations = server.cluster("GETSLOTMIGRATIONS")?.unwrap_or(Value::Null);
+        let has_ended = |migration| ENDED_STATES.contains(&text_field(migration, "state").as_str());
+        return Ok(!elements(&migrations).iter().all(has_ended));
+    }
+    let info = server.cluster("INFO")?.unwrap_or(Value::Null);
+    Ok(info.info_field("cluster_slot_migration_active_tasks").is_some_and(|count| count != "0"))
 }
 
 fn why_unstable(owned: &[OwnedSlots]) -> Option<String> {

@@ -42,7 +42,7 @@ use super::{
 use cluster::Cluster;
 use cut_over::{CutOver, CutOverFlags};
 use follow::{
-    Follow, FollowFlags, Selection,
+    Follow, FollowFlags, Mode, Selection,
     source::{Source, SourceFlags, behind_sentinel},
 };
 use left_out::LeftOut;
@@ -386,10 +386,12 @@ impl Import {
         };
         let source_options = self.source_options(&address)?.with_timeout(None);
         let source = Source::open(&address, source_options, &self.sentinel, self.one_node)?;
-        let (replaces_all, copies_users, is_json) = (self.replace_all, self.copy_users, self.json);
-        let to = run.to;
-        Follow { address, source, to, options, selection, replaces_all, copies_users, is_json }
-            .run()
+        let mode = Mode {
+            replaces_all: self.replace_all,
+            copies_users: self.copy_users,
+            is_strict: self.strict,
+        };
+        Follow { address, source, to: run.to, options, selection, mode, is_json: self.json }.run()
     }
 
     fn cut_over(&self, address: Option<Target>, to: Targets) -> Result<(), Failure> {
@@ -400,7 +402,7 @@ impl Import {
         }
         let source = Source::open(&address, self.source_options(&address)?, &self.sentinel, false)?;
         let options = self.login.options()?.for_targets(&to)?;
-        CutOver::new(source, to, options, &self.cut_over)?.run(self.json)
+        CutOver::new(source, to, options, &self.cut_over)?.run(self.json, self.strict)
     }
 
     /// Copies the users of the `primaries` if `--copy-users` is given, and prints what became of each.

@@ -92,6 +92,10 @@ impl SourceState {
         self.reports_quorate || self.field("quorate_version").is_some()
     }
 
+    pub(super) fn is_valkey(&self) -> bool {
+        self.reports_valkey || self.field("valkey_version").is_some()
+    }
+
     /// Returns warnings for the user that don't stop the import.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let warnings = [

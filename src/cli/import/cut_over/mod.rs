@@ -24,6 +24,7 @@ use crate::cli::{
     durations,
     failure::Failure,
     output::{print, size, warn},
+    strict,
 };
 use server::Server;
 use successor::{Goal, Successor};
@@ -107,14 +108,18 @@ impl CutOver {
         })
     }
 
-    pub(super) fn run(mut self, is_json: bool) -> Result<(), Failure> {
+    pub(super) fn run(mut self, is_json: bool, is_strict: bool) -> Result<(), Failure> {
         let outcome = self.hand_over().map_err(|failure| self.give_up(&failure));
         // Clients that were held now get an answer. If this fails, the pause ends by itself.
         let _ = in_parallel(&mut self.primaries, Server::unpause);
         let paused = outcome?;
         self.target.tidy_up(&mut self.warnings);
-        self.report(paused, is_json);
-        Ok(())
+        let own = self.servers().flat_map(Server::warnings);
+        let warnings = Vec::from_iter(own.chain(self.warnings.iter().cloned()));
+        self.report(paused, &warnings, is_json);
+        strict::check(is_strict, warnings).map_err(|failure| {
+            Failure::Remote(format!("{failure}\n{} is open all the same", self.target.nodes))
+        })
     }
 
     /// Returns how long neither side took writes. `None` if an earlier run had begun to open the target.
@@ -260,9 +265,7 @@ impl CutOver {
         }
     }
 
-    fn report(&self, paused: Option<Duration>, is_json: bool) {
-        let own = self.servers().flat_map(Server::warnings);
-        let warnings = Vec::from_iter(own.chain(self.warnings.iter().cloned()));
+    fn report(&self, paused: Option<Duration>, warnings: &[String], is_json: bool) {
         warnings.iter().for_each(|text| warn(format_args!("{text}")));
         let fenced = self.servers().filter(|server| server.is_fenced());
         let (source, to) = (self.name(), self.target.nodes.to_string());

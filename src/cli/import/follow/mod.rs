@@ -40,6 +40,7 @@ use crate::cli::{
 };
 use report::Report;
 pub(super) use selection::Selection;
+pub(super) use session::Mode;
 use session::Session;
 use source::Source;
 use target::{Client, Nodes};
@@ -70,30 +71,19 @@ pub(super) struct Follow {
     /// How to connect to `to`. Its timeout is how long an unreachable source or target is tried again.
     pub(super) options: ConnectOptions,
     pub(super) selection: Selection,
-    /// Whether to only empty the target and make it follow. Such a run exits instead of copying, so no service can work
-    /// with this flag, and no restart of one deletes the data of a target that has been opened.
-    pub(super) replaces_all: bool,
-    pub(super) copies_users: bool,
+    pub(super) mode: Mode,
     pub(super) is_json: bool,
 }
 
 impl Follow {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let Self { address, source, to, options, selection, replaces_all, copies_users, is_json } =
-            self;
+        let Self { address, source, to, options, selection, mode, is_json } = self;
         let scheme = if address.unix_socket.is_some() { "" } else { "redis://" };
         let report = Report::new(format!("{scheme}{address}"), to.to_string(), is_json);
         let patience = options.timeout().unwrap_or(BUSY_TIMEOUT);
         let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
         let mut signals = Signals::new([SIGINT, SIGTERM])?;
-        let mut session = Session::new(
-            source,
-            Client::new(&nodes),
-            &selection,
-            &report,
-            replaces_all,
-            copies_users,
-        );
+        let mut session = Session::new(source, Client::new(&nodes), &selection, &report, mode);
         report.say("source", format_args!("{}", report.source));
         let outcome = thread::scope(|scope| {
             let running = scope.spawn(|| session.run());
@@ -106,7 +96,7 @@ impl Follow {
         });
         let (to, source) = (&report.to, &report.source);
         match outcome {
-            Ok(()) if replaces_all => report.finish(
+            Ok(()) if mode.replaces_all => report.finish(
                 "emptied",
                 Some(&format!("{to} refuses writes; to copy and follow, run this command without --replace-all")),
             ),

@@ -29,6 +29,7 @@ use crate::cli::{
     failure::Failure,
     import::{remote::Remote, users},
     output::{duration, escape_controls},
+    strict,
 };
 
 /// How often the target is asked whether it still follows, and the source for its primaries.
@@ -41,14 +42,24 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 /// How often a run may find positions that it did not write. The last batches of a killed run can cause that once.
 const OVERTAKEN_MAX: u32 = 2;
 
+/// What a run does besides following.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode {
+    /// Whether to only empty the target and make it follow. Such a run exits instead of copying, so no service can work
+    /// with this flag, and no restart of one deletes the data of a target that has been opened.
+    pub(crate) replaces_all: bool,
+    /// Whether the source's users are still to be copied.
+    pub(crate) copies_users: bool,
+    /// Whether a user that can't be copied is a failure.
+    pub(crate) is_strict: bool,
+}
+
 pub(super) struct Session<'a> {
     source: Source,
     target: Client<'a>,
     selection: &'a Selection,
     report: &'a Report,
-    replaces_all: bool,
-    /// Whether the source's users are still to be copied.
-    copies_users: bool,
+    mode: Mode,
     /// The source's name in the target's status, once this run has begun to write. From then on the run never makes
     /// the target follow again, because that would undo a cut-over.
     following: Option<String>,
@@ -64,16 +75,14 @@ impl<'a> Session<'a> {
         target: Client<'a>,
         selection: &'a Selection,
         report: &'a Report,
-        replaces_all: bool,
-        copies_users: bool,
+        mode: Mode,
     ) -> Self {
         Self {
             source,
             target,
             selection,
             report,
-            replaces_all,
-            copies_users,
+            mode,
             following: None,
             must_copy: None,
             failing_since: None,
@@ -143,19 +152,19 @@ impl<'a> Session<'a> {
         if self.following.is_none() {
             checks::warn_if_counted(&primaries, &self.source.options, self.report);
         }
-        let refusal = if self.replaces_all || shards.iter().all(|shard| shard.positions.is_empty())
-        {
-            None
-        } else {
-            match self.resume(&primaries, &shards)? {
-                Ok(links) => {
-                    self.following.clone_from(&shards[0].source);
-                    self.copy_users(&primaries)?;
-                    return Ok(self.run_streams(&primaries, links, &shards, None));
+        let refusal =
+            if self.mode.replaces_all || shards.iter().all(|shard| shard.positions.is_empty()) {
+                None
+            } else {
+                match self.resume(&primaries, &shards)? {
+                    Ok(links) => {
+                        self.following.clone_from(&shards[0].source);
+                        self.copy_users(&primaries)?;
+                        return Ok(self.run_streams(&primaries, links, &shards, None));
+                    }
+                    Err(refusal) => Some(refusal),
                 }
-                Err(refusal) => Some(refusal),
-            }
-        };
+            };
         self.copy(&primaries, &shards, refusal)
     }
 
@@ -212,7 +221,7 @@ impl<'a> Session<'a> {
             self.selection,
             &mut self.target,
         )?;
-        let must_be_empty = refusal.is_none() && !self.replaces_all;
+        let must_be_empty = refusal.is_none() && !self.mode.replaces_all;
         if must_be_empty {
             checks::check_empty(self.selection, &mut self.target)?;
         }
@@ -236,7 +245,7 @@ impl<'a> Session<'a> {
         let (mut shards, copy) = (self.target.status()?, RandomState::new().hash_one(0));
         self.clear(primaries, &mut shards, copy, !must_be_empty)?;
         self.copy_users(primaries)?;
-        if self.replaces_all {
+        if self.mode.replaces_all {
             // Without positions, the next run is a first copy.
             self.clear(&[], &mut shards, copy, false)?;
             return Err(Halt::Ended);
@@ -248,16 +257,17 @@ impl<'a> Session<'a> {
 
     /// Carries out `--copy-users`, once. Call it only while the target follows, or it could replace users in use.
     fn copy_users(&mut self, primaries: &[Primary]) -> Result<(), Failure> {
-        if !mem::take(&mut self.copies_users) {
+        if !mem::take(&mut self.mode.copies_users) {
             return Ok(());
         }
         let addresses = Vec::from_iter(primaries.iter().map(|primary| primary.address.clone()));
         let mut target =
             Remote::open_any(&self.target.nodes.addresses, &self.target.nodes.options)?;
-        for (what, outcome) in users::copy(&addresses, &self.source.options, &mut target)? {
+        let copied = users::copy(&addresses, &self.source.options, &mut target)?;
+        for (what, outcome) in &copied {
             self.report.say(outcome, format_args!("{what}"));
         }
-        Ok(())
+        strict::check(self.mode.is_strict, users::skipped(&copied))
     }
 
     /// Empties the target, and marks all streams as incomplete. A shard's keys go together with its first mark, and old
