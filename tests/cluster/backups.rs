@@ -253,17 +253,20 @@ fn bulk(bytes: &[u8]) -> Vec<u8> {
 /// Mocks the first of these members for one backup, which connects three times. The mock answers SNAPSHOT and RECORDS
 /// with `replies`, and then closes the connection.
 fn mock_node(listener: &TcpListener, members: &[&str], replies: Vec<Vec<u8>>) {
-    let member = |name| format!("member n0 {name}: up, voting, leads 0 slots\n");
-    let status: String = members.iter().map(member).collect();
-    let status = format!("node n0 {}, voting\n{status}", members[0]);
+    let mut info = format!("node:{}\r\nstate:voting\r\nslots:1\r\nvoters_needed:1\r\n", members[0]);
+    for (id, name) in members.iter().enumerate() {
+        info += &format!("slots_led_by_n{id}:0\r\n");
+        if id > 0 {
+            info += &format!("peer{id}:name={name},link=up\r\n");
+        }
+    }
     let mut replies = replies.into_iter();
     for _ in 0..3 {
         let client = accept(listener);
         for line in BufReader::new(&client).lines().map_while(Result::ok) {
             let reply = match line.as_str() {
                 "HELLO" => b"+OK\r\n".to_vec(),
-                "INFO" => bulk(b"slots:1\r\nvoters_needed:1\r\n"),
-                "STATUS" => bulk(status.as_bytes()),
+                "INFO" => bulk(info.as_bytes()),
                 "SNAPSHOT" | "RECORDS" if replies.len() == 0 => return,
                 "SNAPSHOT" | "RECORDS" => replies.next().unwrap_or_default(),
                 _ => continue,

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::request::fetch_status;
 use crate::cli::{
-    client::{Login, Targets},
+    client::{Login, Targets, replies::Status},
     durations,
     failure::Failure,
     output::print,
@@ -56,12 +56,12 @@ impl CanStop {
         let deadline = Instant::now() + self.wait;
         loop {
             let status = fetch_status(&node, &mut connection, "STATUSJSON")?;
-            let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
-            if status["can_stop"]["safe"] == true {
+            let verdict = serde_json::from_str(&status).ok().and_then(|all: Status| all.can_stop);
+            if verdict.as_ref().is_some_and(|verdict| verdict.safe) {
                 print(format_args!("{node} can be stopped\n"));
                 return Ok(());
             }
-            let Some(reason) = status["can_stop"]["reason"].as_str() else {
+            let Some(reason) = verdict.and_then(|verdict| verdict.reason) else {
                 return Err(Failure::Remote(format!(
                     "{node} runs an earlier release without this check; check /readyz of all other nodes"
                 )));

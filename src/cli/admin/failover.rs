@@ -1,10 +1,14 @@
 //! `quorate failover`: transfers the leadership to another member with the command FAILOVER.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::request::{call, call_json, choose_node, with_json_error};
-use crate::cli::{client::Login, failure::Failure, output::print};
+use crate::cli::{
+    client::{Login, replies::MemberList},
+    failure::Failure,
+    output::print,
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -52,11 +56,11 @@ impl Failover {
 
     fn move_and_show(&self) -> Result<(), Failure> {
         let (node, options, _) = choose_node(&self.nodes, &self.login)?;
-        let list = || call_json(&node, &options, &["MEMBERS", "JSON"]);
+        let list = || call_json::<MemberList>(&node, &options, &["MEMBERS", "JSON"]);
         let before = list()?;
         let mut request = vec!["FAILOVER"];
         if let Some(to) = &self.to {
-            let listed = to.parse::<u64>().ok().and_then(|id| address_of(&before, &json!(id)));
+            let listed = to.parse::<u64>().ok().and_then(|id| before.address_of(id));
             let (host, port) = listed.unwrap_or(to).rsplit_once(':').ok_or_else(|| {
                 Failure::refused(
                     "--to needs the id or the HOST:PORT of a member; see quorate members",
@@ -69,7 +73,7 @@ impl Failover {
         }
         call(&node, &options, &request)?;
         let after = list()?;
-        let [from, to] = [&before, &after].map(|list| address_of(list, &list["coordinator"]));
+        let (from, to) = (before.leader(), after.leader());
         let line = match (from, to) {
             _ if self.json => json!({ "previous": from, "leader": to }).to_string(),
             (Some(from), Some(to)) if from != to => format!("{to} leads in place of {from}"),
@@ -79,9 +83,4 @@ impl Failover {
         print(format_args!("{line}\n"));
         Ok(())
     }
-}
-
-/// Returns the address of the member with this id. `list` is the reply to MEMBERS JSON.
-fn address_of<'a>(list: &'a Value, id: &Value) -> Option<&'a str> {
-    list["members"].as_array()?.iter().find(|member| member["id"] == *id)?["address"].as_str()
 }

@@ -4,14 +4,13 @@ use std::{thread, time::Instant};
 
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
 use super::{
     request::{ClusterFlags, call, call_json, choose_node, with_json_error},
     wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
 };
 use crate::cli::{
-    client::{ConnectOptions, Target},
+    client::{ConnectOptions, Target, replies::MemberList},
     failure::Failure,
     output::print,
 };
@@ -91,20 +90,20 @@ struct LeavingMember {
 impl Change {
     /// Whether the change was cancelled. The arguments are replies to MEMBERS JSON, from before the request and from
     /// when no change was in progress any more.
-    fn was_cancelled(&self, before: &Value, after: &Value) -> bool {
-        let mut members = after["members"].as_array().into_iter().flatten();
+    fn was_cancelled(&self, before: &MemberList, after: &MemberList) -> bool {
+        let mut members = after.members.iter();
         let is_missing = match self {
             Self::Add { address } => {
                 let parse = |name: &str| MemberAddress::parse(&name.to_lowercase()).ok();
-                !members.any(|member| member["address"].as_str().and_then(parse) == parse(address))
+                !members.any(|member| parse(&member.address) == parse(address))
             }
             Self::Remove(leaving) | Self::Replace { member: leaving, .. } => {
                 let id = leaving.id.trim_start_matches(['n', 'N']).parse().ok();
-                members.any(|member| member["id"].as_u64() == id)
+                members.any(|member| Some(member.id) == id)
             }
             Self::Rescue { .. } | Self::Stop => false,
         };
-        is_missing && after["epoch"] != before["epoch"]
+        is_missing && after.epoch != before.epoch
     }
 
     fn request(&self) -> Vec<String> {
@@ -170,34 +169,31 @@ impl Members {
     fn wait_for_change(
         &self,
         mut node: Target,
-        mut last: Value,
+        mut last: MemberList,
         options: &ConnectOptions,
     ) -> Result<(Target, Vec<Target>), Failure> {
         let (before, mut replied_at) = (last.clone(), Instant::now());
         let mut printer = ProgressPrinter::new(self.cluster.json);
-        let (mut failures, mut epoch_min) = (0, last["epoch"].as_u64());
+        let (mut failures, mut epoch_min) = (0, last.epoch);
         let mut is_first = self.change.is_some();
         loop {
             match list(&node, options) {
-                Ok(next)
-                    if next["epoch"].as_u64() >= epoch_min
-                        || replied_at.elapsed() > SILENCE_MAX =>
-                {
-                    epoch_min = next["epoch"].as_u64();
+                Ok(next) if next.epoch >= epoch_min || replied_at.elapsed() > SILENCE_MAX => {
+                    epoch_min = next.epoch;
                     last = next;
                     replied_at = Instant::now();
-                    let Some(progress) = last["change"]["text"].as_str() else {
+                    let Some(change) = &last.change else {
                         if self.change.as_ref().is_some_and(|it| it.was_cancelled(&before, &last)) {
                             return Err(Failure::refused("the change was cancelled meanwhile"));
                         }
                         return Ok((node, members_of(&last)?));
                     };
-                    printer.print(format!("{progress}\n"));
+                    printer.print(format!("{}\n", change.text));
                 }
                 Err(failure) if replied_at.elapsed() > SILENCE_MAX => return Err(failure),
                 Ok(_) | Err(_) => {
                     // Another member may not know yet that the change has begun, so require a later epoch.
-                    epoch_min = epoch_min.map(|epoch| epoch + u64::from(is_first));
+                    epoch_min += u64::from(is_first);
                     node = members_of(&last)?.into_iter().cycle().nth(failures).unwrap_or(node);
                     failures += 1;
                 }
@@ -208,11 +204,10 @@ impl Members {
     }
 }
 
-fn members_of(list: &Value) -> Result<Vec<Target>, Failure> {
-    let all = list["members"].as_array().into_iter().flatten();
-    all.map(|member| Target::parse(member["address"].as_str().unwrap_or_default())).collect()
+fn members_of(list: &MemberList) -> Result<Vec<Target>, Failure> {
+    list.members.iter().map(|member| Target::parse(&member.address)).collect()
 }
 
-fn list(node: &Target, options: &ConnectOptions) -> Result<Value, Failure> {
+fn list(node: &Target, options: &ConnectOptions) -> Result<MemberList, Failure> {
     call_json(node, options, &["MEMBERS", "JSON"])
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::cli::{
@@ -99,11 +100,11 @@ pub(super) fn call(
 }
 
 /// Like `call`, but parses the reply as JSON.
-pub(super) fn call_json(
+pub(super) fn call_json<T: DeserializeOwned>(
     node: &Target,
     options: &ConnectOptions,
     request: &[&str],
-) -> Result<serde_json::Value, Failure> {
+) -> Result<T, Failure> {
     let unreadable = |_| Failure::Remote(format!("{node} sent no JSON for {}", request.join(" ")));
     serde_json::from_str(&call(node, options, request)?).map_err(unreadable)
 }

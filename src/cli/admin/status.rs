@@ -6,14 +6,15 @@ use clap::Args;
 
 use super::request::fetch_status;
 use crate::cli::{
-    client::{Login, Targets},
+    client::{Login, Targets, replies},
     failure::Failure,
     output::print,
 };
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The start of the line that STATUS prints if the node can reach a majority.
+/// The start of the line that STATUS prints if the node can reach a majority. A second request could contradict
+/// the printed text, and the user may be allowed no other command.
 const REACHED: &str = "majority   reached";
 
 const EXAMPLES: &str = "\
@@ -49,9 +50,12 @@ impl Status {
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
         let text = fetch_status(&node, &mut connection, request)?;
         print(format_args!("{}\n", text.trim_end()));
-        let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        if json["majority"]["reached"] == true || text.lines().any(|line| line.starts_with(REACHED))
-        {
+        let is_reached = if self.json {
+            serde_json::from_str(&text).is_ok_and(|status: replies::Status| status.majority.reached)
+        } else {
+            text.lines().any(|line| line.starts_with(REACHED))
+        };
+        if is_reached {
             return Ok(());
         }
         Err(Failure::Remote(format!(

@@ -3,6 +3,7 @@
 //! several shards, their snapshots are combined into one ([`super::shards`]).
 
 use std::{
+    collections::BTreeMap,
     hash::{BuildHasher as _, RandomState},
     io, thread,
     time::Instant,
@@ -27,8 +28,7 @@ use super::{
     sink::Sink,
 };
 use crate::cli::{
-    admin::top::Sample,
-    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Targets, Value},
     failure::Failure,
     output::escape_controls,
 };
@@ -64,7 +64,7 @@ struct Nodes {
     quorum: usize,
     slots: u32,
     /// Number of keys by database number, as reported by the first node.
-    keys: [u64; StrongDb::COUNT],
+    keys: BTreeMap<u64, u64>,
     all_are_strong: bool,
     /// Whether the nodes form one of several shards.
     is_shard: bool,
@@ -202,42 +202,40 @@ impl Nodes {
     /// would be no majority without that node.
     fn find(target: &Target, options: &ConnectOptions, needs_all: bool) -> Result<Self, Failure> {
         let failed = |error| Failure::Remote(format!("can't talk to {target}: {error}"));
-        let (mut connection, sample) = connect_and_sample(target, options).map_err(failed)?;
+        let (_, info) = connect_with_info(target, options).map_err(failed)?;
         let field = |name| {
             let missing = || failed(io::Error::other(format!("INFO has no field {name}")));
-            sample.number(name).ok_or_else(missing)
+            info.number(name).ok_or_else(missing)
         };
         let (quorum, slots) = (field("voters_needed")? as usize, field("slots")? as u32);
         if !(1..=SLOTS_MAX).contains(&slots) {
             return Err(failed(io::Error::other(format!("INFO reports {slots} slots"))));
         }
-        let keys = std::array::from_fn(|db| sample.part(&format!("db{db}"), "keys").unwrap_or(0));
-        let all = sample.members().len();
+        let keys = info.keyspace();
+        let all = info.members().len();
         // Learners may lack what a majority of the voters has.
         let quorum =
             if field("members_changing").is_ok_and(|changing| changing > 0) { all } else { quorum };
-        let info = connection.call(&["INFO", "strong"]).map_err(failed)?;
-        let all_are_strong = info.info_field("strong_databases") == Some("all");
-        let is_shard = info.info_field("shard_id").is_some();
-        drop(connection);
+        let all_are_strong = info.field("strong_databases") == Some("all");
+        let is_shard = info.field("shard_id").is_some();
         let (sources, missing) = (Vec::new(), Vec::new());
         let mut nodes =
             Self { sources, missing, all, quorum, slots, keys, all_are_strong, is_shard };
-        for member in sample.members() {
-            let name = member.name.clone();
+        for member in info.members() {
+            let name = member.to_owned();
             let connected =
                 Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));
             // Wait only for a node that the backup can't do without. Once too many are missing, it fails anyway.
             let spare = if needs_all { 0 } else { all.saturating_sub(quorum) };
             let connected = connected.and_then(|target| {
-                connect_and_sample(&target, &options.required(nodes.missing.len() == spare))
+                connect_with_info(&target, &options.required(nodes.missing.len() == spare))
             });
             match connected {
-                Ok((connection, sample)) if sample.state() == Some("voting") => {
+                Ok((connection, info)) if info.field("state") == Some("voting") => {
                     nodes.sources.push(Source { name, connection, db: Db::STRONG, is_lost: false });
                 }
-                Ok((_, sample)) => {
-                    let state = sample.state().unwrap_or("in an unknown state");
+                Ok((_, info)) => {
+                    let state = info.state().unwrap_or_else(|| "in an unknown state".to_owned());
                     nodes.missing.push(format!("{name} is {state}, and may lack writes"));
                 }
                 Err(error) => nodes.missing.push(format!("{name}: {error}")),
@@ -249,8 +247,9 @@ impl Nodes {
     /// Returns the approximate number of keys in the databases in `wanted`.
     fn keys_of(&self, wanted: &[Db]) -> u64 {
         let level = |number| Db::new(number).filter(|_| !self.all_are_strong).unwrap_or(Db::STRONG);
-        let chosen = (0..).zip(self.keys).filter(|(number, _)| wanted.contains(&level(*number)));
-        chosen.map(|(_, keys)| keys).fold(0, u64::saturating_add)
+        let chosen =
+            StrongDb::all().map(StrongDb::number).filter(|db| wanted.contains(&level(*db)));
+        chosen.filter_map(|db| self.keys.get(&db.into()).copied()).fold(0, u64::saturating_add)
     }
 
     /// Copies the snapshot of the strong databases from one node. If that fails, tries the next node, whose snapshot
@@ -381,13 +380,10 @@ impl Nodes {
     }
 }
 
-fn connect_and_sample(
-    target: &Target,
-    options: &ConnectOptions,
-) -> io::Result<(Connection, Sample)> {
+fn connect_with_info(target: &Target, options: &ConnectOptions) -> io::Result<(Connection, Info)> {
     let mut connection = Connection::connect(target, options, BUSY_TIMEOUT)?;
-    let sample = Sample::take(&mut connection)?;
-    Ok((connection, sample))
+    let info = Info::of_node(&mut connection)?;
+    Ok((connection, info))
 }
 
 impl Source {

@@ -11,12 +11,10 @@ use base::shards::ShardId;
 use log::Disk as _;
 use node::backup::Timeline;
 use os::Directory;
-use serde_json::Value as Json;
 
 use super::history_files::HistoryFiles;
 use crate::cli::{
-    admin::top::Sample,
-    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Login, Target, Targets},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Login, Target, Targets, members_by_shard},
     failure::Failure,
     output::{escape_controls, now_ms, warn},
 };
@@ -64,7 +62,7 @@ pub(crate) fn find(
     let options = login.options()?.for_targets(&from)?.required(true);
     let (target, mut connection) = from.connect_any(&options, BUSY_TIMEOUT)?;
     let options = options.for_target(&target)?;
-    let shards = members(&mut connection, &target)
+    let shards = members_by_shard(&mut connection, &target)
         .map_err(|error| Failure::Remote(with_advice(format!("{target}: {error}"))))?;
     let group = |(shard, names): (Option<ShardId>, Vec<String>)| {
         let source = |name: &String| {
@@ -75,30 +73,6 @@ pub(crate) fn find(
         Ok(Group { shard, sources: names.iter().map(source).collect::<Result<_, Failure>>()? })
     };
     shards.into_iter().filter(|(_, names)| !names.is_empty()).map(group).collect()
-}
-
-/// Returns the addresses of each shard's members. Without shards `target` comes first, since it may be the only address
-/// that can be reached from here.
-pub(crate) fn members(
-    connection: &mut Connection,
-    target: &Target,
-) -> io::Result<BTreeMap<Option<ShardId>, Vec<String>>> {
-    let sample = Sample::take(connection)?;
-    if sample.number("shard_id").is_none() {
-        let (own, all) = (target.to_string(), sample.members());
-        let others = all.iter().map(|member| member.name.clone());
-        let others = Vec::from_iter(others.filter(|name| all.len() > 1 && *name != own));
-        return Ok(BTreeMap::from([(None, [vec![own], others].concat())]));
-    }
-    let list = connection.call_checked(&["SHARDS", "JSON"])?;
-    let list: Json = serde_json::from_slice(list.text().unwrap_or_default())?;
-    let shard = |shard: &Json| {
-        let id = ShardId(u16::try_from(shard["id"].as_u64()?).ok()?);
-        let members = shard["members"].as_array()?.iter().filter_map(Json::as_str);
-        Some((Some(id), members.map(str::to_owned).collect()))
-    };
-    let shards = list["shards"].as_array().and_then(|all| all.iter().map(shard).collect());
-    shards.ok_or_else(|| io::Error::other("unexpected reply to SHARDS JSON"))
 }
 
 /// `dir` is the folder of one node, or has such folders.

@@ -2,10 +2,12 @@
 
 mod connection;
 mod defaults;
+mod info;
 mod json;
 mod level;
 pub(crate) mod login;
 mod options;
+pub(crate) mod replies;
 mod source_login;
 mod stream;
 mod target;
@@ -16,6 +18,7 @@ mod value;
 
 pub(super) use connection::{Connection, append_request};
 
+pub(super) use info::{Info, Peer, members_by_shard};
 pub(super) use json::to_json;
 pub(super) use level::Level;
 pub(super) use login::Login;

@@ -6,6 +6,8 @@ use std::{
     io::{self, BufRead, Read as _},
 };
 
+use serde::de::DeserializeOwned;
+
 /// Maximum length of a line in a reply.
 const LINE_SIZE_MAX: u64 = 64 * 1024;
 /// Maximum length of a string. It is the limit of Redis, so that all its replies can be read.
@@ -71,6 +73,11 @@ impl Value {
     /// The text of any kind of string, with invalid UTF-8 replaced. Empty for other replies.
     pub(crate) fn lossy_text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.text().unwrap_or_default())
+    }
+
+    /// Parses a string that holds JSON.
+    pub(crate) fn parse_json<T: DeserializeOwned>(&self) -> io::Result<T> {
+        Ok(serde_json::from_slice(self.text().unwrap_or_default())?)
     }
 
     /// The value of a field in a reply to INFO.

@@ -11,7 +11,7 @@ use base::slot::{SLOTS, Slot};
 
 use super::query::{Features, Page, Query, list};
 use crate::cli::{
-    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Targets, Value},
     failure::Failure,
     import::{cluster::Cluster, scan::Server},
     output::escape_controls,
@@ -98,9 +98,7 @@ impl Side {
 
     /// Returns the databases that INFO lists. There are none if the user may not run INFO.
     pub(super) fn databases(&self) -> BTreeSet<u64> {
-        let number = |line: &str| line.strip_prefix("db")?.split_once(":keys=")?.0.parse().ok();
-        let infos = self.infos.iter().filter_map(|info| str::from_utf8(info.text()?).ok());
-        infos.flat_map(str::lines).filter_map(number).collect()
+        self.infos.iter().flat_map(|info| Info::of(info).keyspace().into_keys()).collect()
     }
 
     pub(super) fn select(&mut self, db: &str) -> Result<(), Failure> {

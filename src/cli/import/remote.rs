@@ -85,12 +85,3 @@ pub(super) fn elements(reply: &Value) -> &[Value] {
         _ => &[],
     }
 }
-
-/// Returns each database that has keys according to INFO, and their number.
-pub(super) fn databases_with_keys(info: &Value) -> Vec<(u64, u64)> {
-    let database = |line: &str| {
-        let (db, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-        db.parse().ok().zip(rest.split(',').next()?.parse().ok().filter(|count| *count > 0))
-    };
-    info.lossy_text().lines().filter_map(database).collect()
-}

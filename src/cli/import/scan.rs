@@ -11,7 +11,7 @@ use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
 
 use super::source_state::SourceState;
 use crate::cli::{
-    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Value, append_request},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Value, append_request},
     failure::Failure,
     output::{display_key, escape_controls, now_ms},
 };
@@ -26,8 +26,8 @@ const GUESSED_SIZE: usize = 16 * 1024;
 const COLLECTIONS: [&str; 5] = ["hash", "list", "set", "stream", "zset"];
 /// Maximum number of collections that are requested at once. The server does not report their sizes.
 const DUMPS_MAX: usize = 32;
-/// The lines in INFO while a server is loading a file or a snapshot from its primary.
-const LOADING_LINES: [&str; 2] = ["loading:1", "async_loading:1"];
+/// The fields of INFO that are 1 while a server is loading a file or a snapshot from its primary.
+const LOADING_FIELDS: [&str; 2] = ["loading", "async_loading"];
 const LOADING: &str = "it is still loading its data; import it when it has finished";
 
 pub(super) enum ScanResult<'a> {
@@ -99,8 +99,8 @@ impl Server {
         let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
         let reports = |name, word: &[u8]| hello.field(name).and_then(Value::text) == Some(word);
         let reply = self.ask(&["INFO"])?;
-        let info = reply.text().map(|info| String::from_utf8_lossy(info).into_owned());
-        if info.iter().flat_map(|info| info.lines()).any(|line| LOADING_LINES.contains(&line)) {
+        let info = reply.text().map(|_| Info::of(&reply));
+        if LOADING_FIELDS.iter().any(|name| reply.info_field(name) == Some("1")) {
             return Err(self.failure(LOADING));
         }
         Ok(SourceState {

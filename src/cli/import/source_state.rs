@@ -5,7 +5,7 @@
 
 use data::rdb::Newest;
 
-use crate::cli::output::escape_controls;
+use crate::cli::{client::Info, output::escape_controls};
 
 /// A replica counts as stale after this many seconds without data from its primary. By default a primary pings its
 /// replicas every 10 seconds, and Redis reports a link as up until it has been silent for a minute.
@@ -13,7 +13,7 @@ const SILENCE_SECONDS_MAX: u64 = 30;
 
 pub(super) struct SourceState {
     /// The reply to INFO. `None` if the server refuses that command.
-    pub(super) info: Option<String>,
+    pub(super) info: Option<Info>,
     /// Whether HELLO reports the role replica. The following fields also come from HELLO.
     pub(super) is_replica: bool,
     pub(super) is_cluster: bool,
@@ -24,16 +24,12 @@ pub(super) struct SourceState {
 
 impl SourceState {
     fn field(&self, name: &str) -> Option<&str> {
-        self.info.as_ref()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+        self.info.as_ref()?.field(name)
     }
 
     /// Returns the number and the key count of each database that has keys. Empty without INFO.
     pub(super) fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
-        let database = |line: &str| {
-            let (db, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-            db.parse().ok().zip(rest.split(',').next()?.parse().ok())
-        };
-        self.info.iter().flat_map(|info| info.lines()).filter_map(database)
+        self.info.iter().flat_map(Info::keyspace)
     }
 
     /// Returns the number of function libraries. `None` without INFO.
@@ -136,7 +132,7 @@ mod tests {
 
     fn state(fields: &str) -> SourceState {
         SourceState {
-            info: Some(fields.replace(' ', "\r\n")),
+            info: Some(Info::parse(&fields.replace(' ', "\r\n"))),
             is_replica: false,
             is_cluster: false,
             reports_quorate: false,

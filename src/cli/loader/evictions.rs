@@ -17,8 +17,7 @@ use super::{
     pipeline::{CHECKED_KEYS_MAX, Pipeline},
 };
 use crate::cli::{
-    backup::sources::members,
-    client::{ConnectOptions, Connection, Target, Value},
+    client::{ConnectOptions, Connection, Target, Value, members_by_shard},
     failure::Failure,
     output::{display_key, now_ms, warn},
 };
@@ -204,7 +203,7 @@ impl NodeState {
 
 /// Returns the other nodes of all shards, or `None` if the server does not list them.
 fn other_nodes(connection: &mut Connection, own: &Target) -> io::Result<Option<Vec<Target>>> {
-    let names = match members(connection, own) {
+    let names = match members_by_shard(connection, own) {
         Ok(shards) => shards.into_values().flatten(),
         // An error reply has this kind, and leaves the connection usable.
         Err(error) if error.kind() == io::ErrorKind::Other => return Ok(None),

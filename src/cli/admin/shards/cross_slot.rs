@@ -6,7 +6,10 @@ use serde_json::{Value, json};
 
 use crate::cli::{
     admin::request::call_json,
-    client::{ConnectOptions, Target},
+    client::{
+        ConnectOptions, Target,
+        replies::{CrossSlot, CrossSlotKind},
+    },
     failure::Failure,
     output::{count, duration, escape_controls, warn},
 };
@@ -15,8 +18,8 @@ pub(super) struct CrossSlotCounts {
     pub(super) count: u64,
     /// The shortest time for which any of the answering members has been counting.
     seconds: u64,
-    /// The kinds of requests, in the format of SHARDS CROSSSLOT JSON, the most frequent first.
-    kinds: Vec<Value>,
+    /// The kinds of requests, the most frequent first.
+    kinds: Vec<CrossSlotKind>,
     /// The members that have not answered.
     missing: Vec<String>,
 }
@@ -27,7 +30,7 @@ impl CrossSlotCounts {
         let mut all = Self { count: 0, seconds: u64::MAX, kinds: Vec::new(), missing: Vec::new() };
         for member in members {
             match call_json(member, options, &["SHARDS", "CROSSSLOT", "JSON"]) {
-                Ok(reported) => all.add(&reported),
+                Ok(reported) => all.add(reported),
                 Err(failure) if all.missing.len() + 1 == members.len() => return Err(failure),
                 Err(failure) => {
                     warn(format_args!("one member is not counted: {failure}"));
@@ -35,21 +38,17 @@ impl CrossSlotCounts {
                 }
             }
         }
-        all.kinds.sort_by_key(|kind| std::cmp::Reverse(number(kind, "count")));
+        all.kinds.sort_by_key(|kind| std::cmp::Reverse(kind.count));
         Ok(all)
     }
 
-    fn add(&mut self, reported: &Value) {
-        self.count += number(reported, "count");
-        self.seconds = self.seconds.min(number(reported, "seconds"));
-        for kind in
-            reported["kinds"].as_array().into_iter().flatten().filter(|kind| kind.is_object())
-        {
-            match self.kinds.iter_mut().find(|known| known["what"] == kind["what"]) {
-                Some(known) => {
-                    known["count"] = (number(known, "count") + number(kind, "count")).into()
-                }
-                None => self.kinds.push(kind.clone()),
+    fn add(&mut self, reported: CrossSlot) {
+        self.count += reported.count;
+        self.seconds = self.seconds.min(reported.seconds);
+        for kind in reported.kinds {
+            match self.kinds.iter_mut().find(|known| known.what == kind.what) {
+                Some(known) => known.count += kind.count,
+                None => self.kinds.push(kind),
             }
         }
     }
@@ -64,18 +63,13 @@ impl CrossSlotCounts {
         let head =
             format!("requests that needed several slots: {all}, counted for at least {time}\n");
         self.kinds.iter().fold(head, |text, kind| {
-            let keys = kind["keys"].as_array().into_iter().flatten().filter_map(Value::as_str);
-            let what = kind["what"].as_str().unwrap_or_default().to_owned();
+            let (what, keys) = (kind.what.clone(), kind.keys.iter());
             let example = escape_controls(keys.fold(what, |all, key| all + " \"" + key + "\""));
-            text + &format!("{:>10}  {example}\n", count(number(kind, "count")))
+            text + &format!("{:>10}  {example}\n", count(kind.count))
         })
     }
 
     pub(super) fn json(&self) -> Value {
         json!({ "count": self.count, "seconds": self.seconds, "kinds": self.kinds, "missing": self.missing })
     }
-}
-
-fn number(object: &Value, name: &str) -> u64 {
-    object[name].as_u64().unwrap_or_default()
 }

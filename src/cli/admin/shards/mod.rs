@@ -17,7 +17,6 @@ use crate::cli::{
     strict,
 };
 pub(crate) use client::ShardsClient;
-pub(crate) use list::nodes;
 
 /// How long the node of a new shard may take to accept a connection, before a warning is printed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -147,7 +146,7 @@ impl Shards {
     /// Prints the requests that a second shard would refuse, and fails if there are any, unless `yes` is set. The nodes
     /// check this too, but can't show the keys from all members.
     fn check_requests(&self, client: &ShardsClient, yes: bool) -> Result<(), Failure> {
-        if !list::has_one_shard(&client.list) {
+        if client.list.joined().count() != 1 {
             return Ok(());
         }
         let counts = client.cross_slot()?;

@@ -24,11 +24,11 @@ use crate::cli::{
     client::{ConnectOptions, Connection, Login, Target, Targets},
     durations,
     failure::Failure,
-    output::print_bytes,
+    output::{print_bytes, warn},
 };
 use activity::{Activity, Meter, View};
 use ranking::{Ranking, Sort};
-pub(crate) use sample::Sample;
+use sample::Sample;
 use screen::{Input, Screen};
 use view::NodeView;
 
@@ -142,6 +142,9 @@ impl Top {
             for_each(nodes, |name, node| node.poll(name, view, interval));
         };
         poll(nodes, self.view);
+        if nodes.values().flat_map(|node| &node.now).any(|sample| !sample.has_problem_list()) {
+            warn(format_args!("to see all problems, the user needs +statusjson +client|list"));
+        }
         let mut screen = None;
         loop {
             let mut due = Instant::now() + interval;
@@ -261,9 +264,7 @@ fn discover(nodes: &mut Nodes, options: &ConnectOptions) -> bool {
         })
         .collect();
     let samples = nodes.values().filter_map(|node| node.now.as_ref().ok());
-    let named = samples.clone().flat_map(Sample::members).map(|member| &member.name);
-    let named: Vec<String> =
-        named.chain(samples.flat_map(|sample| &sample.nodes_of_shards)).cloned().collect();
+    let named = Vec::from_iter(samples.flat_map(Sample::nodes).map(str::to_owned));
     let before = nodes.len();
     for name in named {
         if let Ok(target) = Target::parse(&name) {
@@ -298,7 +299,7 @@ impl Node {
                 self.connection.insert(Connection::connect(&self.target, &self.options, TIMEOUT)?)
             }
         };
-        let sample = Sample::take_with_shards(connection)?;
+        let sample = Sample::take(connection, self.now.as_ref().ok())?;
         let name = sample.name().unwrap_or(name);
         self.rates = self.meter.measure((name, connection), view, interval)?;
         Ok(sample)

@@ -1,99 +1,55 @@
-//! The statistics of one node at one moment, from its INFO and STATUS. Anything that the node does not report is
+//! The statistics of one node at one moment, from its INFO and STATUSJSON. Anything that the node does not report is
 //! `None`.
 
-use crate::cli::{
-    admin::shards,
-    client::{Connection, Value},
+use std::{io, time::Instant};
+
+use crate::cli::client::{
+    Connection, Info, Peer, Value,
+    replies::{MemberHealth, Moves, ShardList, Status},
 };
-use data::store::strong::StrongDb;
-use std::{collections::BTreeMap, io, time::Instant};
 
 /// The consistency levels.
 pub(super) const LEVELS: [&str; 3] = ["strong", "quorum", "eventual"];
 /// Minimum number of seconds between two samples for a rate to be computed.
 const SECONDS_MIN: f64 = 0.04;
 
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Sample {
-    pub(super) at: Instant,
-    fields: BTreeMap<String, String>,
-    status: Status,
-    /// The names of the nodes of all shards, if there are several.
-    pub(super) nodes_of_shards: Vec<String>,
-}
+/// The problems that are shown for each node that has them, and those that concern all shards.
+const WARNINGS: [&str; 3] = ["database_refusals", "databases_differ", "no_leader"];
+const SHARD_PROBLEMS: [&str; 4] = ["move_stuck", "shard_behind", "shard_down", "shard_member_down"];
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Status {
-    name: Option<String>,
-    own: Option<String>,
-    stuck: Option<String>,
-    warnings: Vec<String>,
-    moves: Option<String>,
-    shard_problems: Vec<String>,
-    members: Vec<Member>,
-}
-
-/// One member, as a node sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) name: String,
-    /// The member's state, such as "up, voting", "suspect, voting" or "unreachable".
-    pub(super) state: String,
-    /// Number of bytes that the member has not acknowledged; `None` for the reporting node itself.
-    pub(super) lag_bytes: Option<u64>,
-    /// Number of log entries that the member lacks, if the reporting node is the leader.
-    pub(super) entries: Option<u64>,
-    /// Whether the member lacks more than those bytes, and is catching up through a repair pass or a snapshot.
-    pub(super) behind: bool,
-}
-
-impl Member {
-    /// Whether the reporting node gets no answer from the member.
-    pub(super) fn is_suspect(&self) -> bool {
-        self.state.starts_with("suspect") || self.state.starts_with("unreachable")
-    }
+#[derive(Clone, Debug)]
+pub(super) struct Sample {
+    at: Instant,
+    pub(super) info: Info,
+    /// `None` if the user may not run STATUSJSON.
+    status: Option<Status>,
+    /// `None` if there is only one shard, or the user may not list them.
+    shards: Option<ShardList>,
 }
 
 impl Sample {
-    pub(crate) fn take(connection: &mut Connection) -> io::Result<Self> {
-        let info = text(&connection.call_checked(&["INFO"])?)?;
-        let status = text(&connection.call_checked(&["STATUS"])?)?;
-        Ok(Self::read(Instant::now(), &info, &status))
-    }
-
-    /// Like `take`, but also lists the nodes of all shards, unless the user may not ask for them.
-    pub(super) fn take_with_shards(connection: &mut Connection) -> io::Result<Self> {
-        let mut sample = Self::take(connection)?;
-        if sample.shard().is_some() {
-            let list = connection.call(&["SHARDS", "JSON"])?;
-            let list: serde_json::Value =
-                serde_json::from_slice(list.text().unwrap_or_default()).unwrap_or_default();
-            sample.nodes_of_shards = shards::nodes(&list).map(str::to_owned).collect();
+    /// Asks a node. If it has refused STATUSJSON for the `last` sample, that is not sent again, because each refusal
+    /// counts as a denied access.
+    pub(super) fn take(connection: &mut Connection, last: Option<&Self>) -> io::Result<Self> {
+        let (info, at) = (Info::of_node(connection)?, Instant::now());
+        let mut status: Option<Status> = None;
+        if last.is_none_or(Self::has_problem_list) {
+            match connection.call(&["STATUSJSON"])? {
+                Value::Error(why) if why.starts_with("NOPERM") => {}
+                Value::Error(why) => return Err(io::Error::other(why)),
+                reply => status = Some(reply.parse_json()?),
+            }
         }
-        Ok(sample)
+        let shards = match &mut status {
+            _ if info.field("shard_id").is_none() => None,
+            Some(status) => status.shards.take(),
+            None => connection.call(&["SHARDS", "JSON"])?.parse_json().ok(),
+        };
+        Ok(Self { at, info, status, shards })
     }
 
-    fn read(at: Instant, info: &str, status: &str) -> Self {
-        let fields = info.lines().filter_map(|line| line.split_once(':'));
-        let fields = fields.map(|(name, value)| (name.to_owned(), value.trim().to_owned()));
-        Self {
-            at,
-            fields: fields.collect(),
-            status: read_status(status),
-            nodes_of_shards: Vec::new(),
-        }
-    }
-
-    /// Returns a numeric field of INFO.
-    pub(crate) fn number(&self, name: &str) -> Option<u64> {
-        self.fields.get(name)?.parse().ok()
-    }
-
-    /// Returns the number named `part` in a field of INFO like `count=3,p50=17`.
-    pub(crate) fn part(&self, name: &str, part: &str) -> Option<u64> {
-        let parts = self.fields.get(name)?.split(',');
-        let value = parts.filter_map(|field| field.split_once('=')).find(|(key, _)| *key == part);
-        value?.1.parse().ok()
+    pub(super) const fn has_problem_list(&self) -> bool {
+        self.status.is_some()
     }
 
     /// Returns how much a counter of INFO has risen per second since an earlier sample, or `None` if the node was
@@ -105,23 +61,22 @@ impl Sample {
     }
 
     pub(super) fn increase(&self, earlier: &Self, name: &str) -> Option<u64> {
-        let incarnation = |sample: &Self| sample.fields.get("incarnation").cloned();
-        if incarnation(self) != incarnation(earlier) {
+        if self.info.field("incarnation") != earlier.info.field("incarnation") {
             return None;
         }
-        self.number(name)?.checked_sub(earlier.number(name)?)
+        self.info.number(name)?.checked_sub(earlier.info.number(name)?)
     }
 
     /// The number of keys in all databases.
     pub(super) fn keys(&self) -> u64 {
-        let numbered = (0..StrongDb::COUNT).filter_map(|db| self.part(&format!("db{db}"), "keys"));
-        let named = LEVELS.iter().filter_map(|level| self.number(&format!("keys_{level}")));
+        let numbered = self.info.keyspace().into_values();
+        let named = LEVELS.iter().filter_map(|level| self.info.number(&format!("keys_{level}")));
         numbered.chain(named).sum()
     }
 
     /// The name of the leader that the node knows.
     pub(super) fn leader(&self) -> Option<&str> {
-        self.fields.get("leader").map(String::as_str).filter(|name| !name.is_empty())
+        self.info.field("leader").filter(|name| !name.is_empty())
     }
 
     /// Whether this node is the leader.
@@ -130,85 +85,68 @@ impl Sample {
     }
 
     /// The node's warnings: that it has no leader, or that its strong databases differ from those of its peers.
-    pub(super) fn warnings(&self) -> &[String] {
-        &self.status.warnings
+    pub(super) fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.problems(&WARNINGS)
     }
 
     /// The id of the node's shard, or `None` if the cluster has only one.
     pub(super) fn shard(&self) -> Option<u64> {
-        self.number("shard_id")
+        self.info.number("shard_id")
     }
 
     /// The progress of slot moves, if there are any.
-    pub(super) fn moves(&self) -> Option<&str> {
-        self.status.moves.as_deref()
+    pub(super) fn moves(&self) -> Option<String> {
+        let list = self.shards.as_ref()?;
+        let Moves { slots_left: left, percent, seconds_left } = list.moves?;
+        Some(match seconds_left {
+            _ if list.stopped => format!("stopped with {left} slots left; SHARDS BALANCE goes on"),
+            Some(seconds) => {
+                format!("{left} slots left, {percent} % done, about {seconds} s to go")
+            }
+            None => format!("{left} slots left"),
+        })
     }
 
     /// The problems that the node reports about other shards or slot moves.
-    pub(super) fn shard_problems(&self) -> &[String] {
-        &self.status.shard_problems
+    pub(super) fn shard_problems(&self) -> impl Iterator<Item = &str> {
+        self.problems(&SHARD_PROBLEMS)
     }
 
     /// The node's name in the cluster.
     pub(super) fn name(&self) -> Option<&str> {
-        self.status.name.as_deref()
-    }
-
-    /// The state of the node: "voting", for example.
-    pub(crate) fn state(&self) -> Option<&str> {
-        self.status.own.as_deref()
+        self.info.field("node")
     }
 
     /// What keeps the node from voting, if anything.
     pub(super) fn stuck(&self) -> Option<&str> {
-        self.status.stuck.as_deref()
+        self.problems(&["stuck"]).next().or_else(|| self.info.field("obstacle"))
     }
 
-    /// All members, as this node sees them.
-    pub(crate) fn members(&self) -> &[Member] {
-        &self.status.members
+    /// The names of all nodes that this one knows, also those of other shards.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &str> {
+        self.info.members().into_iter().chain(self.shards.iter().flat_map(ShardList::nodes))
     }
-}
 
-fn text(value: &Value) -> io::Result<String> {
-    let bytes = value.text().ok_or_else(|| io::Error::other("the answer is not text"))?;
-    Ok(String::from_utf8_lossy(bytes).into_owned())
-}
-
-fn read_status(text: &str) -> Status {
-    let mut status = Status::default();
-    for line in text.lines() {
-        let Some((word, rest)) = line.split_once(' ') else { continue };
-        let rest = rest.trim();
-        match word {
-            "node" => {
-                if let Some((who, state)) = rest.split_once(", ") {
-                    status.name = who.split_whitespace().nth(1).map(str::to_owned);
-                    status.own = Some(state.to_owned());
-                }
-            }
-            "stuck" => status.stuck = Some(rest.to_owned()),
-            "outage" | "databases" => status.warnings.push(rest.to_owned()),
-            "moves" => status.moves = Some(rest.to_owned()),
-            "shards" => status.shard_problems.push(rest.to_owned()),
-            "member" => status.members.extend(read_member(rest)),
-            _ => {}
-        }
+    /// Returns the peer with this name if the node hears from it. Otherwise its lag is unknown.
+    pub(super) fn live_peer(&self, name: &str) -> Option<Peer<'_>> {
+        let peer = self.info.peers().find(|peer| peer.name == name);
+        peer.filter(|peer| self.health_of(name).map_or(peer.is_linked, |member| member.up))
     }
-    status
-}
 
-/// Parses a line like `n1 localhost:9001: up, voting, 2 entries and 90 bytes behind`.
-fn read_member(line: &str) -> Option<Member> {
-    let (who, what) = line.split_once(": ")?;
-    let name = who.split_whitespace().nth(1)?.to_owned();
-    // Releases before Raft say how many slots each member leads.
-    let is_state =
-        |part: &&str| !part.starts_with("leads") && !part.contains(|c: char| c.is_ascii_digit());
-    let state = what.split(", ").take_while(is_state).collect::<Vec<_>>().join(", ");
-    let count = |unit| what.split_once(unit)?.0.rsplit(' ').next()?.parse().ok();
-    let (lag_bytes, entries) = (count(" bytes behind"), count(" entries"));
-    Some(Member { name, state, lag_bytes, entries, behind: what.contains(" catch") })
+    /// Whether the node gets no answer from the member with this name.
+    pub(super) fn suspects(&self, name: &str) -> bool {
+        let is_unlinked = || self.info.peers().any(|peer| peer.name == name && !peer.is_linked);
+        self.health_of(name).map_or_else(is_unlinked, MemberHealth::is_suspect)
+    }
+
+    fn health_of(&self, name: &str) -> Option<&MemberHealth> {
+        self.status.as_ref()?.members.iter().find(|member| member.name == name)
+    }
+
+    fn problems(&self, names: &'static [&str]) -> impl Iterator<Item = &str> {
+        let all = self.status.iter().flat_map(|status| &status.problems);
+        all.filter(|problem| names.contains(&&*problem.name)).map(|problem| &*problem.text)
+    }
 }
 
 #[cfg(test)]
@@ -217,18 +155,20 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(crate) const STATUS: &str = "\
-node       n0 localhost:9000, voting
-majority   reached: 2 of 3 nodes vote, 2 needed
-stuck      something is in the way
-leader     n0 localhost:9000, term 3
-requests  0 in progress with 0 bytes, 0 waiting for a leader
-member     n0 localhost:9000: this node, voting, leads
-member     n1 localhost:9001: suspect, voting, 4 entries and 512 bytes behind, catching up
-member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
-";
+    const STATUS: &str = r#"{
+        "node": "localhost:9000", "majority": { "reached": true },
+        "problems": [{ "name": "stuck", "text": "something is in the way" }, { "name": "newer", "text": "" }],
+        "members": [
+            { "name": "localhost:9000", "up": true, "state": "this node, voting" },
+            { "name": "localhost:9001", "up": true, "state": "suspect, voting" },
+            { "name": "localhost:9002", "up": false, "state": "unreachable" }
+        ]
+    }"#;
+    const MEMBERS: &str = "node:localhost:9000\nstate:voting\nslots_led_by_n0:1\nslots_led_by_n1:0\nslots_led_by_n2:0\n\
+        peer1:name=localhost:9001,link=up,unacknowledged_bytes=512,behind=1,lag_entries=4\n\
+        peer2:name=localhost:9002,link=down,unacknowledged_bytes=9,behind=1\n";
 
-    pub(crate) fn sample(at: Instant, operations: u64, incarnation: u64) -> Sample {
+    pub(in super::super) fn sample(at: Instant, operations: u64, incarnation: u64) -> Sample {
         let info = format!(
             "# Server\r\nincarnation:{incarnation}\r\n\r\n# Load\r\nrequests_strong:{operations}\r\n\
              requests_quorum:0\r\nrequests_eventual:5\r\n\
@@ -237,7 +177,8 @@ member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
              db0:keys=7,expires=0,avg_ttl=0\r\ndb15:keys=2,expires=0,avg_ttl=0\r\nkeys_quorum:1\r\n",
             operations * 1500
         );
-        Sample::read(at, &info, STATUS)
+        let status = serde_json::from_str(STATUS).expect("a status");
+        Sample { at, info: Info::parse(&(info + MEMBERS)), status, shards: None }
     }
 
     #[test]
@@ -246,36 +187,29 @@ member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
         let (first, second) = (sample(now, 100, 1), sample(now + Duration::from_secs(2), 500, 1));
         assert_eq!(second.rate(&first, "requests_strong"), Some(200.0));
         assert_eq!(second.increase(&first, "log_sync_us"), Some(600_000));
-        assert_eq!(second.part("latency_us_strong", "p99"), Some(2500));
+        assert_eq!(second.info.part("latency_us_strong", "p99"), Some(2500));
         assert_eq!(second.keys(), 10);
         for name in ["requests_none", "role"] {
             assert_eq!(second.rate(&first, name), None);
         }
-        assert_eq!(second.part("latency_us_quorum", "p99"), None);
+        assert_eq!(second.info.part("latency_us_quorum", "p99"), None);
         let restarted = sample(now + Duration::from_secs(4), 900, 2);
         assert_eq!(restarted.rate(&second, "requests_strong"), None, "it counts from zero again");
     }
 
     #[test]
-    fn members_are_read_from_status() {
-        let sample = sample(Instant::now(), 1, 1);
-        assert_eq!(sample.name(), Some("localhost:9000"));
-        assert_eq!(
-            (sample.state(), sample.stuck()),
-            (Some("voting"), Some("something is in the way"))
-        );
-        let seen: Vec<_> =
-            sample.members().iter().map(|m| (m.name.as_str(), m.is_suspect())).collect();
-        let expected =
-            [("localhost:9000", false), ("localhost:9001", true), ("localhost:9002", false)];
-        assert_eq!(seen, expected);
-        let lag_bytes: Vec<_> = sample.members().iter().map(|m| (m.lag_bytes, m.behind)).collect();
-        assert_eq!(lag_bytes, [(None, false), (Some(512), true), (Some(0), false)]);
-        let reported: Vec<_> =
-            sample.members().iter().map(|m| (m.state.as_str(), m.entries)).collect();
-        assert_eq!(
-            reported,
-            [("this node, voting", None), ("suspect, voting", Some(4)), ("up, recovering", None)]
-        );
+    fn peers_are_known_with_and_without_the_status() {
+        let names = ["localhost:9000", "localhost:9001", "localhost:9002"];
+        let full = sample(Instant::now(), 1, 1);
+        assert_eq!((full.name(), full.stuck()), (Some(names[0]), Some("something is in the way")));
+        let limited = Sample { status: None, ..full.clone() };
+        for (sample, suspects) in [(full, [false, true, true]), (limited, [false, false, true])] {
+            assert!(sample.nodes().eq(names));
+            assert_eq!(names.map(|name| sample.suspects(name)), suspects);
+            let lag = |name| {
+                sample.live_peer(name).map(|it| (it.lag_bytes, it.lag_entries, it.is_behind))
+            };
+            assert_eq!(names.map(lag), [None, Some((Some(512), Some(4), true)), None]);
+        }
     }
 }

@@ -44,7 +44,7 @@ impl NodeView<'_> {
 
     /// Returns the p50 and p99 latency at the level `LEVELS[db]`, in milliseconds.
     fn latency(&self, db: usize) -> String {
-        let part = |part| self.sample()?.part(&format!("latency_us_{}", LEVELS[db]), part);
+        let part = |part| self.sample()?.info.part(&format!("latency_us_{}", LEVELS[db]), part);
         match (part("p50"), part("p99")) {
             (Some(p50), Some(p99)) => {
                 format!("{}/{}", three_digits(p50 as f64 / 1e3), three_digits(p99 as f64 / 1e3))
@@ -68,13 +68,13 @@ struct PeerReports {
 
 impl PeerReports {
     fn of(all: &[NodeView<'_>], name: &str) -> Self {
-        let members = all.iter().filter_map(NodeView::sample).flat_map(Sample::members);
-        let reported: Vec<_> = members.filter(|member| member.name == name).collect();
+        let samples = || all.iter().filter_map(NodeView::sample);
+        let reported = Vec::from_iter(samples().filter_map(|sample| sample.live_peer(name)));
         Self {
             lag: reported.iter().filter_map(|member| member.lag_bytes).max(),
-            entries: reported.iter().filter_map(|member| member.entries).max(),
-            behind: reported.iter().any(|member| member.behind),
-            suspected: reported.iter().filter(|member| member.is_suspect()).count(),
+            entries: reported.iter().filter_map(|member| member.lag_entries).max(),
+            behind: reported.iter().any(|member| member.is_behind),
+            suspected: samples().filter(|sample| sample.suspects(name)).count(),
         }
     }
 }
@@ -166,9 +166,7 @@ fn row(all: &[NodeView<'_>], view: &NodeView<'_>) -> Row {
     let or_none = |text: Option<String>| text.unwrap_or_else(|| NONE.to_owned());
     let PeerReports { lag, behind, .. } = PeerReports::of(all, view.name);
     let cells = [
-        or_none(
-            if sample.is_leader() { Some("leader") } else { sample.state() }.map(str::to_owned),
-        ),
+        or_none(if sample.is_leader() { Some("leader".to_owned()) } else { sample.info.state() }),
         whole(view.rate(0)),
         whole(view.rate(1)),
         whole(view.rate(2)),
@@ -177,8 +175,8 @@ fn row(all: &[NodeView<'_>], view: &NodeView<'_>) -> Row {
         or_none(view.sync_ms().map(three_digits)),
         whole(view.syncs_per_second()),
         if behind { "repair".to_owned() } else { or_none(lag.map(size)) },
-        or_none(sample.number("term").map(|term| term.to_string())),
-        or_none(sample.number("used_memory_rss").map(size)),
+        or_none(sample.info.number("term").map(|term| term.to_string())),
+        or_none(sample.info.number("used_memory_rss").map(size)),
         sample.keys().to_string(),
     ];
     row[1..SHARD].clone_from_slice(&cells);
@@ -195,7 +193,7 @@ fn total(all: &[NodeView<'_>]) -> Row {
     row
 }
 
-fn moves<'a>(all: &'a [NodeView<'_>]) -> Option<&'a str> {
+fn moves(all: &[NodeView<'_>]) -> Option<String> {
     all.iter().find_map(|view| view.sample()?.moves())
 }
 
@@ -215,8 +213,8 @@ fn problems(all: &[NodeView<'_>]) -> Vec<String> {
         if let Some(stuck) = view.sample().and_then(Sample::stuck) {
             add(&stuck);
         }
-        view.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(warning));
-        if view.sample().is_some_and(|sample| sample.number("majority_reached") == Some(0)) {
+        view.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(&warning));
+        if view.sample().is_some_and(|sample| sample.info.number("majority_reached") == Some(0)) {
             add(&"it reaches no majority");
         }
         // Most nodes report the same shard problems, so each is listed only for the first node.
@@ -256,7 +254,7 @@ pub(super) fn json(all: &[NodeView<'_>]) -> Json {
             LEVELS.iter().enumerate().map(|(db, name)| ((*name).to_owned(), value(db))).collect()
         };
         let latency = |db: usize| {
-            let part = |part| sample.part(&format!("latency_us_{}", LEVELS[db]), part);
+            let part = |part| sample.info.part(&format!("latency_us_{}", LEVELS[db]), part);
             part("count").map_or(Json::Null, |count| {
                 json!({ "count": count, "p50": part("p50"), "p99": part("p99"), "max": part("max") })
             })
@@ -265,20 +263,20 @@ pub(super) fn json(all: &[NodeView<'_>]) -> Json {
         let latencies: Json = Json::Object(by_level(&latency));
         json!({
             "node": view.name,
-            "state": sample.state(),
+            "state": sample.info.state(),
             "shard": sample.shard(),
             "ops_per_second": ops,
             "latency_us": latencies,
             "sync_ms": view.sync_ms(),
             "syncs_per_second": view.syncs_per_second(),
             "leader": sample.leader(),
-            "term": sample.number("term"),
+            "term": sample.info.number("term"),
             "lag_entries": entries,
             "lag_bytes": lag,
             "behind": behind,
             "suspected_by": suspected,
-            "resident_bytes": sample.number("used_memory_rss"),
-            "slots_led": sample.number("slots_led"),
+            "resident_bytes": sample.info.number("used_memory_rss"),
+            "slots_led": sample.info.number("slots_led"),
             "keys": sample.keys(),
             "stuck": sample.stuck(),
         })

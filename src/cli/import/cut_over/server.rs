@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use crate::cli::{
-    client::{ConnectOptions, Target, Value},
+    client::{ConnectOptions, Info, Target, Value},
     failure::Failure,
     import::{
         follow::{link, status},
-        remote::{Remote, databases_with_keys, elements},
+        remote::{Remote, elements},
     },
 };
 
@@ -160,7 +160,7 @@ impl Server {
     /// Returns the databases that have keys, and whose writers the fence would stop.
     pub(super) fn databases_in_use(&mut self) -> Result<Vec<u64>, Failure> {
         let info = self.remote.call(&["INFO", "keyspace"])?;
-        let mut databases = Vec::from_iter(databases_with_keys(&info).iter().map(|(db, _)| *db));
+        let mut databases = Vec::from_iter(Info::of(&info).keyspace().into_keys());
         if matches!(self.kind, Kind::Quorate { has_weak_databases: true }) {
             databases.retain(|db| !matches!(db, 1 | 2));
         }

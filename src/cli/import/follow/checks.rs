@@ -13,9 +13,8 @@ use super::{
     status::ShardStatus, target::Client,
 };
 use crate::cli::{
-    client::{ConnectOptions, Connection, Value},
+    client::{ConnectOptions, Connection, Info, Value},
     failure::Failure,
-    import::remote::databases_with_keys,
     output::keys,
 };
 
@@ -58,7 +57,7 @@ pub(super) fn check_source<'a>(
             )));
         }
         let mut keys = 0_u64;
-        for (db, count) in databases_with_keys(&info) {
+        for (db, count) in Info::of(&info).keyspace() {
             if selection.destination(db).map_err(Halt::refused)?.is_some() {
                 keys = keys.saturating_add(count);
             }

@@ -23,7 +23,7 @@ use tracing::info_span;
 use super::input::{self, Command};
 use crate::cli::{
     admin::request::fetch_status,
-    client::{ConnectOptions, Targets},
+    client::{ConnectOptions, Targets, replies::Status},
     failure::Failure,
     output::print,
     settings::flags::sentinel::DEFAULT_NAME,
@@ -168,15 +168,15 @@ impl DemoNode {
             return "stopped";
         }
         let Some(status) = self.fetch_status() else { return "running, but does not answer" };
-        match &status["leader"] {
-            _ if status["majority"]["reached"] != true => "running, without a majority",
-            serde_json::Value::Null => "running, without a leader",
-            leader if *leader == status["node"] => "leader",
+        match status.leader {
+            _ if !status.majority.reached => "running, without a majority",
+            None => "running, without a leader",
+            Some(leader) if leader == status.node => "leader",
             _ => "follower",
         }
     }
 
-    fn fetch_status(&self) -> Option<serde_json::Value> {
+    fn fetch_status(&self) -> Option<Status> {
         let targets = Targets::parse(&format!("localhost:{}", self.settings.port)).ok()?;
         let (node, mut connection) =
             targets.connect_any(&ConnectOptions::default(), STATUS_TIMEOUT).ok()?;
