@@ -7,7 +7,7 @@ use std::{
 };
 
 use base::address::{AddressError, without_password};
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::failure::Failure;
 
@@ -63,7 +63,7 @@ pub(super) fn usage_error(error: clap::Error) -> Failure {
         let advice = "give the node as HOST:PORT or as a URL, where --help shows it";
         return Failure::Refused(format!("this command has no flag {flag}; {advice}"));
     }
-    Failure::usage(error)
+    failure_of(error)
 }
 
 /// Whether the last argument is a list that ends with a comma.
@@ -102,6 +102,24 @@ const fn is_digit(c: char) -> bool {
 
 fn is_flag(argument: &OsStr) -> bool {
     argument.as_encoded_bytes().starts_with(b"-")
+}
+
+/// Converts a clap error, with passwords removed: clap quotes the rejected argument, which may be part of a URL.
+pub(super) fn failure_of(mut error: clap::Error) -> Failure {
+    use ContextKind::{InvalidArg, InvalidSubcommand, InvalidValue, Suggested};
+    for kind in [InvalidArg, InvalidSubcommand, InvalidValue] {
+        if let Some(ContextValue::String(text)) = error.get(kind)
+            && without_password(text) != text
+        {
+            error.insert(kind, ContextValue::String(without_password(text).to_owned()));
+            error.remove(Suggested);
+        }
+    }
+    let text = error.render().to_string();
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        return Failure::Help(text);
+    }
+    Failure::Usage(text.strip_prefix("error: ").unwrap_or(&text).trim_end().to_owned())
 }
 
 #[cfg(test)]

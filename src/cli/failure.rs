@@ -6,8 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use base::address::{hide_passwords, without_password};
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use base::address::hide_passwords;
 use log::{DiskError, OpenError};
 use os::{BindError, NodeError, config::ConfigError};
 
@@ -16,6 +15,8 @@ use os::{BindError, NodeError, config::ConfigError};
 pub(crate) enum Failure {
     /// The node can't listen on an address.
     Bind(BindError),
+    /// No arguments were given. The text is the help.
+    Help(String),
     /// The node can't start, or its disk or the system failed.
     Node(NodeError),
     /// The user must correct something first: a file, a directory, an address.
@@ -23,7 +24,7 @@ pub(crate) enum Failure {
     /// A node did not answer, or its reply was not the expected one.
     Remote(String),
     /// The flags are invalid.
-    Usage(clap::Error),
+    Usage(String),
 }
 
 impl Failure {
@@ -35,20 +36,6 @@ impl Failure {
     pub(super) fn disk(action: &'static str, file: impl fmt::Display, error: &io::Error) -> Self {
         let full = error.kind() == io::ErrorKind::StorageFull;
         DiskError { action, file: file.to_string(), reason: error.to_string(), full }.into()
-    }
-
-    /// Wraps a clap error, with passwords removed: clap quotes the rejected argument, which may be part of a URL.
-    pub(super) fn usage(mut error: clap::Error) -> Self {
-        use ContextKind::{InvalidArg, InvalidSubcommand, InvalidValue, Suggested};
-        for kind in [InvalidArg, InvalidSubcommand, InvalidValue] {
-            if let Some(ContextValue::String(text)) = error.get(kind)
-                && without_password(text) != text
-            {
-                error.insert(kind, ContextValue::String(without_password(text).to_owned()));
-                error.remove(Suggested);
-            }
-        }
-        Self::Usage(error)
     }
 
     /// Appends `consequence` to the text of a `Refused`. Other failures are returned unchanged.
@@ -63,16 +50,14 @@ impl Failure {
     pub(crate) fn report(&self) {
         // If stderr is closed, the exit code still reports the failure.
         let _ = match self {
-            Self::Usage(error) if shows_help(error) => {
-                write!(io::stderr(), "{}", error.render())
-            }
+            Self::Help(text) => write!(io::stderr(), "{text}"),
             other => writeln!(io::stderr(), "quorate: {other}"),
         };
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Bind(..) | Self::Refused(_) | Self::Usage(_) => 2.into(),
+            Self::Bind(..) | Self::Help(_) | Self::Refused(_) | Self::Usage(_) => 2.into(),
             Self::Node(NodeError::Data { error: OpenError::Disk(_), .. } | NodeError::Disk(_)) => {
                 3.into()
             }
@@ -113,11 +98,8 @@ impl Failure {
                 _ => write!(f, "can't listen on {address}: {error}"),
             },
             Self::Node(error) => write!(f, "{error}"),
-            Self::Refused(text) | Self::Remote(text) => f.write_str(text),
-            Self::Usage(error) => {
-                let text = error.render().to_string();
-                let text = text.strip_prefix("error: ").unwrap_or(&text);
-                f.write_str(text.trim_end())
+            Self::Help(text) | Self::Refused(text) | Self::Remote(text) | Self::Usage(text) => {
+                f.write_str(text)
             }
         }
     }
@@ -151,8 +133,4 @@ impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         Self::refused(error)
     }
-}
-
-fn shows_help(error: &clap::Error) -> bool {
-    error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
 }

@@ -32,6 +32,7 @@ mod config_file;
 mod durations;
 mod failure;
 mod files;
+mod flags;
 mod help;
 mod history;
 mod import;
@@ -90,7 +91,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Backs up a running cluster, or one node, to a file
-    Backup(backup::Backup),
+    Backup(flags::backup::BackupFlags),
     /// Measures throughput and latency of a cluster, alone or against another server
     Bench(bench::Bench),
     /// Prints the CA certificates that clients need for a cluster that uses a secret
@@ -104,7 +105,7 @@ enum Command {
     /// Sends commands to a node: interactively, as arguments, or from a file
     Cli(shell::Cli),
     /// Compares the keys of two running servers, Redis or quorate
-    Compare(compare::Compare),
+    Compare(flags::compare::CompareFlags),
     /// Prints a shell completion script
     Completions(completions::Completions),
     /// Prints and checks the settings that a node would have, each with its origin
@@ -114,15 +115,15 @@ enum Command {
     /// Transfers leadership to another member without downtime
     Failover(admin::failover::Failover),
     /// Lists flushes, mass deletions or changes of keys, and how to undo them
-    History(history::History),
+    History(flags::history::HistoryFlags),
     /// Copies the keys of an RDB file or of a running Redis into a cluster
-    Import(import::Import),
+    Import(flags::import::ImportFlags),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
     /// Shows the members, or adds, replaces or removes one without downtime
     Members(admin::members::Members),
     /// Restores a backup into a new data directory or a running cluster
-    Restore(restore::Restore),
+    Restore(flags::restore::RestoreFlags),
     /// Creates a cluster secret, which encrypts the links between nodes
     Secret(admin::certificates::NewSecret),
     /// Shows the shards of a cluster, or adds or removes one without downtime
@@ -134,7 +135,7 @@ enum Command {
     /// Shows load, latency, lag and memory of all nodes, until you press q
     Top(admin::top::Top),
     /// Checks a data directory or a backup for damage, without changing it
-    Verify(backup::verify::Verify),
+    Verify(flags::verify::VerifyFlags),
 }
 
 /// Returns the clap definition of the subcommands and of the flags of a node.

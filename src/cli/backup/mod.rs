@@ -7,7 +7,6 @@
 
 mod accounts;
 mod cluster;
-mod databases;
 mod directory;
 mod file;
 mod history_files;
@@ -24,32 +23,6 @@ mod sink;
 pub(crate) mod sources;
 pub(crate) mod verify;
 
-use super::{
-    client::{Login, Targets},
-    failure::Failure,
-    files::OutputFile,
-    output::{duration, now_ms, print, size, warn},
-    strict,
-};
-use accounts::Accounts;
-pub(crate) use accounts::{EVENTS, account_entry, listed_users};
-use base::{record::hlc_ms, shards::ShardId};
-use clap::Args;
-pub(crate) use databases::DbFlag;
-use directory::{DirectoryScan, Item, read_directory};
-use file::Visit;
-pub(crate) use file::{BackupFile, Contents};
-use log::{
-    Entry,
-    backup::{self, Sizes, Writer},
-};
-use past::Past;
-use recovery::Before;
-pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
-use replayed::write_replayed;
-use serde_json::json;
-pub(crate) use shard_part::ShardPart;
-use sources::Source;
 use std::{
     io::{self, Write as _},
     os::unix::fs::FileExt as _,
@@ -57,90 +30,51 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use base::{
+    record::{Db, hlc_ms},
+    shards::ShardId,
+};
+use log::{
+    Entry,
+    backup::{self, Sizes, Writer},
+};
+use serde_json::json;
+
+use super::{
+    client::Targets,
+    failure::Failure,
+    files::OutputFile,
+    output::{duration, now_ms, print, size, warn},
+    strict,
+};
+use crate::cli::client::LazyOptions;
+use accounts::Accounts;
+pub(crate) use accounts::{EVENTS, account_entry, listed_users};
+use directory::{DirectoryScan, Item, read_directory};
+use file::Visit;
+pub(crate) use file::{BackupFile, Contents};
+use past::Past;
+pub(crate) use recovery::Before;
+pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
+use replayed::write_replayed;
+pub(crate) use shard_part::ShardPart;
+use sources::Source;
+
 /// The ACL rules that allow all requests that `--from` sends.
 const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
 
-const EXAMPLES: &str = "\
-Examples:
-  quorate backup --from localhost:9000 monday.backup   copy the data of a running cluster
-  quorate backup ./quorate-9000 monday.backup          copy the data of one node, running or not
-  quorate backup --from localhost:9000 - | gpg -e ...  write it to standard output
-  quorate backup --from db1 x.backup --before '5m ago' copy the data as it was five minutes ago
-  quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
-
-With --from, any node of the cluster will do: it lists the others. The file has every write that was
-acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15,
-are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all.
-If too many are down, no file is written and the exit code is 1. With several shards the file has
-all of them, even while slots move, and each slot is consistent in itself. The user needs the ACL
-rules %R~* alldbs +info +status +select +snapshot +records.
-
-With DIR, the file has the data of this one node, which may lack writes that the cluster has
-acknowledged. The strong databases include what its log knows to be committed. The output says how
-much may be missing. If the cluster has several shards, the file has only the slots of this node's
-shard.
-
-With --before, the file has the strong databases exactly as they were before a time, like
-2026-03-01T14:30:00Z or '10m ago', or before a position that `quorate history` lists. 'end' is the
-end of the history. DIR may also be an archive. With shards, give a time or, with --from, a position
-for each shard, like 0:812,1:790. With --from, the user also needs &* +shards|json +history. Users
-and settings are always the newest ones.
-
-With --with-users, the file also has the ACL users with the hashes of their passwords, and the
-settings that the cluster stores. Whoever can read it can try to guess those passwords. With --from,
-that flag also needs the rules +acl|list +config|get.
-
-The backup is compressed. The file appears only when it is complete.
-The default --timeout is 60 seconds, and 5 to connect.";
-
-/// What to copy, and where to.
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES, allow_missing_positional = true)]
-pub(crate) struct Backup {
-    /// Copy this data directory of a node
-    #[arg(required_unless_present = "from", conflicts_with = "from")]
-    dir: Option<PathBuf>,
-    /// Write the backup to this new file, or with - to standard output
-    ///
-    /// An existing file is never overwritten.
-    #[arg(required = true)]
-    file: PathBuf,
-
-    /// Copy a running cluster through one of these nodes
-    #[arg(long, value_name = "HOST:PORT,...")]
-    from: Option<String>,
-
-    /// Copy only these of the databases 0, 1 and 2 [default: all]
-    ///
-    /// 0 stands for all strong ones. It needs --from.
-    #[arg(
-        long,
-        value_enum,
-        value_name = "DB,...",
-        value_delimiter = ',',
-        requires = "from",
-        conflicts_with = "dir"
-    )]
-    db: Vec<DbFlag>,
-
-    /// Copy the strong databases as they were before this time or position
-    #[arg(long, value_name = "TIME", value_parser = Before::parse, conflicts_with = "db")]
-    before: Option<Before>,
-
-    /// Also copy the users, with password hashes, and cluster-wide settings
-    #[arg(long)]
-    with_users: bool,
-
-    /// Fail if the backup may lack writes or shards; it is still written
-    #[arg(long)]
-    strict: bool,
-
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
-    #[command(flatten)]
-    login: Login,
+/// The options of `quorate backup`. Each field has the meaning of the flag or argument of that name.
+pub(crate) struct Backup<'a> {
+    pub(crate) dir: Option<PathBuf>,
+    pub(crate) file: PathBuf,
+    pub(crate) from: Option<String>,
+    /// All databases that are wanted. [`Db::STRONG`] stands for all strong ones.
+    pub(crate) db: Vec<Db>,
+    pub(crate) before: Option<Before>,
+    pub(crate) with_users: bool,
+    pub(crate) strict: bool,
+    pub(crate) json: bool,
+    pub(crate) login: LazyOptions<'a>,
 }
 
 /// What has been read before the file is begun.
@@ -162,7 +96,7 @@ impl Origin<'_> {
     }
 }
 
-impl Backup {
+impl Backup<'_> {
     /// Writes the backup file and prints a report.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (begun, mut contents) = (Instant::now(), Contents::default());
@@ -170,7 +104,7 @@ impl Backup {
         let failed = |error| output.failure(&error);
         let (begun_ms, mut skipped) = (now_ms(), Vec::new());
         let find =
-            |_| sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login, &mut skipped);
+            |_| sources::find(self.dir.as_deref(), self.from.as_deref(), self.login, &mut skipped);
         let groups = self.before.as_ref().map(find).transpose()?.unwrap_or_default();
         let origin = match (&self.before, &self.dir) {
             (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
@@ -255,7 +189,7 @@ impl Backup {
             Origin::Cluster | Origin::Past(_) => {}
         }
         let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
-        match cluster::fetch_accounts(&from, &self.login.options()?) {
+        match cluster::fetch_accounts(&from, &(self.login)()?) {
             Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
                 "{why}\nA backup with users needs these ACL rules: {USER_RULES} +acl|list +config|get"
             ))),
@@ -301,8 +235,7 @@ impl Backup {
                  that one alone"
             ));
         }
-        match cluster::copy_cluster(&from, &self.login.options()?, &DbFlag::wanted(&self.db), push)
-        {
+        match cluster::copy_cluster(&from, &(self.login)()?, &self.db, push) {
             Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
             // A node reports only the first missing permission, so list them all.
             Err(Failure::Remote(why)) if why.contains("NOPERM") => {

@@ -19,7 +19,7 @@ use crate::cli::{
 
 /// The value of `--before`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Before {
+pub(crate) enum Before {
     Point(Point),
     /// A position in the log of each shard, written like `0:812,1:790`.
     Positions(BTreeMap<ShardId, u64>),
@@ -57,7 +57,7 @@ pub(super) enum MissKind {
 type Attempt<'a, E> = Result<Result<Recovery<'a>, E>, Failure>;
 
 impl Before {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let pair = |pair: &str| {
             let (shard, position) = pair.split_once(':')?;
             Some((ShardId(shard.parse().ok()?), position.parse().ok()?))

@@ -14,7 +14,9 @@ use os::Directory;
 
 use super::history_files::HistoryFiles;
 use crate::cli::{
-    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Login, Target, Targets, members_by_shard},
+    client::{
+        BUSY_TIMEOUT, ConnectOptions, Connection, LazyOptions, Target, Targets, members_by_shard,
+    },
     failure::Failure,
     output::{escape_controls, now_ms, warn},
 };
@@ -52,14 +54,14 @@ pub(crate) struct Proof {
 pub(crate) fn find(
     dir: Option<&Path>,
     from: Option<&str>,
-    login: &Login,
+    login: LazyOptions<'_>,
     skipped: &mut Vec<String>,
 ) -> Result<Vec<Group>, Failure> {
     if let Some(dir) = dir {
         return find_in(dir, skipped);
     }
     let from = Targets::parse(from.unwrap_or_default())?;
-    let options = login.options()?.for_targets(&from)?.required(true);
+    let options = login()?.for_targets(&from)?.required(true);
     let (target, mut connection) = from.connect_any(&options, BUSY_TIMEOUT)?;
     let options = options.for_target(&target)?;
     let shards = members_by_shard(&mut connection, &target)

@@ -10,7 +10,6 @@ use std::{
 };
 
 use base::record::{Db, Version};
-use clap::Args;
 use log::{Entry, Verified};
 use node::backup::{ChangeCounts, MalformedPart, Replay};
 use serde_json::{Value as Json, json};
@@ -28,25 +27,10 @@ use crate::cli::{
     output::{count, display_key, duration, keys, now_ms, print, size},
 };
 
-const EXAMPLES: &str = "\
-Examples:
-  quorate verify ./quorate-9000
-  quorate verify monday.backup
-
-With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node
-may be running. Damage is listed with its file and offset. To repair it, start the node with
---repair.";
-
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+/// The options of `quorate verify`. Each field has the meaning of the flag or argument of that name.
 pub(crate) struct Verify {
-    /// Check this data directory of a node, or this backup; - is standard input
-    #[arg(value_name = "DIR|FILE")]
-    path: PathBuf,
-
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
+    pub(crate) path: PathBuf,
+    pub(crate) json: bool,
 }
 
 impl Verify {

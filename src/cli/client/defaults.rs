@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::tls::TlsFlags;
+use super::tls::TlsSettings;
 use crate::cli::{
     config_file::{self, LOGIN_KEYS, SWITCH_WORDS, variable},
     failure::Failure,
@@ -76,7 +76,7 @@ impl Defaults {
     }
 
     /// Adds what `tls` does not have yet. A certificate and its key always come from the same place.
-    pub(super) fn complete(&self, tls: &mut TlsFlags) {
+    pub(super) fn complete(&self, tls: &mut TlsSettings) {
         if tls.cacert.is_none() && tls.secret_file.is_none() {
             tls.cacert = self.path("cacert").or_else(|| self.path("tls-ca"));
             tls.secret_file = self.path("secret-file");

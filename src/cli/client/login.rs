@@ -6,9 +6,13 @@ use std::{
 };
 
 use clap::Args;
-use os::config::Password;
 
-use super::{ConnectOptions, TimeoutFlag, TlsFlags, defaults::Defaults};
+use super::{
+    ConnectOptions,
+    defaults::Defaults,
+    flags::{TimeoutFlag, TlsFlags},
+    read_password,
+};
 use crate::cli::{config_file::PASSWORD_VARIABLE, failure::Failure, output::warn};
 
 /// The end of the help of each subcommand that has these flags.
@@ -65,7 +69,7 @@ impl Login {
     pub(crate) fn options(&self) -> Result<ConnectOptions, Failure> {
         let variables = Defaults::from_variables()?;
         let file = Defaults::from_file(self.config.as_deref())?;
-        let mut tls = self.tls.clone();
+        let mut tls = self.tls.clone().settings();
         variables.complete(&mut tls);
         let user = self.user.clone().or_else(|| variables.text("user"));
         // The password in the file belongs to the user in the file.
@@ -127,14 +131,9 @@ impl Login {
         let options = password.map(|password| ConnectOptions::with_password(None, password));
         options
             .unwrap_or_default()
-            .with_tls_in_urls(self.tls.clone())
+            .with_tls_in_urls(self.tls.clone().settings())
             .with_timeout(self.wait.timeout)
     }
-}
-
-pub(crate) fn read_password(file: &Path) -> Result<String, Failure> {
-    let password = Password::read(file).map_err(Failure::refused)?;
-    Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
 }
 
 fn prompt_password() -> Result<String, Failure> {

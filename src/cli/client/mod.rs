@@ -2,6 +2,7 @@
 
 mod connection;
 mod defaults;
+mod flags;
 mod info;
 mod json;
 mod level;
@@ -22,11 +23,11 @@ pub(super) use info::{Info, Peer, members_by_shard};
 pub(super) use json::to_json;
 pub(super) use level::Level;
 pub(super) use login::Login;
-pub(super) use options::ConnectOptions;
+pub(super) use options::{ConnectOptions, LazyOptions, read_password};
 pub(super) use source_login::SourceLogin;
 pub(super) use stream::Stream;
 pub(super) use target::Target;
 pub(super) use targets::Targets;
-pub(super) use timeout::{BUSY_TIMEOUT, TimeoutFlag};
-pub(super) use tls::TlsFlags;
+pub(super) use timeout::BUSY_TIMEOUT;
+pub(super) use tls::TlsSettings;
 pub(super) use value::{BULK_SIZE_MAX, Value};

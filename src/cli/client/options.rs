@@ -1,18 +1,23 @@
 //! The settings for connecting to servers: credentials, TLS and timeouts.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
+
+use os::config::Password;
 
 use super::{
     target::{Credentials, Target},
-    tls::{Tls, TlsFlags},
+    tls::{Tls, TlsSettings},
 };
 use crate::cli::failure::Failure;
+
+/// Returns the options once a connection is needed, because that may read files or prompt for a password.
+pub(crate) type LazyOptions<'a> = &'a dyn Fn() -> Result<ConnectOptions, Failure>;
 
 /// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConnectOptions {
     login: Option<Credentials>,
-    flags: TlsFlags,
+    settings: TlsSettings,
     /// Whether to use TLS for an address that is not a URL.
     tls_by_default: bool,
     tls: Option<Tls>,
@@ -30,15 +35,15 @@ impl ConnectOptions {
         options
     }
 
-    /// Sets the TLS flags. If any of them is given, TLS is used by default.
-    pub(crate) fn with_tls(self, flags: TlsFlags) -> Self {
-        Self { tls_by_default: flags.are_set(), flags, ..self }
+    /// Sets the TLS settings. If any of them is given, TLS is used by default.
+    pub(crate) fn with_tls(self, settings: TlsSettings) -> Self {
+        Self { tls_by_default: settings.are_set(), settings, ..self }
     }
 
-    /// Sets the TLS flags, but uses TLS only for URLs that begin with `rediss://`.
-    pub(crate) fn with_tls_in_urls(self, mut flags: TlsFlags) -> Self {
-        flags.tls = false;
-        Self { flags, ..self }
+    /// Sets the TLS settings, but uses TLS only for URLs that begin with `rediss://`.
+    pub(crate) fn with_tls_in_urls(self, mut settings: TlsSettings) -> Self {
+        settings.tls = false;
+        Self { settings, ..self }
     }
 
     pub(crate) fn with_timeout(self, timeout: Option<Duration>) -> Self {
@@ -63,11 +68,11 @@ impl ConnectOptions {
     /// Returns the settings for one server. Its URL may add credentials and TLS to what the flags specify.
     pub(crate) fn for_target(&self, target: &Target) -> Result<Self, Failure> {
         let login = target.login.clone().or_else(|| self.login.clone());
-        let wanted = self.flags.tls || target.tls.unwrap_or(self.tls_by_default);
+        let wanted = self.settings.tls || target.tls.unwrap_or(self.tls_by_default);
         let tls = match &self.tls {
             _ if !wanted => None,
             Some(tls) => Some(tls.clone()),
-            None => Some(Tls::new(&self.flags)?),
+            None => Some(Tls::new(&self.settings)?),
         };
         Ok(Self { login, tls_by_default: wanted, tls, ..self.clone() })
     }
@@ -95,4 +100,9 @@ impl ConnectOptions {
     pub(crate) const fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
+}
+
+pub(crate) fn read_password(file: &Path) -> Result<String, Failure> {
+    let password = Password::read(file).map_err(Failure::refused)?;
+    Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
 }

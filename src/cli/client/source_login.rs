@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{ConnectOptions, Login, TlsFlags, defaults::Defaults, login::read_password};
+use super::{ConnectOptions, Login, TlsSettings, defaults::Defaults, read_password};
 use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
@@ -59,14 +59,14 @@ impl SourceLogin {
     pub(crate) fn options(&self, other: &Login) -> Result<ConnectOptions, Failure> {
         let file =
             self.source_config.as_deref().map(Defaults::read).transpose()?.unwrap_or_default();
-        let mut tls = TlsFlags {
+        let mut tls = TlsSettings {
             tls: self.source_tls,
             cacert: self.source_cacert.clone(),
             cert: self.source_cert.clone(),
             key: self.source_key.clone(),
             sni: self.source_sni.clone(),
             insecure: self.source_insecure,
-            ..TlsFlags::default()
+            ..TlsSettings::default()
         };
         file.complete(&mut tls);
         let mut options = other.for_other_server(None);

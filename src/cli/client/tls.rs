@@ -1,4 +1,4 @@
-//! TLS for client connections: the flags for trusted authorities and the client certificate, and error messages that
+//! TLS for client connections: the trusted authorities and the client certificate, and error messages that
 //! suggest a fix.
 
 use std::{
@@ -8,7 +8,6 @@ use std::{
     sync::Arc,
 };
 
-use clap::Args;
 use os::tls::{
     ClientCertificate, Secret, bare_name, certificate_problem,
     files::{Authorities, certified_key},
@@ -28,43 +27,23 @@ use rustls::{
 
 use crate::cli::failure::Failure;
 
-#[derive(Clone, Debug, Default, Args)]
-pub(crate) struct TlsFlags {
-    /// Use TLS, as with a rediss:// URL or one of the next flags
-    #[arg(long)]
-    pub(super) tls: bool,
-
-    /// Trust the CAs in this PEM file [default: those of this system]
-    #[arg(long, value_name = "FILE")]
-    pub(super) cacert: Option<PathBuf>,
-
-    /// Present the client certificate in this PEM file to the server
-    #[arg(long, value_name = "FILE", requires = "key")]
-    pub(super) cert: Option<PathBuf>,
-
-    /// Use this private key, which belongs to --cert
-    #[arg(long, value_name = "FILE", requires = "cert")]
-    pub(super) key: Option<PathBuf>,
-
-    /// Expect a certificate for this name [default: the address's host]
-    #[arg(long, value_name = "NAME")]
-    pub(super) sni: Option<String>,
-
-    /// Accept every certificate; an attacker can then impersonate the server
-    #[arg(long)]
-    pub(super) insecure: bool,
-
+/// The trusted authorities and the client certificate. The first fields have the meaning of the flags of that name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TlsSettings {
+    pub(crate) tls: bool,
+    pub(crate) cacert: Option<PathBuf>,
+    pub(crate) cert: Option<PathBuf>,
+    pub(crate) key: Option<PathBuf>,
+    pub(crate) sni: Option<String>,
+    pub(crate) insecure: bool,
     /// The cluster's secret, from which the authorities are derived if there is no `cacert`.
-    #[arg(skip)]
-    pub(super) secret_file: Option<PathBuf>,
-
+    pub(crate) secret_file: Option<PathBuf>,
     /// The certificate of the node on this machine.
-    #[arg(skip)]
-    pub(super) local_cert: Option<PathBuf>,
+    pub(crate) local_cert: Option<PathBuf>,
 }
 
-impl TlsFlags {
-    /// Returns whether any of the flags is given, each of which implies TLS.
+impl TlsSettings {
+    /// Returns whether any of the settings is given, each of which implies TLS.
     pub(super) const fn are_set(&self) -> bool {
         self.tls
             || self.cacert.is_some()
@@ -86,14 +65,14 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Builds the configuration from the flags, and reads the files that they name.
-    pub(crate) fn new(flags: &TlsFlags) -> Result<Self, Failure> {
+    /// Builds the configuration from the settings, and reads the files that they name.
+    pub(crate) fn new(settings: &TlsSettings) -> Result<Self, Failure> {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions().map_err(Failure::refused)?;
         let mut authorities = Authorities::default();
-        let builder = match (&flags.cacert, &flags.secret_file) {
-            _ if flags.insecure => {
+        let builder = match (&settings.cacert, &settings.secret_file) {
+            _ if settings.insecure => {
                 let verifier = Arc::new(NoVerification { provider: Arc::clone(&provider) });
                 builder.dangerous().with_custom_certificate_verifier(verifier)
             }
@@ -105,7 +84,7 @@ impl Tls {
             (None, Some(file)) => builder.with_root_certificates(roots_of_secret(file)?),
             (None, None) => builder.with_root_certificates(system_roots()?),
         };
-        let config = match (&flags.cert, &flags.key) {
+        let config = match (&settings.cert, &settings.key) {
             (Some(cert), Some(key)) => {
                 let own =
                     certified_key(cert, key, &authorities, &provider).map_err(Failure::refused)?;
@@ -120,10 +99,10 @@ impl Tls {
             (_, _) => builder.with_no_client_auth(),
         };
         // Without this certificate, a connection fails only if the name differs, and that error says what to do.
-        let local_cert = flags.local_cert.as_ref().and_then(|file| {
+        let local_cert = settings.local_cert.as_ref().and_then(|file| {
             CertificateDer::from_pem_slice(os::text_file::read(file).ok()?.as_bytes()).ok()
         });
-        Ok(Self { config: Arc::new(config), name: flags.sni.clone(), local_cert })
+        Ok(Self { config: Arc::new(config), name: settings.sni.clone(), local_cert })
     }
 
     /// Returns the client state for a new TLS connection to `host`.

@@ -14,21 +14,13 @@ mod side;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use clap::Args;
 use data::store::strong::StrongDb;
 
 use super::{
-    client::{Login, SourceLogin, Targets},
-    durations,
-    failure::Failure,
-    import::{
-        follow::source::{SourceFlags, behind_sentinel},
-        mapping,
-    },
-    loader::Destination,
-    output::print,
-    strict,
+    client::Targets, failure::Failure, import::follow::source::behind_sentinel,
+    loader::Destination, output::print, strict,
 };
+use crate::cli::{client::LazyOptions, import::follow::source::SentinelAccess};
 use database::Tolerance;
 use report::Report;
 use side::Side;
@@ -36,84 +28,24 @@ use side::Side;
 /// The default of `--expiry-tolerance` with Redis 6.2, which reports and replicates expiry times as times to live.
 const RELATIVE_EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 
-const EXAMPLES: &str = "\
-Examples:
-  quorate compare redis://db1:6379 localhost:9000               all databases and libraries
-  quorate compare redis://db1:6379 localhost:9000 --db 0,1=3    database 0, and 1 of A with 3 of B
-  quorate compare redis://db1:6379 localhost:9000 --wait 30s    while one lags far behind the other
-
-Each side is a Redis, a Valkey, any node of a Redis Cluster, or nodes of a quorate cluster. A may
-also be a Sentinel. Both are only read, and may take writes meanwhile. Whatever does not match is
-read again, and is a difference if it still does not match after one side has kept it unchanged for
-the time of --wait. Keys that keep changing on both sides are listed, but are not differences.
-
-The exit code is 0 if the sides are equal, 1 if they differ, and 2 if they could not be compared.
-
-The login flags, their variables and --config apply to B, and the --source flags to A. If A is a
-rediss:// URL without TLS flags of its own, it uses those of B, but not their variables.
---timeout applies to both; the default is 60 seconds, and 5 to connect.";
-
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
-pub(crate) struct Compare {
-    /// The source: HOST:PORT, or a redis:// or rediss:// URL
-    a: String,
-
-    /// The copy, in the same form
-    b: String,
-
-    /// Compare these databases of A [default: all]
-    ///
-    /// Each is compared with database TO of B, or else the one in the URL of B, or else 0. If the URL of A names a
-    /// database, that is the default.
-    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    db: Vec<(u64, Option<Destination>)>,
-
-    /// Give a write this long to reach the other side
-    ///
-    /// The time must exceed the lag between the sides. 0 suits servers that take no writes.
-    #[arg(long, value_name = "SECONDS", default_value = "3s", value_parser = durations::seconds)]
-    wait: Duration,
-
-    /// Accept expiries this far apart [default: 0; Redis 6.2: 1s]
-    #[arg(long, value_name = "SECONDS", value_parser = durations::seconds)]
-    expiry_tolerance: Option<Duration>,
-
-    /// Leave out what Redis does not always send to its replicas
-    ///
-    /// These are details of consumer groups: delivery counts, entries-read, and consumers without pending entries.
-    #[arg(long)]
-    replicated_only: bool,
-
-    /// Leave out the function libraries
-    #[arg(long)]
-    skip_functions: bool,
-
-    /// Name at most this many differences
-    ///
-    /// All of them are counted. The same limit applies to the keys that keep changing.
-    #[arg(long, value_name = "COUNT", default_value_t = 20)]
-    show: usize,
-
-    #[command(flatten)]
-    sentinel: SourceFlags,
-
-    /// Exit with 2 if keys change too often to be compared
-    #[arg(long)]
-    strict: bool,
-
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
-    #[command(flatten)]
-    login: Login,
-
-    #[command(flatten)]
-    source_login: SourceLogin,
+/// The options of `quorate compare`. Each field has the meaning of the flag or argument of that name.
+pub(crate) struct Compare<'a> {
+    pub(crate) a: String,
+    pub(crate) b: String,
+    pub(crate) db: Vec<(u64, Option<Destination>)>,
+    pub(crate) wait: Duration,
+    pub(crate) expiry_tolerance: Option<Duration>,
+    pub(crate) replicated_only: bool,
+    pub(crate) skip_functions: bool,
+    pub(crate) show: usize,
+    pub(crate) sentinel: SentinelAccess,
+    pub(crate) strict: bool,
+    pub(crate) json: bool,
+    pub(crate) login: LazyOptions<'a>,
+    pub(crate) source_login: LazyOptions<'a>,
 }
 
-impl Compare {
+impl Compare<'_> {
     pub(crate) fn run(self) -> Result<(), Failure> {
         // Exit code 1 means that the sides differ, so every other failure gets code 2.
         let report = self.compare().map_err(Failure::refused)?;
@@ -165,7 +97,7 @@ impl Compare {
     }
 
     fn connect(&self, a: &Targets, b: &Targets) -> Result<[Side; 2], Failure> {
-        let options = self.source_login.options(&self.login)?;
+        let options = (self.source_login)()?;
         let mut a = a.clone();
         if a.len() == 1 {
             let options = options.for_target(&a[0])?;
@@ -173,7 +105,7 @@ impl Compare {
         }
         let mut sides = [
             Side::connect(&a, &options, "give it in the URL or with --source-password-file")?,
-            Side::connect(b, &self.login.options()?, "give it in the URL or with --password-file")?,
+            Side::connect(b, &(self.login)()?, "give it in the URL or with --password-file")?,
         ];
         let is_before_7 = sides.iter().any(|side| side.features.is_before_7);
         for side in &mut sides {

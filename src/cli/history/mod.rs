@@ -8,90 +8,33 @@ mod walk;
 
 use std::{collections::BTreeMap, ffi::OsString, path::PathBuf};
 
-use clap::Args;
 use data::store::strong::StrongDb;
 use node::backup::{Point, Span, Stamp};
 
 use super::{
     backup::sources::{self, Group, with_advice},
-    client::Login,
     failure::Failure,
     output::{print, warn},
-    points, strict,
+    strict,
 };
+use crate::cli::client::LazyOptions;
 use events::{Detector, Event};
 use report::Report;
 use undo::Place;
 use walk::Coverage;
 
-/// The highest value of `--limit`, because the listed events are held in memory.
-const LIMIT_MAX: i64 = 1_000_000;
-
-const EXAMPLES: &str = "\
-Examples:
-  quorate history --from localhost:9000                     flushes and mass deletions
-  quorate history --from localhost:9000 --since '2h ago'    only the recent ones, which is faster
-  quorate history ./quorate-9000 --match 'user:17*'         all changes to these keys
-  quorate history /mnt/archive                              read what --archive has written
-
-It lists FLUSHALL, FLUSHDB and SWAPDB with their user and address, and mass deletions: at least 100
-keys of a database within a second. Expiry, eviction and slot moves don't count. It ends with the
-commands that undo the last event. Only the strong databases have a history.
-
-A TIME has a zone, like 2026-03-01T14:30:00Z, or is an age, like '10m ago'. A bare number is a
-position in the log. Times are printed in UTC.
-
-With --from, the user needs the ACL rules
-%R~* &* alldbs +info +status +shards|json +snapshot +history.
-The exit code is 2 if a part of the history is damaged.";
-
-/// Which history to read, and what to list.
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
-pub(crate) struct History {
-    /// Read this data directory or archive
-    #[arg(required_unless_present = "from", conflicts_with = "from")]
-    dir: Option<PathBuf>,
-
-    /// Read a running cluster through one of these nodes
-    #[arg(long, value_name = "HOST:PORT,...")]
-    from: Option<String>,
-
-    /// List all changes to the keys that match this pattern
-    #[arg(long = "match", value_name = "PATTERN")]
-    pattern: Option<OsString>,
-
-    /// List nothing before this time or position
-    #[arg(long, value_name = "TIME", value_parser = points::parse)]
-    since: Option<Point>,
-
-    /// List nothing after this time or position
-    #[arg(long, value_name = "TIME", value_parser = points::parse)]
-    until: Option<Point>,
-
-    /// List only what concerns this database
-    #[arg(long, value_name = "N", value_parser = database)]
-    only_db: Option<StrongDb>,
-
-    /// List only the latest N events
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
-    limit: u32,
-
-    /// Fail if a node or folder can't be read, or --limit cuts the list
-    #[arg(long)]
-    strict: bool,
-
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
-    #[command(flatten)]
-    login: Login,
-}
-
-fn database(text: &str) -> Result<StrongDb, &'static str> {
-    text.parse().ok().and_then(StrongDb::new).ok_or("it must be a number from 0 to 15")
+/// The options of `quorate history`. Each field has the meaning of the flag or argument of that name.
+pub(crate) struct History<'a> {
+    pub(crate) dir: Option<PathBuf>,
+    pub(crate) from: Option<String>,
+    pub(crate) pattern: Option<OsString>,
+    pub(crate) since: Option<Point>,
+    pub(crate) until: Option<Point>,
+    pub(crate) only_db: Option<StrongDb>,
+    pub(crate) limit: u32,
+    pub(crate) strict: bool,
+    pub(crate) json: bool,
+    pub(crate) login: LazyOptions<'a>,
 }
 
 /// Returns a stamp's coordinate of the same kind as a point, and the point's. An entry without a time counts as old.
@@ -102,7 +45,7 @@ fn coordinates(stamp: Stamp, point: Point) -> (u64, u64) {
     }
 }
 
-impl History {
+impl History<'_> {
     pub(crate) fn run(self) -> Result<(), Failure> {
         if let (Some(Point::Position(since)), Some(Point::Position(until)))
         | (Some(Point::Time(since)), Some(Point::Time(until))) = (self.since, self.until)
@@ -112,7 +55,7 @@ impl History {
         }
         let mut skipped = Vec::new();
         let groups =
-            sources::find(self.dir.as_deref(), self.from.as_deref(), &self.login, &mut skipped)?;
+            sources::find(self.dir.as_deref(), self.from.as_deref(), self.login, &mut skipped)?;
         let is_position = |point: &Option<Point>| matches!(point, Some(Point::Position(_)));
         if groups.len() > 1 && [self.since, self.until].iter().any(is_position) {
             return Err(Failure::refused("each shard has its own log and positions; give a time"));

@@ -23,7 +23,6 @@ use std::{
 };
 
 use base::record::VALUE_SIZE_MAX;
-use clap::Args;
 use data::{
     rdb::{self, Key, Unfit, Value},
     store::strong::StrongDb,
@@ -31,19 +30,21 @@ use data::{
 use serde_json::json;
 
 use super::{
-    client::{ConnectOptions, Login, SourceLogin, Target, Targets},
+    client::{ConnectOptions, Target, Targets},
     failure::Failure,
     files::InputFile,
-    loader::{Content, Destination, Loader, ResumeFlags},
+    loader::{Content, Destination, Loader, Resume},
     output::{duration, escape_controls, keys, now_ms, print, warn},
     progress::Progress,
     strict,
 };
+use crate::cli::client::LazyOptions;
 use cluster::Cluster;
-use cut_over::{CutOver, CutOverFlags};
+use cut_over::CutOver;
+pub(crate) use cut_over::CutOverOptions;
 use follow::{
-    Follow, FollowFlags, Mode, Selection,
-    source::{Source, SourceFlags, behind_sentinel},
+    Follow, Mode, Selection,
+    source::{SentinelAccess, Source, behind_sentinel},
 };
 use left_out::LeftOut;
 use libraries::SourceLibraries;
@@ -57,124 +58,28 @@ const DEFAULT_NODE: &str = "localhost:9000";
 /// Number of bytes that are read from a file at a time.
 const READ_SIZE: usize = 64 * 1024;
 
-const EXAMPLES: &str = "\
-Examples:
-  quorate import dump.rdb --dry-run                 check the file, and list what would be left out
-  quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
-  quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
-  quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
-  quorate import redis://db1:6379 --follow          copy a server, and keep applying its writes
-  quorate import redis://db1:6379 --cut-over        then stop its writes, and open the cluster
-  redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
-
-Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
-replace keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
-strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
-levels and only strings unless the nodes run with --strong-databases all. A file is checked to its
-end before the first key is written. Function libraries are imported too, and replace those of the
-same name.
-
-Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
-deletes all keys of the databases that are imported into.
-
-Any node of a Redis Cluster stands for all its primaries.
-
-With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --to. The
-databases must be empty: --follow --replace-all empties them and exits, so run that once by hand
-first. An unreachable source or cluster is tried again for as long as --timeout.
-
-A source that is known to lack writes is refused: the base file of an append-only folder, a replica
-that is not in sync with its primary, or a Redis Cluster that is moving slots.
-
-The login flags, their variables and --config apply to --to, and the --source flags to the source.
-A rediss:// source without TLS flags of its own uses those of --to, but not their variables.
---timeout applies to both; the default is 60 seconds, and 5 to connect.";
-
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+/// The options of `quorate import`. Each field has the meaning of the flag or argument of that name.
 #[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
-pub(crate) struct Import {
-    /// Import this RDB file (- is standard input), or this redis:// or rediss:// URL
-    source: PathBuf,
-
-    /// Write through these nodes [default: localhost:9000]
-    ///
-    /// Any one node of the running cluster is enough.
-    #[arg(long, value_name = "HOST:PORT,...")]
-    to: Option<String>,
-
-    /// Import these Redis databases [default: all strong here]
-    ///
-    /// Each goes into database TO (0 to 15), or else that of --to, or else 0. If the source URL names a database, that
-    /// is the default.
-    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    db: Vec<(u64, Option<Destination>)>,
-
-    /// First delete all keys of the databases that are imported into
-    ///
-    /// The databases then have only the keys of the source. With --follow, the command exits once they are empty and
-    /// closed to writers; then run it without this flag.
-    #[arg(long)]
-    replace_all: bool,
-
-    /// Only read the source and report; no cluster is needed
-    ///
-    /// For a server, it also reports users, settings, functions, modules, and the commands in use that quorate lacks.
-    /// With --to, it asks the cluster whether databases 1 and 2 are strong. Otherwise it assumes that they are not.
-    #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
-    dry_run: bool,
-
-    #[command(flatten)]
-    follow: FollowFlags,
-
-    #[command(flatten)]
-    cut_over: CutOverFlags,
-
-    /// First copy the ACL users and notify-keyspace-events
-    ///
-    /// The cluster's user default, and its other users who may run ACL SETUSER, stay as they are.
-    #[arg(long)]
-    copy_users: bool,
-
-    /// Import a source that is known to lack writes, and only warn
-    #[arg(long)]
-    allow_stale: bool,
-
-    /// Import only the node in the URL, not its whole Redis Cluster
-    #[arg(long)]
-    one_node: bool,
-
-    /// Leave out the function libraries
-    #[arg(long)]
-    skip_functions: bool,
-
-    /// List all keys that are left out in this new file
-    ///
-    /// Each line has the database, the reason and the key, separated by tabs.
-    #[arg(long, value_name = "FILE")]
-    left_out: Option<PathBuf>,
-
-    #[command(flatten)]
-    sentinel: SourceFlags,
-
-    #[command(flatten)]
-    resume: ResumeFlags,
-
-    /// Fail if keys, libraries or users are left out
-    ///
-    /// The rest is still imported. Expired keys don't count, nor does what a flag excludes.
-    #[arg(long, conflicts_with = "skip_unsupported")]
-    strict: bool,
-
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
-    #[command(flatten)]
-    login: Login,
-
-    #[command(flatten)]
-    source_login: SourceLogin,
+pub(crate) struct Import<'a> {
+    pub(crate) source: PathBuf,
+    pub(crate) to: Option<String>,
+    pub(crate) db: Vec<(u64, Option<Destination>)>,
+    pub(crate) replace_all: bool,
+    pub(crate) dry_run: bool,
+    pub(crate) follow: bool,
+    pub(crate) skip_unsupported: bool,
+    pub(crate) cut_over: Option<CutOverOptions>,
+    pub(crate) copy_users: bool,
+    pub(crate) allow_stale: bool,
+    pub(crate) one_node: bool,
+    pub(crate) skip_functions: bool,
+    pub(crate) left_out: Option<PathBuf>,
+    pub(crate) sentinel: SentinelAccess,
+    pub(crate) resume: Resume,
+    pub(crate) strict: bool,
+    pub(crate) json: bool,
+    pub(crate) login: LazyOptions<'a>,
+    pub(crate) source_login: LazyOptions<'a>,
 }
 
 /// The state of an import in progress.
@@ -204,7 +109,7 @@ struct ImportState {
     copied_users: Option<users::Copied>,
 }
 
-impl Import {
+impl Import<'_> {
     pub(crate) fn run(self) -> Result<(), Failure> {
         // Treat anything with a colon as a URL unless it is a file: an error about a file would show the password in a
         // mistyped URL.
@@ -239,10 +144,12 @@ impl Import {
             }
             run.loader = None;
         }
+        if let Some(limits) = &self.cut_over {
+            return self.cut_over(server, run.to, limits);
+        }
         match server {
-            _ if self.cut_over.cut_over => self.cut_over(server, run.to),
             None if self.copy_users => Err(needs_url("--copy-users")),
-            _ if self.follow.follow && !self.dry_run => self.follow_server(server, run),
+            _ if self.follow && !self.dry_run => self.follow_server(server, run),
             Some(server) => {
                 let options = self.source_options(&server)?;
                 self.import_server(&behind_sentinel(server, options, &self.sentinel)?, run)
@@ -283,7 +190,7 @@ impl Import {
 
     /// Connects to the destination cluster, and asks whether its databases 1 and 2 are strong.
     fn connect<'r>(&self, run: &'r mut ImportState) -> Result<&'r mut Loader, Failure> {
-        let options = self.login.options()?.for_targets(&run.to)?;
+        let options = (self.login)()?.for_targets(&run.to)?;
         run.connect(&options)
     }
 
@@ -359,12 +266,12 @@ impl Import {
     }
 
     fn source_options(&self, source: &Target) -> Result<ConnectOptions, Failure> {
-        self.source_login.options(&self.login)?.for_target(source)
+        (self.source_login)()?.for_target(source)
     }
 
     fn follow_server(&self, address: Option<Target>, mut run: ImportState) -> Result<(), Failure> {
         let address = address.ok_or_else(|| needs_url("--follow"))?;
-        let options = self.login.options()?.for_targets(&run.to)?;
+        let options = (self.login)()?.for_targets(&run.to)?;
         run.connect(&options)?;
         run.loader = None;
         let mut databases = BTreeMap::new();
@@ -382,7 +289,7 @@ impl Import {
             databases,
             is_explicit: !run.has_default_databases,
             skips_functions: self.skip_functions,
-            skips_unsupported: self.follow.skip_unsupported,
+            skips_unsupported: self.skip_unsupported,
         };
         let source_options = self.source_options(&address)?.with_timeout(None);
         let source = Source::open(&address, source_options, &self.sentinel, self.one_node)?;
@@ -394,15 +301,20 @@ impl Import {
         Follow { address, source, to: run.to, options, selection, mode, is_json: self.json }.run()
     }
 
-    fn cut_over(&self, address: Option<Target>, to: Targets) -> Result<(), Failure> {
+    fn cut_over(
+        &self,
+        address: Option<Target>,
+        to: Targets,
+        limits: &CutOverOptions,
+    ) -> Result<(), Failure> {
         let address = address.ok_or_else(|| needs_url("--cut-over"))?;
         if self.one_node {
             let text = "--cut-over stops a whole Redis Cluster; leave out --one-node";
             return Err(Failure::refused(text));
         }
         let source = Source::open(&address, self.source_options(&address)?, &self.sentinel, false)?;
-        let options = self.login.options()?.for_targets(&to)?;
-        CutOver::new(source, to, options, &self.cut_over)?.run(self.json, self.strict)
+        let options = (self.login)()?.for_targets(&to)?;
+        CutOver::new(source, to, options, limits)?.run(self.json, self.strict)
     }
 
     /// Copies the users of the `primaries` if `--copy-users` is given, and prints what became of each.
@@ -459,7 +371,7 @@ impl Import {
         if self.dry_run {
             run.survey = Some(Survey::of(targets, &options)?);
         } else {
-            let to = self.login.options()?.for_targets(&run.to)?;
+            let to = (self.login)()?.for_targets(&run.to)?;
             run.connect(&to)?;
             run.copied_users = self.copy_users(targets, &options, &run.to, &to)?;
         }
@@ -704,7 +616,7 @@ impl ImportState {
         mut self,
         source: &str,
         read: Result<(), Failure>,
-        flags: &Import,
+        import: &Import<'_>,
     ) -> Result<(), Failure> {
         let (outcome, written, before, refused) = match &mut self.loader {
             Some(loader) => {
@@ -714,12 +626,12 @@ impl ImportState {
             None => (read, 0, 0, 0),
         };
         let outcome = outcome.and_then(|()| self.left_out.publish());
-        let mut skipped = self.left_out.skipped(!flags.skip_functions);
+        let mut skipped = self.left_out.skipped(!import.skip_functions);
         skipped.extend(users::skipped(self.copied_users.as_deref().unwrap_or_default()));
-        let outcome = outcome.and_then(|()| strict::check(flags.strict, skipped));
+        let outcome = outcome.and_then(|()| strict::check(import.strict, skipped));
         let evicted = self.loader.as_ref().map_or(0, |loader| loader.evicted);
         let (to, took) = (self.loader.map(|_| self.to.to_string()), self.begun.elapsed());
-        if flags.json {
+        if import.json {
             let report = json!({
                 "source": source, "to": to, "complete": outcome.is_ok(), "importable": self.taken,
                 "written": written, "written_before": before, "refused": refused, "existing": self.kept,
@@ -783,14 +695,4 @@ fn needs_url(flag: &str) -> Failure {
 
 fn not_selected(db: u64) -> String {
     format!("database {db} not in --db")
-}
-
-pub(super) fn mapping(text: &str) -> Result<(u64, Option<Destination>), &'static str> {
-    let pair = match text.split_once('=') {
-        Some((from, to)) => from.parse().ok().zip(Destination::parse(to).map(Some)),
-        None => text.parse().ok().map(|from| (from, None)),
-    };
-    pair.ok_or(
-        "it must be a Redis database, optionally with = and a destination from 0 to 15, like 5=5",
-    )
 }

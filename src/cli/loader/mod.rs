@@ -17,7 +17,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::Args;
 use data::rdb;
 use os::PRIVATE_FILE_MODE;
 use xxhash_rust::xxh3::xxh3_64;
@@ -39,17 +38,10 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 const MAGIC: &str = "quorate-resume-1 ";
 const RESUME_FILE_SIZE_MAX: u64 = 128;
 
-#[derive(Debug, Args)]
-pub(super) struct ResumeFlags {
-    /// Continue where an interrupted run stopped
-    ///
-    /// The file, --to and the choice of keys must be the same.
-    #[arg(long)]
-    pub(super) resume: bool,
-
-    /// Record the progress in this file [default: INPUT.resume]
-    #[arg(long, value_name = "FILE")]
-    pub(super) resume_file: Option<PathBuf>,
+/// Whether an interrupted run is continued, and the file with its progress.
+pub(crate) struct Resume {
+    pub(crate) resume: bool,
+    pub(crate) resume_file: Option<PathBuf>,
 }
 
 pub(super) struct Loader {
@@ -106,14 +98,14 @@ impl Loader {
     /// differ between runs that write different keys.
     pub(super) fn enable_resume(
         &mut self,
-        flags: &ResumeFlags,
+        options: &Resume,
         input: &InputFile,
         job: &str,
     ) -> Result<(), Failure> {
         let beside = || Some(input.path.as_ref()?.with_added_extension("resume"));
-        let Some(path) = flags.resume_file.clone().or_else(beside) else {
+        let Some(path) = options.resume_file.clone().or_else(beside) else {
             let text = "input from a pipe can be resumed only if each run has --resume-file";
-            return if flags.resume { Err(Failure::Refused(text.to_owned())) } else { Ok(()) };
+            return if options.resume { Err(Failure::Refused(text.to_owned())) } else { Ok(()) };
         };
         let head = format!("{MAGIC}{:016x} ", xxh3_64(format!("{job} {}", self.to).as_bytes()));
         let refuse =
@@ -122,7 +114,7 @@ impl Loader {
         if !text.is_empty() && !text.starts_with(MAGIC) {
             return Err(refuse("it is not a resume file; choose another with --resume-file"));
         }
-        if flags.resume && !text.is_empty() {
+        if options.resume && !text.is_empty() {
             let position = text.strip_prefix(&head).and_then(|rest| rest.trim_end().parse().ok());
             self.resumed_at = position.ok_or_else(|| {
                 refuse("it belongs to a different file, --to or choice of keys; to start over, leave out --resume")

@@ -21,7 +21,6 @@ use std::{
 };
 
 use base::record::{Db, Record};
-use clap::Args;
 use data::export::Dialect;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError};
 use node::backup::STRONG_DATABASES_KEY;
@@ -30,17 +29,19 @@ use serde_json::json;
 
 use super::{
     backup::{BackupFile, Contents, ShardPart, account_entry},
-    client::{ConnectOptions, Login, Targets},
+    client::{ConnectOptions, Targets},
     failure::Failure,
     files::{OutputFile, STDIO},
-    loader::{Destination, Loader, ResumeFlags},
+    loader::{Destination, Loader},
     output::{escape_controls, keys, print, size, warn},
     progress::Progress,
     strict,
 };
+use crate::cli::{client::LazyOptions, loader::Resume};
 use dry_run::Forecast;
 use rdb::{Conversion, Converted, numbered};
-use selection::{Route, Selection, State, filled};
+pub(crate) use selection::Selection;
+use selection::{Route, State, filled};
 use users::UserPlan;
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
@@ -50,107 +51,23 @@ const UNFINISHED: &str = "checkpoint.tmp";
 const VOLUME_ENTRIES: [&str; 5] =
     ["lost+found", "#recycle", "@eaDir", "$RECYCLE.BIN", "System Volume Information"];
 
-const EXAMPLES: &str = "\
-Examples:
-  quorate restore monday.backup --data ./new-9000      create a data directory, and start a new
-  quorate 9000 --peers ... --data ./new-9000           cluster with it; the other nodes start empty
-  quorate restore monday.backup --to localhost:9000    write the keys to a running cluster
-  quorate restore monday.backup --to localhost:9000 --db 0,2
-  quorate restore monday.backup --to localhost:9000 --only-db 3        restore only database 3
-  quorate restore monday.backup --to localhost:9000 --only-db 0=5      restore database 0 into 5
-  quorate restore monday.backup --to localhost:9000 --match 'job:*' --into-db 9
-  quorate restore monday.backup --to localhost:9000 --missing-only --dry-run
-  quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
-  gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
-  quorate restore monday.backup --rdb dump.rdb         convert it into a file for Redis or Valkey
-
-The whole backup is checked before anything is written.
-
-With --data, one restored directory is enough for a new cluster: it serves once all nodes have
-connected. If several nodes start from backups, the strong databases are those of the newest backup,
-and in databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and
-no --join. A restored node refuses nodes that still have their old data; to restore into a cluster
-that has data, use --to. If the backup has users and settings, the new cluster gets them.
-
-With --to, each key of the backup goes to the database of its number, and overwrites the key of the
-same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
-go there; a backup with keys in several databases then needs --only-db. Function libraries
-replace those of the same name. With --missing-only, a key that exists stays as it is, even if a
-client creates it during the restore; the levels quorum and eventual can't promise the latter. Users
-change only with --with-users or --only-users, and users that the backup lacks stay.
-The default --timeout is 60 seconds, and 5 to connect.
-
-With --rdb, the file gets the oldest RDB version that holds the data. Redis 7.2 and Valkey 8 load
-it, unless a hash has expiring fields: that needs Redis 7.4, or --valkey and Valkey 9. Temporary
-files of about the size of the backup are kept beside it, or in TMPDIR for standard output.";
-
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
-pub(crate) struct Restore {
-    /// Restore this backup, which `quorate backup` wrote; - is standard input
-    file: PathBuf,
-
-    /// Create this data directory; it must be empty or not exist
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["to", "rdb"])]
-    #[arg(conflicts_with_all = ["to", "resume", "resume_file"])]
-    data: Option<PathBuf>,
-
-    /// Write to a running cluster through one of these nodes
-    #[arg(long, value_name = "HOST:PORT,...")]
-    to: Option<String>,
-
-    /// Create this RDB file for Redis or Valkey; - is standard output
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "to", "resume", "resume_file"])]
-    rdb: Option<PathBuf>,
-
-    /// Write expiring hash fields in Valkey's format
-    ///
-    /// This flag needs --rdb.
-    #[arg(long, requires = "rdb", conflicts_with_all = ["data", "to"])]
-    valkey: bool,
-
-    #[command(flatten)]
-    selection: Selection,
-
-    /// Write only the keys that don't exist
-    ///
-    /// The same goes for libraries and users. It needs --to.
-    #[arg(long, conflicts_with_all = ["data", "rdb"])]
-    missing_only: bool,
-
-    /// Write nothing, and count the keys that would change
-    #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
-    dry_run: bool,
-
-    /// Also restore the users and cluster-wide settings, after the keys
-    ///
-    /// The backup must have been taken with --with-users. --data restores them without this flag.
-    #[arg(long, conflicts_with_all = ["rdb", "skip_users"])]
-    with_users: bool,
-
-    /// Restore the users and cluster-wide settings, and no keys
-    ///
-    /// This flag needs --to.
-    #[arg(long, conflicts_with_all = ["data", "rdb", "skip_users", "resume", "resume_file"])]
-    only_users: bool,
-
-    /// Leave out the users and cluster-wide settings, also with --data
-    #[arg(long)]
-    skip_users: bool,
-
-    #[command(flatten)]
-    resume: ResumeFlags,
-
-    /// Fail if users are left out, or the backup has only one shard
-    #[arg(long)]
-    strict: bool,
-
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
-    #[command(flatten)]
-    login: Login,
+/// The options of `quorate restore`. Each field has the meaning of the flag or argument of that name.
+pub(crate) struct Restore<'a> {
+    pub(crate) file: PathBuf,
+    pub(crate) data: Option<PathBuf>,
+    pub(crate) to: Option<String>,
+    pub(crate) rdb: Option<PathBuf>,
+    pub(crate) valkey: bool,
+    pub(crate) selection: Selection,
+    pub(crate) missing_only: bool,
+    pub(crate) dry_run: bool,
+    pub(crate) with_users: bool,
+    pub(crate) only_users: bool,
+    pub(crate) skip_users: bool,
+    pub(crate) resume: Resume,
+    pub(crate) strict: bool,
+    pub(crate) json: bool,
+    pub(crate) login: LazyOptions<'a>,
 }
 
 /// What `--to` reports besides the loader's figures.
@@ -161,7 +78,7 @@ struct Counts {
     libraries: usize,
 }
 
-impl Restore {
+impl Restore<'_> {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match (&self.data, &self.rdb) {
             (Some(path), _) | (_, Some(path)) if self.dry_run => self.forecast_new(path),
@@ -346,7 +263,7 @@ impl Restore {
 
     fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
         let (options, url_database) =
-            (self.login.options()?.for_targets(to)?, Destination::from_url(to)?);
+            ((self.login)()?.for_targets(to)?, Destination::from_url(to)?);
         let (begun, backup) = (Instant::now(), self.check()?);
         let nothing = |failure: Failure| failure.and("nothing was restored");
         let routes = if self.only_users {

@@ -3,63 +3,28 @@
 use std::ffi::OsString;
 
 use base::record::{Db, Record};
-use clap::Args;
 use data::{command::glob, rdb::Value, store::strong::Change};
 use log::Entry;
 use node::backup::{BackupReader, Piece};
 
 use super::collections::KeyAssembler;
 use crate::cli::{
-    backup::{BackupFile, Contents, DbFlag},
+    backup::{BackupFile, Contents},
     failure::Failure,
     loader::{Content, Destination},
     output::now_ms,
     progress::Progress,
 };
 
-#[derive(Debug, Args)]
-pub(super) struct Selection {
-    /// Restore only these of the databases 0, 1 and 2 [default: all]
-    ///
-    /// 0 stands for all strong ones. It needs --to or --rdb.
-    #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]
-    #[arg(conflicts_with_all = ["data", "only_users"])]
-    db: Vec<DbFlag>,
-
-    /// Restore only these databases, each into database TO
-    ///
-    /// Without TO, each goes into the database of --into-db or of the URL, or else the same one. It
-    /// needs --to or --rdb.
-    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    #[arg(conflicts_with_all = ["data", "db", "only_users"])]
-    only_db: Vec<(Destination, Option<Destination>)>,
-
-    /// Restore only the keys that match this pattern
-    ///
-    /// The pattern is that of KEYS, like 'user:*'. If the flag is repeated, a key must match one of
-    /// the patterns. It needs --to or --rdb.
-    #[arg(long = "match", value_name = "PATTERN", conflicts_with_all = ["data", "only_users"])]
-    patterns: Vec<OsString>,
-
-    /// Leave out the keys that match this pattern
-    ///
-    /// The flag can be repeated, and wins over --match. It needs --to or --rdb.
-    #[arg(long = "exclude", value_name = "PATTERN", conflicts_with_all = ["data", "only_users"])]
-    excluded: Vec<OsString>,
-
-    /// Write the keys into this database instead of their own
-    ///
-    /// The keys must all come from one database. This flag needs --to or --rdb.
-    #[arg(long, value_name = "DB", value_parser = database)]
-    #[arg(conflicts_with_all = ["data", "only_users"])]
-    into_db: Option<Destination>,
-
-    /// Leave out the function libraries
-    ///
-    /// This flag needs --to or --rdb. Libraries are also left out with --only-db, --match or
-    /// --into-db, and with a --db that lacks 0.
-    #[arg(long, conflicts_with = "data")]
-    skip_functions: bool,
+/// The choice of keys. `patterns` are the values of `--match`, and `excluded` those of `--exclude`.
+pub(crate) struct Selection {
+    /// All databases that are wanted. [`Db::STRONG`] stands for all strong ones.
+    pub(crate) db: Vec<Db>,
+    pub(crate) only_db: Vec<(Destination, Option<Destination>)>,
+    pub(crate) patterns: Vec<OsString>,
+    pub(crate) excluded: Vec<OsString>,
+    pub(crate) into_db: Option<Destination>,
+    pub(crate) skip_functions: bool,
 }
 
 /// A database of the backup, and the one that its keys are written to.
@@ -109,13 +74,13 @@ impl Selection {
             && self.only_db.is_empty()
             && self.patterns.is_empty()
             && self.into_db.is_none()
-            && DbFlag::wanted(&self.db).contains(&Db::STRONG);
+            && self.db.contains(&Db::STRONG);
         contents.libraries.iter().filter(|_| is_wanted).map(|library| &*library.code).collect()
     }
 
     /// Returns a text that differs between selections that number the keys differently, or write them elsewhere.
     pub(super) fn job(&self, contents: &Contents, routes: &[Route]) -> String {
-        let mut job = format!("{} {:?}", contents.digest, DbFlag::wanted(&self.db));
+        let mut job = format!("{} {:?}", contents.digest, self.db);
         if !self.only_db.is_empty() || routes.iter().any(|route| route.from != route.to) {
             job += &format!(" {routes:?}");
         }
@@ -132,7 +97,7 @@ impl Selection {
         url_database: Option<Destination>,
     ) -> Result<Vec<Route>, Failure> {
         let into = Destination::either(self.into_db, url_database)?;
-        let mut routes = unchanged_routes(&backup.contents, &DbFlag::wanted(&self.db));
+        let mut routes = unchanged_routes(&backup.contents, &self.db);
         if !self.only_db.is_empty() {
             routes = self.listed_routes(&backup.contents, &filled(&routes), into)?;
         }
@@ -303,20 +268,4 @@ pub(super) fn filled(routes: &[Route]) -> Vec<Route> {
 
 fn names(routes: &[Route]) -> String {
     Vec::from_iter(routes.iter().map(|route| route.from.number())).join(", ")
-}
-
-fn database(word: &str) -> Result<Destination, &'static str> {
-    Destination::parse(word).ok_or("it must be a database from 0 to 15, quorum or eventual")
-}
-
-fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {
-    let parse = |word| {
-        Destination::parse(word).ok_or(
-            "it must be a database from 0 to 15, optionally with = and a destination, like 0=5",
-        )
-    };
-    match text.split_once('=') {
-        Some((from, to)) => Ok((parse(from)?, Some(parse(to)?))),
-        None => Ok((parse(text)?, None)),
-    }
 }

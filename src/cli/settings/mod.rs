@@ -22,18 +22,17 @@ use clap::{
     parser::ValueSource,
 };
 
-pub(super) use reload::LiveSettings;
-pub(super) use show::Show;
-
 use super::{
-    arguments::refuse_passwords,
-    config_file::{SWITCH_WORDS, is_login_variable},
-    config_file::{redis_names, variable},
+    arguments::{failure_of, refuse_passwords},
+    config_file::{SWITCH_WORDS, is_login_variable, redis_names, variable},
     failure::Failure,
     files::paths,
 };
-pub(super) use flags::Flags;
+pub(super) use reload::LiveSettings;
 use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of};
+pub(super) use show::Show;
+
+pub(super) use flags::Flags;
 
 /// Whether a node's file may have this key.
 pub(super) fn is_setting(name: &str) -> bool {
@@ -56,7 +55,7 @@ pub(super) fn usage_error(error: clap::Error) -> Failure {
     };
     match advice {
         Some(advice) => Failure::Refused(format!("there is no flag {flag}; {advice}")),
-        None => Failure::usage(error),
+        None => failure_of(error),
     }
 }
 
@@ -78,7 +77,7 @@ impl LoadedSettings {
         let command = Flags::add_to(Command::new("quorate")).no_binary_name(true);
         // Ignore errors in this first pass: an argument that a flag requires may come from a variable or the file.
         let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
-        let given = given.map_err(Failure::usage)?;
+        let given = given.map_err(failure_of)?;
         let flags: Vec<&Arg> =
             command.get_arguments().filter(|flag| !is_for_one_start(flag)).collect();
         let set = flags.iter().filter_map(|flag| {

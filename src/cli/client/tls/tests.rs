@@ -56,8 +56,8 @@ impl Authority {
         path
     }
 
-    fn flags(&self) -> TlsFlags {
-        TlsFlags { cacert: Some(self.folder.path().join("ca")), ..TlsFlags::default() }
+    fn flags(&self) -> TlsSettings {
+        TlsSettings { cacert: Some(self.folder.path().join("ca")), ..TlsSettings::default() }
     }
 
     /// Starts a server for one client, and returns its address. Its certificate is for `name` and expires in
@@ -95,7 +95,7 @@ impl Authority {
 }
 
 /// Connects and sends a PING. Returns the error message if that fails.
-fn call(address: &str, flags: TlsFlags) -> Result<(), String> {
+fn call(address: &str, flags: TlsSettings) -> Result<(), String> {
     let target = Target::parse(address).expect("an address");
     let options = ConnectOptions::default()
         .with_tls(flags)
@@ -110,16 +110,16 @@ fn call(address: &str, flags: TlsFlags) -> Result<(), String> {
 fn errors_name_the_cause_and_the_way_out() {
     let (ours, other) = (Authority::new("ours"), Authority::new("other"));
     assert_eq!(call(&ours.serve("localhost", 2090, false), ours.flags()), Ok(()));
-    let insecure = TlsFlags { insecure: true, ..TlsFlags::default() };
+    let insecure = TlsSettings { insecure: true, ..TlsSettings::default() };
     assert_eq!(call(&ours.serve("localhost", 2001, false), insecure), Ok(()));
-    let db1 = TlsFlags { sni: Some("db1".to_owned()), ..ours.flags() };
+    let db1 = TlsSettings { sni: Some("db1".to_owned()), ..ours.flags() };
     assert_eq!(call(&ours.serve("db1", 2090, false), db1), Ok(()));
     for (address, flags, expected) in [
         (ours.serve("localhost", 2090, false), other.flags(), "--cacert"),
         (ours.serve("localhost", 2001, false), ours.flags(), "has expired"),
         (ours.serve("db1", 2090, false), ours.flags(), "is for db1, and not for localhost"),
         (ours.serve("localhost", 2090, true), ours.flags(), "--cert and --key"),
-        (ours.serve("localhost", 2090, false), TlsFlags::default(), "use --tls"),
+        (ours.serve("localhost", 2090, false), TlsSettings::default(), "use --tls"),
     ] {
         let error = call(&address, flags).expect_err(expected);
         assert!(error.contains(expected) && error.contains(&address), "{error}");
@@ -141,7 +141,7 @@ fn clients_can_have_certificates_and_wrong_files_are_named() {
     let ours = Authority::new("ours");
     let ((certificate, key), (_, other_key)) = (ours.sign("ann", 2090), ours.sign("ben", 2090));
     let cert = ours.file("cert", &certificate.pem());
-    let flags = |key: &str| TlsFlags {
+    let flags = |key: &str| TlsSettings {
         cert: Some(cert.clone()),
         key: Some(ours.file("key", key)),
         ..ours.flags()
@@ -155,7 +155,7 @@ fn clients_can_have_certificates_and_wrong_files_are_named() {
         let error = call("localhost:1", flags(key)).expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
-    let missing = TlsFlags { cacert: Some("/none".into()), ..TlsFlags::default() };
+    let missing = TlsSettings { cacert: Some("/none".into()), ..TlsSettings::default() };
     let error = call("localhost:1", missing).expect_err("there is no such file");
     assert!(error.starts_with("can't read /none: "), "{error}");
 }

@@ -15,13 +15,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::Args;
 use serde_json::json;
 
 use super::follow::source::{Primary, Source};
 use crate::cli::{
     client::{ConnectOptions, Targets},
-    durations,
     failure::Failure,
     output::{print, size, warn},
     strict,
@@ -33,34 +31,10 @@ use successor::{Goal, Successor};
 const PATIENCE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-#[derive(Debug, Args)]
-pub(super) struct CutOverFlags {
-    /// Stop the source's writes, and open its follower
-    ///
-    /// Run it while --follow is running. The source then refuses writes for good. If the command is interrupted, run it
-    /// again. To go back to Redis, give a quorate node as the source, and its Redis replica as --to.
-    #[arg(long, conflicts_with_all = [
-        "allow_stale", "copy_users", "db", "dry_run", "follow", "left_out", "replace_all", "resume", "resume_file",
-        "skip_functions",
-    ])]
-    pub(super) cut_over: bool,
-
-    /// Give up if writers wait this long [default: 900ms]
-    #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
-    max_pause: Option<Duration>,
-
-    /// Also stop the writers of databases that were not followed
-    ///
-    /// A server can only be closed as a whole. Without this flag, the cut-over refuses a source that has keys outside
-    /// the --db of --follow.
-    #[arg(long, requires = "cut_over")]
-    stop_all_databases: bool,
-}
-
-impl CutOverFlags {
-    fn max_pause(&self) -> Duration {
-        self.max_pause.unwrap_or(Duration::from_millis(900))
-    }
+/// The options of `--cut-over`. Each field has the meaning of the flag of that name.
+pub(crate) struct CutOverOptions {
+    pub(crate) max_pause: Duration,
+    pub(crate) stop_all_databases: bool,
 }
 
 pub(super) struct CutOver {
@@ -84,12 +58,12 @@ impl CutOver {
         mut source: Source,
         to: Targets,
         options: ConnectOptions,
-        flags: &CutOverFlags,
+        limits: &CutOverOptions,
     ) -> Result<Self, Failure> {
         let topology = source.primaries()?.map_err(Failure::Remote)?;
         let open = |primary: &Primary| Server::open(&primary.address, &source.options);
         let primaries = topology.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        let (max_pause, patience) = (flags.max_pause(), options.timeout().unwrap_or(PATIENCE));
+        let (max_pause, patience) = (limits.max_pause, options.timeout().unwrap_or(PATIENCE));
         let target = Successor::connect(to, options)?;
         if !target.is_quorate() && !primaries.iter().all(Server::is_quorate) {
             return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
@@ -103,7 +77,7 @@ impl CutOver {
             target,
             max_pause,
             patience,
-            stops_all_databases: flags.stop_all_databases,
+            stops_all_databases: limits.stop_all_databases,
             warnings,
         })
     }

@@ -27,7 +27,6 @@ mod writer;
 
 use std::{panic, thread, time::Duration};
 
-use clap::Args;
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
     iterator::Signals,
@@ -46,22 +45,6 @@ use source::Source;
 use target::{Client, Nodes};
 
 const TICK: Duration = Duration::from_millis(100);
-
-#[derive(Debug, Args)]
-pub(super) struct FollowFlags {
-    /// Keep applying the source's writes, as a replica does
-    ///
-    /// The cluster serves reads, and refuses other writers until --cut-over or FOLLOW STOP. Run the same command again
-    /// to resume.
-    #[arg(long, conflicts_with_all = ["allow_stale", "left_out", "resume", "resume_file"])]
-    pub(super) follow: bool,
-
-    /// With --follow, leave out unsupported keys and commands
-    ///
-    /// Without this flag, the first of them stops the import.
-    #[arg(long, requires = "follow")]
-    pub(super) skip_unsupported: bool,
-}
 
 pub(super) struct Follow {
     /// The address that the user gave for the source.

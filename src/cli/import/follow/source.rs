@@ -3,11 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use base::slot::SLOTS;
-use clap::Args;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cli::{
-    client::{ConnectOptions, Connection, Target, Value, login},
+    client::{ConnectOptions, Connection, Target, Value, read_password},
     failure::Failure,
     import::{
         cluster::Cluster,
@@ -22,24 +21,17 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of Sentinels or cluster nodes that are remembered, to ask if the first one fails.
 const KNOWN_MAX: usize = 16;
 
-#[derive(Debug, Args)]
-pub(crate) struct SourceFlags {
-    /// Use this primary, if the source is a Sentinel with several
-    #[arg(long, value_name = "NAME")]
-    sentinel_primary: Option<String>,
-
-    /// Log in to a Sentinel with the password in this file
-    ///
-    /// By default, it gets the source's password.
-    #[arg(long, value_name = "FILE")]
-    sentinel_password_file: Option<PathBuf>,
+/// Which primary to ask a Sentinel for, and how to log in to it.
+pub(crate) struct SentinelAccess {
+    pub(crate) primary: Option<String>,
+    pub(crate) password_file: Option<PathBuf>,
 }
 
-impl SourceFlags {
-    fn sentinel_options(&self, of_source: &ConnectOptions) -> Result<ConnectOptions, Failure> {
+impl SentinelAccess {
+    fn options(&self, of_source: &ConnectOptions) -> Result<ConnectOptions, Failure> {
         let mut options = of_source.clone();
-        if let Some(file) = &self.sentinel_password_file {
-            options.set_credentials(None, login::read_password(file)?);
+        if let Some(file) = &self.password_file {
+            options.set_credentials(None, read_password(file)?);
         }
         Ok(options)
     }
@@ -96,10 +88,10 @@ impl Source {
     pub(crate) fn open(
         address: &Target,
         options: ConnectOptions,
-        flags: &SourceFlags,
+        sentinel: &SentinelAccess,
         one_node: bool,
     ) -> Result<Self, Failure> {
-        let sentinel_options = flags.sentinel_options(&options)?;
+        let sentinel_options = sentinel.options(&options)?;
         let kind = if is_sentinel(address, &sentinel_options)? {
             Kind::Sentinel
         } else if Server::connect(address, &options)?.state()?.is_in_cluster() && !one_node {
@@ -107,12 +99,12 @@ impl Source {
         } else {
             Kind::Server
         };
-        if kind != Kind::Sentinel && flags.sentinel_primary.is_some() {
+        if kind != Kind::Sentinel && sentinel.primary.is_some() {
             return Err(Failure::Refused(format!(
                 "{address} is no Sentinel; leave out --sentinel-primary"
             )));
         }
-        let (known, name) = (vec![address.clone()], flags.sentinel_primary.clone());
+        let (known, name) = (vec![address.clone()], sentinel.primary.clone());
         Ok(Self { options, kind, known, sentinel_options, name })
     }
 
@@ -223,14 +215,12 @@ impl Source {
 pub(crate) fn behind_sentinel(
     mut server: Target,
     options: ConnectOptions,
-    flags: &SourceFlags,
+    sentinel: &SentinelAccess,
 ) -> Result<Target, Failure> {
-    if flags.sentinel_primary.is_none()
-        && !is_sentinel(&server, &flags.sentinel_options(&options)?)?
-    {
+    if sentinel.primary.is_none() && !is_sentinel(&server, &sentinel.options(&options)?)? {
         return Ok(server);
     }
-    let mut source = Source::open(&server, options, flags, true)?;
+    let mut source = Source::open(&server, options, sentinel, true)?;
     if let Some(primary) = source.primaries()?.map_err(Failure::Remote)?.pop() {
         // The login and the scheme of the URL apply to the primary too.
         (server.host, server.port) = (primary.address.host, primary.address.port);
