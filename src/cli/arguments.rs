@@ -8,8 +8,7 @@ use std::{
 
 use base::address::{AddressError, without_password};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-
-use super::failure::Failure;
+use tool::Failure;
 
 /// The flags of a node that take addresses without a user or password.
 const NODE_ADDRESS_FLAGS: [&str; 4] = ["--advertise", "--join", "--listen", "--peers"];

@@ -2,8 +2,7 @@
 
 use clap::{Args, Command};
 use clap_complete::{Shell, generate};
-
-use super::output::print;
+use tool::output::print;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -15,11 +15,10 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
+use tool::Failure;
 use tracing::{error, level_filters::LevelFilter, warn};
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{EnvFilter, Registry, fmt, prelude::*, reload};
-
-use super::failure::Failure;
 
 /// Maximum number of lines that are queued for a slow file. Further lines are dropped. The audit trail has a queue of
 /// its own, so that other lines can't crowd it out.
@@ -43,9 +42,10 @@ const LEVELS: [(&str, &str); 8] = [
     ("warning", "warn"),
 ];
 /// The crates that log. In a filter, `quorate` matches all whose name begins with it.
-const LOG_TARGETS: [&str; 10] = [
+const LOG_TARGETS: [&str; 11] = [
     "mio",
     "quorate",
+    "quorate_client",
     "quorate_cluster",
     "quorate_data",
     "quorate_leaderless",

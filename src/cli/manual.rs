@@ -7,8 +7,7 @@ use clap_mangen::{
     Man,
     roff::{Roff, roman},
 };
-
-use super::failure::Failure;
+use tool::Failure;
 
 const EXAMPLES: &str = "\
 Examples:

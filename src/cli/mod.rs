@@ -1,21 +1,17 @@
 //! The command line. A port in place of a subcommand runs a node.
 //!
-//! Each folder uses only those below it in this table, and the single files for errors, output and logs.
+//! Each module uses only those below it in this table, and the single files for arguments, paths and logs.
 //!
-//! | folder | has |
+//! | module | has |
 //! |---|---|
 //! | [`server`] | `quorate PORT` and `demo`: starting a node |
 //! | [`settings`] | a node's flags, variables and configuration file; `config` |
-//! | [`compare`] | the comparison of two running servers |
-//! | [`restore`], [`import`] | the subcommands that write a backup or Redis data to a cluster |
-//! | [`loader`] | their pipelined, resumable writing of keys |
-//! | [`history`] | the list of what happened |
-//! | [`backup`] | `backup`, `verify`, and reading backups, data directories and histories |
+//! | [`compare`], [`import`] | the flags for the crate [`migration`] |
+//! | [`restore`], [`backup`], [`history`], [`verify`] | the flags for the crate [`backups`] |
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
-//! | [`client`] | connections to nodes: addresses, login, TLS and replies |
+//! | [`login`] | the flags and variables for the crate [`client`]: login, TLS and timeout |
 //! | [`config_file`] | reading the file of `--config`, and advice for a redis.conf |
-//! | [`files`] | paths, and input and output files |
 //!
 //! Results go to stdout, errors and logs to stderr. A separate thread writes the logs; it drops lines rather than make
 //! a node wait.
@@ -25,36 +21,33 @@ mod arguments;
 mod backup;
 mod bench;
 mod check;
-mod client;
 mod compare;
 mod completions;
 mod config_file;
 mod durations;
-mod failure;
-mod files;
-mod flags;
 mod help;
 mod history;
 mod import;
-mod loader;
+mod level;
+mod login;
 mod logs;
 mod manual;
-mod output;
-mod points;
-mod progress;
+mod paths;
 mod restore;
 mod server;
 mod settings;
 mod shell;
-mod strict;
+mod verify;
 
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
+use tool::{
+    Failure,
+    output::{self, print},
+};
 
-pub(crate) use failure::Failure;
 use logs::{LogFlags, Logs};
-use output::print;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("QUORATE_BUILT_FROM"), ")");
 
@@ -91,7 +84,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Backs up a running cluster, or one node, to a file
-    Backup(flags::backup::BackupFlags),
+    Backup(backup::BackupFlags),
     /// Measures throughput and latency of a cluster, alone or against another server
     Bench(bench::Bench),
     /// Prints the CA certificates that clients need for a cluster that uses a secret
@@ -105,7 +98,7 @@ enum Command {
     /// Sends commands to a node: interactively, as arguments, or from a file
     Cli(shell::Cli),
     /// Compares the keys of two running servers, Redis or quorate
-    Compare(flags::compare::CompareFlags),
+    Compare(compare::CompareFlags),
     /// Prints a shell completion script
     Completions(completions::Completions),
     /// Prints and checks the settings that a node would have, each with its origin
@@ -115,15 +108,15 @@ enum Command {
     /// Transfers leadership to another member without downtime
     Failover(admin::failover::Failover),
     /// Lists flushes, mass deletions or changes of keys, and how to undo them
-    History(flags::history::HistoryFlags),
+    History(history::HistoryFlags),
     /// Copies the keys of an RDB file or of a running Redis into a cluster
-    Import(flags::import::ImportFlags),
+    Import(import::ImportFlags),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
     /// Shows the members, or adds, replaces or removes one without downtime
     Members(admin::members::Members),
     /// Restores a backup into a new data directory or a running cluster
-    Restore(flags::restore::RestoreFlags),
+    Restore(restore::RestoreFlags),
     /// Creates a cluster secret, which encrypts the links between nodes
     Secret(admin::certificates::NewSecret),
     /// Shows the shards of a cluster, or adds or removes one without downtime
@@ -135,13 +128,13 @@ enum Command {
     /// Shows load, latency, lag and memory of all nodes, until you press q
     Top(admin::top::Top),
     /// Checks a data directory or a backup for damage, without changing it
-    Verify(flags::verify::VerifyFlags),
+    Verify(verify::VerifyFlags),
 }
 
 /// Returns the clap definition of the subcommands and of the flags of a node.
 fn command_line() -> clap::Command {
     settings::Flags::add_to(Cli::command())
-        .mut_subcommands(|command| help::with_note(command, "cacert", client::login::NOTE))
+        .mut_subcommands(|command| help::with_note(command, "cacert", login::NOTE))
 }
 
 /// Parses the arguments. The address of `cli` may stand between its flags.

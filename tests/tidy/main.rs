@@ -18,7 +18,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 const PLANTED_MAX: usize = 45;
 
 /// The folders of `src` that may use the operating system.
-const BINARY: [&str; 3] = ["cli", "main.rs", "os"];
+const WITH_IO: [&str; 7] = ["backups", "cli", "client", "main.rs", "migration", "os", "tool"];
 
 /// The modules that work on a `Read` or `Write` that is handed in.
 const STREAMS: [&str; 2] = ["log/backup.rs", "/rdb"];
@@ -178,11 +178,11 @@ fn words_are_the_fields() {
 }
 
 #[test]
-fn only_the_binary_uses_the_operating_system() {
+fn only_the_driver_and_the_tools_use_the_operating_system() {
     let mut complaints = Vec::new();
     for (path, text) in sources(&["src"]) {
         let is_test = path.iter().any(|part| part == "tests");
-        if is_test || BINARY.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
+        if is_test || WITH_IO.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
             continue;
         }
         for (number, line) in without_tests(&text).lines().enumerate() {

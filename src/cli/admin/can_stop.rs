@@ -6,14 +6,11 @@ use std::{
 };
 
 use clap::Args;
+use client::{Targets, replies::Status};
+use tool::{Failure, output::print};
 
 use super::request::fetch_status;
-use crate::cli::{
-    client::{Login, Targets, replies::Status},
-    durations,
-    failure::Failure,
-    output::print,
-};
+use crate::cli::{durations, login::Login};
 
 /// How long the node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

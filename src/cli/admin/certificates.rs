@@ -8,9 +8,8 @@ use base::duration::{self, DurationError, Unit};
 use clap::Args;
 use os::tls::{Secret, authorities, client_certificate};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
-
-use crate::cli::{
-    failure::Failure,
+use tool::{
+    Failure,
     output::{print, print_bytes},
 };
 

@@ -1,14 +1,12 @@
 //! `quorate failover`: transfers the leadership to another member with the command FAILOVER.
 
 use clap::Args;
+use client::replies::MemberList;
 use serde_json::json;
+use tool::{Failure, output::print};
 
 use super::request::{call, call_json, choose_node, with_json_error};
-use crate::cli::{
-    client::{Login, replies::MemberList},
-    failure::Failure,
-    output::print,
-};
+use crate::cli::login::Login;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -4,15 +4,12 @@ use std::{thread, time::Instant};
 
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
+use client::{ConnectOptions, Target, replies::MemberList};
+use tool::{Failure, output::print};
 
 use super::{
     request::{ClusterFlags, call, call_json, choose_node, with_json_error},
     wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
-};
-use crate::cli::{
-    client::{ConnectOptions, Target, replies::MemberList},
-    failure::Failure,
-    output::print,
 };
 
 const EXAMPLES: &str = "\

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use client::{ConnectOptions, Connection, Target, Targets, Value};
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use tool::{Failure, output::print};
 
-use crate::cli::{
-    client::{ConnectOptions, Connection, Login, Target, Targets, Value},
-    failure::Failure,
-    output::print,
-};
+use crate::cli::login::Login;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

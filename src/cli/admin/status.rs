@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use client::{Targets, replies};
+use tool::{Failure, output::print};
 
 use super::request::fetch_status;
-use crate::cli::{
-    client::{Login, Targets, replies},
-    failure::Failure,
-    output::print,
-};
+use crate::cli::login::Login;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

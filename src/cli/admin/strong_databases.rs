@@ -1,14 +1,12 @@
 //! `quorate strong-databases`: chooses whether databases 1 and 2 of a running cluster are strong.
 
 use clap::{Args, ValueEnum};
+use client::{Connection, Target, Value};
 use serde_json::json;
+use tool::{Failure, output::print};
 
 use super::request::{call, choose_node, with_json_error};
-use crate::cli::{
-    client::{Connection, Login, Target, Value},
-    failure::Failure,
-    output::print,
-};
+use crate::cli::login::Login;
 
 const EXAMPLES: &str = "\
 Examples:

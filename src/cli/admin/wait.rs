@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cli::output::print;
+use tool::output::print;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long all nodes may stay unreachable, and how long a committed change may take to become visible.

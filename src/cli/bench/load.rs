@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use client::{Stream, append_request};
 use mio::{Events, Interest, Poll, Token, event::Event, net::TcpStream};
 
 use super::{
@@ -20,7 +21,6 @@ use super::{
     subject::Subject,
     workload::{RequestKind, Requests, Workload},
 };
-use crate::cli::client::{Stream, append_request};
 
 /// How long a request may wait for its answer, unless `--timeout` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -14,15 +14,13 @@ mod workload;
 use std::time::Duration;
 
 use clap::Args;
-
-use super::{
-    client::{Level, Login},
-    durations,
-    failure::Failure,
+use tool::{
+    Failure, Progress,
     output::{count, print},
-    progress::Progress,
     strict,
 };
+
+use super::{durations, level::Level, login::Login};
 use load::{End, LoadOptions};
 use report::SubjectResults;
 use stats::Stats;

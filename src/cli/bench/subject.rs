@@ -2,11 +2,8 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use crate::cli::{
-    client::{ConnectOptions, Connection, Target, Targets},
-    failure::Failure,
-    output::warn,
-};
+use client::{ConnectOptions, Connection, Target, Targets};
+use tool::{Failure, output::warn};
 
 /// How long a login may take.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,13 +1,12 @@
 //! The requests of a benchmark, drawn from a seed.
 
 use clap::ValueEnum;
+use client::append_request;
 use rand::{
     RngExt as _, SeedableRng as _,
     rngs::{StdRng, Xoshiro256PlusPlus},
 };
 use rand_distr::{Distribution as _, Zipf};
-
-use crate::cli::client::append_request;
 
 /// Values are slices of one longer text. This is the number of offsets at which they can start.
 const VALUE_OFFSETS: usize = 1024;

@@ -5,8 +5,8 @@
 //! all operations that explains the replies. After a while each key is replaced by a new one, so that the history of a
 //! key stays short enough to check.
 
-mod client;
 mod history;
+mod test_client;
 mod workload;
 
 use std::{
@@ -19,21 +19,20 @@ use std::{
 };
 
 use clap::Args;
+use client::{ConnectOptions, Connection, Target, Targets};
 use data::check::{
     Budget,
     keys::{self, CheckReport, Event, Fate},
 };
 use serde_json::{Value as Json, json};
-
-use super::{
-    client::{ConnectOptions, Connection, Login, Target, Targets},
-    durations,
-    failure::Failure,
+use tool::{
+    Failure, Progress,
     output::{escape_controls, print},
-    progress::Progress,
     strict,
 };
-use client::Client;
+
+use super::{durations, login::Login};
+use test_client::Client;
 use workload::Keys;
 
 const EXAMPLES: &str = "\

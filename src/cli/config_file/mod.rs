@@ -1,15 +1,13 @@
 //! Reads the file of `--config` as TOML, for nodes and for the subcommands that connect to them.
 
 mod redis_conf;
-pub(crate) mod redis_names;
 
 use std::{ops::Range, path::Path};
 
+use migration::redis_names::{self, Alternative};
 use os::text_file;
 use toml_edit::{Document, TomlError};
-
-use super::failure::Failure;
-use redis_names::Alternative;
+use tool::Failure;
 
 /// The environment variable for the password, which keeps it out of process listings.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";

@@ -3,8 +3,7 @@
 //! Only the names of known directives are ever shown. Any other word of the file may be a password.
 
 use data::command::tuning::ignored_parameters;
-
-use super::redis_names::{Alternative, alternative};
+use migration::redis_names::{Alternative, alternative};
 
 /// Maximum number of lines with unknown directives that are listed.
 const UNKNOWN_LINES_MAX: usize = 20;

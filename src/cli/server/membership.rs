@@ -14,8 +14,7 @@ use os::{
     DataOptions, Directory, JoinResponse, NodeError, send_join_request,
     tls::{Tls, TlsFiles, TlsOptions},
 };
-
-use crate::cli::{failure::Failure, output::print};
+use tool::{Failure, output::print};
 
 /// How long a joining node waits for the cluster, which may be starting too.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -14,11 +14,13 @@ use os::{
     AccessOptions, Listeners, Reactor, Recovered, Recovering, config::Fsync, links_max,
     tls::TlsFiles,
 };
+use tool::{
+    Failure,
+    output::{print, size},
+};
 
 use super::{
-    failure::Failure,
     logs::Logs,
-    output::{print, size},
     settings::{Flags, LiveSettings, LoadedSettings},
 };
 use membership::{MembershipOptions, listed_by_peers};

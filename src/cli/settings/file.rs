@@ -9,18 +9,14 @@ use std::{
 };
 
 use clap::{Arg, Command};
+use migration::redis_names::{self, Alternative};
 use os::text_file;
 use tempfile::NamedTempFile;
 use toml_edit::{DocumentMut, Item, Value};
+use tool::Failure;
 
 use super::setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of, names_of};
-use crate::cli::{
-    config_file::{
-        self,
-        redis_names::{self, Alternative},
-    },
-    failure::Failure,
-};
+use crate::cli::config_file;
 
 /// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and (as in
 /// redis.conf) no log file and no Unix socket.

@@ -21,12 +21,13 @@ use clap::{
     error::{ContextKind, ErrorKind},
     parser::ValueSource,
 };
+use migration::redis_names;
+use tool::Failure;
 
 use super::{
     arguments::{failure_of, refuse_passwords},
-    config_file::{SWITCH_WORDS, is_login_variable, redis_names, variable},
-    failure::Failure,
-    files::paths,
+    config_file::{SWITCH_WORDS, is_login_variable, variable},
+    paths,
 };
 pub(super) use reload::LiveSettings;
 use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of};

@@ -5,12 +5,12 @@ use std::ffi::OsString;
 use clap::Args;
 use os::tls::Tls;
 use serde_json::{Map, Value, json};
+use tool::{Failure, output::print};
 
 use super::{
     LoadedSettings,
     setting::{Origin, Setting},
 };
-use crate::cli::{failure::Failure, output::print};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,9 +3,9 @@
 use std::io::{self, Write as _};
 
 use base::proto::typed::lookalike;
+use tool::{Failure, output::print_bytes};
 
 use super::{render::Format, session::Session};
-use crate::cli::{failure::Failure, output::print_bytes};
 
 pub(super) fn connect(session: &mut Session) -> Result<(), Failure> {
     if let Some(refusal) = session.connect().map_err(Failure::Remote)? {

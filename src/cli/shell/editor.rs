@@ -15,9 +15,10 @@ use rustyline::{
     history::FileHistory,
     validate::Validator,
 };
+use tool::output::warn;
 
 use super::completion;
-use crate::cli::{files::paths, output::warn};
+use crate::cli::paths;
 
 /// The environment variable with the path of the history file. If it is empty, no history is saved.
 const HISTORY_VARIABLE: &str = "QUORATE_HISTORY";

@@ -22,14 +22,14 @@ use std::{
 };
 
 use clap::Args;
+use client::{BULK_SIZE_MAX, Targets};
 use data::command::help;
-
-use super::{
-    arguments::is_address,
-    client::{BULK_SIZE_MAX, Level, Login, Targets},
-    failure::Failure,
+use tool::{
+    Failure,
     output::{escape_controls, print_bytes},
 };
+
+use super::{arguments::is_address, level::Level, login::Login};
 use command::{listen, run_once};
 use editor::{Input, LineEditor};
 use render::Format;

@@ -1,8 +1,7 @@
 //! Renders replies: with their types as redis-cli does, raw, or as JSON.
 
 use base::proto::reply::quote;
-
-use crate::cli::client::{Value, to_json};
+use client::{Value, to_json};
 
 const DIM: &str = "\x1b[2m";
 const PLAIN: &str = "\x1b[0m";

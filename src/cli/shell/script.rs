@@ -14,6 +14,8 @@ use std::{
 };
 
 use base::address::hide_passwords;
+use client::Value;
+use tool::{Failure, output::print_bytes};
 
 use super::{
     command::{connect, listen},
@@ -23,7 +25,6 @@ use super::{
     session::{RequestError, Session, WINDOW, starts_stream},
     words,
 };
-use crate::cli::{client::Value, failure::Failure, output::print_bytes};
 
 /// Maximum number of invalid lines that are reported individually. Further ones are only counted.
 const INVALID_LINES_MAX: usize = 20;

@@ -8,10 +8,8 @@
 
 use std::io;
 
-use crate::cli::{
-    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value, append_request},
-    failure::Failure,
-};
+use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value, append_request};
+use tool::Failure;
 
 /// Maximum number of requests that are sent at once: enough to be fast, few enough for the buffers of both sides.
 pub(super) const WINDOW: usize = 128;

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use client::{
+    ConnectOptions, Target,
+    replies::{CrossSlot, CrossSlotKind},
+};
 use serde_json::{Value, json};
-
-use crate::cli::{
-    admin::request::call_json,
-    client::{
-        ConnectOptions, Target,
-        replies::{CrossSlot, CrossSlotKind},
-    },
-    failure::Failure,
+use tool::{
+    Failure,
     output::{count, duration, escape_controls, warn},
 };
+
+use crate::cli::admin::request::call_json;
 
 pub(super) struct CrossSlotCounts {
     pub(super) count: u64,

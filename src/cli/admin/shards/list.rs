@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use crate::cli::{
-    client::replies::{Moves, Phase, Shard, ShardList},
-    output::{count, duration, size},
-};
+use client::replies::{Moves, Phase, Shard, ShardList};
+use tool::output::{count, duration, size};
 
 /// Returns why the remaining shards have no room for the keys of the shard that is to be removed, or `None` if they
 /// have.

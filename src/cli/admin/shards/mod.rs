@@ -1,6 +1,6 @@
 //! `quorate shards`: shows the shards of a cluster, and changes them with the command SHARDS.
 
-mod client;
+mod changes;
 mod cross_slot;
 mod list;
 
@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-
-use super::request::{ClusterFlags, choose_node, with_json_error};
-use crate::cli::{
-    client::Target,
-    failure::Failure,
+use client::Target;
+use tool::{
+    Failure,
     output::{print, warn},
     strict,
 };
-pub(crate) use client::ShardsClient;
+
+use super::request::{ClusterFlags, choose_node, with_json_error};
+pub(crate) use changes::ShardsClient;
 
 /// How long the node of a new shard may take to accept a connection, before a warning is printed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,8 +8,7 @@ use std::{
 };
 
 use clap::ValueEnum;
-
-use crate::cli::client::{Connection, Value};
+use client::{Connection, Value};
 
 /// A sample of keys ends by itself this long after the next update was due, in case `top` has died.
 const GRACE: Duration = Duration::from_secs(5);

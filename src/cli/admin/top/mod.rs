@@ -19,13 +19,13 @@ use std::{
 };
 
 use clap::Args;
-
-use crate::cli::{
-    client::{ConnectOptions, Connection, Login, Target, Targets},
-    durations,
-    failure::Failure,
+use client::{ConnectOptions, Connection, Target, Targets};
+use tool::{
+    Failure,
     output::{print_bytes, warn},
 };
+
+use crate::cli::{durations, login::Login};
 use activity::{Activity, Meter, View};
 use ranking::{Ranking, Sort};
 use sample::Sample;

@@ -2,9 +2,9 @@
 
 use clap::ValueEnum;
 use serde_json::{Value as Json, json};
+use tool::output::{display_key, escape_controls, size};
 
 use super::activity::{Activity, Figures, Subject, View, add};
-use crate::cli::output::{display_key, escape_controls, size};
 
 /// Maximum number of rows.
 const ROWS_MAX: usize = 50;

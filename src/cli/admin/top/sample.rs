@@ -3,7 +3,7 @@
 
 use std::{io, time::Instant};
 
-use crate::cli::client::{
+use client::{
     Connection, Info, Peer, Value,
     replies::{MemberHealth, Moves, ShardList, Status},
 };

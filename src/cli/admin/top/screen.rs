@@ -15,8 +15,7 @@ use signal_hook::{
     consts::{SIGHUP, SIGINT, SIGTERM},
     iterator::Signals,
 };
-
-use crate::cli::output::print_bytes;
+use tool::output::print_bytes;
 
 /// q, Q, Ctrl-C and Ctrl-D.
 const QUIT_KEYS: [u8; 4] = [b'q', b'Q', 3, 4];

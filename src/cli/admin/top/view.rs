@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value as Json, json};
+use tool::output::size;
 
 use super::sample::{LEVELS, Sample};
-use crate::cli::output::size;
 
 /// The latest two samples of one node.
 pub(super) struct NodeView<'a> {

@@ -1,15 +1,17 @@
 //! The commands that the demo reads from its standard input.
 
-use std::io::{self, BufRead as _, BufReader, Read};
-use std::{thread, time::Duration};
+use std::{
+    io::{self, BufRead as _, BufReader, Read},
+    thread,
+    time::Duration,
+};
 
 use rustix::{
     event::{PollFd, PollFlags, poll},
     process::getpgrp,
     termios::tcgetpgrp,
 };
-
-use crate::cli::output::display_key;
+use tool::output::display_key;
 
 /// How often a background job checks whether it has been brought to the foreground.
 const FOREGROUND_CHECK: Duration = Duration::from_millis(200);

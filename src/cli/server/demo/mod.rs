@@ -15,15 +15,11 @@ use std::{
 };
 
 use clap::Args;
+use client::{ConnectOptions, Target};
 use os::{Listeners, PRIVATE_DIR_MODE, links_max};
+use tool::{Failure, output::print};
 
-use crate::cli::{
-    admin::shards::ShardsClient,
-    client::{ConnectOptions, Target},
-    failure::Failure,
-    output::print,
-    settings::flags::sentinel::DEFAULT_NAME,
-};
+use crate::cli::{admin::shards::ShardsClient, settings::flags::sentinel::DEFAULT_NAME};
 use nodes::{Event, NodeSettings, Nodes};
 
 /// The smallest cluster that survives the loss of a node.

@@ -13,21 +13,17 @@ use std::{
 };
 
 use base::limits::Timing;
+use client::{ConnectOptions, Targets, replies::Status};
 use node::{ClusterOptions, SentinelOptions};
 use os::{
     AccessOptions, DataOptions, Listeners, NodeError, Reactor, Stopper,
     config::{AddressOptions, Config, Fsync},
 };
+use tool::{Failure, output::print};
 use tracing::info_span;
 
 use super::input::{self, Command};
-use crate::cli::{
-    admin::request::fetch_status,
-    client::{ConnectOptions, Targets, replies::Status},
-    failure::Failure,
-    output::print,
-    settings::flags::sentinel::DEFAULT_NAME,
-};
+use crate::cli::{admin::request::fetch_status, settings::flags::sentinel::DEFAULT_NAME};
 
 /// How often the loop checks for a signal.
 const SIGNAL_CHECK: Duration = Duration::from_millis(50);

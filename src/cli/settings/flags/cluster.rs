@@ -2,9 +2,9 @@
 
 use clap::Args;
 use node::ClusterOptions;
+use tool::Failure;
 
 use super::network::advertised;
-use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in cluster mode")]

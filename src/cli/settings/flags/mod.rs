@@ -16,8 +16,9 @@ use std::net::SocketAddr;
 
 use clap::{Args, Command};
 use os::{AccessOptions, config::Config};
+use tool::Failure;
 
-use crate::cli::{failure::Failure, files::paths, logs::LogFlags};
+use crate::cli::{logs::LogFlags, paths};
 use cluster::ClusterFlags;
 use network::NetworkFlags;
 use node::NodeFlags;

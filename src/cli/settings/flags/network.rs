@@ -11,10 +11,11 @@ use os::{
     listen_addresses, own_members,
     tls::TlsOptions,
 };
+use tool::Failure;
 use tracing::warn;
 
 use super::{node::NodeFlags, tls::TlsFlags};
-use crate::cli::{config_file::PASSWORD_VARIABLE, failure::Failure};
+use crate::cli::config_file::PASSWORD_VARIABLE;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]

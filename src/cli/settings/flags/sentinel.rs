@@ -2,9 +2,9 @@
 
 use clap::Args;
 use node::SentinelOptions;
+use tool::Failure;
 
 use super::network::advertised;
-use crate::cli::failure::Failure;
 
 pub(crate) const DEFAULT_NAME: &str = "mymaster";
 /// Maximum length of the master name, in bytes.

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use os::tls::{ClientAuth, HostName, TlsFiles, TlsOptions};
-
-use crate::cli::failure::Failure;
+use tool::Failure;
 
 const HEADING: &str = "Encryption";
 

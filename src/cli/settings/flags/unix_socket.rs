@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use node::UnixSocketOptions;
-
-use crate::cli::failure::Failure;
+use tool::Failure;
 
 /// The highest permissions: everything for everybody.
 const MODE_MAX: u32 = 0o777;

@@ -1,0 +1,356 @@
+//! `quorate backup`: writes the data of a running cluster, or of one node, to one file.
+//!
+//! With `--from` the data is requested from the nodes ([`cluster`]). With DIR the checkpoint and the log are
+//! read from disk, up to some frame of the log: the backup is the state of the node at that moment, whatever the node
+//! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of databases 1 and 2 are
+//! included as tombstones. With `--before` the strong databases are recovered from the history instead ([`past`]).
+
+mod accounts;
+mod cluster;
+mod directory;
+mod file;
+mod history_files;
+mod key_groups;
+mod mismatches;
+mod past;
+mod recovery;
+mod replay;
+mod replayed;
+mod shard_part;
+mod shards;
+mod shares;
+mod sink;
+pub(crate) mod sources;
+pub(crate) mod verify;
+
+use std::{
+    io::{self, Write as _},
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+    time::{Instant, SystemTime},
+};
+
+use base::{
+    record::{Db, hlc_ms},
+    shards::ShardId,
+};
+use client::{LazyOptions, Targets};
+use log::{
+    Entry,
+    backup::{self, Sizes, Writer},
+};
+use serde_json::json;
+use tool::{
+    Failure,
+    files::OutputFile,
+    output::{duration, now_ms, print, size, warn},
+    strict,
+};
+
+use accounts::Accounts;
+pub(crate) use accounts::{EVENTS, account_entry, listed_users};
+use directory::{DirectoryScan, Item, read_directory};
+use file::Visit;
+pub(crate) use file::{BackupFile, Contents};
+use past::Past;
+pub use recovery::Before;
+pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
+use replayed::write_replayed;
+pub(crate) use shard_part::ShardPart;
+use sources::Source;
+
+/// The ACL rules that allow all requests that `--from` sends.
+const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
+
+/// The options of `quorate backup`. Each field has the meaning of the flag or argument of that name.
+pub struct Backup<'a> {
+    pub dir: Option<PathBuf>,
+    pub file: PathBuf,
+    pub from: Option<String>,
+    /// All databases that are wanted. [`Db::STRONG`] stands for all strong ones.
+    pub db: Vec<Db>,
+    pub before: Option<Before>,
+    pub with_users: bool,
+    pub strict: bool,
+    pub json: bool,
+    pub login: LazyOptions<'a>,
+}
+
+/// What has been read before the file is begun.
+enum Origin<'a> {
+    /// Nothing: the data of a cluster is written as it arrives.
+    Cluster,
+    Directory(&'a Path, Box<(Replayer<'a>, DirectoryScan)>),
+    Past(Past<'a>),
+}
+
+impl Origin<'_> {
+    /// Returns the part of the cluster that the backup covers, if that is one of several shards.
+    fn part(&self) -> Option<ShardPart<'_>> {
+        match self {
+            Self::Cluster => None,
+            Self::Directory(_, copied) => copied.1.part(),
+            Self::Past(past) => past.part(),
+        }
+    }
+}
+
+impl Backup<'_> {
+    /// Writes the backup file and prints a report.
+    pub fn run(self) -> Result<(), Failure> {
+        let (begun, mut contents) = (Instant::now(), Contents::default());
+        let mut output = OutputFile::create(&self.file)?;
+        let failed = |error| output.failure(&error);
+        let (begun_ms, mut skipped) = (now_ms(), Vec::new());
+        let find =
+            |_| sources::find(self.dir.as_deref(), self.from.as_deref(), self.login, &mut skipped);
+        let groups = self.before.as_ref().map(find).transpose()?.unwrap_or_default();
+        let origin = match (&self.before, &self.dir) {
+            (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
+            (None, Some(dir)) => Origin::Directory(dir, Box::new(replay_directory(dir, &output)?)),
+            (None, None) => Origin::Cluster,
+        };
+        let (part, encoded) = origin.part().map(|part| (part.json(), part.encode())).unzip();
+        let (time_ms, last_entries, frame) = match &origin {
+            Origin::Cluster => (None, None, None),
+            Origin::Directory(_, copied) => (None, None, Some(copied.1.verified.last.0)),
+            Origin::Past(past) => (past.time_ms(), Some(past.json()), None),
+        };
+        let writer = Writer::of_part(&output.file, time_ms.unwrap_or(begun_ms), encoded.as_deref());
+        let mut writer = writer.map_err(failed)?;
+        let mut push = |entry: Entry<'_>| {
+            contents.record_entry(entry)?;
+            writer.push(entry)
+        };
+        self.accounts(&origin, &output)?
+            .iter()
+            .flat_map(|all| all.entries(begun_ms))
+            .try_for_each(&mut push)
+            .map_err(failed)?;
+        let (origin, complete) = self.write(origin, &output, push)?;
+        contents.finish().map_err(failed)?;
+        let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
+        if let Some(extension) = contents.extension().filter(|_| output.path.is_some()) {
+            let format = extension.format(part.is_some()).to_le_bytes();
+            output.file.write_all_at(&format, backup::FORMAT_OFFSET).map_err(failed)?;
+        }
+        output.publish()?;
+        let (records, tombstones, took) =
+            (contents.records(), contents.tombstones, begun.elapsed());
+        let report = if self.json {
+            let report = json!({
+                "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
+                "bytes": written, "uncompressed_bytes": uncompressed, "complete": complete,
+                "frame": frame, "shard": part, "last_entries": last_entries,
+                "seconds": took.as_secs_f64(),
+            });
+            format!("{report}\n")
+        } else {
+            format!(
+                "{}: {records} records, {tombstones} of them tombstones, {written} bytes; {origin}\n\
+                 compressed {} to {} in {}\n",
+                output.name,
+                size(uncompressed),
+                size(written),
+                duration(took)
+            )
+        };
+        match output.path {
+            Some(_) => print(format_args!("{report}")),
+            // The backup itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
+            None => drop(io::stderr().write_all(report.as_bytes())),
+        }
+        skipped.extend((!complete).then_some(origin));
+        strict::check(self.strict, skipped)
+    }
+
+    /// Returns the users and settings if `--with-users` asks for them, from the directory that was read or else from
+    /// the cluster.
+    fn accounts(
+        &self,
+        origin: &Origin<'_>,
+        output: &OutputFile,
+    ) -> Result<Option<Accounts>, Failure> {
+        if !self.with_users {
+            return Ok(None);
+        }
+        let of_directory = |(replayer, read): &(Replayer<'_>, DirectoryScan)| {
+            Some(match read.strong.sharded().filter(|state| state.me != ShardId::FIRST) {
+                Some(state) => Accounts::of_catalog(&state.assignment.catalog),
+                None => replayer.accounts.with_logged(&read.strong.users().catalog),
+            })
+        };
+        match origin {
+            Origin::Directory(_, copied) => return Ok(of_directory(copied)),
+            Origin::Past(Past { source: Source::Folder(dir), .. }) => {
+                return Ok(of_directory(&replay_directory(dir, output)?));
+            }
+            Origin::Cluster | Origin::Past(_) => {}
+        }
+        let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+        match cluster::fetch_accounts(&from, &(self.login)()?) {
+            Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
+                "{why}\nA backup with users needs these ACL rules: {USER_RULES} +acl|list +config|get"
+            ))),
+            fetched => fetched.map(Some),
+        }
+    }
+
+    /// Passes the keys to `push`. Returns a text for the report that says how complete they are, and whether they are.
+    fn write(
+        &self,
+        origin: Origin<'_>,
+        output: &OutputFile,
+        mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
+    ) -> Result<(String, bool), Failure> {
+        match origin {
+            Origin::Cluster => {
+                let mut push = |entry: Entry<'_>| push(entry).map_err(|e| output.failure(&e));
+                Ok((self.copy_cluster(&mut push)?, true))
+            }
+            Origin::Directory(dir, copied) => {
+                let (replayer, read) = *copied;
+                let slots = read.verified.owner.map_or(0, |owner| owner.slots);
+                let replay = (&read.strong, slots, read.has_lost());
+                write_replayed(&dir.display().to_string(), replayer, replay, output, push)?;
+                let text = format!("{}\n{}", describe_position(&read), completeness(dir, &read));
+                Ok((text, read.is_alone() && !read.has_lost() && read.part().is_none()))
+            }
+            Origin::Past(past) => {
+                let report = (past.describe(), past.is_complete());
+                past.write(output, push).map(|()| report)
+            }
+        }
+    }
+
+    /// Passes the entries of the `--from` cluster to `push`. Returns a text for the report that says how complete they
+    /// are.
+    fn copy_cluster(&self, push: &mut Visit<'_>) -> Result<String, Failure> {
+        let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+        // Only a warning: an error would break the nightly backups of users who pass their application's URL.
+        if let Some(db) = from.database().filter(|db| *db != 0) {
+            warn(format_args!(
+                "the backup is not limited to database {db} of the URL; `quorate restore --only-db {db}` restores \
+                 that one alone"
+            ));
+        }
+        match cluster::copy_cluster(&from, &(self.login)()?, &self.db, push) {
+            Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
+            // A node reports only the first missing permission, so list them all.
+            Err(Failure::Remote(why)) if why.contains("NOPERM") => {
+                Err(Failure::Remote(format!("{why}\nA backup needs these ACL rules: {USER_RULES}")))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+fn completeness_of_cluster(from: &Targets, shards: usize) -> String {
+    let shards_note = match shards {
+        1 => String::new(),
+        _ => format!("; of {shards} shards, each slot as of its own moment"),
+    };
+    format!(
+        "complete: all writes that the cluster of {from} had acknowledged at the start{shards_note}"
+    )
+}
+
+fn replay_directory<'a>(
+    dir: &Path,
+    output: &'a OutputFile,
+) -> Result<(Replayer<'a>, DirectoryScan), Failure> {
+    let (mut replayer, mut taken) = (Replayer::new(&output.folder, MEMORY_MAX), Ok(()));
+    let read = read_directory(dir, &mut |item| match item {
+        _ if taken.is_err() => {}
+        Item::Change(change) => taken = replayer.change(change),
+        Item::Entry(entry) => taken = replayer.take(entry),
+    })?;
+    taken.map_err(|e| Failure::disk("write temporary files in", output.folder.display(), &e))?;
+    let shown = dir.display();
+    if read.faults() > 0 {
+        return Err(Failure::Refused(format!(
+            "{shown} is damaged, and a backup would hide that; run `quorate verify {shown}`"
+        )));
+    }
+    if read.strong.has_gap() && !read.is_alone() {
+        return Err(Failure::Refused(format!(
+            "{shown} has lost a part of the strong databases in a repair; wait until its node has them \
+             from its peers, or use --from HOST:PORT"
+        )));
+    }
+    Ok((replayer, read))
+}
+
+/// Describes how complete the backup of one node is, as far as its files show.
+fn completeness(dir: &Path, read: &DirectoryScan) -> String {
+    let DirectoryScan { verified, strong, .. } = read;
+    let end = if verified.clean { "was stopped" } else { "runs or was killed" };
+    let ago = |time_ms: u64| now_ms().saturating_sub(time_ms) / 1000;
+    let written = last_written_ms(dir).map_or_else(String::new, |time_ms| {
+        format!(", and last wrote to its log {} seconds ago", ago(time_ms))
+    });
+    let node = format!("this node {end}{written}");
+    let others = verified.home.as_ref().map_or(0, |home| home.others());
+    let part = read.part().map(|part| format!("only a part of the cluster: {part}\n"));
+    let names = os::Directory::open_read_only(dir).and_then(|mut dir| log::Disk::names(&mut dir));
+    if names.is_ok_and(|names| log::archive::is_archive(&names)) {
+        let last = last_written_ms(dir).map_or(0, ago);
+        return format!(
+            "{}copied an archive whose log was last written {last} seconds ago. Writes that had not reached it \
+             are missing",
+            part.unwrap_or_default()
+        );
+    }
+    if others == 0 {
+        return match part {
+            Some(part) => format!(
+                "{part}{node}, and is the only one of its shard; to copy all shards, use --from HOST:PORT"
+            ),
+            None => format!("complete: {node}, and is the only one"),
+        };
+    }
+    let agreed = match verified.watermark {
+        Some(hlc) if hlc > 0 => format!(
+            "databases 1 and 2 have all that was written more than {} seconds ago",
+            ago(hlc_ms(hlc))
+        ),
+        Some(_) | None => {
+            "its files don't show when it was last in sync with the others".to_owned()
+        }
+    };
+    let open = match strong.open_entries() {
+        0 => String::new(),
+        open => format!(
+            "; the last {open} entries of its log are not known to be committed, so they are left out"
+        ),
+    };
+    format!(
+        "{}copied one node of {}: {node}{open}; {agreed}. Writes that other nodes have acknowledged without it are \
+         missing: to copy a whole running cluster, use --from HOST:PORT",
+        part.unwrap_or_default(),
+        others + 1
+    )
+}
+
+/// Returns the latest modification time of the log files in `dir`, in Unix milliseconds.
+fn last_written_ms(dir: &Path) -> Option<u64> {
+    let files = std::fs::read_dir(dir).ok()?.filter_map(Result::ok);
+    let files = files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"log-"));
+    let times = files.filter_map(|file| file.metadata().ok()?.modified().ok());
+    let since = times.max()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    Some(since.as_millis() as u64)
+}
+
+/// Describes which node was backed up, and up to which frame of its log.
+fn describe_position(read: &DirectoryScan) -> String {
+    let verified = &read.verified;
+    let frame = format!("the state after frame {}", verified.last);
+    let lost = if read.has_lost() { ", which lacks what a repair has lost" } else { "" };
+    match &verified.home {
+        Some(home) => {
+            let name = home.name();
+            format!("{frame} of {} {name}{lost}", home.node)
+        }
+        None => frame,
+    }
+}

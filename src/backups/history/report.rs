@@ -1,0 +1,173 @@
+//! The output of `quorate history`, as text and as JSON. Keys and the names of users and clients are escaped.
+
+use std::{fmt::Write as _, time::Duration};
+
+use data::{audit::FlushKind, store::strong::StrongDb};
+use node::backup::{Span, Stamp};
+use serde_json::{Value as Json, json};
+use tool::output::{count, display_key, duration, keys};
+
+use super::{
+    events::{Author, Event, MASS_KEYS, What},
+    walk::Coverage,
+};
+use crate::points;
+
+pub(super) struct Report {
+    /// The name of each shard, and what was read of it.
+    pub(super) shards: Vec<(String, Coverage)>,
+    /// The oldest first, each with the index of its shard in `shards`.
+    pub(super) events: Vec<(usize, Event)>,
+    /// Number of earlier events that `--limit` has dropped.
+    pub(super) left_out: u64,
+}
+
+impl Report {
+    /// Returns a line for each shard that says how far its history reaches.
+    pub(super) fn ranges(&self) -> String {
+        let line = |(name, coverage): &(String, Coverage)| {
+            let of = if self.shards.len() > 1 { format!(" of {name}") } else { String::new() };
+            if coverage.spans.is_empty() && !coverage.failures.is_empty() {
+                return format!("The history{of} could not be read.");
+            }
+            let rest = if coverage.is_current { "" } else { " It may lack later writes." };
+            format!("The history{of} reaches {}.{rest}", points::describe_spans(&coverage.spans))
+        };
+        Vec::from_iter(self.shards.iter().map(line)).join("\n")
+    }
+
+    pub(super) fn text(&self, undo: &[String], has_pattern: bool) -> String {
+        let mut text = format!("{}\n\n", self.ranges());
+        if self.events.is_empty() && has_pattern {
+            return text + "No flush, and no change to a matching key.\n";
+        } else if self.events.is_empty() {
+            return format!(
+                "{text}No flush, and no deletion of {MASS_KEYS} keys within a second.\n"
+            );
+        }
+        let names = self.shards.iter().map(|(name, _)| name.chars().count());
+        let width = names.max().filter(|_| self.shards.len() > 1).map_or(0, |width| width + 2);
+        let mut row = |time: &str, shard: &str, position: &str, db: &str, event: &str| {
+            let _ =
+                writeln!(text, "{time:24}  {shard:width$.width$}{position:>10}  {db:3}  {event}");
+        };
+        row("time", "log", "position", "db", "event");
+        for (shard, Event { stamp, what, .. }) in &self.events {
+            let time = stamp.time_ms.map_or_else(|| "unknown".to_owned(), points::time);
+            let db = match what {
+                What::Flush { kind: Some(FlushKind::All), .. } => "all".to_owned(),
+                _ => Vec::from_iter(databases(what).iter().map(u8::to_string)).join(","),
+            };
+            row(
+                &time,
+                &self.shards[*shard].0,
+                &stamp.index.to_string(),
+                &db,
+                &describe(*stamp, what),
+            );
+        }
+        if self.left_out > 0 {
+            let _ = writeln!(
+                text,
+                "Earlier events left out: {}; use --until or --limit.",
+                count(self.left_out)
+            );
+        }
+        if !undo.is_empty() {
+            let _ =
+                writeln!(text, "\nTo undo the last change in this list:\n  {}", undo.join("\n  "));
+        }
+        if undo.len() > 1 {
+            text += "For an earlier one, end the list there with --until. To preview, add --dry-run to restore.\n";
+        }
+        if undo.last().is_some_and(|restore| restore.ends_with("--missing-only")) {
+            text += "A job queue needs other flags: see \"Recover a job queue\" in docs/operate/undo.md.\n";
+        }
+        text
+    }
+
+    pub(super) fn json(&self, undo: &[String]) -> Json {
+        let span = |Span { positions, times_ms }: &Span| {
+            let times = times_ms
+                .as_ref()
+                .map(|times| [times.start(), times.end()].map(|ms| points::time(*ms)));
+            json!({ "positions": [positions.start(), positions.end()], "times": times })
+        };
+        let log = |(name, coverage): &(String, Coverage)| {
+            json!({
+                "name": name, "ranges": Json::from_iter(coverage.spans.iter().map(span)),
+                "current": coverage.is_current, "damage": coverage.damage, "unread": coverage.failures,
+            })
+        };
+        let event = |(shard, Event { stamp, what, .. }): &(usize, Event)| {
+            let mut event = details(what);
+            event["log"] = json!(self.shards[*shard].0);
+            event["position"] = json!(stamp.index);
+            event["time"] = json!(stamp.time_ms.map(points::time));
+            event["unix_ms"] = json!(stamp.time_ms);
+            event["databases"] = json!(databases(what));
+            event
+        };
+        json!({
+            "logs": Json::from_iter(self.shards.iter().map(log)),
+            "events": Json::from_iter(self.events.iter().map(event)), "left_out": self.left_out, "undo": undo,
+        })
+    }
+}
+
+fn databases(what: &What) -> Vec<u8> {
+    let all: &[StrongDb] = match what {
+        What::Change { db, .. }
+        | What::Deletions { db, .. }
+        | What::Flush { kind: Some(FlushKind::Db(db)), .. } => std::slice::from_ref(db),
+        What::Flush { emptied, .. } => emptied,
+        What::Swap { dbs, .. } => dbs,
+    };
+    all.iter().map(|db| db.number()).collect()
+}
+
+fn describe(first: Stamp, what: &What) -> String {
+    let by = |author: &Option<Author>| {
+        let Some(Author { user, address, name }) = author else { return String::new() };
+        let client = (!name.is_empty()).then(|| format!(", client \"{}\"", display_key(name)));
+        let (user, address) = (display_key(user), display_key(address));
+        format!(" by \"{user}\" from {address}{}", client.unwrap_or_default())
+    };
+    match what {
+        What::Change { key, action, .. } => format!("\"{}\" {action}", display_key(key)),
+        What::Deletions { count, prefix, last, .. } => {
+            let times = first.time_ms.zip(last.time_ms);
+            let took = Duration::from_millis(times.map_or(0, |(first, last)| last.abs_diff(first)));
+            let common = (!prefix.is_empty())
+                .then(|| format!(", all beginning with \"{}\"", display_key(prefix)));
+            format!("{} deleted in {}{}", keys(*count), duration(took), common.unwrap_or_default())
+        }
+        What::Flush { kind, emptied, author } => {
+            let command = kind.map_or_else(|| "flush".to_owned(), |kind| kind.to_string());
+            format!("{command}{}{}", by(author), if emptied.is_empty() { " (no keys)" } else { "" })
+        }
+        What::Swap { author, .. } => format!("SWAPDB{}", by(author)),
+    }
+}
+
+fn details(what: &What) -> Json {
+    let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
+    let request = |event: &str, command: Option<String>, author: &Option<Author>| {
+        let author = author.as_ref();
+        json!({
+            "event": event, "command": command, "user": author.map(|of| text(&of.user)),
+            "address": author.map(|of| text(&of.address)), "client": author.map(|of| text(&of.name)),
+        })
+    };
+    match what {
+        What::Change { key, action, .. } => json!({ "event": *action, "key": text(key) }),
+        What::Deletions { count, prefix, last, .. } => json!({
+            "event": "mass deletion", "keys": count, "prefix": text(prefix),
+            "last_position": last.index, "last_time": last.time_ms.map(points::time),
+        }),
+        What::Flush { kind, author, .. } => {
+            request("flush", kind.map(|kind| kind.to_string()), author)
+        }
+        What::Swap { author, .. } => request("swap", Some("SWAPDB".to_owned()), author),
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads the history of one shard from as many of its members as it takes, because each may lack another part.
+
+use std::{collections::BTreeSet, ops::ControlFlow, thread};
+
+use node::backup::{CommittedEntry, Point, Span, Stamp, Walked};
+use tool::{Progress, output::escape_controls};
+
+use crate::backup::sources::{Group, READ_PAUSE, READS_MAX, Source};
+
+type Visit<'a> = &'a mut dyn FnMut(CommittedEntry<'_>);
+
+/// What was read of one shard's history.
+#[derive(Debug, Default)]
+pub(super) struct Coverage {
+    /// The oldest first. The first one is extended back over the files that `--since` has skipped.
+    pub(super) spans: Vec<Span>,
+    pub(super) damage: Vec<String>,
+    /// The members that could not be read, each with the reason.
+    pub(super) failures: Vec<String>,
+    /// Whether the spans are known to reach up to the present.
+    pub(super) is_current: bool,
+}
+
+impl Coverage {
+    /// Passes each entry to `visit` once. Entries before `since` may be skipped.
+    pub(super) fn walk(group: &Group, since: Option<Point>, visit: Visit<'_>) -> Self {
+        let (mut coverage, mut sources) = (Self::default(), Vec::new());
+        for source in &group.sources {
+            match source.open() {
+                Ok((_, timeline)) => sources.extend(timeline.oldest().map(|at| (at, source))),
+                Err(why) => coverage.failures.push(format!("{}: {why}", source.name())),
+            }
+        }
+        sources.sort_by_key(|(oldest, _)| oldest.index);
+        for (_, source) in &sources {
+            if coverage.is_current && coverage.spans.len() == 1 {
+                break;
+            } else if let Err(why) = coverage.add_source(source, since, visit) {
+                coverage.failures.push(format!("{}: {why}", source.name()));
+            }
+        }
+        if let Some((oldest, source)) = sources.first().filter(|_| since.is_some()) {
+            coverage.extend_to(*oldest, source);
+        }
+        coverage
+    }
+
+    fn add_source(
+        &mut self,
+        source: &Source,
+        since: Option<Point>,
+        visit: Visit<'_>,
+    ) -> Result<(), String> {
+        let proof = source.prove().ok();
+        for _ in 0..READS_MAX {
+            let since =
+                self.spans.first().map(|span| Point::Position(*span.positions.end())).or(since);
+            let Walked { spans, damage } = walk(source, since, &mut |entry| {
+                let has = |span: &Span| {
+                    (*span.positions.start()..*span.positions.end()).contains(&entry.stamp.index)
+                };
+                if !self.spans.iter().any(has) {
+                    visit(entry);
+                }
+                ControlFlow::Continue(())
+            })?;
+            let name = source.name();
+            self.damage
+                .extend(damage.iter().map(|what| format!("{name}: {}", escape_controls(what))));
+            self.spans = merge([&self.spans[..], &spans].concat());
+            let Some(proof) = proof.filter(|_| damage.is_empty()) else { break };
+            self.is_current =
+                self.spans.last().is_some_and(|last| *last.positions.end() > proof.position);
+            if self.is_current {
+                break;
+            }
+            thread::sleep(READ_PAUSE);
+        }
+        Ok(())
+    }
+
+    /// Makes the first span begin where the history of `source` does. `oldest` is the entry before that history.
+    fn extend_to(&mut self, oldest: Stamp, source: &Source) {
+        let start = oldest.time_ms.map(|time_ms| (oldest.index + 1, time_ms + 1));
+        if let Some((position, time_ms)) = start.or_else(|| find_start(source))
+            && let Some(Span { positions, times_ms }) = self.spans.first_mut()
+            && position < *positions.start()
+        {
+            *positions = position..=*positions.end();
+            *times_ms = times_ms.take().map(|times| time_ms..=*times.end());
+        }
+    }
+}
+
+/// Returns the first position and the first time of a history whose oldest checkpoint has no time.
+fn find_start(source: &Source) -> Option<(u64, u64)> {
+    // A span has a time once entries of two different times are applied, and an entry is visited before it is applied.
+    let mut times_ms = BTreeSet::new();
+    let mut visit = |entry: CommittedEntry<'_>| {
+        times_ms.extend(entry.stamp.time_ms);
+        if times_ms.len() > 2 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let span = walk(source, None, &mut visit).ok()?.spans.into_iter().next()?;
+    Some((*span.positions.start(), *span.times_ms?.start()))
+}
+
+fn walk(
+    source: &Source,
+    since: Option<Point>,
+    visit: &mut dyn FnMut(CommittedEntry<'_>) -> ControlFlow<()>,
+) -> Result<Walked, String> {
+    let ((mut files, timeline), mut progress) = (source.open()?, Progress::new("reading"));
+    let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);
+    timeline.walk(&mut files, since, visit, &mut show).map_err(escape_controls)
+}
+
+/// Sorts spans, and joins those that overlap.
+fn merge(mut spans: Vec<Span>) -> Vec<Span> {
+    spans.sort_by_key(|span| *span.positions.start());
+    spans.dedup_by(|next, kept| {
+        let overlaps = next.positions.start() <= kept.positions.end();
+        if overlaps {
+            kept.positions =
+                *kept.positions.start()..=*kept.positions.end().max(next.positions.end());
+            let times = [kept.times_ms.take(), next.times_ms.take()].into_iter().flatten();
+            kept.times_ms = times.reduce(|a, b| *a.start().min(b.start())..=*a.end().max(b.end()));
+        }
+        overlaps
+    });
+    spans
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_member_fills_the_gap_of_another() {
+        let span = |first, last| Span { positions: first..=last, times_ms: Some(first..=last) };
+        let spans = vec![span(1, 10), span(20, 30), span(40, 50), span(5, 25)];
+        assert_eq!(merge(spans), [span(1, 30), span(40, 50)]);
+    }
+}

@@ -1,0 +1,23 @@
+//! Backups and the history of a cluster: writing, checking, listing and restoring them.
+//!
+//! Each subcommand is a struct of options, whose `run` does the work and prints the result.
+//!
+//! | type | does |
+//! |---|---|
+//! | [`Backup`] | copies a cluster or a data directory into a file, as it is now or as it was [`Before`] some point |
+//! | [`Verify`] | checks a backup or a data directory |
+//! | [`History`] | lists flushes, mass deletions or the changes of keys |
+//! | [`Restore`] | writes a [`Selection`] of a backup to a data directory, a cluster or an RDB file |
+//!
+//! The folder `backup` also reads backups, directories and histories for the other two. The formats belong to
+//! [`log::backup`] and [`node::backup`]. `docs/internals/backups.md` and `history.md` have the rules.
+
+mod backup;
+mod history;
+mod points;
+mod restore;
+
+pub use backup::{Backup, Before, verify::Verify};
+pub use history::History;
+pub use points::parse_point;
+pub use restore::{Restore, Selection};

@@ -1,0 +1,70 @@
+//! Assembles the changes in a verified snapshot into complete keys, for `restore --to`.
+//!
+//! Only one large collection is held at a time. It is complete when the next one begins or the snapshot ends.
+
+use base::record::Record;
+use client::loader::Destination;
+use data::{
+    command::value_of,
+    rdb::Value,
+    store::strong::{Change, Tables, is_empty_collection},
+};
+use tool::Failure;
+
+/// A callback that receives a key's database, its record and, for a collection, its value.
+type Visit<'a> = dyn FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure> + 'a;
+
+/// The keys being assembled. Each of the two tables holds at most one key.
+pub(super) struct KeyAssembler {
+    large: Tables,
+    small: Tables,
+}
+
+impl KeyAssembler {
+    pub(super) fn new() -> Self {
+        Self { large: Tables::new(1, 0), small: Tables::new(1, 0) }
+    }
+
+    pub(super) fn take(
+        &mut self,
+        change: Change<'_>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Failure> {
+        match change {
+            Change::Put { db, record } if !record.is_collection => {
+                return visit(Destination::Numbered(db.number()), record, None);
+            }
+            Change::Put { record, .. } if is_empty_collection(&record) => self.end_large(visit)?,
+            Change::Put { .. } => {
+                self.small.apply_at(change, None);
+                return drain(&mut self.small, visit);
+            }
+            Change::Library { .. } => return Ok(()),
+            _ => {}
+        }
+        self.large.apply_at(change, None);
+        Ok(())
+    }
+
+    pub(super) fn end_large(&mut self, visit: &mut Visit<'_>) -> Result<(), Failure> {
+        drain(&mut self.large, visit)
+    }
+}
+
+fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
+    let Some((db, record)) = tables.records().next() else { return Ok(()) };
+    let stored =
+        tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
+    let has_content = |value: &Value| value.count() > 0 || matches!(value, Value::Stream(_));
+    match stored.filter(|stored| !stored.elements.is_empty()).map(value_of).filter(has_content) {
+        Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,
+        // All elements of the collection were lost in a repair, or all fields of the hash had expired.
+        None => visit(Destination::Numbered(db.number()), Record { value: None, ..record }, None)?,
+    }
+    let (key, version) = (record.key.to_vec(), record.version);
+    tables.apply_at(Change::Delete { db, version, key: &key }, None);
+    while tables.has_garbage() {
+        tables.free_garbage();
+    }
+    Ok(())
+}

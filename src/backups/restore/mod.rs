@@ -1,0 +1,425 @@
+//! `quorate restore FILE`: restores a backup.
+//!
+//! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
+//! other nodes may start empty or from a backup too: a new cluster takes the newest snapshot of the strong databases,
+//! and merges all other records. `--to` writes each key to a running cluster as a client does, with a new version.
+//! `--rdb` writes a file that Redis or Valkey can load.
+//!
+//! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
+
+mod collections;
+mod dry_run;
+mod rdb;
+mod selection;
+mod users;
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use base::record::{Db, Record};
+use client::{
+    ConnectOptions, LazyOptions, Targets,
+    loader::{Destination, Loader, Resume},
+};
+use data::export::Dialect;
+use log::{CheckpointWriter, Disk as _, Entry, OpenError};
+use node::backup::STRONG_DATABASES_KEY;
+use os::{Directory, NodeError};
+use serde_json::json;
+use tool::{
+    Failure, Progress,
+    files::{OutputFile, STDIO},
+    output::{escape_controls, keys, print, size, warn},
+    strict,
+};
+
+use crate::backup::{BackupFile, Contents, ShardPart, account_entry};
+use dry_run::Forecast;
+use rdb::{Conversion, Converted, numbered};
+pub use selection::Selection;
+use selection::{Route, State, filled};
+use users::UserPlan;
+
+/// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
+const UNFINISHED: &str = "checkpoint.tmp";
+
+/// Entries that file systems and storage appliances keep in the root of an empty volume, besides hidden ones.
+const VOLUME_ENTRIES: [&str; 5] =
+    ["lost+found", "#recycle", "@eaDir", "$RECYCLE.BIN", "System Volume Information"];
+
+/// The options of `quorate restore`. Each field has the meaning of the flag or argument of that name.
+pub struct Restore<'a> {
+    pub file: PathBuf,
+    pub data: Option<PathBuf>,
+    pub to: Option<String>,
+    pub rdb: Option<PathBuf>,
+    pub valkey: bool,
+    pub selection: Selection,
+    pub missing_only: bool,
+    pub dry_run: bool,
+    pub with_users: bool,
+    pub only_users: bool,
+    pub skip_users: bool,
+    pub resume: Resume,
+    pub strict: bool,
+    pub json: bool,
+    pub login: LazyOptions<'a>,
+}
+
+/// What `--to` reports besides the loader's figures.
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    deleted: u64,
+    expired: u64,
+    libraries: usize,
+}
+
+impl Restore<'_> {
+    pub fn run(self) -> Result<(), Failure> {
+        match (&self.data, &self.rdb) {
+            (Some(path), _) | (_, Some(path)) if self.dry_run => self.forecast_new(path),
+            (Some(data), _) => self.fill_directory(data),
+            (_, Some(rdb)) => self.write_rdb(rdb),
+            _ => self.fill_cluster(&Targets::parse(self.to.as_deref().unwrap_or_default())?),
+        }
+    }
+
+    fn check(&self) -> Result<BackupFile, Failure> {
+        let backup =
+            BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))?;
+        if (self.with_users || self.only_users) && backup.contents.accounts.is_empty() {
+            return Err(Failure::Refused(format!(
+                "{} has no users, because it was taken without --with-users; nothing was restored",
+                backup.input.name
+            )));
+        }
+        if let Some(part) = backup.part() {
+            let name = &backup.input.name;
+            let advice =
+                if self.rdb.is_some() { "" } else { "; restore the other parts with --to" };
+            warn(format_args!("{name} has only a part of its cluster: {part}{advice}"));
+        }
+        Ok(backup)
+    }
+
+    /// Describes what the destination does not get, although no flag excludes it.
+    fn skipped(&self, backup: &BackupFile) -> Vec<String> {
+        let part =
+            backup.part().map(|part| format!("the backup has only a part of its cluster: {part}"));
+        let mut skipped = Vec::from_iter(part);
+        if self.leaves_out_users(&backup.contents) {
+            skipped
+                .push("the users of the backup are left out; --skip-users accepts that".to_owned());
+        }
+        skipped
+    }
+
+    fn leaves_out_users(&self, contents: &Contents) -> bool {
+        let restores_users = self.data.is_some() || self.with_users || self.only_users;
+        !restores_users && !self.skip_users && contents.accounts.users().next().is_some()
+    }
+
+    fn fill_directory(&self, data: &Path) -> Result<(), Failure> {
+        let (begun, backup, shown) =
+            (Instant::now(), self.check()?, escape_controls(data.display()));
+        let failed =
+            |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
+        let mut directory = Directory::own(data).map_err(failed)?;
+        check_empty(data, &directory.names().map_err(failed)?)?;
+        let has_users = !self.skip_users && !backup.contents.accounts.is_empty();
+        let mut checkpoint =
+            CheckpointWriter::begin_restored(&mut directory, backup.contents.extension())?;
+        let mut progress = Progress::new("writing");
+        let mut write = |entry: Entry<'_>| match entry {
+            Entry::Record(Record { db: Db::USERS, .. }) if !has_users => Ok(()),
+            _ => Ok(checkpoint.push(&mut directory, entry)?),
+        };
+        backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;
+        // The backup states this setting in its snapshot, because earlier releases would take the record for a user.
+        if has_users && backup.contents.are_all_strong() {
+            write(account_entry(
+                STRONG_DATABASES_KEY,
+                b"all",
+                backup.header.begun_ms.unwrap_or(1),
+            ))?;
+        }
+        let saved = checkpoint.finish(&mut directory)?;
+        drop(progress);
+        let (records, tombstones) = (backup.contents.records(), backup.contents.tombstones);
+        let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
+        if self.json {
+            let report = json!({
+                "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
+                "bytes": saved.bytes, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
+                "shard": backup.part().map(ShardPart::json),
+            });
+            print(format_args!("{report}\n"));
+        } else {
+            print(format_args!(
+                "{shown}: {records} records, {tombstones} of them tombstones\n{users}\
+                 Now start one node of a new cluster with --data {shown}, and the others without data.\n\
+                 Give all nodes the same --peers, which lists the nodes that you have now, and no --join.\n"
+            ));
+            if backup.contents.are_all_strong() && !has_users {
+                print(format_args!(
+                    "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
+                     strong databases in this backup.\n"
+                ));
+            }
+        }
+        strict::check(self.strict, self.skipped(&backup))
+    }
+
+    fn write_rdb(&self, path: &Path) -> Result<(), Failure> {
+        let (begun, mut output) = (Instant::now(), OutputFile::create(path)?);
+        let backup = self.check()?;
+        let routes = self.selection.routes(&backup, None).and_then(|routes| numbered(&routes));
+        let conversion = Conversion {
+            backup: &backup,
+            routes: routes.map_err(|failure| failure.and("nothing was restored"))?,
+            selection: &self.selection,
+            libraries: self.libraries(&backup.contents),
+            dialect: if self.valkey { Dialect::Valkey } else { Dialect::Redis },
+        };
+        let Converted { version, keys: written, bytes } = conversion.write(&output)?;
+        output.publish()?;
+        let libraries = conversion.libraries.len();
+        let report = if self.json {
+            let report = json!({
+                "file": path.to_string_lossy(), "written": written, "libraries": libraries,
+                "rdb_version": version, "bytes": bytes, "seconds": begun.elapsed().as_secs_f64(),
+                "shard": backup.part().map(ShardPart::json),
+            });
+            format!("{report}\n")
+        } else {
+            format!(
+                "{}: {}, {libraries} of {} function libraries, {} in RDB version {version}\n",
+                output.name,
+                keys(written),
+                backup.contents.libraries.iter().len(),
+                size(bytes)
+            )
+        };
+        match output.path {
+            Some(_) => print(format_args!("{report}")),
+            // The file itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
+            None => drop(io::stderr().write_all(report.as_bytes())),
+        }
+        if self.leaves_out_users(&backup.contents) {
+            warn(format_args!(
+                "the users of the backup were left out, because an RDB file has none"
+            ));
+        }
+        strict::check(self.strict, self.skipped(&backup))
+    }
+
+    /// Reports what a new directory or RDB file would get.
+    fn forecast_new(&self, path: &Path) -> Result<(), Failure> {
+        let backup = self.check()?;
+        let routes = self.selection.routes(&backup, None)?;
+        if self.rdb.is_some() {
+            numbered(&routes)?;
+            if path != Path::new(STDIO) && path.symlink_metadata().is_ok() {
+                let name = escape_controls(path.display());
+                return Err(Failure::Refused(format!("{name} exists; choose another name")));
+            }
+        } else if path.exists() {
+            let entries =
+                fs::read_dir(path).map_err(|e| Failure::disk("read", path.display(), &e))?;
+            let names = entries.flatten().map(|it| it.file_name().to_string_lossy().into_owned());
+            check_empty(path, &Vec::from_iter(names))?;
+        }
+        let has_users = self.data.is_some() && !self.skip_users;
+        let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
+        let forecast = Forecast::make(&backup, (&self.selection, &routes), None)?;
+        self.print_forecast(&backup, &forecast, &users);
+        strict::check(self.strict, self.skipped(&backup))
+    }
+
+    fn print_forecast(&self, backup: &BackupFile, forecast: &Forecast, users: &UserPlan) {
+        let libraries = self.libraries(&backup.contents).len();
+        if self.json {
+            let report = json!({
+                "dry_run": true, "databases": forecast.json(), "libraries": libraries,
+                "users": users.json(), "shard": backup.part().map(ShardPart::json),
+            });
+            return print(format_args!("{report}\n"));
+        }
+        print(format_args!("{forecast}{users}"));
+        if libraries > 0 {
+            let unless = if self.missing_only { ", unless they exist" } else { "" };
+            print(format_args!("function libraries: {libraries} loaded{unless}\n"));
+        }
+        print(format_args!("dry run: nothing was written\n"));
+    }
+
+    fn libraries<'c>(&self, contents: &'c Contents) -> Vec<&'c [u8]> {
+        if self.only_users { Vec::new() } else { self.selection.libraries(contents) }
+    }
+
+    fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
+        let (options, url_database) =
+            ((self.login)()?.for_targets(to)?, Destination::from_url(to)?);
+        let (begun, backup) = (Instant::now(), self.check()?);
+        let nothing = |failure: Failure| failure.and("nothing was restored");
+        let routes = if self.only_users {
+            Vec::new()
+        } else {
+            self.selection.routes(&backup, url_database).map_err(nothing)?
+        };
+        let mut loader = self.connect(to, &options, &routes)?;
+        let mut users = if self.with_users || self.only_users {
+            UserPlan::make(&backup, &mut loader).map_err(nothing)?
+        } else {
+            UserPlan::default()
+        };
+        if self.dry_run {
+            let forecast = Forecast::make(&backup, (&self.selection, &routes), Some(&mut loader))?;
+            self.print_forecast(&backup, &forecast, &users);
+            return strict::check(self.strict, forecast.refusals().chain(self.skipped(&backup)));
+        }
+        let mut counts = Counts::default();
+        let mut outcome = Ok(());
+        if !self.only_users {
+            counts.libraries = self.prepare(&backup, &routes, &mut loader)?;
+            let read = self.write_keys(&backup, &routes, &mut loader, &mut counts);
+            outcome = loader.finish(read);
+        }
+        // A run that has failed is to be repeated, so its login must stay valid.
+        if outcome.is_ok() {
+            outcome = users.apply(&mut loader);
+        } else {
+            users = UserPlan::default();
+        }
+        let outcome = outcome.and_then(|()| strict::check(self.strict, self.skipped(&backup)));
+        if self.json {
+            let (Counts { deleted, expired, libraries }, pipeline) = (counts, &loader.pipeline);
+            let report = json!({
+                "to": to.to_string(), "complete": outcome.is_ok(), "written": pipeline.written,
+                "written_before": loader.written_before, "skipped": pipeline.kept,
+                "refused": pipeline.refused, "evicted": loader.evicted, "deleted": deleted, "expired": expired,
+                "libraries": libraries, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
+                "shard": backup.part().map(ShardPart::json),
+            });
+            print(format_args!("{report}\n"));
+        } else {
+            self.print_keys(to, &backup.contents, &loader, counts);
+            print(format_args!("{users}"));
+        }
+        outcome
+    }
+
+    fn connect(
+        &self,
+        to: &Targets,
+        options: &ConnectOptions,
+        routes: &[Route],
+    ) -> Result<Loader, Failure> {
+        let mut loader = Loader::connect(to, options, routes.iter().map(|route| route.keys).sum())?;
+        let pipeline = &mut loader.pipeline;
+        pipeline.keeps_existing = self.missing_only;
+        if self.missing_only || self.dry_run {
+            pipeline.all_databases_strong().map_err(|error| pipeline.node.unreachable(&error))?;
+        }
+        for Route { to, .. } in filled(routes) {
+            if self.missing_only && pipeline.is_strong(to) != Some(true) {
+                warn(format_args!(
+                    "database {} is not known to be strong, so --missing-only checks each key and then writes it; a \
+                     client's write between the two, or one that has not reached this node, is overwritten",
+                    to.number()
+                ));
+            }
+        }
+        Ok(loader)
+    }
+
+    /// Does what precedes the first key. Returns the number of function libraries that were loaded.
+    fn prepare(
+        &self,
+        backup: &BackupFile,
+        routes: &[Route],
+        loader: &mut Loader,
+    ) -> Result<usize, Failure> {
+        let mode = if self.missing_only { " missing only" } else { "" };
+        let job = self.selection.job(&backup.contents, routes) + mode;
+        loader.enable_resume(&self.resume, &backup.input, &job)?;
+        loader.watch_evictions()?;
+        let codes = self.libraries(&backup.contents);
+        if self.missing_only {
+            return loader.load_missing_libraries(&codes);
+        }
+        if !loader.is_resumed() {
+            loader.warn_if_not_empty(
+                filled(routes).into_iter().map(|route| route.to),
+                "Keys that the backup lacks stay, and the others are overwritten",
+            )?;
+        }
+        loader.load_libraries(&codes).map(|()| codes.len())
+    }
+
+    fn write_keys(
+        &self,
+        backup: &BackupFile,
+        routes: &[Route],
+        loader: &mut Loader,
+        counts: &mut Counts,
+    ) -> Result<(), Failure> {
+        self.selection.each_key(backup, routes, &mut |route, key, state| {
+            match state {
+                State::Live(content, at_ms) => return loader.set(route.to, key, content, at_ms),
+                State::Expired => counts.expired += 1,
+                State::Flushed | State::Tombstone => counts.deleted += 1,
+            }
+            if !matches!(state, State::Tombstone) {
+                loader.advance();
+            }
+            Ok(())
+        })
+    }
+
+    fn print_keys(&self, to: &Targets, contents: &Contents, loader: &Loader, counts: Counts) {
+        if self.only_users {
+            return;
+        }
+        let (Counts { deleted, expired, libraries }, written) = (counts, loader.pipeline.written);
+        print(format_args!(
+            "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
+        ));
+        if loader.evicted > 0 {
+            print(format_args!("evicted again: {}\n", keys(loader.evicted)));
+        }
+        if self.missing_only {
+            print(format_args!("skipped {} that existed\n", keys(loader.pipeline.kept)));
+        }
+        match contents.libraries.iter().len() {
+            0 => {}
+            all => print(format_args!("{libraries} of {all} function libraries loaded\n")),
+        }
+        if loader.written_before > 0 {
+            print(format_args!("resumed after {}\n", keys(loader.written_before)));
+        }
+        if self.leaves_out_users(contents) {
+            print(format_args!(
+                "the users of the backup were left out; --only-users restores them\n"
+            ));
+        }
+    }
+}
+
+fn check_empty(directory: &Path, names: &[String]) -> Result<(), Failure> {
+    let Some(name) = names.iter().find(|name| is_content(name)) else { return Ok(()) };
+    Err(Failure::Refused(format!(
+        "{} is not empty, it has {}; choose a new directory",
+        escape_controls(directory.display()),
+        escape_controls(name)
+    )))
+}
+
+/// Returns whether an entry with this name makes a directory count as not empty.
+fn is_content(name: &str) -> bool {
+    name != UNFINISHED && !name.starts_with('.') && !VOLUME_ENTRIES.contains(&name)
+}

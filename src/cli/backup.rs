@@ -1,0 +1,137 @@
+//! The flags of `quorate backup`.
+
+use std::path::PathBuf;
+
+use backups::{Backup, Before};
+use base::record::Db;
+use clap::{Args, ValueEnum};
+use tool::Failure;
+
+use super::login::Login;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate backup --from localhost:9000 monday.backup   copy the data of a running cluster
+  quorate backup ./quorate-9000 monday.backup          copy the data of one node, running or not
+  quorate backup --from localhost:9000 - | gpg -e ...  write it to standard output
+  quorate backup --from db1 x.backup --before '5m ago' copy the data as it was five minutes ago
+  quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
+
+With --from, any node of the cluster will do: it lists the others. The file has every write that was
+acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15,
+are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all.
+If too many are down, no file is written and the exit code is 1. With several shards the file has
+all of them, even while slots move, and each slot is consistent in itself. The user needs the ACL
+rules %R~* alldbs +info +status +select +snapshot +records.
+
+With DIR, the file has the data of this one node, which may lack writes that the cluster has
+acknowledged. The strong databases include what its log knows to be committed. The output says how
+much may be missing. If the cluster has several shards, the file has only the slots of this node's
+shard.
+
+With --before, the file has the strong databases exactly as they were before a time, like
+2026-03-01T14:30:00Z or '10m ago', or before a position that `quorate history` lists. 'end' is the
+end of the history. DIR may also be an archive. With shards, give a time or, with --from, a position
+for each shard, like 0:812,1:790. With --from, the user also needs &* +shards|json +history. Users
+and settings are always the newest ones.
+
+With --with-users, the file also has the ACL users with the hashes of their passwords, and the
+settings that the cluster stores. Whoever can read it can try to guess those passwords. With --from,
+that flag also needs the rules +acl|list +config|get.
+
+The backup is compressed. The file appears only when it is complete.
+The default --timeout is 60 seconds, and 5 to connect.";
+
+/// What to copy, and where to.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES, allow_missing_positional = true)]
+pub(crate) struct BackupFlags {
+    /// Copy this data directory of a node
+    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    dir: Option<PathBuf>,
+    /// Write the backup to this new file, or with - to standard output
+    ///
+    /// An existing file is never overwritten.
+    #[arg(required = true)]
+    file: PathBuf,
+
+    /// Copy a running cluster through one of these nodes
+    #[arg(long, value_name = "HOST:PORT,...")]
+    from: Option<String>,
+
+    /// Copy only these of the databases 0, 1 and 2 [default: all]
+    ///
+    /// 0 stands for all strong ones. It needs --from.
+    #[arg(
+        long,
+        value_enum,
+        value_name = "DB,...",
+        value_delimiter = ',',
+        requires = "from",
+        conflicts_with = "dir"
+    )]
+    db: Vec<DbFlag>,
+
+    /// Copy the strong databases as they were before this time or position
+    #[arg(long, value_name = "TIME", value_parser = Before::parse, conflicts_with = "db")]
+    before: Option<Before>,
+
+    /// Also copy the users, with password hashes, and cluster-wide settings
+    #[arg(long)]
+    with_users: bool,
+
+    /// Fail if the backup may lack writes or shards; it is still written
+    #[arg(long)]
+    strict: bool,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+impl BackupFlags {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        Backup {
+            dir: self.dir,
+            file: self.file,
+            from: self.from,
+            db: DbFlag::wanted(&self.db),
+            before: self.before,
+            with_users: self.with_users,
+            strict: self.strict,
+            json: self.json,
+            login: &|| self.login.options(),
+        }
+        .run()
+    }
+}
+
+/// [`Db`] as the value of a flag. 0 stands for all strong databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DbFlag {
+    #[value(name = "0", alias = "strong")]
+    Strong,
+    #[value(name = "1", alias = "quorum")]
+    Quorum,
+    #[value(name = "2", alias = "eventual")]
+    Eventual,
+}
+
+impl DbFlag {
+    /// Returns the databases that these flags name, or all if there are none.
+    pub(crate) fn wanted(flags: &[Self]) -> Vec<Db> {
+        let named = |db: &Db| flags.is_empty() || flags.iter().any(|flag| flag.db() == *db);
+        Db::ALL.into_iter().filter(named).collect()
+    }
+
+    const fn db(self) -> Db {
+        match self {
+            Self::Strong => Db::STRONG,
+            Self::Quorum => Db::QUORUM,
+            Self::Eventual => Db::EVENTUAL,
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The flags of `quorate history`.
+
+use std::{ffi::OsString, path::PathBuf};
+
+use backups::{History, parse_point};
+use clap::Args;
+use data::store::strong::StrongDb;
+use node::backup::Point;
+use tool::Failure;
+
+use super::login::Login;
+
+/// The highest value of `--limit`, because the listed events are held in memory.
+const LIMIT_MAX: i64 = 1_000_000;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate history --from localhost:9000                     flushes and mass deletions
+  quorate history --from localhost:9000 --since '2h ago'    only the recent ones, which is faster
+  quorate history ./quorate-9000 --match 'user:17*'         all changes to these keys
+  quorate history /mnt/archive                              read what --archive has written
+
+It lists FLUSHALL, FLUSHDB and SWAPDB with their user and address, and mass deletions: at least 100
+keys of a database within a second. Expiry, eviction and slot moves don't count. It ends with the
+commands that undo the last event. Only the strong databases have a history.
+
+A TIME has a zone, like 2026-03-01T14:30:00Z, or is an age, like '10m ago'. A bare number is a
+position in the log. Times are printed in UTC.
+
+With --from, the user needs the ACL rules
+%R~* &* alldbs +info +status +shards|json +snapshot +history.
+The exit code is 2 if a part of the history is damaged.";
+
+/// Which history to read, and what to list.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct HistoryFlags {
+    /// Read this data directory or archive
+    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    dir: Option<PathBuf>,
+
+    /// Read a running cluster through one of these nodes
+    #[arg(long, value_name = "HOST:PORT,...")]
+    from: Option<String>,
+
+    /// List all changes to the keys that match this pattern
+    #[arg(long = "match", value_name = "PATTERN")]
+    pattern: Option<OsString>,
+
+    /// List nothing before this time or position
+    #[arg(long, value_name = "TIME", value_parser = parse_point)]
+    since: Option<Point>,
+
+    /// List nothing after this time or position
+    #[arg(long, value_name = "TIME", value_parser = parse_point)]
+    until: Option<Point>,
+
+    /// List only what concerns this database
+    #[arg(long, value_name = "N", value_parser = database)]
+    only_db: Option<StrongDb>,
+
+    /// List only the latest N events
+    #[arg(long, value_name = "N", default_value_t = 1000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
+    limit: u32,
+
+    /// Fail if a node or folder can't be read, or --limit cuts the list
+    #[arg(long)]
+    strict: bool,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+impl HistoryFlags {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        History {
+            dir: self.dir,
+            from: self.from,
+            pattern: self.pattern,
+            since: self.since,
+            until: self.until,
+            only_db: self.only_db,
+            limit: self.limit,
+            strict: self.strict,
+            json: self.json,
+            login: &|| self.login.options(),
+        }
+        .run()
+    }
+}
+
+fn database(text: &str) -> Result<StrongDb, &'static str> {
+    text.parse().ok().and_then(StrongDb::new).ok_or("it must be a number from 0 to 15")
+}

@@ -1,0 +1,243 @@
+//! The flags of `quorate import`.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::Args;
+use client::loader::Destination;
+use migration::{CutOverOptions, Import, SentinelAccess};
+use tool::Failure;
+
+use super::{
+    durations,
+    login::{Login, SourceLogin},
+    restore::ResumeFlags,
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate import dump.rdb --dry-run                 check the file, and list what would be left out
+  quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
+  quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
+  quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
+  quorate import redis://db1:6379 --follow          copy a server, and keep applying its writes
+  quorate import redis://db1:6379 --cut-over        then stop its writes, and open the cluster
+  redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
+
+Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and
+replace keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
+strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
+levels and only strings unless the nodes run with --strong-databases all. A file is checked to its
+end before the first key is written. Function libraries are imported too, and replace those of the
+same name.
+
+Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first
+deletes all keys of the databases that are imported into.
+
+Any node of a Redis Cluster stands for all its primaries.
+
+With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --to. The
+databases must be empty: --follow --replace-all empties them and exits, so run that once by hand
+first. An unreachable source or cluster is tried again for as long as --timeout.
+
+A source that is known to lack writes is refused: the base file of an append-only folder, a replica
+that is not in sync with its primary, or a Redis Cluster that is moving slots.
+
+The login flags, their variables and --config apply to --to, and the --source flags to the source.
+A rediss:// source without TLS flags of its own uses those of --to, but not their variables.
+--timeout applies to both; the default is 60 seconds, and 5 to connect.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
+pub(crate) struct ImportFlags {
+    /// Import this RDB file (- is standard input), or this redis:// or rediss:// URL
+    source: PathBuf,
+
+    /// Write through these nodes [default: localhost:9000]
+    ///
+    /// Any one node of the running cluster is enough.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    to: Option<String>,
+
+    /// Import these Redis databases [default: all strong here]
+    ///
+    /// Each goes into database TO (0 to 15), or else that of --to, or else 0. If the source URL names a database, that
+    /// is the default.
+    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
+    db: Vec<(u64, Option<Destination>)>,
+
+    /// First delete all keys of the databases that are imported into
+    ///
+    /// The databases then have only the keys of the source. With --follow, the command exits once they are empty and
+    /// closed to writers; then run it without this flag.
+    #[arg(long)]
+    replace_all: bool,
+
+    /// Only read the source and report; no cluster is needed
+    ///
+    /// For a server, it also reports users, settings, functions, modules, and the commands in use that quorate lacks.
+    /// With --to, it asks the cluster whether databases 1 and 2 are strong. Otherwise it assumes that they are not.
+    #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
+    dry_run: bool,
+
+    #[command(flatten)]
+    follow: FollowFlags,
+
+    #[command(flatten)]
+    cut_over: CutOverFlags,
+
+    /// First copy the ACL users and notify-keyspace-events
+    ///
+    /// The cluster's user default, and its other users who may run ACL SETUSER, stay as they are.
+    #[arg(long)]
+    copy_users: bool,
+
+    /// Import a source that is known to lack writes, and only warn
+    #[arg(long)]
+    allow_stale: bool,
+
+    /// Import only the node in the URL, not its whole Redis Cluster
+    #[arg(long)]
+    one_node: bool,
+
+    /// Leave out the function libraries
+    #[arg(long)]
+    skip_functions: bool,
+
+    /// List all keys that are left out in this new file
+    ///
+    /// Each line has the database, the reason and the key, separated by tabs.
+    #[arg(long, value_name = "FILE")]
+    left_out: Option<PathBuf>,
+
+    #[command(flatten)]
+    sentinel: SentinelFlags,
+
+    #[command(flatten)]
+    resume: ResumeFlags,
+
+    /// Fail if keys, libraries or users are left out
+    ///
+    /// The rest is still imported. Expired keys don't count, nor does what a flag excludes.
+    #[arg(long, conflicts_with = "skip_unsupported")]
+    strict: bool,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+
+    #[command(flatten)]
+    source_login: SourceLogin,
+}
+
+impl ImportFlags {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        Import {
+            source: self.source,
+            to: self.to,
+            db: self.db,
+            replace_all: self.replace_all,
+            dry_run: self.dry_run,
+            follow: self.follow.follow,
+            skip_unsupported: self.follow.skip_unsupported,
+            cut_over: self.cut_over.options(),
+            copy_users: self.copy_users,
+            allow_stale: self.allow_stale,
+            one_node: self.one_node,
+            skip_functions: self.skip_functions,
+            left_out: self.left_out,
+            sentinel: self.sentinel.options(),
+            resume: self.resume.options(),
+            strict: self.strict,
+            json: self.json,
+            login: &|| self.login.options(),
+            source_login: &|| self.source_login.options(&self.login),
+        }
+        .run()
+    }
+}
+
+#[derive(Debug, Args)]
+struct FollowFlags {
+    /// Keep applying the source's writes, as a replica does
+    ///
+    /// The cluster serves reads, and refuses other writers until --cut-over or FOLLOW STOP. Run the same command again
+    /// to resume.
+    #[arg(long, conflicts_with_all = ["allow_stale", "left_out", "resume", "resume_file"])]
+    follow: bool,
+
+    /// With --follow, leave out unsupported keys and commands
+    ///
+    /// Without this flag, the first of them stops the import.
+    #[arg(long, requires = "follow")]
+    skip_unsupported: bool,
+}
+
+#[derive(Debug, Args)]
+struct CutOverFlags {
+    /// Stop the source's writes, and open its follower
+    ///
+    /// Run it while --follow is running. The source then refuses writes for good. If the command is interrupted, run it
+    /// again. To go back to Redis, give a quorate node as the source, and its Redis replica as --to.
+    #[arg(long, conflicts_with_all = [
+        "allow_stale", "copy_users", "db", "dry_run", "follow", "left_out", "replace_all", "resume", "resume_file",
+        "skip_functions",
+    ])]
+    cut_over: bool,
+
+    /// Give up if writers wait this long [default: 900ms]
+    #[arg(long, value_name = "SECONDS", requires = "cut_over", value_parser = durations::positive_seconds)]
+    max_pause: Option<Duration>,
+
+    /// Also stop the writers of databases that were not followed
+    ///
+    /// A server can only be closed as a whole. Without this flag, the cut-over refuses a source that has keys outside
+    /// the --db of --follow.
+    #[arg(long, requires = "cut_over")]
+    stop_all_databases: bool,
+}
+
+impl CutOverFlags {
+    fn options(self) -> Option<CutOverOptions> {
+        let options = CutOverOptions {
+            max_pause: self.max_pause.unwrap_or(Duration::from_millis(900)),
+            stop_all_databases: self.stop_all_databases,
+        };
+        self.cut_over.then_some(options)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SentinelFlags {
+    /// Use this primary, if the source is a Sentinel with several
+    #[arg(long, value_name = "NAME")]
+    sentinel_primary: Option<String>,
+
+    /// Log in to a Sentinel with the password in this file
+    ///
+    /// By default, it gets the source's password.
+    #[arg(long, value_name = "FILE")]
+    sentinel_password_file: Option<PathBuf>,
+}
+
+impl SentinelFlags {
+    pub(super) fn options(self) -> SentinelAccess {
+        SentinelAccess {
+            primary: self.sentinel_primary,
+            password_file: self.sentinel_password_file,
+        }
+    }
+}
+
+pub(super) fn mapping(text: &str) -> Result<(u64, Option<Destination>), &'static str> {
+    let pair = match text.split_once('=') {
+        Some((from, to)) => from.parse().ok().zip(Destination::parse(to).map(Some)),
+        None => text.parse().ok().map(|from| (from, None)),
+    };
+    pair.ok_or(
+        "it must be a Redis database, optionally with = and a destination from 0 to 15, like 5=5",
+    )
+}

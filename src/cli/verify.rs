@@ -1,0 +1,34 @@
+//! The flags of `quorate verify`.
+
+use std::path::PathBuf;
+
+use backups::Verify;
+use clap::Args;
+use tool::Failure;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate verify ./quorate-9000
+  quorate verify monday.backup
+
+With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node
+may be running. Damage is listed with its file and offset. To repair it, start the node with
+--repair.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct VerifyFlags {
+    /// Check this data directory of a node, or this backup; - is standard input
+    #[arg(value_name = "DIR|FILE")]
+    path: PathBuf,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl VerifyFlags {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        Verify { path: self.path, json: self.json }.run()
+    }
+}

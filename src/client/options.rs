@@ -1,0 +1,108 @@
+//! The settings for connecting to servers: credentials, TLS and timeouts.
+
+use std::{path::Path, time::Duration};
+
+use os::config::Password;
+use tool::Failure;
+
+use crate::{
+    target::{Credentials, Target},
+    tls::{Tls, TlsSettings},
+};
+
+/// Returns the options once a connection is needed, because that may read files or prompt for a password.
+pub type LazyOptions<'a> = &'a dyn Fn() -> Result<ConnectOptions, Failure>;
+
+/// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectOptions {
+    login: Option<Credentials>,
+    settings: TlsSettings,
+    /// Whether to use TLS for an address that is not a URL.
+    tls_by_default: bool,
+    tls: Option<Tls>,
+    /// The value of `--timeout`, which overrides each subcommand's default.
+    timeout: Option<Duration>,
+    /// Whether no other server can replace this one. If it accepts the connection but does not reply, it is assumed to
+    /// be busy.
+    is_required: bool,
+}
+
+impl ConnectOptions {
+    pub fn with_password(user: Option<String>, password: String) -> Self {
+        let mut options = Self::default();
+        options.set_credentials(user, password);
+        options
+    }
+
+    /// Sets the TLS settings. If any of them is given, TLS is used by default.
+    pub fn with_tls(self, settings: TlsSettings) -> Self {
+        Self { tls_by_default: settings.are_set(), settings, ..self }
+    }
+
+    /// Sets the TLS settings, but uses TLS only for URLs that begin with `rediss://`.
+    pub fn with_tls_in_urls(self, mut settings: TlsSettings) -> Self {
+        settings.tls = false;
+        Self { settings, ..self }
+    }
+
+    pub fn with_timeout(self, timeout: Option<Duration>) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Returns a copy that records whether the subcommand depends on this particular server.
+    pub fn required(&self, is_required: bool) -> Self {
+        Self { is_required, ..self.clone() }
+    }
+
+    pub const fn is_required(&self) -> bool {
+        self.is_required
+    }
+
+    /// Returns the settings for all nodes of a cluster. What one URL specifies also applies to the addresses that are
+    /// not URLs.
+    pub fn for_targets(&self, targets: &[Target]) -> Result<Self, Failure> {
+        targets.iter().try_fold(self.clone(), |options, target| options.for_target(target))
+    }
+
+    /// Returns the settings for one server. Its URL may add credentials and TLS to what the flags specify.
+    pub fn for_target(&self, target: &Target) -> Result<Self, Failure> {
+        let login = target.login.clone().or_else(|| self.login.clone());
+        let wanted = self.settings.tls || target.tls.unwrap_or(self.tls_by_default);
+        let tls = match &self.tls {
+            _ if !wanted => None,
+            Some(tls) => Some(tls.clone()),
+            None => Some(Tls::new(&self.settings)?),
+        };
+        Ok(Self { login, tls_by_default: wanted, tls, ..self.clone() })
+    }
+
+    /// Whether connections log in or use TLS.
+    pub const fn is_protected(&self) -> bool {
+        self.login.is_some() || self.tls.is_some()
+    }
+
+    /// Sets the credentials for later logins.
+    pub fn set_credentials(&mut self, user: Option<String>, password: String) {
+        self.login = Some(Credentials { user, password });
+    }
+
+    /// Returns the AUTH request, if there is a password.
+    pub fn auth_request(&self) -> Option<Vec<&str>> {
+        let Credentials { user, password } = self.login.as_ref()?;
+        Some(["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect())
+    }
+
+    pub const fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    pub const fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+}
+
+pub fn read_password(file: &Path) -> Result<String, Failure> {
+    let password = Password::read(file).map_err(Failure::refused)?;
+    Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
+}

@@ -1,0 +1,164 @@
+//! The replies that nodes send as JSON, with the fields that the subcommands use.
+//!
+//! Nodes of other releases must stay readable. So unknown fields and names are accepted, and a field that a release
+//! adds must be optional here.
+
+use serde::{Deserialize, Serialize};
+
+/// The reply to STATUSJSON.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Status {
+    pub node: String,
+    pub leader: Option<String>,
+    pub majority: Majority,
+    pub can_stop: Option<CanStop>,
+    pub problems: Vec<Problem>,
+    pub members: Vec<MemberHealth>,
+    pub shards: Option<ShardList>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Majority {
+    pub reached: bool,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct CanStop {
+    /// Why the node is needed, or `None` if it can be stopped.
+    pub reason: Option<String>,
+    pub safe: bool,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Problem {
+    /// One of the names in `docs/internals/monitoring.md`, like `no_leader`.
+    pub name: String,
+    pub text: String,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct MemberHealth {
+    pub name: String,
+    pub up: bool,
+    /// A list like `suspect, voting`, which begins with the state of the link.
+    pub state: String,
+}
+
+impl MemberHealth {
+    /// Whether the reporting node gets no answer from the member.
+    pub fn is_suspect(&self) -> bool {
+        matches!(self.state.split(',').next(), Some("suspect" | "unreachable"))
+    }
+}
+
+/// The reply to MEMBERS JSON.
+#[derive(Clone, Debug, Deserialize)]
+pub struct MemberList {
+    pub epoch: u64,
+    /// The id of the leader.
+    pub coordinator: Option<u64>,
+    pub members: Vec<Member>,
+    pub change: Option<MemberChange>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Member {
+    pub id: u64,
+    pub address: String,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct MemberChange {
+    pub text: String,
+}
+
+impl MemberList {
+    pub fn address_of(&self, id: u64) -> Option<&str> {
+        Some(&self.members.iter().find(|member| member.id == id)?.address)
+    }
+
+    pub fn leader(&self) -> Option<&str> {
+        self.address_of(self.coordinator?)
+    }
+}
+
+/// The reply to SHARDS JSON.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct ShardList {
+    /// The number of the assignment, which rises with each change.
+    pub plan: u64,
+    pub next_id: u16,
+    pub stopped: bool,
+    pub rate: u64,
+    pub shards: Vec<Shard>,
+    pub moves: Option<Moves>,
+    pub refusal: Option<String>,
+    pub problems: Vec<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Shard {
+    pub id: u16,
+    pub state: Phase,
+    pub bytes: Option<u64>,
+    pub max_memory: Option<u64>,
+    /// How the shard was rolled back, if it was.
+    pub behind: Option<String>,
+    pub members: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    Active,
+    Joining,
+    Leaving,
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub struct Moves {
+    pub slots_left: u64,
+    pub percent: u64,
+    pub seconds_left: Option<u64>,
+}
+
+impl ShardList {
+    pub fn shard(&self, id: u16) -> Option<&Shard> {
+        self.shards.iter().find(|shard| shard.id == id)
+    }
+
+    pub fn state_of(&self, id: u16) -> Option<Phase> {
+        Some(self.shard(id)?.state)
+    }
+
+    /// Whether the list is recent enough to know about the shard with this id.
+    pub const fn knows(&self, id: u16) -> bool {
+        self.next_id > id
+    }
+
+    pub fn joined(&self) -> impl Iterator<Item = &Shard> {
+        self.shards.iter().filter(|shard| shard.state != Phase::Joining)
+    }
+
+    /// Returns the addresses of the nodes of all shards that have joined.
+    pub fn nodes(&self) -> impl Iterator<Item = &str> {
+        self.joined().flat_map(|shard| &shard.members).map(String::as_str)
+    }
+}
+
+/// The reply to SHARDS CROSSSLOT JSON.
+#[derive(Clone, Debug, Deserialize)]
+pub struct CrossSlot {
+    pub count: u64,
+    pub seconds: u64,
+    pub kinds: Vec<CrossSlotKind>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct CrossSlotKind {
+    pub what: String,
+    pub count: u64,
+    pub keys: Vec<String>,
+}

@@ -1,0 +1,164 @@
+//! The result of a comparison: all differences are counted, and the first ones are named.
+
+use std::{fmt, time::Instant};
+
+use serde_json::{Value as Json, json};
+use tool::{
+    Progress,
+    output::{count, display_key, duration, keys},
+};
+
+use super::part::{Part, State, quoted};
+
+/// Maximum number of parts that are described for one key.
+const DESCRIBED_MAX: usize = 3;
+
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    Key { db: &'a str, name: &'a [u8] },
+    Library(&'a [u8]),
+}
+
+pub(super) struct Report {
+    /// The addresses of A and B.
+    sides: [String; 2],
+    begun: Instant,
+    progress: Option<Progress>,
+    keys: u64,
+    different: Tally,
+    changing: Tally,
+    /// Whether a key differs only in parts that Redis does not replicate.
+    pub(super) has_unreplicated: bool,
+}
+
+#[derive(Default)]
+struct Tally {
+    keys: u64,
+    libraries: u64,
+    /// The first subjects, each as a line of text and as JSON.
+    named: Vec<(String, Json)>,
+    named_max: usize,
+}
+
+impl Report {
+    pub(super) fn new(sides: [String; 2], named_max: usize) -> Self {
+        let tally = || Tally { named_max, ..Tally::default() };
+        Self {
+            sides,
+            begun: Instant::now(),
+            progress: Some(Progress::new("comparing")),
+            keys: 0,
+            different: tally(),
+            changing: tally(),
+            has_unreplicated: false,
+        }
+    }
+
+    pub(super) fn count_keys(&mut self, more: usize) {
+        self.keys += more as u64;
+        let line = || format!("{}, {} different", keys(self.keys), count(self.different.keys));
+        if let Some(progress) = &mut self.progress {
+            progress.show(self.keys, 0, line);
+        }
+    }
+
+    /// Removes the progress line.
+    pub(super) fn finish(&mut self) {
+        self.progress = None;
+    }
+
+    pub(super) fn add_different_key(&mut self, key: Subject<'_>, parts: &[(Part, [State; 2])]) {
+        self.has_unreplicated |= parts.iter().all(|(part, _)| part.is_unreplicated());
+        let described = parts.iter().take(DESCRIBED_MAX);
+        let described = described.map(|(part, states)| describe(part, states.each_ref()));
+        let more = (parts.len() > DESCRIBED_MAX).then(|| "and more".to_owned());
+        self.different.add(key, Some(Vec::from_iter(described.chain(more)).join("; ")));
+    }
+
+    pub(super) fn add_different_library(&mut self, library: Subject<'_>, states: [&State; 2]) {
+        self.different.add(library, Some(describe("code", states)));
+    }
+
+    pub(super) fn add_changing(&mut self, subject: Subject<'_>) {
+        self.changing.add(subject, None);
+    }
+
+    pub(super) const fn is_equal(&self) -> bool {
+        self.different.total() == 0
+    }
+
+    /// Describes what could not be compared, if anything.
+    pub(super) fn skipped(&self) -> Option<String> {
+        let total = self.changing.total();
+        (total > 0).then(|| format!("keys or libraries that kept changing: {}", count(total)))
+    }
+
+    pub(super) fn json(&self) -> Json {
+        let named = |tally: &Tally| Json::from_iter(tally.named.iter().map(|(_, one)| one.clone()));
+        json!({
+            "a": self.sides[0], "b": self.sides[1], "equal": self.is_equal(), "keys": self.keys,
+            "different": self.different.keys, "different_libraries": self.different.libraries,
+            "changing": self.changing.keys, "changing_libraries": self.changing.libraries,
+            "differences": named(&self.different), "changing_names": named(&self.changing),
+            "seconds": self.begun.elapsed().as_secs_f64(),
+        })
+    }
+}
+
+impl Tally {
+    const fn total(&self) -> u64 {
+        self.keys + self.libraries
+    }
+
+    fn add(&mut self, subject: Subject<'_>, what: Option<String>) {
+        let (mut line, mut json) = match subject {
+            Subject::Key { db, name } => {
+                self.keys += 1;
+                (format!("db {db} {}", quoted(name)), json!({ "db": db, "key": display_key(name) }))
+            }
+            Subject::Library(name) => {
+                self.libraries += 1;
+                (format!("library {}", quoted(name)), json!({ "library": display_key(name) }))
+            }
+        };
+        if let Some(what) = what {
+            line = format!("{line}: {what}");
+            json["what"] = what.into();
+        }
+        if self.named.len() < self.named_max {
+            self.named.push((line, json));
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ([a, b], took) = (&self.sides, duration(self.begun.elapsed()));
+        writeln!(f, "A           {a}\nB           {b}\ncompared    {} in {took}", keys(self.keys))?;
+        for (label, tally) in [("different", &self.different), ("changing", &self.changing)] {
+            if tally.total() > 0 {
+                write!(f, "{label:<12}{tally}")?;
+            }
+        }
+        writeln!(f, "{}", if self.is_equal() { "equal" } else { "different" })
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.libraries {
+            0 => writeln!(f, "{}", keys(self.keys))?,
+            1 => writeln!(f, "{} and 1 library", keys(self.keys))?,
+            several => writeln!(f, "{} and {} libraries", keys(self.keys), count(several))?,
+        }
+        self.named.iter().try_for_each(|(line, _)| writeln!(f, "  {line}"))?;
+        match self.total() - self.named.len() as u64 {
+            0 => Ok(()),
+            more => writeln!(f, "  {} not shown", count(more)),
+        }
+    }
+}
+
+fn describe(what: impl fmt::Display, [a, b]: [&State; 2]) -> String {
+    format!("{what} is {a} in A, {b} in B")
+}

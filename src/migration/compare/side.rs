@@ -1,0 +1,291 @@
+//! The connections to one of the two sides: a single server, or all primaries of a Redis Cluster.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    io,
+    time::{Duration, Instant},
+};
+
+use base::slot::{SLOTS, Slot};
+use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Targets, Value};
+use tool::{Failure, output::escape_controls};
+
+use super::query::{Features, Page, Query, list};
+use crate::{cluster::Cluster, scan::Server};
+
+/// The COUNT argument of SCAN.
+const SCAN_COUNT: &[u8] = b"1000";
+/// Maximum number of bytes of requests that are sent before their replies are read. They must fit into the socket's
+/// buffers, because a server may stop reading while its replies are unread.
+const REQUESTS_SIZE_MAX: usize = 32 * 1024;
+/// A connection that was unused for this long is opened anew, because the server may have closed it.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// The errors of SELECT for a database that the server does not have.
+const NO_DATABASE: [&str; 2] = ["ERR DB index is out of range", "ERR SELECT is not allowed"];
+
+pub(super) struct Side {
+    pub(super) features: Features,
+    /// The reply to INFO of each primary.
+    infos: Vec<Value>,
+    links: Vec<Link>,
+    cluster: Option<Cluster>,
+    /// The index in `links` of the primary of each slot. Empty for a single server.
+    owners: Vec<usize>,
+    /// Whether the side has the selected database. One that it lacks counts as empty.
+    has_database: bool,
+}
+
+/// The position of a scan of all keys.
+#[derive(Default)]
+pub(super) struct Cursor {
+    link: usize,
+    position: Option<Vec<u8>>,
+}
+
+struct Link {
+    target: Target,
+    options: ConnectOptions,
+    connection: Connection,
+    used_at: Instant,
+    db: String,
+}
+
+impl Side {
+    /// Connects to one of `targets`, and to the other primaries if it is a node of a Redis Cluster. `login_advice` says
+    /// how to give a password for this side.
+    pub(super) fn connect(
+        targets: &Targets,
+        options: &ConnectOptions,
+        login_advice: &str,
+    ) -> Result<Self, Failure> {
+        let options = options.for_targets(targets)?;
+        let (target, connection) = targets.choose(&options, open)?;
+        let mut first = Link::new(&target, options.for_target(&target)?, connection);
+        // Don't quote the server's error, which may contain the password.
+        if first.connection.refusal.is_some() {
+            return Err(first.failure(format!("the password is missing or wrong; {login_advice}")));
+        }
+        let features = Features {
+            is_before_7: !first.has_command(&["PEXPIRETIME", ""])?,
+            has_field_expiry: first.has_command(&["HPEXPIRETIME", "", "FIELDS", "1", ""])?,
+            is_replicated_only: false,
+        };
+        let cluster = first.cluster()?;
+        let (mut links, mut owners) = (Vec::new(), Vec::new());
+        if let Some(cluster) = &cluster {
+            owners.resize(SLOTS as usize, 0);
+            for (at, primary) in cluster.primaries.iter().enumerate() {
+                let connection = open(primary, &first.options);
+                let connection = connection.map_err(|error| primary.unreachable(&error))?;
+                links.push(Link::new(primary, first.options.clone(), connection));
+                cluster.slots_of(at).for_each(|slot| owners[slot as usize] = at);
+            }
+        } else {
+            links.push(first);
+        }
+        let infos = links.iter_mut().map(|link| link.ask(&["INFO", "keyspace"]));
+        let infos = infos.collect::<Result<_, _>>()?;
+        Ok(Self { features, infos, links, cluster, owners, has_database: true })
+    }
+
+    pub(super) fn name(&self) -> String {
+        Vec::from_iter(self.links.iter().map(|link| link.target.to_string())).join(",")
+    }
+
+    /// Returns the databases that INFO lists. There are none if the user may not run INFO.
+    pub(super) fn databases(&self) -> BTreeSet<u64> {
+        self.infos.iter().flat_map(|info| Info::of(info).keyspace().into_keys()).collect()
+    }
+
+    pub(super) fn select(&mut self, db: &str) -> Result<(), Failure> {
+        self.has_database = true;
+        for link in self.links.iter_mut().filter(|link| link.db != db) {
+            let reply = link.ask(&["SELECT", db])?;
+            match reply.error() {
+                None => db.clone_into(&mut link.db),
+                Some(why) if NO_DATABASE.iter().any(|start| why.starts_with(start)) => {
+                    self.has_database = false;
+                }
+                Some(_) => return Err(link.unexpected(&reply).and("--db chooses the databases")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the next keys of the selected database, or `None` after the last.
+    pub(super) fn scan(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+        let Some(link) = self.links.get_mut(cursor.link).filter(|_| self.has_database) else {
+            return Ok(None);
+        };
+        let position = cursor.position.take().unwrap_or_else(|| b"0".to_vec());
+        let reply = link.ask(&[b"SCAN", &position[..], b"COUNT", SCAN_COUNT])?;
+        let page = || {
+            let [next, names] = list(&reply)? else { return None };
+            let names = list(names)?.iter().map(|name| Some(name.text()?.to_vec()));
+            next.text().zip(names.collect())
+        };
+        let (next, names) = page().ok_or_else(|| link.unexpected(&reply))?;
+        if next == b"0" {
+            cursor.link += 1;
+        } else {
+            cursor.position = Some(next.to_vec());
+        }
+        Ok(Some(names))
+    }
+
+    /// Sends queries about keys in pipelines, and calls `visit` with the index and the page of each, in any order.
+    pub(super) fn run(
+        &mut self,
+        queries: &[(&[u8], Query)],
+        mut visit: impl FnMut(usize, Page) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if !self.has_database {
+            return Ok(());
+        }
+        let mut shares = vec![Vec::new(); self.links.len()];
+        for (at, (key, _)) in queries.iter().enumerate() {
+            shares[self.owners.get(Slot::of(key, SLOTS).index()).map_or(0, |owner| *owner)]
+                .push(at);
+        }
+        for (link, share) in self.links.iter_mut().zip(&shares) {
+            let mut rest = &share[..];
+            while !rest.is_empty() {
+                let batch = rest.iter().map(|at| &queries[*at]);
+                let (sent, unsent) = rest.split_at(link.send_some(batch, self.features)?);
+                for at in sent {
+                    let reply = link.read_reply()?;
+                    let page = queries[*at].1.page(&reply, self.features);
+                    visit(*at, page.ok_or_else(|| link.unexpected(&reply))?)?;
+                }
+                rest = unsent;
+            }
+        }
+        Ok(())
+    }
+
+    /// Calls `visit` with the name and the code of each function library of each primary.
+    pub(super) fn libraries(&mut self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), Failure> {
+        for link in &mut self.links {
+            let reply = link.ask(&["FUNCTION", "LIST", "WITHCODE"])?;
+            if is_unknown_command(&reply) {
+                continue;
+            }
+            let failure =
+                || link.unexpected(&reply).and("--skip-functions leaves the libraries out");
+            for library in list(&reply).ok_or_else(failure)? {
+                let text = |field| library.field(field).and_then(Value::text).ok_or_else(failure);
+                visit(text("library_name")?, text("library_code")?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the scans may have missed keys, because slots of a Redis Cluster have moved since `connect`.
+    pub(super) fn check_slots(&self) -> Result<(), Failure> {
+        let Some((cluster, link)) = self.cluster.as_ref().zip(self.links.first()) else {
+            return Ok(());
+        };
+        match cluster.why_incomplete(&link.options)? {
+            Some(_) => Err(link.failure("its cluster has moved slots meanwhile; compare again")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Link {
+    fn new(target: &Target, options: ConnectOptions, connection: Connection) -> Self {
+        let (target, used_at) = (target.clone(), Instant::now());
+        Self { target, options, connection, used_at, db: "0".to_owned() }
+    }
+
+    fn has_command(&mut self, request: &[&str]) -> Result<bool, Failure> {
+        Ok(!is_unknown_command(&self.ask(request)?))
+    }
+
+    /// Returns the Redis Cluster that the server belongs to, if any.
+    fn cluster(&mut self) -> Result<Option<Cluster>, Failure> {
+        let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
+        if hello.field("mode").and_then(Value::text) != Some(b"cluster") {
+            return Ok(None);
+        }
+        let mut server = Server::connect(&self.target, &self.options)?;
+        let cluster =
+            Cluster::find(&self.target, &mut server, &self.options)?.ok_or_else(|| {
+                self.failure(
+                    "it is in a Redis Cluster, and the user needs +cluster|slots +cluster|nodes",
+                )
+            })?;
+        match cluster.why_unstable() {
+            Some(why) => Err(self.failure(format_args!("it {why}"))),
+            None => Ok(Some(cluster)),
+        }
+    }
+
+    /// Returns the connection, which it opens anew if it has been idle.
+    fn connection(&mut self) -> io::Result<&mut Connection> {
+        if self.used_at.elapsed() > IDLE_MAX {
+            self.connection = open(&self.target, &self.options)?;
+            if self.db != "0" {
+                self.connection.call_checked(&["SELECT", &self.db])?;
+            }
+        }
+        self.used_at = Instant::now();
+        Ok(&mut self.connection)
+    }
+
+    /// Sends a request and returns its reply, which may be an error.
+    fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, Failure> {
+        let reply = self.connection().and_then(|connection| connection.call(words));
+        reply.map_err(|error| self.failure(error))
+    }
+
+    /// Sends as many of the queries as fit into `REQUESTS_SIZE_MAX`, but at least one. Returns their number.
+    fn send_some<'q>(
+        &mut self,
+        queries: impl Iterator<Item = &'q (&'q [u8], Query)>,
+        features: Features,
+    ) -> Result<usize, Failure> {
+        let (mut requests, mut count) = (Vec::new(), 0);
+        for (key, query) in queries {
+            let before = requests.len();
+            query.append_to(key, features, &mut requests);
+            if count > 0 && requests.len() > REQUESTS_SIZE_MAX {
+                requests.truncate(before);
+                break;
+            }
+            count += 1;
+        }
+        let sent = self.connection().and_then(|connection| connection.send(&requests));
+        sent.map(|()| count).map_err(|error| self.failure(error))
+    }
+
+    fn read_reply(&mut self) -> Result<Value, Failure> {
+        self.connection.read_reply().map_err(|error| self.failure(error))
+    }
+
+    fn unexpected(&self, reply: &Value) -> Failure {
+        match reply.error() {
+            Some(why) if why.starts_with("NOPERM") => {
+                self.failure(format_args!("{why}; the user needs ~* +@read +select +function|list"))
+            }
+            Some(why) if why.starts_with("ASK ") || why.starts_with("MOVED ") => self.failure(
+                format_args!("{why}; its cluster is moving slots, so compare again later"),
+            ),
+            Some(why) => self.failure(why),
+            None => self.failure("it does not answer as Redis does"),
+        }
+    }
+
+    fn failure(&self, why: impl Display) -> Failure {
+        Failure::Refused(format!("can't read from {}: {}", self.target, escape_controls(why)))
+    }
+}
+
+fn open(target: &Target, options: &ConnectOptions) -> io::Result<Connection> {
+    Connection::open(target, options, false, BUSY_TIMEOUT)
+}
+
+fn is_unknown_command(reply: &Value) -> bool {
+    reply.error().is_some_and(|why| why.starts_with("ERR unknown command"))
+}

@@ -1,0 +1,290 @@
+//! `quorate import --cut-over`: makes the target of `--follow` take over from its source, without losing a write.
+//!
+//! The order of the steps is what makes it safe (`docs/internals/cut-over.md`). The target is opened only after every
+//! primary has a [fence](server), and the target has committed everything up to the offset that was read behind that
+//! fence. The pause only spares the clients errors if the attempt is given up; nothing depends on how long it lasts.
+//! The program keeps no state, so a second run sees from the servers how far the first one came.
+
+mod replicas;
+mod server;
+mod successor;
+
+use std::{
+    collections::BTreeSet,
+    panic, thread,
+    time::{Duration, Instant},
+};
+
+use client::{ConnectOptions, Targets};
+use serde_json::json;
+use tool::{
+    Failure,
+    output::{print, size, warn},
+    strict,
+};
+
+use crate::follow::source::{Primary, Source};
+use server::Server;
+use successor::{Goal, Successor};
+
+/// How long to wait for a small lag, and for the target to open, unless `--timeout` is given.
+const PATIENCE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The options of `--cut-over`. Each field has the meaning of the flag of that name.
+pub struct CutOverOptions {
+    pub max_pause: Duration,
+    pub stop_all_databases: bool,
+}
+
+pub(crate) struct CutOver {
+    source: Source,
+    /// The primaries as the source first named them.
+    topology: Vec<Primary>,
+    /// A server for each element of `topology`.
+    primaries: Vec<Server>,
+    replicas: Vec<Server>,
+    target: Successor,
+    max_pause: Duration,
+    patience: Duration,
+    stops_all_databases: bool,
+    /// What could not be ensured.
+    warnings: Vec<String>,
+}
+
+impl CutOver {
+    /// Connects to the primaries and to the target, and changes nothing.
+    pub(crate) fn new(
+        mut source: Source,
+        to: Targets,
+        options: ConnectOptions,
+        limits: &CutOverOptions,
+    ) -> Result<Self, Failure> {
+        let topology = source.primaries()?.map_err(Failure::Remote)?;
+        let open = |primary: &Primary| Server::open(&primary.address, &source.options);
+        let primaries = topology.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+        let (max_pause, patience) = (limits.max_pause, options.timeout().unwrap_or(PATIENCE));
+        let target = Successor::connect(to, options)?;
+        if !target.is_quorate() && !primaries.iter().all(Server::is_quorate) {
+            return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
+        }
+        let (replicas, warnings) = (Vec::new(), Vec::new());
+        Ok(Self {
+            source,
+            topology,
+            primaries,
+            replicas,
+            target,
+            max_pause,
+            patience,
+            stops_all_databases: limits.stop_all_databases,
+            warnings,
+        })
+    }
+
+    pub(crate) fn run(mut self, is_json: bool, is_strict: bool) -> Result<(), Failure> {
+        let outcome = self.hand_over().map_err(|failure| self.give_up(&failure));
+        // Clients that were held now get an answer. If this fails, the pause ends by itself.
+        let _ = in_parallel(&mut self.primaries, Server::unpause);
+        let paused = outcome?;
+        self.target.tidy_up(&mut self.warnings);
+        let own = self.servers().flat_map(Server::warnings);
+        let warnings = Vec::from_iter(own.chain(self.warnings.iter().cloned()));
+        self.report(paused, &warnings, is_json);
+        strict::check(is_strict, warnings).map_err(|failure| {
+            Failure::Remote(format!("{failure}\n{} is open all the same", self.target.nodes))
+        })
+    }
+
+    /// Returns how long neither side took writes. `None` if an earlier run had begun to open the target.
+    fn hand_over(&mut self) -> Result<Option<Duration>, Failure> {
+        let goals = self.goals()?;
+        let is_open = self.target.is_open(&goals)?;
+        if is_open && !self.primaries.iter().all(Server::was_fenced) {
+            return Err(Failure::Refused(format!(
+                "{} does not follow {}; start `quorate import --follow` first, or REPLICAOF in Redis",
+                self.target.nodes,
+                self.name()
+            )));
+        }
+        if !is_open {
+            self.check_other_databases()?;
+            self.await_small_lag()?;
+        }
+        self.fence_replicas(&goals)?;
+        if is_open {
+            in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
+            return self.target.open(&goals, self.patience).map(|()| None);
+        }
+        if self.source.primaries()?.as_ref() != Ok(&self.topology) {
+            return Err(Failure::Remote("the source has changed a primary or moved slots".into()));
+        }
+        self.target.set_timeout(self.max_pause)?;
+        let start = Instant::now();
+        in_parallel(&mut self.primaries, |primary| primary.pause(self.max_pause))?;
+        self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
+        self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        self.target.open(&goals, self.patience)?;
+        Ok(Some(start.elapsed()))
+    }
+
+    /// Fails if the fence would stop the writers of a database that stays behind, unless the user has agreed.
+    fn check_other_databases(&mut self) -> Result<(), Failure> {
+        let followed = self.target.followed_databases()?;
+        if followed.is_empty() || self.stops_all_databases {
+            return Ok(());
+        }
+        let in_use = in_parallel(&mut self.primaries, Server::databases_in_use)?;
+        let others =
+            BTreeSet::from_iter(in_use.iter().flatten().filter(|db| !followed.contains(db)));
+        if others.is_empty() {
+            return Ok(());
+        }
+        let list = Vec::from_iter(others.iter().map(|db| format!("database {db}"))).join(", ");
+        Err(Failure::Refused(format!(
+            "{} has keys outside the --db of --follow, in {list}. The cut-over would stop their writers too; to \
+             accept that, add --stop-all-databases. Otherwise stop only your own writers, wait until `quorate \
+             compare` finds no difference, and send FOLLOW STOP to the target",
+            self.name()
+        )))
+    }
+
+    /// Returns where the stream of each primary ends now.
+    fn goals(&mut self) -> Result<Vec<Goal>, Failure> {
+        let ends = in_parallel(&mut self.primaries, Server::end_of_stream)?;
+        let goal = |(primary, end): (&Primary, _)| Goal { primary: primary.clone(), end };
+        Ok(self.topology.iter().zip(ends).map(goal).collect())
+    }
+
+    /// Waits until the target has what the primaries have now. The inner error is the number of bytes that it still
+    /// lacks at the deadline.
+    fn catch_up(&mut self, deadline: Instant) -> Result<Result<(), u64>, Failure> {
+        let goals = self.goals()?;
+        loop {
+            match self.target.lag(&goals)? {
+                0 => return Ok(Ok(())),
+                lag if Instant::now() >= deadline => return Ok(Err(lag)),
+                _ => thread::sleep(POLL_INTERVAL),
+            }
+        }
+    }
+
+    /// Waits until the target is behind by less than half of the pause, so that a pause is likely to be enough.
+    fn await_small_lag(&mut self) -> Result<(), Failure> {
+        let start = Instant::now();
+        while let Err(lag) = self.catch_up(Instant::now() + self.max_pause / 2)? {
+            if start.elapsed() >= self.patience {
+                return Err(self.too_slow(lag));
+            }
+        }
+        Ok(())
+    }
+
+    fn too_slow(&self, lag: u64) -> Failure {
+        Failure::Remote(format!(
+            "{} is {} behind, and does not catch up within the pause; check that it is still receiving the source's \
+             writes, or raise --max-pause",
+            self.target.nodes,
+            size(lag)
+        ))
+    }
+
+    /// Fences the replicas, so that none of them takes writes after a failover. They are not affected until then.
+    fn fence_replicas(&mut self, goals: &[Goal]) -> Result<(), Failure> {
+        if self.primaries.iter().all(Server::is_quorate) {
+            return Ok(());
+        }
+        let ids =
+            Vec::from_iter(goals.iter().filter_map(|goal| Some(goal.end.as_ref()?.id.as_str())));
+        let listed = replicas::listed(&self.source, &mut self.primaries[0])?;
+        let (found, missed) = replicas::find(&mut self.primaries, listed, &ids)?;
+        self.replicas = found;
+        let unfenced = |why| format!("a replica could take writes after a failover: {why}");
+        self.warnings.extend(missed.into_iter().map(unfenced));
+        for replica in &mut self.replicas {
+            match replica.fence(&self.target.nodes[0]) {
+                // A replica that was promoted before it had its fence may have taken writes.
+                Ok(()) => replica.check_is_replica()?,
+                Err(failure) => self.warnings.push(unfenced(failure.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Lifts the fences that this run has set, unless the target may be open. Returns `failure` with the outcome.
+    fn give_up(&mut self, failure: &Failure) -> Failure {
+        let mut lines = vec![failure.to_string()];
+        let may_lift = !self.target.may_be_open();
+        for server in self.primaries.iter_mut().chain(&mut self.replicas) {
+            if may_lift && let Err(failure) = server.take_back() {
+                lines.push(failure.to_string());
+            }
+        }
+        let fenced = Vec::from_iter(self.servers().filter(|server| server.may_be_fenced()));
+        if fenced.is_empty() {
+            lines.push(format!("nothing was cut over, and {} is as it was before", self.name()));
+        } else {
+            let state = if may_lift { "is not open" } else { "may be open" };
+            lines.push(format!(
+                "{} {state}, and the servers below refuse writes. Run the same command again to finish. Or, if the \
+                 target is still following, undo that",
+                self.target.nodes
+            ));
+            lines.extend(fenced.iter().map(|it| format!("  at {}: {}", it.address(), it.undo())));
+        }
+        match failure {
+            Failure::Refused(_) => Failure::Refused(lines.join("\n")),
+            _ => Failure::Remote(lines.join("\n")),
+        }
+    }
+
+    fn report(&self, paused: Option<Duration>, warnings: &[String], is_json: bool) {
+        warnings.iter().for_each(|text| warn(format_args!("{text}")));
+        let fenced = self.servers().filter(|server| server.is_fenced());
+        let (source, to) = (self.name(), self.target.nodes.to_string());
+        let paused_ms = paused.map(|time| time.as_millis() as u64);
+        if is_json {
+            let fenced = Vec::from_iter(fenced.map(|server| {
+                json!({ "address": server.address().to_string(), "by": server.means(), "undo": server.undo() })
+            }));
+            let report = json!({
+                "source": source, "to": to, "paused_ms": paused_ms, "fenced": fenced, "warnings": warnings,
+            });
+            return print(format_args!("{report}\n"));
+        }
+        print(format_args!("source      {source}\n"));
+        for server in fenced {
+            let (address, means, undo) = (server.address(), server.means(), server.undo());
+            print(format_args!("fenced      {address} by {means}\n  to undo   {undo}\n"));
+        }
+        let how = paused_ms.map_or_else(
+            || "it had been opened before".to_owned(),
+            |ms| format!("writes paused for {ms} ms"),
+        );
+        print(format_args!("opened      {to} takes writes; {how}\n"));
+    }
+
+    fn servers(&self) -> impl Iterator<Item = &Server> {
+        self.primaries.iter().chain(&self.replicas)
+    }
+
+    fn name(&self) -> String {
+        Vec::from_iter(self.topology.iter().map(|primary| primary.address.to_string())).join(",")
+    }
+}
+
+/// Runs a step at all servers at once, so that the pause does not grow with their number.
+fn in_parallel<T: Send>(
+    servers: &mut [Server],
+    step: impl Fn(&mut Server) -> Result<T, Failure> + Sync,
+) -> Result<Vec<T>, Failure> {
+    thread::scope(|scope| {
+        let step = &step;
+        let threads = Vec::from_iter(servers.iter_mut().map(|it| scope.spawn(move || step(it))));
+        let join = |it: thread::ScopedJoinHandle<'_, _>| {
+            it.join().unwrap_or_else(|panic| panic::resume_unwind(panic))
+        };
+        threads.into_iter().map(join).collect()
+    })
+}

@@ -1,0 +1,146 @@
+//! The checks that precede a copy, which deletes what the target has.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    io,
+    time::Duration,
+};
+
+use base::slot::SLOTS;
+use client::{ConnectOptions, Connection, Info, Value};
+use tool::{Failure, output::keys};
+
+use super::{
+    halt::Halt, position::Position, report::Report, selection::Selection, source::Primary,
+    status::ShardStatus, target::Client,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a message may take from the target to a source that replicates it.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
+/// A source that lacks fewer keys than this is copied anew without consent, unless it has none at all.
+const MISSING_KEYS_MIN: u64 = 10;
+
+/// What a primary has before it is copied.
+pub(super) struct SourceSize<'a> {
+    primary: &'a Primary,
+    /// The approximate number of keys to copy.
+    keys: u64,
+    /// The replication ids of the histories that it continues.
+    ids: Vec<String>,
+}
+
+/// Fails if a primary is the target or a replica of it, or has keys in a database that can't be followed.
+pub(super) fn check_source<'a>(
+    primaries: &'a [Primary],
+    options: &ConnectOptions,
+    selection: &Selection,
+    target: &mut Client<'_>,
+) -> Result<Vec<SourceSize<'a>>, Halt> {
+    let own = target.call(&["INFO", "server"])?;
+    let mut sizes = Vec::new();
+    for primary @ Primary { address, .. } in primaries {
+        let lost = |error| Halt::Lost(address.unreachable(&error).to_string());
+        let mut source = Connection::open(address, options, false, TIMEOUT).map_err(lost)?;
+        let info = source.call(&["INFO"]).map_err(lost)?;
+        let identity = info.info_field("cluster_identity");
+        // A quorate node may call itself a primary while its cluster follows the target.
+        let may_replicate = identity.is_some() || info.info_field("role") != Some("master");
+        let is_own = identity.is_some() && identity == own.info_field("cluster_identity")
+            || may_replicate && echoes(&mut source, target).map_err(lost)?;
+        if is_own {
+            return Err(Halt::refused(format!(
+                "{address} is the cluster of --to, or a replica of it; a cluster can't follow itself"
+            )));
+        }
+        let mut keys = 0_u64;
+        for (db, count) in Info::of(&info).keyspace() {
+            if selection.destination(db).map_err(Halt::refused)?.is_some() {
+                keys = keys.saturating_add(count);
+            }
+        }
+        let fields = ["master_replid", "master_replid2", "psync_replid"];
+        let ids =
+            fields.iter().filter_map(|name| info.info_field(name)).map(str::to_owned).collect();
+        sizes.push(SourceSize { primary, keys, ids });
+    }
+    Ok(sizes)
+}
+
+pub(super) fn total_keys(sizes: &[SourceSize<'_>]) -> u64 {
+    sizes.iter().fold(0, |total, size| total.saturating_add(size.keys))
+}
+
+/// Fails if the source seems to have lost keys of which the target may have the only copy: it has none, or primaries
+/// with a new history lack more than half of their share.
+pub(super) fn check_not_emptied(
+    sizes: &[SourceSize<'_>],
+    shards: &[ShardStatus],
+    selection: &Selection,
+    target: &mut Client<'_>,
+) -> Result<(), Failure> {
+    let mut here = 0;
+    for db in selection.databases.values() {
+        here += target.count_keys(*db)?;
+    }
+    let positions = shards.iter().flat_map(|shard| shard.positions.values());
+    let known = Vec::from_iter(positions.filter_map(|text| Some(Position::parse(text)?.id)));
+    let restarted = sizes.iter().filter(|size| !size.ids.iter().any(|id| known.contains(id)));
+    let slots: u32 = restarted.map(|size| size.primary.slot_count()).sum();
+    let (there, share) = (total_keys(sizes), here * u64::from(slots) / u64::from(SLOTS));
+    let missing = here.saturating_sub(there);
+    let shown = match there {
+        0 if here > 0 => "no keys".to_owned(),
+        _ if slots > 0 && missing >= MISSING_KEYS_MIN && missing > share / 2 => {
+            format!("only {}", keys(there))
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::Refused(format!(
+        "{} has {}. The source shows {shown}, so it may have lost its data, and a new copy would delete that here \
+         too. To keep it and take writes, send FOLLOW STOP",
+        target.nodes.addresses,
+        keys(here)
+    )))
+}
+
+/// Warns of each primary with `min-replicas-to-write`, which counts every replica, whatever it acknowledges.
+pub(super) fn warn_if_counted(primaries: &[Primary], options: &ConnectOptions, report: &Report) {
+    for Primary { address, .. } in primaries {
+        let info = Connection::open(address, options, false, TIMEOUT)
+            .and_then(|mut source| source.call(&["INFO", "replication"]));
+        if info.is_ok_and(|info| info.info_field("min_slaves_good_slaves").is_some()) {
+            report.warn_once(&format!(
+                "{address} counts this tool for min-replicas-to-write, so it takes writes with one real replica \
+                 fewer while it is followed"
+            ));
+        }
+    }
+}
+
+/// Returns whether a message that is published at the target arrives at the source. Unlike addresses, that reveals a
+/// replica behind any proxy or chain of replicas.
+fn echoes(source: &mut Connection, target: &mut Client<'_>) -> io::Result<bool> {
+    let channel = format!("quorate-import:{:016x}", RandomState::new().hash_one(0));
+    if !matches!(source.call(&["SUBSCRIBE", &channel])?, Value::Array(_)) {
+        return Ok(false);
+    }
+    source.set_timeout(ECHO_TIMEOUT)?;
+    Ok(target.call(&["PUBLISH", &channel, ""]).is_ok() && source.next().is_ok())
+}
+
+/// Fails if a database that the copy goes into has keys.
+pub(super) fn check_empty(selection: &Selection, target: &mut Client<'_>) -> Result<(), Failure> {
+    for db in selection.databases.values() {
+        let count = target.count_keys(*db)?;
+        if count > 0 {
+            let (to, count) = (&target.nodes.addresses, keys(count));
+            let text = format!(
+                "{to} is not empty: it has {count} in database {db}. To delete them, run this command once with \
+                 --replace-all"
+            );
+            return Err(Failure::Refused(text));
+        }
+    }
+    Ok(())
+}

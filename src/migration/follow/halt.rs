@@ -1,0 +1,46 @@
+//! Why the streams stop, which decides what happens next.
+
+use tool::Failure;
+
+#[derive(Debug)]
+pub(super) enum Halt {
+    /// The source did something that can't be applied exactly, but a new snapshot will contain its effect.
+    CopyAnew(String),
+    /// The run is done: somebody has cut over, or `--replace-all` has emptied the target.
+    Ended,
+    /// Trying again would not help.
+    Failed(Failure),
+    /// The source can't be reached now, or has another primary.
+    Lost(String),
+    /// The target has a position that this run did not write.
+    Overtaken,
+    /// The source is a cluster whose slots are moving, which may take any time.
+    Unstable(String),
+}
+
+impl Halt {
+    pub(super) const fn failed(text: String) -> Self {
+        Self::Failed(Failure::Remote(text))
+    }
+
+    pub(super) const fn refused(text: String) -> Self {
+        Self::Failed(Failure::Refused(text))
+    }
+}
+
+impl From<Failure> for Halt {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+impl From<Halt> for Failure {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::CopyAnew(why) | Halt::Lost(why) | Halt::Unstable(why) => Self::Remote(why),
+            Halt::Ended => Self::Remote("the target has stopped following".to_owned()),
+            Halt::Failed(failure) => failure,
+            Halt::Overtaken => Self::Remote("another import writes to the target".to_owned()),
+        }
+    }
+}

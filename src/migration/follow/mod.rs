@@ -1,0 +1,99 @@
+//! `quorate import --follow`: acts as a replica of the source, and writes what it receives to a cluster.
+//!
+//! ```text
+//!   for each primary:   link -> spool -> snapshot, commands -> a writer for each shard -> FOLLOW APPLY
+//! ```
+//! The program keeps no state of its own: the target stores each stream's position together with the data.
+//! `docs/internals/following.md` has the rules.
+
+mod checks;
+mod commands;
+mod halt;
+pub(crate) mod link;
+mod plan;
+pub(crate) mod position;
+mod report;
+mod rewrite;
+mod round;
+mod selection;
+mod session;
+mod snapshot;
+pub(crate) mod source;
+mod spool;
+pub(crate) mod status;
+mod stream;
+mod target;
+mod writer;
+
+use std::{panic, thread, time::Duration};
+
+use client::{BUSY_TIMEOUT, ConnectOptions, Target, Targets};
+use signal_hook::{
+    consts::{SIGINT, SIGTERM},
+    iterator::Signals,
+    low_level::emulate_default_handler,
+};
+use tool::Failure;
+
+use report::Report;
+pub(crate) use selection::Selection;
+pub(crate) use session::Mode;
+use session::Session;
+use source::Source;
+use target::{Client, Nodes};
+
+const TICK: Duration = Duration::from_millis(100);
+
+pub(crate) struct Follow {
+    /// The address that the user gave for the source.
+    pub(crate) address: Target,
+    pub(crate) source: Source,
+    pub(crate) to: Targets,
+    /// How to connect to `to`. Its timeout is how long an unreachable source or target is tried again.
+    pub(crate) options: ConnectOptions,
+    pub(crate) selection: Selection,
+    pub(crate) mode: Mode,
+    pub(crate) is_json: bool,
+}
+
+impl Follow {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let Self { address, source, to, options, selection, mode, is_json } = self;
+        let scheme = if address.unix_socket.is_some() { "" } else { "redis://" };
+        let report = Report::new(format!("{scheme}{address}"), to.to_string(), is_json);
+        let patience = options.timeout().unwrap_or(BUSY_TIMEOUT);
+        let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
+        let mut signals = Signals::new([SIGINT, SIGTERM])?;
+        let mut session = Session::new(source, Client::new(&nodes), &selection, &report, mode);
+        report.say("source", format_args!("{}", report.source));
+        let outcome = thread::scope(|scope| {
+            let running = scope.spawn(|| session.run());
+            while !running.is_finished() {
+                signals.pending().for_each(|signal| interrupt(&report, signal));
+                report.tick();
+                thread::sleep(TICK);
+            }
+            running.join().unwrap_or_else(|panic| panic::resume_unwind(panic))
+        });
+        let (to, source) = (&report.to, &report.source);
+        match outcome {
+            Ok(()) if mode.replaces_all => report.finish(
+                "emptied",
+                Some(&format!("{to} refuses writes; to copy and follow, run this command without --replace-all")),
+            ),
+            Ok(()) => report.finish("ended", Some(&format!("{to} no longer follows {source}"))),
+            Err(_) => report.finish("failed", None),
+        }
+        outcome
+    }
+}
+
+/// Ends the process. That needs no care, because the target is consistent after every batch.
+fn interrupt(report: &Report, signal: i32) {
+    report.warn(format_args!(
+        "interrupted; {} keeps following, and refuses writes. Run the same command to resume, or send FOLLOW STOP",
+        report.to
+    ));
+    // This returns only for an unknown signal.
+    let _ = emulate_default_handler(signal);
+}

@@ -1,0 +1,236 @@
+//! What the user sees: a line for each event, and the progress and the lag on a terminal or as JSON.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use serde_json::json;
+use tool::{
+    Failure, Progress,
+    output::{count, duration, keys, print, size, warn},
+};
+
+use super::spool::Spool;
+use crate::left_out::LeftOut;
+
+const JSON_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of distinct warnings about commands that are left out.
+const NOTICES_MAX: usize = 256;
+
+/// The state of one stream that its two threads and the report share.
+pub(super) struct Gauges {
+    pub(super) spool: Spool,
+    pub(super) is_copying: AtomicBool,
+    /// The offset up to which the stream has been taken from the spool.
+    pub(super) read: AtomicU64,
+    /// The offset that is committed on all shards. Both offsets are 0 during a copy.
+    pub(super) committed: AtomicU64,
+    /// Whether the primary has sent REPLCONF GETACK since the last check.
+    pub(super) is_ack_requested: AtomicBool,
+}
+
+impl Gauges {
+    /// Creates the state of one of this many streams, which continues after `offset`, or else begins with a snapshot.
+    pub(super) fn new(streams: usize, offset: Option<u64>) -> Self {
+        Self {
+            spool: Spool::new(streams),
+            is_copying: AtomicBool::new(offset.is_none()),
+            read: AtomicU64::new(offset.unwrap_or(0)),
+            committed: AtomicU64::new(offset.unwrap_or(0)),
+            is_ack_requested: AtomicBool::new(false),
+        }
+    }
+}
+
+pub(super) struct Report {
+    pub(super) source: String,
+    pub(super) to: String,
+    /// Number of keys in the current or last copy so far.
+    pub(super) keys: AtomicU64,
+    /// Number of commands that this run has passed on.
+    pub(super) commands: AtomicU64,
+    /// Number of unsupported commands that this run has left out.
+    pub(super) skipped: AtomicU64,
+    is_json: bool,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The streams that are running.
+    streams: Vec<Arc<Gauges>>,
+    /// Number of copies that this run has begun. The next three fields are about the last one.
+    copies: u64,
+    begun: Instant,
+    /// The approximate number of keys, or 0 if it is unknown.
+    total: u64,
+    left_out: LeftOut,
+    notices: BTreeSet<String>,
+    progress: Option<Progress>,
+    printed: Instant,
+}
+
+impl Report {
+    pub(super) fn new(source: String, to: String, is_json: bool) -> Self {
+        let state = State {
+            streams: Vec::new(),
+            copies: 0,
+            begun: Instant::now(),
+            total: 0,
+            left_out: LeftOut::default(),
+            notices: BTreeSet::new(),
+            progress: None,
+            printed: Instant::now(),
+        };
+        let [keys, commands, skipped] = [0; 3].map(AtomicU64::new);
+        Self { source, to, keys, commands, skipped, is_json, state: Mutex::new(state) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn warn(&self, text: fmt::Arguments<'_>) {
+        let mut state = self.lock();
+        state.progress = None;
+        warn(text);
+    }
+
+    /// Warns, unless the same text was shown before.
+    pub(super) fn warn_once(&self, text: &str) {
+        let mut state = self.lock();
+        if state.notices.len() < NOTICES_MAX && state.notices.insert(text.to_owned()) {
+            state.progress = None;
+            warn(format_args!("{text}"));
+        }
+    }
+
+    /// Prints a line of the result, unless that is JSON.
+    pub(super) fn say(&self, label: &str, text: fmt::Arguments<'_>) {
+        let mut state = self.lock();
+        state.progress = None;
+        if !self.is_json {
+            print(format_args!("{label:12}{text}\n"));
+        }
+    }
+
+    pub(super) fn set_streams(&self, streams: Vec<Arc<Gauges>>) {
+        self.lock().streams = streams;
+    }
+
+    /// Starts counting a copy of about `total` keys.
+    pub(super) fn begin_copy(&self, total: u64) {
+        let mut state = self.lock();
+        state.copies += 1;
+        (state.begun, state.total, state.left_out) = (Instant::now(), total, LeftOut::default());
+        self.keys.store(0, Relaxed);
+    }
+
+    pub(super) fn leave_out(&self, reason: &str, db: u64, key: &[u8]) -> Result<(), Failure> {
+        self.lock().left_out.add(reason, db, key)
+    }
+
+    pub(super) fn leave_out_libraries(&self, count: u64) {
+        self.lock().left_out.libraries += count;
+    }
+
+    /// Records that one stream's snapshot is committed, and prints the result after the last one.
+    pub(super) fn end_copy(&self, stream: &Gauges) {
+        let mut state = self.lock();
+        stream.is_copying.store(false, Relaxed);
+        if self.is_json || state.is_copying() {
+            return;
+        }
+        state.progress = None;
+        print(format_args!(
+            "copied      {} into {} in {}\n{}following   {}; end with quorate import --cut-over\n",
+            keys(self.keys.load(Relaxed)),
+            self.to,
+            duration(state.begun.elapsed()),
+            state.left_out,
+            self.source
+        ));
+    }
+
+    /// Shows the progress. Call it several times a second.
+    pub(super) fn tick(&self) {
+        let mut state = self.lock();
+        let phase = match state.is_copying() {
+            true => "copying",
+            false if !state.is_connected() => "connecting",
+            false => "following",
+        };
+        if self.is_json {
+            if state.printed.elapsed() >= JSON_INTERVAL {
+                self.print_json(&mut state, phase);
+            }
+            return;
+        }
+        let (copied, (bytes, delay)) = (self.keys.load(Relaxed), state.lag());
+        let total = if state.is_copying() { state.total } else { 0 };
+        let detail = || match phase {
+            "copying" => format!("{} copied, {} waiting", keys(copied), size(bytes)),
+            "following" => format!(
+                "{} commands, {} and {} ms behind",
+                count(self.commands.load(Relaxed)),
+                size(bytes),
+                delay.as_millis()
+            ),
+            _ => phase.to_owned(),
+        };
+        state
+            .progress
+            .get_or_insert_with(|| Progress::new(&self.source))
+            .show(copied, total, detail);
+    }
+
+    /// Prints the last line, which has `text` unless it is JSON. The caller ends the process.
+    pub(super) fn finish(&self, phase: &str, text: Option<&str>) {
+        let mut state = self.lock();
+        state.progress = None;
+        if self.is_json {
+            self.print_json(&mut state, phase);
+        } else if let Some(text) = text {
+            print(format_args!("{phase:12}{text}\n"));
+        }
+    }
+
+    fn print_json(&self, state: &mut State, phase: &str) {
+        state.printed = Instant::now();
+        // Without a connection the lag is unknown.
+        let lag = state.is_connected().then(|| state.lag());
+        let line = json!({
+            "state": phase, "source": self.source, "to": self.to, "copies": state.copies,
+            "keys": self.keys.load(Relaxed), "left_out": state.left_out.json(),
+            "function_libraries": state.left_out.libraries,
+            "commands": self.commands.load(Relaxed), "commands_left_out": self.skipped.load(Relaxed),
+            "lag_bytes": lag.map(|(bytes, _)| bytes), "lag_ms": lag.map(|(_, delay)| delay.as_millis() as u64),
+        });
+        print(format_args!("{line}\n"));
+    }
+}
+
+impl State {
+    fn is_connected(&self) -> bool {
+        !self.streams.is_empty()
+            && self.streams.iter().all(|stream| stream.spool.why_ended().is_none())
+    }
+
+    fn is_copying(&self) -> bool {
+        self.streams.iter().any(|stream| stream.is_copying.load(Relaxed))
+    }
+
+    /// Returns the bytes that have been received and not committed, and for how long the slowest stream's have waited.
+    fn lag(&self) -> (u64, Duration) {
+        self.streams.iter().fold((0, Duration::ZERO), |(bytes, delay), stream| {
+            let unanswered =
+                stream.read.load(Relaxed).saturating_sub(stream.committed.load(Relaxed));
+            (bytes + stream.spool.size() + unanswered, delay.max(stream.spool.delay()))
+        })
+    }
+}

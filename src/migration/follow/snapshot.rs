@@ -1,0 +1,197 @@
+//! Loads a source's snapshot into the target while it arrives.
+//!
+//! Every batch has the position of an incomplete copy. Keys whose time has passed are loaded too: a later command in
+//! the stream may renew them, and otherwise the source will send a DEL.
+
+use std::{
+    io::{self, BufRead, ErrorKind, Read as _},
+    sync::atomic::Ordering::Relaxed,
+};
+
+use client::{append_request, loader::chunks};
+use data::rdb::{self, Key, Transfer, Unfit, Value};
+use tool::output::display_key;
+
+use super::{
+    commands::OTHER_LIBRARIES,
+    halt::Halt,
+    position,
+    report::Report,
+    selection::{Routes, Selection},
+    spool::SpoolReader,
+    writer::Writer,
+};
+
+/// Maximum length of the line that precedes a snapshot.
+const HEADER_SIZE_MAX: u64 = 64;
+/// Number of bytes in the mark that ends a snapshot of unknown size.
+const MARK_SIZE: usize = 40;
+
+/// How the end of a snapshot is known.
+#[derive(Debug, PartialEq, Eq)]
+enum Framing {
+    Mark([u8; MARK_SIZE]),
+    Size(u64),
+}
+
+pub(super) struct Snapshot<'a, 'n> {
+    pub(super) selection: &'a Selection,
+    pub(super) routes: &'a Routes,
+    pub(super) report: &'a Report,
+    pub(super) writers: &'a mut [Writer<'n>],
+    /// The random number in the positions of this copy.
+    pub(super) copy: u64,
+    /// Number of batches that were sent.
+    pub(super) batches: u64,
+}
+
+impl Snapshot<'_, '_> {
+    /// Loads the snapshot and checks its end. Returns the database that the stream after it has selected. The last
+    /// batches are left for the caller to send, with the first real position.
+    pub(super) fn load(&mut self, input: &mut SpoolReader<'_>) -> Result<u64, Halt> {
+        let (spool, source) = (input.spool, &self.report.source);
+        let damaged = |error: io::Error| {
+            let text = format!("can't read the snapshot of {source}: {error}");
+            match spool.why_ended() {
+                Some(why) => Halt::Lost(format!("{text} ({why})")),
+                None => Halt::failed(text),
+            }
+        };
+        let framing = read_framing(input).map_err(damaged)?;
+        let mut bytes = input.take(if let Framing::Size(size) = framing { size } else { u64::MAX });
+        let mut transfer = Transfer::new(&mut bytes).map_err(damaged)?;
+        while let Some(key) = transfer.next_key().map_err(damaged)? {
+            self.take(&key)?;
+        }
+        let file = transfer.into_reader();
+        let (db, libraries, too_large) = (file.stream_db, file.libraries, file.libraries_too_large);
+        if !file.verified {
+            self.report
+                .warn_once(&format!("{source} writes no checksum, so damage may go unnoticed"));
+        }
+        let is_at_end = match framing {
+            Framing::Size(_) => bytes.limit() == 0,
+            Framing::Mark(mark) => {
+                let mut found = [0; MARK_SIZE];
+                bytes.read_exact(&mut found).is_ok() && found == mark
+            }
+        };
+        if !is_at_end {
+            return Err(damaged(io::Error::other(
+                "cut off or damaged: it does not end as announced",
+            )));
+        }
+        self.take_libraries(&libraries, too_large).map(|()| db)
+    }
+
+    fn take(&mut self, key: &Key<'_>) -> Result<(), Halt> {
+        let leave_out = |reason: &str| Ok(self.report.leave_out(reason, key.db, key.name)?);
+        let Some(db) = self.selection.destination(key.db).map_err(Halt::refused)? else {
+            return leave_out(&format!("database {} not in --db", key.db));
+        };
+        let unsupported = match (&key.content, self.routes.shard_of(key.name)) {
+            (Ok(value), Some(shard)) => return self.write(shard, db, key, value),
+            // No client can reach such a key, unless its slot is moving, which ends this copy.
+            (Ok(_), None) => return leave_out("in a slot of another primary"),
+            (Err(Unfit::Empty), _) => return leave_out("empty"),
+            (Err(Unfit::TooLarge), _) => "too large".to_owned(),
+            (Err(Unfit::Type(name)), _) => format!("type {name}"),
+        };
+        if self.selection.skips_unsupported {
+            return leave_out(&unsupported);
+        }
+        Err(Halt::failed(format!(
+            "the key \"{}\" in database {} can't be stored here ({unsupported}); to leave out such keys, add \
+             --skip-unsupported",
+            display_key(key.name),
+            key.db
+        )))
+    }
+
+    fn write(&mut self, shard: usize, db: u8, key: &Key<'_>, value: &Value) -> Result<(), Halt> {
+        self.report.keys.fetch_add(1, Relaxed);
+        let mut send = |words: &[&[u8]]| {
+            let writer = &mut self.writers[shard];
+            append_request(words, writer.commands_in(db));
+            if !writer.is_full() {
+                return Ok(());
+            }
+            self.batches += 1;
+            writer.send(&position::incomplete(self.copy, self.batches))
+        };
+        // The commands take the time 0 as invalid, or as no expiry.
+        let expiry = key.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
+        match (value, key.name, expiry.as_ref().map(String::as_bytes)) {
+            (Value::String(string), name, None) => send(&[b"SET", name, string]),
+            (Value::String(string), name, Some(at)) => send(&[b"SET", name, string, b"PXAT", at]),
+            (_, name, at) if value.size() <= chunks::SIZE => {
+                send(&[b"RESTORE", name, at.unwrap_or(b"0"), &rdb::dump(value), b"ABSTTL"])
+            }
+            (_, name, at) => {
+                chunks::fill(name, value, &mut send)?;
+                chunks::expire_fields(name, value, &mut send)?;
+                at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
+            }
+        }
+    }
+
+    fn take_libraries(&mut self, codes: &rdb::Strings, too_large: u64) -> Result<(), Halt> {
+        let count = codes.len() as u64 + too_large;
+        if count == 0 {
+            return Ok(());
+        }
+        if !self.routes.has_libraries {
+            self.report.warn_once(OTHER_LIBRARIES);
+        } else if self.selection.skips_functions {
+            self.report.leave_out_libraries(count);
+        } else if too_large > 0 {
+            let text = "the source's libraries of functions are too large; to do without them, add \
+                        --skip-functions";
+            return Err(Halt::failed(text.to_owned()));
+        } else {
+            for code in codes.iter() {
+                let request: [&[u8]; 4] = [b"FUNCTION", b"LOAD", b"REPLACE", code];
+                append_request(&request, self.writers[0].commands_in(0));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads the line before a snapshot, and the newlines that a source sends while it prepares one.
+fn read_framing(input: &mut impl BufRead) -> io::Result<Framing> {
+    let mut line = b"\n".to_vec();
+    while line == b"\n" {
+        line.clear();
+        input.take(HEADER_SIZE_MAX).read_until(b'\n', &mut line)?;
+    }
+    let header = line.strip_prefix(b"$").and_then(|rest| rest.strip_suffix(b"\r\n"));
+    let framing = header.and_then(|header| match header.strip_prefix(b"EOF:") {
+        Some(mark) => mark.try_into().ok().map(Framing::Mark),
+        None => str::from_utf8(header).ok()?.parse().ok().map(Framing::Size),
+    });
+    framing.ok_or_else(|| {
+        let text = format!("cut off or damaged: it begins with \"{}\"", line.escape_ascii());
+        io::Error::new(ErrorKind::InvalidData, text)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_has_a_size_or_a_mark() {
+        let marked = format!("\n$EOF:{}\r\nREDIS", "m".repeat(MARK_SIZE));
+        for (text, framing) in [
+            ("\n\n$88\r\nREDIS", Some(Framing::Size(88))),
+            (&marked, Some(Framing::Mark([b'm'; MARK_SIZE]))),
+            ("$EOF:short\r\n", None),
+            ("$-1\r\n", None),
+            ("$88", None),
+            ("\n", None),
+        ] {
+            assert_eq!(read_framing(&mut text.as_bytes()).ok(), framing, "{text:?}");
+        }
+    }
+}

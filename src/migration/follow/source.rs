@@ -1,0 +1,230 @@
+//! Finds the primaries that an address stands for: a server, a Sentinel, or any node of a cluster.
+
+use std::{path::PathBuf, time::Duration};
+
+use base::slot::SLOTS;
+use client::{ConnectOptions, Connection, Target, Value, elements, read_password, text_field};
+use tool::{Failure, output::escape_controls};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{cluster::Cluster, scan::Server};
+
+/// How long a server may take to answer a question about the primaries.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of Sentinels or cluster nodes that are remembered, to ask if the first one fails.
+const KNOWN_MAX: usize = 16;
+
+/// Which primary to ask a Sentinel for, and how to log in to it.
+pub struct SentinelAccess {
+    pub primary: Option<String>,
+    pub password_file: Option<PathBuf>,
+}
+
+impl SentinelAccess {
+    fn options(&self, of_source: &ConnectOptions) -> Result<ConnectOptions, Failure> {
+        let mut options = of_source.clone();
+        if let Some(file) = &self.password_file {
+            options.set_credentials(None, read_password(file)?);
+        }
+        Ok(options)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Primary {
+    pub(crate) address: Target,
+    /// The first and the last slot of each of its ranges. A server that is not in a cluster has all slots.
+    pub(crate) slots: Vec<(u32, u32)>,
+}
+
+impl Primary {
+    /// Returns the name of this primary's stream in the target. It depends only on the slots, so it survives a failover
+    /// but not a move of slots.
+    pub(crate) fn stream(&self) -> String {
+        let ranges =
+            Vec::from_iter(self.slots.iter().map(|(first, last)| format!("{first}-{last}")));
+        match ranges.as_slice() {
+            [only] => format!("slots-{only}"),
+            _ => format!("slots-{:016x}", xxh3_64(ranges.join(",").as_bytes())),
+        }
+    }
+
+    pub(super) fn slot_count(&self) -> u32 {
+        self.slots.iter().map(|(first, last)| last - first + 1).sum()
+    }
+
+    fn of_all_slots(address: Target) -> Self {
+        Self { address, slots: vec![(0, SLOTS - 1)] }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Cluster,
+    Sentinel,
+    Server,
+}
+
+pub(crate) struct Source {
+    /// How to connect to the primaries.
+    pub(crate) options: ConnectOptions,
+    pub(crate) kind: Kind,
+    /// The servers to ask for the primaries. The one that answered last is first.
+    known: Vec<Target>,
+    sentinel_options: ConnectOptions,
+    /// The name under which the Sentinels know the primary, once that is known.
+    name: Option<String>,
+}
+
+impl Source {
+    /// Finds out what kind of server is at `address`. With `one_node`, a node of a cluster stands only for itself.
+    pub(crate) fn open(
+        address: &Target,
+        options: ConnectOptions,
+        sentinel: &SentinelAccess,
+        one_node: bool,
+    ) -> Result<Self, Failure> {
+        let sentinel_options = sentinel.options(&options)?;
+        let kind = if is_sentinel(address, &sentinel_options)? {
+            Kind::Sentinel
+        } else if Server::connect(address, &options)?.state()?.is_in_cluster() && !one_node {
+            Kind::Cluster
+        } else {
+            Kind::Server
+        };
+        if kind != Kind::Sentinel && sentinel.primary.is_some() {
+            return Err(Failure::Refused(format!(
+                "{address} is no Sentinel; leave out --sentinel-primary"
+            )));
+        }
+        let (known, name) = (vec![address.clone()], sentinel.primary.clone());
+        Ok(Self { options, kind, known, sentinel_options, name })
+    }
+
+    /// Returns the current primaries, sorted by slot. The inner error says why a cluster has no stable set of them.
+    pub(crate) fn primaries(&mut self) -> Result<Result<Vec<Primary>, String>, Failure> {
+        let mut at = 0;
+        loop {
+            let asked = self.known[at].clone();
+            let found = match self.kind {
+                Kind::Cluster => self.ask_cluster(&asked),
+                Kind::Sentinel => self.ask_sentinel(&asked).map(|only| Ok(vec![only])),
+                Kind::Server => Ok(Ok(vec![Primary::of_all_slots(asked)])),
+            };
+            if found.is_ok() || at + 1 == self.known.len() {
+                self.known.rotate_left(at);
+                return found;
+            }
+            at += 1;
+        }
+    }
+
+    fn ask_cluster(&mut self, node: &Target) -> Result<Result<Vec<Primary>, String>, Failure> {
+        let mut server = Server::connect(node, &self.options)?;
+        let Some(cluster) = Cluster::find(node, &mut server, &self.options)? else {
+            return Err(Failure::Remote(format!(
+                "{node} has only a part of a Redis Cluster, and does not name the other nodes; give the user \
+                 +cluster|slots +cluster|nodes"
+            )));
+        };
+        cluster.primaries.iter().for_each(|primary| self.remember(primary));
+        if let Some(why) = cluster.why_unstable() {
+            return Ok(Err(format!("{node} {why}")));
+        }
+        let mut primaries =
+            Vec::from_iter(cluster.primaries.iter().zip(cluster.slots()).map(
+                |(address, slots)| Primary { address: address.clone(), slots: slots.to_vec() },
+            ));
+        primaries.sort_by(|one, other| one.slots.cmp(&other.slots));
+        Ok(Ok(primaries))
+    }
+
+    fn ask_sentinel(&mut self, sentinel: &Target) -> Result<Primary, Failure> {
+        let unreachable = |error| sentinel.unreachable(&error);
+        let connection = Connection::open(sentinel, &self.sentinel_options, false, TIMEOUT);
+        let mut connection = connection.map_err(unreachable)?;
+        let mut list = |words: &[&str]| match connection.call_checked(words) {
+            Ok(Value::Array(items)) => Ok(items),
+            Ok(_) => Ok(Vec::new()),
+            Err(error) => Err(unreachable(error)),
+        };
+        let field =
+            |item: &Value, name| item.field(name).unwrap_or(&Value::Null).lossy_text().into_owned();
+        let name = match &self.name {
+            Some(name) => name.clone(),
+            None => {
+                let all = list(&["SENTINEL", "MASTERS"])?;
+                let names = Vec::from_iter(all.iter().map(|primary| field(primary, "name")));
+                let [only] = names.as_slice() else {
+                    return Err(Failure::Refused(format!(
+                        "the Sentinel {sentinel} watches {} primaries; choose one with --sentinel-primary: {}",
+                        names.len(),
+                        escape_controls(names.join(", "))
+                    )));
+                };
+                self.name.insert(only.clone()).clone()
+            }
+        };
+        let address =
+            |host: &str, port: &str| Target::parse_with(host, Some(port.parse().ok()?)).ok();
+        let primary = match list(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &name])?.as_slice() {
+            [host, port] => address(&host.lossy_text(), &port.lossy_text()),
+            _ => None,
+        };
+        for other in list(&["SENTINEL", "SENTINELS", &name]).unwrap_or_default() {
+            if let Some(other) = address(&field(&other, "ip"), &field(&other, "port")) {
+                self.remember(&other);
+            }
+        }
+        primary.map(Primary::of_all_slots).ok_or_else(|| {
+            let name = escape_controls(name);
+            Failure::Remote(format!("the Sentinel {sentinel} knows no primary named {name}"))
+        })
+    }
+
+    /// Returns the replicas that the Sentinel knows, also those that are down. Call it after `primaries`.
+    pub(crate) fn replicas_at_sentinel(&self) -> Result<Vec<Target>, Failure> {
+        let (sentinel, name) = (&self.known[0], self.name.as_deref().unwrap_or_default());
+        let reply = Connection::open(sentinel, &self.sentinel_options, false, TIMEOUT)
+            .and_then(|mut connection| connection.call_checked(&["SENTINEL", "REPLICAS", name]))
+            .map_err(|error| sentinel.unreachable(&error))?;
+        let address = |replica| {
+            // Programs that act as replicas, such as this one, have no port.
+            let port = text_field(replica, "port").parse().ok().filter(|port| *port > 0)?;
+            Target::parse_with(&text_field(replica, "ip"), Some(port)).ok()
+        };
+        Ok(elements(&reply).iter().filter_map(address).collect())
+    }
+
+    fn remember(&mut self, server: &Target) {
+        let is_known = self.known.iter().any(|known| known.to_string() == server.to_string());
+        if !is_known && self.known.len() < KNOWN_MAX {
+            self.known.push(server.clone());
+        }
+    }
+}
+
+/// Returns the primary that a Sentinel names, or else the server itself.
+pub(crate) fn behind_sentinel(
+    mut server: Target,
+    options: ConnectOptions,
+    sentinel: &SentinelAccess,
+) -> Result<Target, Failure> {
+    if sentinel.primary.is_none() && !is_sentinel(&server, &sentinel.options(&options)?)? {
+        return Ok(server);
+    }
+    let mut source = Source::open(&server, options, sentinel, true)?;
+    if let Some(primary) = source.primaries()?.map_err(Failure::Remote)?.pop() {
+        // The login and the scheme of the URL apply to the primary too.
+        (server.host, server.port) = (primary.address.host, primary.address.port);
+    }
+    Ok(server)
+}
+
+fn is_sentinel(address: &Target, options: &ConnectOptions) -> Result<bool, Failure> {
+    // A refused password is no failure yet: a Sentinel often has none, while its primary does.
+    let hello = Connection::open(address, options, false, TIMEOUT)
+        .and_then(|mut connection| connection.hello(false))
+        .map_err(|error| address.unreachable(&error))?;
+    Ok(hello.field("mode").and_then(Value::text) == Some(b"sentinel"))
+}

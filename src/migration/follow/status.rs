@@ -1,0 +1,65 @@
+//! The reply to FOLLOW STATUS.
+
+use std::collections::BTreeMap;
+
+use base::slot::SLOTS;
+use client::{Targets, Value};
+use tool::Failure;
+
+pub(crate) struct ShardStatus {
+    pub(crate) id: u64,
+    /// What the shard follows, if anything.
+    pub(crate) source: Option<String>,
+    /// The first and the last slot of each of the shard's ranges. There is at least one.
+    pub(crate) slots: Vec<(u32, u32)>,
+    /// The position of each stream, by its name.
+    pub(crate) positions: BTreeMap<String, String>,
+}
+
+/// Returns the shards that have slots, sorted by id. There is at least one.
+pub(crate) fn parse(reply: &Value) -> Option<Vec<ShardStatus>> {
+    let Value::Array(shards) = reply else { return None };
+    let mut shards: Vec<ShardStatus> = shards.iter().map(shard).collect::<Option<_>>()?;
+    shards.retain(|shard| !shard.slots.is_empty());
+    (!shards.is_empty()).then_some(shards)
+}
+
+/// Like `parse`, for the reply of the target `nodes`. Fails unless the shards have all slots: a cluster port answers
+/// for its own shard only, and FOLLOW START and FOLLOW STOP would miss the others too.
+pub(crate) fn of_target(reply: &Value, nodes: &Targets) -> Result<Vec<ShardStatus>, Failure> {
+    let shards = parse(reply).ok_or_else(|| {
+        Failure::Remote(format!("{nodes} gave an unexpected answer to FOLLOW STATUS"))
+    })?;
+    let mut ranges = Vec::from_iter(shards.iter().flat_map(|shard| &shard.slots));
+    ranges.sort_unstable();
+    let end = ranges.iter().try_fold(0, |next, (first, last)| (*first == next).then_some(last + 1));
+    if end != Some(SLOTS) {
+        return Err(Failure::Refused(format!(
+            "{nodes} answers for only some slots; name main ports in --to, not cluster ports, and wait until no \
+             slots are moving"
+        )));
+    }
+    Ok(shards)
+}
+
+fn shard(reply: &Value) -> Option<ShardStatus> {
+    let Value::Array(fields) = reply else { return None };
+    let [Value::Integer(id), source, Value::Array(slots), Value::Array(positions), ..] =
+        fields.as_slice()
+    else {
+        return None;
+    };
+    let text = |value: &Value| String::from_utf8(value.text()?.to_vec()).ok();
+    let slot = |value: &Value| match value {
+        Value::Integer(slot) => u32::try_from(*slot).ok().filter(|slot| *slot < SLOTS),
+        _ => None,
+    };
+    let slots = slots.as_chunks().0.iter().map(|[first, last]| slot(first).zip(slot(last)));
+    let positions = positions.as_chunks().0.iter().map(|[name, at]| text(name).zip(text(at)));
+    Some(ShardStatus {
+        id: u64::try_from(*id).ok()?,
+        source: text(source),
+        slots: slots.collect::<Option<_>>()?,
+        positions: positions.collect::<Option<_>>()?,
+    })
+}

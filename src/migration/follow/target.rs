@@ -1,0 +1,195 @@
+//! Connects to the cluster that follows, and repeats requests while it fails over.
+
+use std::{
+    io, thread,
+    time::{Duration, Instant},
+};
+
+use client::{ConnectOptions, Connection, Target, Targets, Value};
+use tool::{
+    Failure,
+    output::{duration, escape_controls},
+};
+
+use super::status::{self, ShardStatus};
+
+/// A node that does not answer for this long is given up for another one. The timeout grows by the time for which
+/// requests have been failing, so that a batch which really takes long gets through.
+const TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// The longest timeout, and the one that applies if there is no other node.
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The codes of the errors that an election or a restart causes.
+const TEMPORARY: [&str; 6] =
+    ["BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "TRYAGAIN"];
+
+pub(super) struct Nodes {
+    pub(super) addresses: Targets,
+    pub(super) options: ConnectOptions,
+    /// How long requests are repeated.
+    pub(super) patience: Duration,
+}
+
+/// A client of the target, which connects again after a failure.
+pub(super) struct Client<'a> {
+    pub(super) nodes: &'a Nodes,
+    connection: Option<Connection>,
+    /// The nodes in the order in which they are tried. The one in use is last, so it is avoided after a failure.
+    order: Targets,
+    /// When the current series of failures began.
+    failing_since: Option<Instant>,
+}
+
+/// What a node is to its cluster, from the least to the most useful.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    CutOff,
+    Follower,
+    Leader,
+}
+
+impl<'a> Client<'a> {
+    pub(super) fn new(nodes: &'a Nodes) -> Self {
+        Self { nodes, connection: None, order: nodes.addresses.clone(), failing_since: None }
+    }
+
+    /// Returns the connection. A new one goes to a leader if possible, which saves forwarding every batch.
+    pub(super) fn connection(&mut self) -> io::Result<&mut Connection> {
+        if let Some(connection) = self.connection.take() {
+            return Ok(self.connection.insert(connection));
+        }
+        let mut best: Option<(Role, Target, Connection)> = None;
+        let mut failure = io::Error::other("there is no node");
+        for address in self.order.clone().iter() {
+            match self.open(address) {
+                Ok((role, connection)) => {
+                    if best.as_ref().is_none_or(|(best, ..)| role > *best) {
+                        best = Some((role, address.clone(), connection));
+                    }
+                    if role == Role::Leader {
+                        break;
+                    }
+                }
+                Err(error) => {
+                    self.order.demote(address);
+                    failure = error;
+                }
+            }
+        }
+        let (_, address, connection) = best.ok_or(failure)?;
+        self.order.demote(&address);
+        Ok(self.connection.insert(connection))
+    }
+
+    fn open(&self, address: &Target) -> io::Result<(Role, Connection)> {
+        let mut connection = Connection::connect(address, &self.nodes.options, self.timeout())?;
+        let info = connection.call(&["INFO", "strong"])?;
+        let role = match (info.info_field("majority_reached"), info.info_field("slots_led")) {
+            (Some("1"), Some("0")) => Role::Follower,
+            (Some("1"), _) => Role::Leader,
+            _ => Role::CutOff,
+        };
+        Ok((role, connection))
+    }
+
+    fn timeout(&self) -> Duration {
+        if self.order.len() == 1 {
+            return TIMEOUT_MAX;
+        }
+        let failing = self.failing_since.map_or(Duration::ZERO, |since| since.elapsed());
+        TIMEOUT_MAX.min(TIMEOUT_MIN + failing)
+    }
+
+    /// Reads the next reply. An error that is only temporary counts as a failure of the connection.
+    pub(super) fn read_reply(&mut self) -> io::Result<Value> {
+        let connection = self.connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        check(connection.read_reply()?)
+    }
+
+    /// Drops the connection after a failure, and waits a moment. Fails once the failures have lasted too long.
+    pub(super) fn back_off(&mut self, error: &io::Error) -> Result<(), Failure> {
+        self.connection = None;
+        let failing = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+        if failing >= self.nodes.patience {
+            let (nodes, time) = (&self.nodes.addresses, duration(failing));
+            return Err(Failure::Remote(format!("gave up on {nodes} after {time}: {error}")));
+        }
+        thread::sleep(RETRY_INTERVAL);
+        Ok(())
+    }
+
+    /// Ends a series of failures.
+    pub(super) fn note_success(&mut self) {
+        if self.failing_since.take().is_some() {
+            let timeout = self.timeout();
+            if let Some(connection) = &mut self.connection
+                && connection.set_timeout(timeout).is_err()
+            {
+                self.connection = None;
+            }
+        }
+    }
+
+    /// Sends a request once. After a failure, the next request uses a new connection.
+    fn try_call(&mut self, words: &[&str]) -> io::Result<Value> {
+        let reply = self.connection().and_then(|connection| check(connection.call(words)?));
+        reply.inspect_err(|_| self.connection = None)
+    }
+
+    /// Sends a request that is safe to repeat, until it gets a lasting answer. An error reply is a failure.
+    pub(super) fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
+        let failing_before = self.failing_since;
+        let reply = loop {
+            match self.try_call(words) {
+                Ok(reply) => break reply,
+                Err(error) => self.back_off(&error)?,
+            }
+        };
+        if failing_before.is_none() {
+            self.note_success();
+        }
+        let Some(error) = reply.error() else { return Ok(reply) };
+        let (nodes, request) = (&self.nodes.addresses, words.join(" "));
+        Err(Failure::Remote(format!("{nodes} refused {request}: {}", escape_controls(error))))
+    }
+
+    pub(super) fn status(&mut self) -> Result<Vec<ShardStatus>, Failure> {
+        status::of_target(&self.call(&["FOLLOW", "STATUS"])?, &self.nodes.addresses)
+    }
+
+    /// Like `status`, but with only one attempt.
+    pub(super) fn try_status(&mut self) -> Option<Vec<ShardStatus>> {
+        status::parse(&self.try_call(&["FOLLOW", "STATUS"]).ok()?)
+    }
+
+    /// Returns the number of keys in a database.
+    pub(super) fn count_keys(&mut self, db: u8) -> Result<u64, Failure> {
+        // A new connection would count database 0, so both requests are repeated together.
+        loop {
+            self.call(&["SELECT", &db.to_string()])?;
+            match self.try_call(&["DBSIZE"]) {
+                Ok(Value::Integer(count)) => {
+                    self.note_success();
+                    return Ok(count as u64);
+                }
+                Ok(reply) => {
+                    let why = escape_controls(reply.error().unwrap_or_default());
+                    return Err(Failure::Remote(format!(
+                        "{} refused DBSIZE: {why}",
+                        self.nodes.addresses
+                    )));
+                }
+                Err(error) => self.back_off(&error)?,
+            }
+        }
+    }
+}
+
+fn check(reply: Value) -> io::Result<Value> {
+    match reply.error() {
+        Some(error) if TEMPORARY.iter().any(|code| error.starts_with(code)) => {
+            Err(io::Error::other(escape_controls(error)))
+        }
+        _ => Ok(reply),
+    }
+}

@@ -1,0 +1,186 @@
+//! What `--dry-run` reports about a running source besides its keys: users, settings, functions, modules, and the
+//! commands that it has served and quorate lacks. A query that the source refuses becomes a note.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use client::{ConnectOptions, Remote, Target, Value, elements, text_field};
+use data::{acl::DEFAULT_USER, command::Spec, messages::Events};
+use serde_json::json;
+use tool::{
+    Failure,
+    output::{count, display_key, escape_controls},
+};
+
+use crate::{
+    redis_names::alternative,
+    users::{ACL_LIST, EVENTS, Users},
+};
+
+/// The settings that matter for a move, each with the value at which it does not. That is mostly Redis' default.
+const SETTINGS: [(&str, &str); 15] = [
+    ("appendfsync", ""),
+    ("client-query-buffer-limit", "1073741824"),
+    ("cluster-enabled", "no"),
+    ("databases", "16"),
+    ("lua-time-limit", "5000"),
+    ("maxclients", "10000"),
+    ("maxmemory", "0"),
+    ("maxmemory-clients", "0"),
+    ("maxmemory-policy", "noeviction"),
+    ("min-replicas-to-write", "0"),
+    (EVENTS, ""),
+    ("proto-max-bulk-len", "536870912"),
+    ("timeout", "0"),
+    ("tls-port", "0"),
+    ("unixsocket", ""),
+];
+/// The module that runs scripts in Valkey.
+const SCRIPT_ENGINE: &str = "lua";
+
+#[derive(Default)]
+pub(super) struct Survey {
+    users: Users,
+    /// Names and values. Primaries that disagree about a setting each have an entry.
+    settings: BTreeSet<(&'static str, String)>,
+    /// The names of the functions in each library.
+    functions: BTreeMap<String, BTreeSet<String>>,
+    modules: BTreeSet<String>,
+    /// The number of calls of each missing command.
+    missing: BTreeMap<String, u64>,
+    notes: Vec<String>,
+}
+
+impl Survey {
+    pub(super) fn of(primaries: &[Target], options: &ConnectOptions) -> Result<Self, Failure> {
+        let mut survey = Self::default();
+        for primary in primaries {
+            survey.add(&mut Remote::open(primary, options)?)?;
+        }
+        Ok(survey)
+    }
+
+    fn add(&mut self, source: &mut Remote) -> Result<(), Failure> {
+        let mut ask = |request: [&str; 2], what: &str| {
+            Ok::<_, Failure>(source.ask(&request)?.unwrap_or_else(|why| {
+                self.notes.push(format!("{what} are unknown: {}", source.refusal(&request, &why)));
+                Value::Null
+            }))
+        };
+        let statistics = ask(["INFO", "commandstats"], "the commands in use")?;
+        self.users.add(&ask(ACL_LIST, "the users")?);
+        for library in elements(&ask(["FUNCTION", "LIST"], "the functions")?) {
+            let functions = library.field("functions").map(elements).unwrap_or_default();
+            let names = self.functions.entry(text_field(library, "library_name")).or_default();
+            names.extend(functions.iter().map(|function| text_field(function, "name")));
+        }
+        let modules = ask(["MODULE", "LIST"], "the modules")?;
+        let modules = elements(&modules).iter().map(|module| text_field(module, "name"));
+        self.modules.extend(modules.filter(|name| name != SCRIPT_ENGINE));
+        for (name, calls) in statistics.lossy_text().lines().filter_map(missing_command) {
+            let total = self.missing.entry(name).or_default();
+            *total = total.saturating_add(calls);
+        }
+        for (name, usual) in SETTINGS {
+            match source.setting(name)? {
+                Ok(value) if value.is_empty() || value == usual => {}
+                Ok(value) => drop(self.settings.insert((name, value))),
+                Err(why) => {
+                    self.notes.push(format!("the settings are unknown: {why}"));
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the name of each user, and what becomes of it.
+    fn users(&self) -> impl Iterator<Item = (String, String)> {
+        self.users.parsed().map(|(name, user)| {
+            let outcome = match user {
+                _ if name == DEFAULT_USER => "not copied; the cluster keeps its own".to_owned(),
+                Ok(_) => "--copy-users copies it".to_owned(),
+                Err(why) => format!("can't be copied: {why}"),
+            };
+            (display_key(name), outcome)
+        })
+    }
+
+    pub(super) fn json(&self) -> serde_json::Value {
+        let users = self.users().map(|(name, outcome)| json!({ "name": name, "outcome": outcome }));
+        let settings = self.settings.iter().map(|(name, value)| {
+            json!({ "name": name, "value": value, "outcome": outcome(name, value) })
+        });
+        json!({
+            "users": Vec::from_iter(users), "settings": Vec::from_iter(settings), "functions": self.functions,
+            "modules": self.modules, "missing_commands": self.missing, "notes": self.notes,
+        })
+    }
+}
+
+impl fmt::Display for Survey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut row = |label: &str, text: &str| writeln!(f, "{label:<12}{}", escape_controls(text));
+        for (name, outcome) in self.users() {
+            row("user", &format!("{name}: {outcome}"))?;
+        }
+        for (name, value) in &self.settings {
+            row("setting", &format!("{name} {value}: {}", outcome(name, value)))?;
+        }
+        for (library, names) in &self.functions {
+            let names = Vec::from_iter(names.iter().map(String::as_str)).join(", ");
+            row("functions", &format!("{library}: {names}"))?;
+        }
+        for name in &self.modules {
+            row("module", &format!("{name}: quorate lacks its commands and types"))?;
+        }
+        for (name, calls) in &self.missing {
+            let name = name.replace('|', " ").to_uppercase();
+            row("missing", &format!("{name}, calls: {}", count(*calls)))?;
+        }
+        self.notes.iter().try_for_each(|note| row("note", note))
+    }
+}
+
+/// Returns the name and the number of calls in a line of INFO commandstats, if quorate lacks that command.
+fn missing_command(line: &str) -> Option<(String, u64)> {
+    let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+    let calls = rest.split(',').next()?.parse().ok().filter(|calls| *calls > 0)?;
+    Spec::named(name.as_bytes()).is_none().then(|| (name.to_ascii_lowercase(), calls))
+}
+
+/// Returns what becomes of a setting.
+fn outcome(name: &str, value: &str) -> String {
+    let text = match name {
+        "appendfsync" => "every write is logged, and synced as --fsync says: always, or everysec",
+        "cluster-enabled" => "cluster clients need --cluster-port",
+        "databases" => "quorate has 16; --db maps higher numbers to them",
+        "maxmemory-policy" => {
+            "use --max-memory-policy, and --max-memory-databases to allow eviction"
+        }
+        "min-replicas-to-write" => "not needed, because every write waits for a majority",
+        EVENTS if Events::parse(value.as_bytes()).is_some() => "--copy-users copies it",
+        EVENTS => "can't be copied, because quorate lacks one of these classes",
+        _ => {
+            let advice = alternative(name).map(|ours| ours.advice(|flag| format!("--{flag}")));
+            return advice.unwrap_or_else(|| "not copied".to_owned());
+        }
+    };
+    text.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_missing_commands_that_have_run_are_reported() {
+        let lines = "# Commandstats\ncmdstat_get:calls=9,usec=1\ncmdstat_config:calls=1,usec=1\n\
+                     cmdstat_JSON.SET:calls=3,usec=1\ncmdstat_cluster|meet:calls=2,usec=1\n\
+                     cmdstat_migrate:calls=0,usec=0,rejected_calls=1";
+        let missing = Vec::from_iter(lines.lines().filter_map(missing_command));
+        assert_eq!(missing, [("json.set".to_owned(), 3), ("cluster|meet".to_owned(), 2)]);
+    }
+}

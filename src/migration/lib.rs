@@ -1,0 +1,29 @@
+//! Moves data from Redis, Valkey or another cluster into a cluster, and checks the result.
+//!
+//! [`Import`] and [`Compare`] are structs of options, whose `run` does the work and prints the result.
+//!
+//! | folder | does | rules in `docs/internals` |
+//! |---|---|---|
+//! | `import` | copies an RDB file or a running server once, or starts one of the next two | |
+//! | `follow` | acts as a replica of the source, and writes what it receives | `following.md` |
+//! | `cut_over` | stops the source's writes, and opens the target | `cut-over.md` |
+//! | `compare` | compares two running servers | `compare.md` |
+//!
+//! The single files are what these share: the keys, state, users and cluster of a source, and the list of what is left
+//! out. [`redis_names`] says what replaces a setting of Redis.
+
+mod cluster;
+mod compare;
+mod cut_over;
+mod follow;
+mod import;
+mod left_out;
+pub mod redis_names;
+mod scan;
+mod source_state;
+mod users;
+
+pub use compare::Compare;
+pub use cut_over::CutOverOptions;
+pub use follow::source::SentinelAccess;
+pub use import::Import;

@@ -1,0 +1,356 @@
+//! Reads the keys of a running Redis with SCAN. Unlike replication, SCAN is allowed on hosted servers and does not make
+//! the server fork, and reading strings does not depend on the server's RDB version.
+//!
+//! The user needs SCAN, GET and PTTL, and DUMP for types other than strings; other commands are used if they are
+//! allowed. SCAN also returns keys that the user may not read, which are reported as denied.
+
+use std::{collections::BTreeMap, fmt::Display};
+
+use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
+use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Value, append_request};
+use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
+use tool::{
+    Failure,
+    output::{display_key, escape_controls, now_ms},
+};
+
+use crate::source_state::SourceState;
+
+/// The COUNT argument of SCAN.
+const SCAN_COUNT: &[u8] = b"1000";
+/// A batch of strings is fetched once their sizes add up to this many bytes, which the server has to buffer.
+const FETCH_SIZE: usize = 1024 * 1024;
+/// The assumed size of a value, if the server does not report it.
+const GUESSED_SIZE: usize = 16 * 1024;
+/// The types that quorate supports besides strings.
+const COLLECTIONS: [&str; 5] = ["hash", "list", "set", "stream", "zset"];
+/// Maximum number of collections that are requested at once. The server does not report their sizes.
+const DUMPS_MAX: usize = 32;
+/// The fields of INFO that are 1 while a server is loading a file or a snapshot from its primary.
+const LOADING_FIELDS: [&str; 2] = ["loading", "async_loading"];
+const LOADING: &str = "it is still loading its data; import it when it has finished";
+
+pub(crate) enum ScanResult<'a> {
+    /// The name of a key that the user may not read.
+    Denied(&'a [u8]),
+    Key(Key<'a>),
+    /// The name and the type of a key that can't be read.
+    Other(&'a [u8], &'a str),
+}
+
+/// The keys from one SCAN reply that are still to be fetched.
+#[derive(Default)]
+struct KeysToFetch<'a> {
+    /// The name and the size of each string.
+    strings: Vec<(&'a [u8], usize)>,
+    collections: Vec<&'a [u8]>,
+}
+
+/// The code of function libraries, by name.
+pub(crate) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
+
+type Visit<'a> = dyn FnMut(ScanResult<'_>) -> Result<(), Failure> + 'a;
+
+pub(crate) struct Server {
+    name: String,
+    connection: Connection,
+    /// Whether the server has PEXPIRETIME, which came with Redis 7.0.
+    has_pexpiretime: bool,
+    /// Whether the user may run TYPE and STRLEN.
+    has_types: bool,
+    /// Whether the user may run DUMP.
+    has_dumps: bool,
+    db: u64,
+}
+
+impl Server {
+    pub(crate) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
+        let connection = Connection::open(target, options, false, BUSY_TIMEOUT);
+        let connection = connection.map_err(|error| target.unreachable(&error))?;
+        let name = target.to_string();
+        let mut server = Self {
+            name,
+            connection,
+            has_pexpiretime: false,
+            has_types: false,
+            has_dumps: false,
+            db: 0,
+        };
+        // Don't quote the server's error, which may contain the password.
+        if server.connection.refusal.is_some() {
+            return Err(server.failure(
+                "the password is missing or wrong; give it in the URL or with --source-password-file",
+            ));
+        }
+        server.has_pexpiretime = server.may_run("PEXPIRETIME")?;
+        server.has_types = server.may_run("TYPE")? && server.may_run("STRLEN")?;
+        server.has_dumps = server.may_run("DUMP")?;
+        Ok(server)
+    }
+
+    /// Returns whether the server has this single-key command and the user may run it, even if only on some keys.
+    fn may_run(&mut self, command: &str) -> Result<bool, Failure> {
+        self.send(&[command], &[b""])?;
+        let reply = self.read_reply()?;
+        Ok(is_key_denied(&reply) || reply.error().is_none_or(|why| why.starts_with("MOVED")))
+    }
+
+    pub(crate) fn state(&mut self) -> Result<SourceState, Failure> {
+        let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
+        let reports = |name, word: &[u8]| hello.field(name).and_then(Value::text) == Some(word);
+        let reply = self.ask(&["INFO"])?;
+        let info = reply.text().map(|_| Info::of(&reply));
+        if LOADING_FIELDS.iter().any(|name| reply.info_field(name) == Some("1")) {
+            return Err(self.failure(LOADING));
+        }
+        Ok(SourceState {
+            info,
+            is_replica: reports("role", b"replica"),
+            is_cluster: reports("mode", b"cluster"),
+            reports_quorate: reports("server", b"quorate"),
+            reports_valkey: reports("server", b"valkey"),
+            version: hello.field("version").map(|version| version.lossy_text().into_owned()),
+        })
+    }
+
+    /// Returns the name and the code of each function library. `None` if the server is older than Redis 7.0, or does
+    /// not allow FUNCTION LIST.
+    pub(crate) fn libraries(&mut self) -> Result<Option<Libraries>, Failure> {
+        let mut request = Vec::new();
+        append_request(&["FUNCTION", "LIST", "WITHCODE"], &mut request);
+        let reply =
+            self.connection.send(&request).and_then(|()| self.connection.read_reply_of_any_size());
+        let reply = reply.map_err(|error| self.failure(error))?;
+        let library = |library: &Value| {
+            let text = |field| Some(library.field(field)?.text()?.to_vec());
+            text("library_name").zip(text("library_code"))
+        };
+        let libraries = match &reply {
+            Value::Array(all) => all.iter().map(library).collect(),
+            Value::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR") => {
+                return Ok(None);
+            }
+            _ => None,
+        };
+        libraries.map(Some).ok_or_else(|| self.unexpected(&reply))
+    }
+
+    /// Whether a database has this key.
+    pub(crate) fn has(&mut self, db: u64, key: &str) -> Result<bool, Failure> {
+        self.must_select(db)?;
+        Ok(self.call(&[b"GET", key.as_bytes()])? != Value::Null)
+    }
+
+    /// Returns the reply to a subcommand of CLUSTER, or `None` if the user may not run it.
+    pub(crate) fn cluster(&mut self, word: &str) -> Result<Option<Value>, Failure> {
+        let reply = self.ask(&["CLUSTER", word])?;
+        Ok(reply.error().is_none().then_some(reply))
+    }
+
+    /// Selects a database. Returns false if the server has no such database, or the user may not select it.
+    pub(crate) fn select(&mut self, db: u64) -> Result<bool, Failure> {
+        if db != self.db && self.ask(&["SELECT", &db.to_string()])?.error().is_none() {
+            self.db = db;
+        }
+        Ok(db == self.db)
+    }
+
+    fn must_select(&mut self, db: u64) -> Result<(), Failure> {
+        // A server with only one database may refuse SELECT.
+        if db != self.db {
+            self.call(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.db = db;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn scan(&mut self, db: u64, visit: &mut Visit<'_>) -> Result<(), Failure> {
+        self.must_select(db)?;
+        let mut cursor = b"0".to_vec();
+        loop {
+            let reply = self.call(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
+            let (next, names) = page(&reply).ok_or_else(|| self.unexpected(&reply))?;
+            let KeysToFetch { strings, mut collections } = self.classify(&names, visit)?;
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            for (name, size) in strings {
+                batch.push(name);
+                bytes += size;
+                if bytes >= FETCH_SIZE {
+                    collections.extend(self.fetch("GET", &std::mem::take(&mut batch), visit)?);
+                    bytes = 0;
+                }
+            }
+            collections.extend(self.fetch("GET", &batch, visit)?);
+            for some in collections.chunks(DUMPS_MAX) {
+                self.fetch("DUMP", some, visit)?;
+            }
+            if next == b"0" {
+                return Ok(());
+            }
+            cursor = next.to_vec();
+        }
+    }
+
+    /// Returns the keys that can be fetched, split by type, and passes the others to `visit`.
+    fn classify<'a>(
+        &mut self,
+        names: &[&'a [u8]],
+        visit: &mut Visit<'_>,
+    ) -> Result<KeysToFetch<'a>, Failure> {
+        let mut wanted = KeysToFetch::default();
+        if !self.has_types {
+            wanted.strings.extend(names.iter().map(|name| (*name, GUESSED_SIZE)));
+            return Ok(wanted);
+        }
+        self.send(&["TYPE", "STRLEN"], names)?;
+        for name in names.iter().copied() {
+            let (kind, size) = (self.read_reply()?, self.read_reply()?);
+            if is_key_denied(&kind) || is_key_denied(&size) {
+                visit(ScanResult::Denied(name))?;
+                continue;
+            }
+            let Value::Simple(kind) = &kind else { return Err(self.unexpected(&kind)) };
+            match (kind.as_str(), &size) {
+                ("none", _) => {}
+                ("string", Value::Integer(size)) if *size as usize <= STRONG_VALUE_SIZE_MAX => {
+                    wanted.strings.push((name, *size as usize));
+                }
+                ("string", Value::Integer(_)) => visit(self.key(name, None, Err(Unfit::TooLarge)))?,
+                ("string", other) if is_wrong_type(other) => wanted.strings.push((name, 0)),
+                ("string", other) => return Err(self.unexpected(other)),
+                (kind, _) if self.has_dumps && COLLECTIONS.contains(&kind) => {
+                    wanted.collections.push(name)
+                }
+                (kind, _) => visit(ScanResult::Other(name, kind))?,
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Fetches keys with `command`, which is GET or DUMP, and passes them to `visit`. Returns the keys that turned out
+    /// not to be strings, if DUMP can fetch them.
+    fn fetch<'a>(
+        &mut self,
+        command: &str,
+        names: &[&'a [u8]],
+        visit: &mut Visit<'_>,
+    ) -> Result<Vec<&'a [u8]>, Failure> {
+        let (expiry, since_ms) =
+            if self.has_pexpiretime { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) };
+        self.send(&[command, expiry], names)?;
+        let mut others = Vec::new();
+        for name in names.iter().copied() {
+            let value =
+                self.connection.read_reply_of_any_size().map_err(|error| self.failure(error))?;
+            let expiry = self.read_reply()?;
+            if is_key_denied(&value) || is_key_denied(&expiry) {
+                visit(ScanResult::Denied(name))?;
+                continue;
+            }
+            let end = match expiry {
+                Value::Integer(-2) => continue,
+                Value::Integer(ms) => u64::try_from(ms).ok().map(|ms| since_ms + ms),
+                other => return Err(self.unexpected(&other)),
+            };
+            match value {
+                Value::Null => {}
+                Value::Bulk(payload) if command == "DUMP" => {
+                    visit(self.key(name, end, self.load(name, payload)?))?
+                }
+                Value::Bulk(value) if value.len() <= STRONG_VALUE_SIZE_MAX => {
+                    visit(self.key(name, end, Ok(rdb::Value::String(value))))?;
+                }
+                Value::Bulk(_) => visit(self.key(name, end, Err(Unfit::TooLarge)))?,
+                other if !is_wrong_type(&other) => return Err(self.unexpected(&other)),
+                _ if self.has_dumps => others.push(name),
+                _ => visit(ScanResult::Other(
+                    name,
+                    if self.has_types { "changed" } else { "unknown" },
+                ))?,
+            }
+        }
+        Ok(others)
+    }
+
+    fn key<'a>(
+        &self,
+        name: &'a [u8],
+        expires_at_ms: Option<u64>,
+        content: Decoded,
+    ) -> ScanResult<'a> {
+        let content = if name.len() <= KEY_SIZE_MAX { content } else { Err(Unfit::TooLarge) };
+        ScanResult::Key(Key { db: self.db, name, expires_at_ms, content })
+    }
+
+    /// Decodes a DUMP payload. Takes it by value, so that its memory is freed before the value is written.
+    fn load(&self, name: &[u8], payload: Vec<u8>) -> Result<Decoded, Failure> {
+        match rdb::load(&payload, u64::MAX) {
+            Err(BadPayload::UnknownType(_)) => Ok(Err(Unfit::Type("in an unknown encoding"))),
+            Ok(content) if !content.as_ref().is_ok_and(rdb::Value::has_duplicates) => Ok(content),
+            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => Err(self
+                .failure(format_args!("its DUMP of the key {} is malformed", display_key(name)))),
+        }
+    }
+
+    /// Sends each of the commands for each of the keys.
+    fn send(&mut self, commands: &[&str], names: &[&[u8]]) -> Result<(), Failure> {
+        let mut requests = Vec::new();
+        for name in names {
+            commands
+                .iter()
+                .for_each(|word| append_request(&[word.as_bytes(), name], &mut requests));
+        }
+        self.connection.send(&requests).map_err(|error| self.failure(error))
+    }
+
+    fn read_reply(&mut self) -> Result<Value, Failure> {
+        self.connection.read_reply().map_err(|error| self.failure(error))
+    }
+
+    /// Sends a request and returns its reply, which may be an error.
+    fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, Failure> {
+        self.connection.call(words).map_err(|error| self.failure(error))
+    }
+
+    fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
+        let reply = self.ask(words)?;
+        if reply.error().is_some() { Err(self.unexpected(&reply)) } else { Ok(reply) }
+    }
+
+    pub(crate) fn unexpected(&self, reply: &Value) -> Failure {
+        match reply.error() {
+            Some(why) if why.starts_with("LOADING") => self.failure(LOADING),
+            Some(why) if why.starts_with("NOPERM") => self.failure(format_args!(
+                "{why}; the user needs +@read, or +scan +get +pttl, and +select for databases other than 0"
+            )),
+            Some(why) if why.starts_with("ASK ") || why.starts_with("MOVED ") => self.failure(format_args!(
+                "{why}; it is not the primary of that slot, or the slot is moving"
+            )),
+            Some(why) => self.failure(why),
+            None => self.failure("it does not answer as Redis does"),
+        }
+    }
+
+    fn failure(&self, why: impl Display) -> Failure {
+        Failure::Remote(format!("can't read from {}: {}", self.name, escape_controls(why)))
+    }
+}
+
+/// Returns whether the reply denies access to the key. Redis and Valkey have several wordings for that, but only one
+/// for a denied command.
+fn is_key_denied(reply: &Value) -> bool {
+    reply.error().is_some_and(|why| why.starts_with("NOPERM") && !why.contains("to run the '"))
+}
+
+/// Returns whether the reply is a WRONGTYPE error. A client may replace a string with another type between two of our
+/// requests. If TYPE is not allowed, this error is also how all other types are detected.
+fn is_wrong_type(reply: &Value) -> bool {
+    reply.error().is_some_and(|error| error.starts_with("WRONGTYPE"))
+}
+
+/// Returns the cursor and the keys in a reply to SCAN.
+fn page(reply: &Value) -> Option<(&[u8], Vec<&[u8]>)> {
+    let Value::Array(parts) = reply else { return None };
+    let [cursor, Value::Array(names)] = parts.as_slice() else { return None };
+    cursor.text().zip(names.iter().map(Value::text).collect())
+}

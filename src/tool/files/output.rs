@@ -1,0 +1,124 @@
+//! An output that is either stdout, or a new file that gets its name only when it is complete and synced.
+//!
+//! The output contains keys or values, so only its owner may read it. That also applies to a file that stdout is
+//! redirected to.
+
+use std::{
+    env,
+    fs::{File, Permissions},
+    io::{self, IsTerminal as _},
+    os::{
+        fd::{AsFd as _, AsRawFd as _},
+        unix::fs::PermissionsExt as _,
+    },
+    path::{Path, PathBuf},
+};
+
+use os::PRIVATE_FILE_MODE;
+use rustix::fs::{AtFlags, CWD, linkat};
+use tempfile::TempPath;
+
+use super::input::STDIO;
+use crate::{
+    failure::Failure,
+    output::{escape_controls, warn},
+};
+
+pub struct OutputFile {
+    pub file: File,
+    /// `None` for standard output.
+    pub path: Option<PathBuf>,
+    /// The name to show in messages.
+    pub name: String,
+    /// The directory for temporary files.
+    pub folder: PathBuf,
+    /// The file's temporary name, on systems that can't create an unnamed file.
+    temporary_name: Option<TempPath>,
+}
+
+impl OutputFile {
+    pub fn create(path: &Path) -> Result<Self, Failure> {
+        if path == Path::new(STDIO) {
+            if io::stdout().is_terminal() {
+                let text = "standard output is a terminal; redirect it, or name a file";
+                return Err(Failure::Refused(text.to_owned()));
+            }
+            let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+            if file.metadata()?.is_file()
+                && let Err(error) = file.set_permissions(Permissions::from_mode(PRIVATE_FILE_MODE))
+            {
+                warn(format_args!("can't make the output readable for its owner only: {error}"));
+            }
+            let name = "standard output".to_owned();
+            return Ok(Self {
+                file,
+                path: None,
+                name,
+                folder: env::temp_dir(),
+                temporary_name: None,
+            });
+        }
+        let name = escape_controls(path.display());
+        if path.symlink_metadata().is_ok() {
+            return Err(Failure::Refused(format!("{name} exists; choose another name")));
+        }
+        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let folder = folder.unwrap_or_else(|| Path::new(".")).to_owned();
+        let (file, temporary_name) = if let Some(file) = create_unnamed(&folder) {
+            (file, None)
+        } else {
+            let mut builder = tempfile::Builder::new();
+            builder
+                .prefix(".quorate-backup-")
+                .permissions(Permissions::from_mode(PRIVATE_FILE_MODE));
+            let made = builder.tempfile_in(&folder).map_err(|error| refusal(&name, &error))?;
+            let (file, temporary_name) = made.into_parts();
+            (file, Some(temporary_name))
+        };
+        Ok(Self { file, path: Some(path.to_owned()), name, folder, temporary_name })
+    }
+
+    pub fn failure(&self, error: &io::Error) -> Failure {
+        if error.kind() == io::ErrorKind::BrokenPipe {
+            return Failure::Remote(format!("{} was closed before all was written", self.name));
+        }
+        Failure::disk("write", &self.name, error)
+    }
+
+    /// Syncs the file and gives it its final name. Fails if another file has taken that name meanwhile.
+    pub fn publish(&mut self) -> Result<(), Failure> {
+        if self.file.metadata()?.is_file() {
+            self.file.sync_all().map_err(|error| self.failure(&error))?;
+        }
+        let Some(path) = &self.path else { return Ok(()) };
+        let named = match self.temporary_name.take() {
+            Some(temporary_name) => temporary_name.persist_noclobber(path).map_err(io::Error::from),
+            None => linkat(CWD, proc_path(&self.file), CWD, path, AtFlags::SYMLINK_FOLLOW)
+                .map_err(io::Error::from),
+        };
+        named.map_err(|error| refusal(&self.name, &error))?;
+        Ok(File::open(&self.folder)?.sync_all()?)
+    }
+}
+
+fn refusal(name: &str, error: &io::Error) -> Failure {
+    Failure::Refused(format!("can't write {name}: {error}"))
+}
+
+fn proc_path(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// Creates an unnamed file (`O_TMPFILE`), which leaves nothing behind if the process is killed.
+#[cfg(target_os = "linux")]
+fn create_unnamed(folder: &Path) -> Option<File> {
+    use rustix::fs::{OFlags, open};
+    let file =
+        open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, PRIVATE_FILE_MODE.into());
+    file.ok().map(File::from).filter(|file| proc_path(file).exists())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn create_unnamed(_folder: &Path) -> Option<File> {
+    None
+}
