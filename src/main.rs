@@ -72,7 +72,11 @@
 //! | `leaderless` | databases 1 and 2: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
 //! | [`node`] | connections, commands, users, peers, shards, what operators ask | the system |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
-//! | this program | flags, the configuration file and the subcommands, in [`cli`] | |
+//! | [`tool`] | what subcommands share: failures, output, tables, progress, files | flags, servers |
+//! | [`client`] | addresses, TLS, connections, retries, typed replies, the loader of keys | flags |
+//! | [`backups`] | `backup`, `verify`, `history` and `restore` | flags, migration |
+//! | [`migration`] | `import`, following, the cut-over and `compare` | flags, backups |
+//! | this program | flags, the configuration file and the other subcommands, in [`cli`] | |
 //!
 //! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
 //! search (`sim/explore`), the scripts, simulation and search of Raft alone (`sim/raft`), a disk and a cluster in

@@ -213,7 +213,7 @@ impl Connection {
         let is_confirmation =
             |kind: &Value| kind.text().is_some_and(|kind| kind.ends_with(b"subscribe"));
         loop {
-            match self.next()? {
+            match self.read_message()? {
                 Value::Push(words) if !words.first().is_some_and(is_confirmation) => {}
                 value => return Ok(value),
             }
@@ -226,7 +226,7 @@ impl Connection {
     }
 
     /// Reads the next reply or push message.
-    pub fn next(&mut self) -> io::Result<Value> {
+    pub fn read_message(&mut self) -> io::Result<Value> {
         Value::read(&mut self.reader).map_err(|error| describe(error, self.timeout))
     }
 

@@ -1,12 +1,24 @@
-//! A RESP client, for the commands that talk to nodes.
+//! A blocking client for nodes, and for other servers that speak RESP. It knows nothing of flags.
+//!
+//! | type | is |
+//! |---|---|
+//! | [`Target`], [`Targets`], [`ConnectOptions`] | where to connect, and with which login, TLS and timeout |
+//! | [`Connection`] | one socket, with plain I/O errors; it never repeats a request |
+//! | [`Remote`] | a connection whose failures name the server; the usual choice |
+//! | [`LeaderClient`] | a connection to the leader, which repeats requests during a failover |
+//! | [`Retry`] | the pauses and the limit of a loop that retries or waits |
+//! | [`Value`], [`Info`], [`replies`] | any reply, that to INFO, and those in JSON |
+//! | [`loader::Loader`] | the pipelined, resumable writing of keys, for `restore` and `import` |
 
 mod connection;
 mod info;
 mod json;
+mod leader;
 pub mod loader;
 mod options;
 mod remote;
 pub mod replies;
+mod retry;
 mod stream;
 mod target;
 mod targets;
@@ -18,8 +30,10 @@ pub use connection::{Connection, append_request};
 
 pub use info::{Info, Peer, members_by_shard};
 pub use json::to_json;
+pub use leader::{LeaderClient, Nodes};
 pub use options::{ConnectOptions, LazyOptions, read_password};
 pub use remote::{Remote, elements, text_field};
+pub use retry::Retry;
 pub use stream::Stream;
 pub use target::Target;
 pub use targets::Targets;

@@ -1,6 +1,6 @@
-//! A connection for administrative commands, whose failures name the server and the command.
+//! A connection together with its address, whose failures name the server.
 
-use std::time::Duration;
+use std::{fmt::Display, io, time::Duration};
 
 use tool::{Failure, output::escape_controls};
 
@@ -9,39 +9,109 @@ use crate::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value};
 pub struct Remote {
     pub address: Target,
     pub options: ConnectOptions,
-    connection: Connection,
+    pub connection: Connection,
+    /// Whether failures say that the server can't be read from.
+    is_for_reading: bool,
 }
 
 impl Remote {
-    pub fn open(address: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
-        let connection = Connection::open(address, options, false, BUSY_TIMEOUT);
-        let connection = connection.map_err(|error| address.unreachable(&error))?;
-        // Don't quote the server's error, which may contain the password.
-        if connection.refusal.is_some() {
-            return Err(Failure::Remote(format!("the password for {address} is missing or wrong")));
+    pub fn new(address: &Target, options: &ConnectOptions, connection: Connection) -> Self {
+        Self {
+            address: address.clone(),
+            options: options.clone(),
+            connection,
+            is_for_reading: false,
         }
-        Ok(Self { address: address.clone(), options: options.clone(), connection })
     }
 
-    /// Connects to one of the nodes of `--to`.
-    pub fn open_any(nodes: &Targets, options: &ConnectOptions) -> Result<Self, Failure> {
-        let (address, connection) = nodes.connect_any(options, BUSY_TIMEOUT)?;
-        Ok(Self { options: options.for_target(&address)?, address, connection })
+    /// Connects and logs in to a node. `timeout` applies unless `options` has one.
+    pub fn connect(
+        address: &Target,
+        options: &ConnectOptions,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let connection = Connection::connect(address, options, timeout);
+        Ok(Self::new(address, options, connection.map_err(|error| address.unreachable(&error))?))
+    }
+
+    /// Like `connect`, for the node that [`Targets::choose`] picks.
+    pub fn connect_any(
+        nodes: &Targets,
+        options: &ConnectOptions,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let (address, connection) =
+            nodes.choose(options, |node, options| Connection::connect(node, options, timeout))?;
+        Ok(Self::new(&address, &options.for_target(&address)?, connection))
+    }
+
+    /// Connects to any kind of server with RESP2. A refused login is no failure yet.
+    pub fn open_unchecked(
+        address: &Target,
+        options: &ConnectOptions,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let connection = Connection::open(address, options, false, timeout);
+        Ok(Self::new(address, options, connection.map_err(|error| address.unreachable(&error))?))
+    }
+
+    /// Connects and logs in to any kind of server with RESP2.
+    pub fn open(address: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
+        let remote = Self::open_unchecked(address, options, BUSY_TIMEOUT)?;
+        // Don't quote the server's error, which may contain the password.
+        if remote.connection.refusal.is_some() {
+            return Err(Failure::Remote(format!("the password for {address} is missing or wrong")));
+        }
+        Ok(remote)
+    }
+
+    /// Makes later failures say that the server can't be read from. Fails if it has refused the login, and then
+    /// suggests `password_flag`.
+    pub fn for_reading(self, password_flag: &str) -> Result<Self, Failure> {
+        if self.connection.refusal.is_some() {
+            return Err(self.unreadable(format_args!(
+                "the password is missing or wrong; give it in the URL or with {password_flag}"
+            )));
+        }
+        Ok(Self { is_for_reading: true, ..self })
     }
 
     /// Replaces the connection, on which an earlier reply may still be outstanding.
     pub fn reopen(&mut self) -> Result<(), Failure> {
-        *self = Self::open(&self.address, &self.options)?;
+        self.connection = Self::open(&self.address, &self.options)?.connection;
         Ok(())
     }
 
     pub fn set_timeout(&mut self, timeout: Duration) -> Result<(), Failure> {
-        self.connection.set_timeout(timeout).map_err(|error| self.address.unreachable(&error))
+        self.run(|connection| connection.set_timeout(timeout))
     }
 
-    /// Sends a request. The outer error means that it may have been carried out, and the inner one is an error reply.
+    /// Uses the connection, and names the server if that fails.
+    pub fn run<T>(
+        &mut self,
+        work: impl FnOnce(&mut Connection) -> io::Result<T>,
+    ) -> Result<T, Failure> {
+        work(&mut self.connection).map_err(|error| {
+            if self.is_for_reading {
+                self.unreadable(error)
+            } else {
+                self.address.unreachable(&error)
+            }
+        })
+    }
+
+    pub fn unreadable(&self, why: impl Display) -> Failure {
+        Failure::Remote(format!("can't read from {}: {}", self.address, escape_controls(why)))
+    }
+
+    /// Sends a request, and returns the reply, which may be an error. After a failure it may have been carried out.
+    pub fn request<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, Failure> {
+        self.run(|connection| connection.call(words))
+    }
+
+    /// Like `request`, but the inner error is the printable text of an error reply.
     pub fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Result<Value, String>, Failure> {
-        match self.connection.call(words).map_err(|error| self.address.unreachable(&error))? {
+        match self.request(words)? {
             Value::Error(why) => Ok(Err(escape_controls(why.trim_end()))),
             reply => Ok(Ok(reply)),
         }

@@ -3,7 +3,7 @@
 //! The nodes are tried in order. Only the login and INFO are sent to choose one, so no request of the user is ever sent
 //! twice.
 
-use std::{fmt, io, ops::Deref, time::Duration};
+use std::{fmt, io, ops::Deref};
 
 use base::address::split_list;
 use tool::{Failure, output::warn};
@@ -52,15 +52,6 @@ impl Targets {
     pub fn demote(&mut self, failed: &Target) {
         let failed = failed.to_string();
         self.0.sort_by_key(|target| target.to_string() == failed);
-    }
-
-    /// Connects and logs in to one of the nodes. `timeout` applies unless `--timeout` is given.
-    pub fn connect_any(
-        &self,
-        options: &ConnectOptions,
-        timeout: Duration,
-    ) -> Result<(Target, Connection), Failure> {
-        self.choose(options, |target, options| Connection::connect(target, options, timeout))
     }
 
     /// Uses `open` to connect to the first node that can reach a majority, or else to the first node that answers.

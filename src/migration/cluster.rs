@@ -112,7 +112,7 @@ impl OwnedSlots {
     }
 }
 
-/// Whether a primary takes part in an atomic slot migration of Redis 8.4 or Valkey 9, which CLUSTER NODES does not show.
+/// Whether a primary takes part in an atomic slot migration of Redis 8.4 or Valkey 9. CLUSTER NODES omits those.
 fn is_migrating_atomically(server: &mut Server) -> Result<bool, Failure> {
     if server.state()?.is_valkey() {
         let migrations = server.cluster("GETSLOTMIGRATIONS")?.unwrap_or(Value::Null);

@@ -4,14 +4,16 @@
 //! The user needs SCAN, GET and PTTL, and DUMP for types other than strings; other commands are used if they are
 //! allowed. SCAN also returns keys that the user may not read, which are reported as denied.
 
-use std::{collections::BTreeMap, fmt::Display};
+use std::collections::BTreeMap;
 
 use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
-use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Value, append_request};
+use client::{
+    BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Value, append_request,
+};
 use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
 use tool::{
     Failure,
-    output::{display_key, escape_controls, now_ms},
+    output::{display_key, now_ms},
 };
 
 use crate::source_state::SourceState;
@@ -52,8 +54,7 @@ pub(crate) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
 type Visit<'a> = dyn FnMut(ScanResult<'_>) -> Result<(), Failure> + 'a;
 
 pub(crate) struct Server {
-    name: String,
-    connection: Connection,
+    remote: Remote,
     /// Whether the server has PEXPIRETIME, which came with Redis 7.0.
     has_pexpiretime: bool,
     /// Whether the user may run TYPE and STRLEN.
@@ -65,23 +66,10 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
-        let connection = Connection::open(target, options, false, BUSY_TIMEOUT);
-        let connection = connection.map_err(|error| target.unreachable(&error))?;
-        let name = target.to_string();
-        let mut server = Self {
-            name,
-            connection,
-            has_pexpiretime: false,
-            has_types: false,
-            has_dumps: false,
-            db: 0,
-        };
-        // Don't quote the server's error, which may contain the password.
-        if server.connection.refusal.is_some() {
-            return Err(server.failure(
-                "the password is missing or wrong; give it in the URL or with --source-password-file",
-            ));
-        }
+        let remote = Remote::open_unchecked(target, options, BUSY_TIMEOUT)?;
+        let remote = remote.for_reading("--source-password-file")?;
+        let mut server =
+            Self { remote, has_pexpiretime: false, has_types: false, has_dumps: false, db: 0 };
         server.has_pexpiretime = server.may_run("PEXPIRETIME")?;
         server.has_types = server.may_run("TYPE")? && server.may_run("STRLEN")?;
         server.has_dumps = server.may_run("DUMP")?;
@@ -91,17 +79,17 @@ impl Server {
     /// Returns whether the server has this single-key command and the user may run it, even if only on some keys.
     fn may_run(&mut self, command: &str) -> Result<bool, Failure> {
         self.send(&[command], &[b""])?;
-        let reply = self.read_reply()?;
+        let reply = self.remote.run(Connection::read_reply)?;
         Ok(is_key_denied(&reply) || reply.error().is_none_or(|why| why.starts_with("MOVED")))
     }
 
     pub(crate) fn state(&mut self) -> Result<SourceState, Failure> {
-        let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
+        let hello = self.remote.run(|connection| connection.hello(false))?;
         let reports = |name, word: &[u8]| hello.field(name).and_then(Value::text) == Some(word);
-        let reply = self.ask(&["INFO"])?;
+        let reply = self.remote.request(&["INFO"])?;
         let info = reply.text().map(|_| Info::of(&reply));
         if LOADING_FIELDS.iter().any(|name| reply.info_field(name) == Some("1")) {
-            return Err(self.failure(LOADING));
+            return Err(self.remote.unreadable(LOADING));
         }
         Ok(SourceState {
             info,
@@ -118,9 +106,8 @@ impl Server {
     pub(crate) fn libraries(&mut self) -> Result<Option<Libraries>, Failure> {
         let mut request = Vec::new();
         append_request(&["FUNCTION", "LIST", "WITHCODE"], &mut request);
-        let reply =
-            self.connection.send(&request).and_then(|()| self.connection.read_reply_of_any_size());
-        let reply = reply.map_err(|error| self.failure(error))?;
+        self.remote.run(|connection| connection.send(&request))?;
+        let reply = self.remote.run(Connection::read_reply_of_any_size)?;
         let library = |library: &Value| {
             let text = |field| Some(library.field(field)?.text()?.to_vec());
             text("library_name").zip(text("library_code"))
@@ -143,13 +130,13 @@ impl Server {
 
     /// Returns the reply to a subcommand of CLUSTER, or `None` if the user may not run it.
     pub(crate) fn cluster(&mut self, word: &str) -> Result<Option<Value>, Failure> {
-        let reply = self.ask(&["CLUSTER", word])?;
+        let reply = self.remote.request(&["CLUSTER", word])?;
         Ok(reply.error().is_none().then_some(reply))
     }
 
     /// Selects a database. Returns false if the server has no such database, or the user may not select it.
     pub(crate) fn select(&mut self, db: u64) -> Result<bool, Failure> {
-        if db != self.db && self.ask(&["SELECT", &db.to_string()])?.error().is_none() {
+        if db != self.db && self.remote.request(&["SELECT", &db.to_string()])?.error().is_none() {
             self.db = db;
         }
         Ok(db == self.db)
@@ -204,7 +191,10 @@ impl Server {
         }
         self.send(&["TYPE", "STRLEN"], names)?;
         for name in names.iter().copied() {
-            let (kind, size) = (self.read_reply()?, self.read_reply()?);
+            let (kind, size) = (
+                self.remote.run(Connection::read_reply)?,
+                self.remote.run(Connection::read_reply)?,
+            );
             if is_key_denied(&kind) || is_key_denied(&size) {
                 visit(ScanResult::Denied(name))?;
                 continue;
@@ -240,9 +230,8 @@ impl Server {
         self.send(&[command, expiry], names)?;
         let mut others = Vec::new();
         for name in names.iter().copied() {
-            let value =
-                self.connection.read_reply_of_any_size().map_err(|error| self.failure(error))?;
-            let expiry = self.read_reply()?;
+            let value = self.remote.run(Connection::read_reply_of_any_size)?;
+            let expiry = self.remote.run(Connection::read_reply)?;
             if is_key_denied(&value) || is_key_denied(&expiry) {
                 visit(ScanResult::Denied(name))?;
                 continue;
@@ -287,8 +276,12 @@ impl Server {
         match rdb::load(&payload, u64::MAX) {
             Err(BadPayload::UnknownType(_)) => Ok(Err(Unfit::Type("in an unknown encoding"))),
             Ok(content) if !content.as_ref().is_ok_and(rdb::Value::has_duplicates) => Ok(content),
-            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => Err(self
-                .failure(format_args!("its DUMP of the key {} is malformed", display_key(name)))),
+            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => {
+                Err(self.remote.unreadable(format_args!(
+                    "its DUMP of the key {} is malformed",
+                    display_key(name)
+                )))
+            }
         }
     }
 
@@ -300,39 +293,26 @@ impl Server {
                 .iter()
                 .for_each(|word| append_request(&[word.as_bytes(), name], &mut requests));
         }
-        self.connection.send(&requests).map_err(|error| self.failure(error))
-    }
-
-    fn read_reply(&mut self) -> Result<Value, Failure> {
-        self.connection.read_reply().map_err(|error| self.failure(error))
-    }
-
-    /// Sends a request and returns its reply, which may be an error.
-    fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, Failure> {
-        self.connection.call(words).map_err(|error| self.failure(error))
+        self.remote.run(|connection| connection.send(&requests))
     }
 
     fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
-        let reply = self.ask(words)?;
+        let reply = self.remote.request(words)?;
         if reply.error().is_some() { Err(self.unexpected(&reply)) } else { Ok(reply) }
     }
 
     pub(crate) fn unexpected(&self, reply: &Value) -> Failure {
         match reply.error() {
-            Some(why) if why.starts_with("LOADING") => self.failure(LOADING),
-            Some(why) if why.starts_with("NOPERM") => self.failure(format_args!(
+            Some(why) if why.starts_with("LOADING") => self.remote.unreadable(LOADING),
+            Some(why) if why.starts_with("NOPERM") => self.remote.unreadable(format_args!(
                 "{why}; the user needs +@read, or +scan +get +pttl, and +select for databases other than 0"
             )),
-            Some(why) if why.starts_with("ASK ") || why.starts_with("MOVED ") => self.failure(format_args!(
+            Some(why) if why.starts_with("ASK ") || why.starts_with("MOVED ") => self.remote.unreadable(format_args!(
                 "{why}; it is not the primary of that slot, or the slot is moving"
             )),
-            Some(why) => self.failure(why),
-            None => self.failure("it does not answer as Redis does"),
+            Some(why) => self.remote.unreadable(why),
+            None => self.remote.unreadable("it does not answer as Redis does"),
         }
-    }
-
-    fn failure(&self, why: impl Display) -> Failure {
-        Failure::Remote(format!("can't read from {}: {}", self.name, escape_controls(why)))
     }
 }
 

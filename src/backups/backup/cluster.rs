@@ -5,8 +5,7 @@
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher as _, RandomState},
-    io, thread,
-    time::Instant,
+    io,
 };
 
 use base::{
@@ -14,7 +13,7 @@ use base::{
     shards::{ShardId, SlotSet},
     slot::{SLOTS_MAX, Slot},
 };
-use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Targets, Value};
+use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value};
 use data::store::{
     Store,
     strong::{Change, StrongDb},
@@ -26,7 +25,7 @@ use tool::{Failure, output::escape_controls};
 use super::{
     accounts::Accounts,
     file::Visit,
-    shards::{PAUSE, Shards, no_backup},
+    shards::{Shards, no_backup},
     sink::Sink,
 };
 
@@ -76,9 +75,9 @@ pub(super) fn copy_cluster(
     visit: &mut Visit<'_>,
 ) -> Result<usize, Failure> {
     let options = options.for_targets(from)?.required(true);
-    let (target, _) = from.connect_any(&options, BUSY_TIMEOUT)?;
     // Use the same credentials for the other nodes.
-    let options = options.for_target(&target)?;
+    let Remote { address: target, options, .. } =
+        Remote::connect_any(from, &options, BUSY_TIMEOUT)?;
     let needs_all = wanted.contains(&Db::EVENTUAL);
     let mut nodes = Nodes::find(&target, &options, needs_all)?;
     let mut shards = nodes.is_shard.then(|| Shards::find(&target, &options)).transpose()?;
@@ -126,9 +125,8 @@ pub(super) fn fetch_accounts(
     options: &ConnectOptions,
 ) -> Result<Accounts, Failure> {
     let options = options.for_targets(from)?.required(true);
-    let (target, _) = from.connect_any(&options, BUSY_TIMEOUT)?;
-    let Nodes { sources, mut missing, .. } =
-        Nodes::find(&target, &options.for_target(&target)?, false)?;
+    let Remote { address, options, .. } = Remote::connect_any(from, &options, BUSY_TIMEOUT)?;
+    let Nodes { sources, mut missing, .. } = Nodes::find(&address, &options, false)?;
     for Source { name, mut connection, .. } in sources {
         match Accounts::fetch(&mut connection) {
             Ok(accounts) => return Ok(accounts),
@@ -147,7 +145,7 @@ fn copy_level(
     options: &ConnectOptions,
     sink: &mut Sink<'_>,
 ) -> Result<(), Failure> {
-    let (mut missing, mut found_at) = (SlotSet::of(0..shards.slots()), Instant::now());
+    let (mut missing, mut retry) = (SlotSet::of(0..shards.slots()), shards.retry());
     while !missing.is_empty() {
         let (mut last, mut reasons, count) = (None, Vec::new(), missing.len());
         while let Some(shard) = shards.shard_after(last) {
@@ -180,15 +178,13 @@ fn copy_level(
             })?;
         }
         if missing.len() < count {
-            found_at = Instant::now();
-        } else if found_at.elapsed() > options.timeout().unwrap_or(BUSY_TIMEOUT) {
+            retry.on_progress();
+        } else if !retry.pause() {
             reasons.insert(
                 0,
                 format!("no shard provides database {} for {count} of the slots", db.number()),
             );
             return Err(no_backup(reasons.join("; ")));
-        } else {
-            thread::sleep(PAUSE);
         }
     }
     Ok(())

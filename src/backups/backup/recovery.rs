@@ -1,8 +1,9 @@
 //! Recovers the strong databases of one shard as they were before some point, from the first member that has it.
 
-use std::{collections::BTreeMap, fmt, ops::ControlFlow, path::Path, thread};
+use std::{collections::BTreeMap, fmt, ops::ControlFlow, path::Path};
 
 use base::shards::{ShardId, ShardState};
+use client::Retry;
 use data::store::strong::Change;
 use node::backup::{CommittedEntry, HistoryError, Point, Recovered, Span, Stamp, Walked};
 use tool::{
@@ -12,7 +13,7 @@ use tool::{
 
 use super::{
     replay::{MEMORY_MAX, Replayer},
-    sources::{Group, Proof, READ_PAUSE, READS_MAX, Source},
+    sources::{Group, Proof, READ_PAUSE, REREADS_MAX, Source},
 };
 use crate::points;
 
@@ -156,7 +157,7 @@ pub(super) fn recover<'a>(
 }
 
 fn recover_from<'a>(source: &'a Source, point: Point, folder: &'a Path) -> Attempt<'a, Miss> {
-    let (proof, mut reads) = (source.prove(), 1);
+    let (proof, mut retry) = (source.prove(), Retry::times(REREADS_MAX, READ_PAUSE));
     loop {
         let (mut files, timeline) = match source.open() {
             Ok(opened) => opened,
@@ -196,11 +197,9 @@ fn recover_from<'a>(source: &'a Source, point: Point, folder: &'a Path) -> Attem
                 (miss, is_due || *last.positions.end() <= position)
             }
         };
-        if !may_catch_up || reads == READS_MAX {
+        if !may_catch_up || !retry.pause() {
             return Ok(Err(miss));
         }
-        reads += 1;
-        thread::sleep(READ_PAUSE);
     }
 }
 

@@ -6,11 +6,7 @@
 //! that a slot move has left behind. A slot that was being moved, or has moved to a shard that was already copied, is
 //! fetched in another round. Every shard has all function libraries, so they are taken from the first snapshot alone.
 
-use std::{
-    collections::BTreeSet,
-    io, thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, io, time::Duration};
 
 use base::{
     members::MemberAddress,
@@ -18,7 +14,7 @@ use base::{
     shards::{Owners, Phase, ShardId, ShardState, SlotSet, Slots, TargetAssignment},
     slot::Slot,
 };
-use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Value};
+use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Retry, Target, Value};
 use data::store::strong::Change;
 use log::Entry;
 use node::backup::{BackupReader, BackupWriter, Piece};
@@ -32,7 +28,7 @@ use super::sink::Sink;
 /// Maximum number of attempts, if nodes fail in the middle of the copy.
 const ATTEMPTS_MAX: usize = 5;
 /// The pause before the next round, after a round that copied no slot.
-pub(super) const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_millis(20);
 /// Added to the high half of the highest version among the shards, to get the version of the combined snapshot. That
 /// version is written before the keys, and must be higher than theirs. The high half of a shard's versions rises by one
 /// with an election or a slot move, and that of a new shard is ahead by less than this.
@@ -84,6 +80,11 @@ impl<'a> Shards<'a> {
         Target::parse(&address.to_string())
     }
 
+    /// Returns the limit for rounds that copy no slot.
+    pub(super) fn retry(&self) -> Retry {
+        Retry::within(self.options.timeout().unwrap_or(BUSY_TIMEOUT), PAUSE)
+    }
+
     pub(super) fn slots(&self) -> u32 {
         self.assignment.targets.slots()
     }
@@ -115,8 +116,7 @@ impl<'a> Shards<'a> {
     fn attempt(&mut self, sink: &mut Sink<'_>) -> Result<(), AttemptError> {
         let version = self.version().map_err(|why| AttemptError::Backup(no_backup(why)))?;
         let mut writer = BackupWriter::begin(version, |part| write(sink, part))?;
-        let (mut missing, mut found_at) =
-            (SlotSet::of(0..self.assignment.targets.slots()), Instant::now());
+        let (mut missing, mut retry) = (SlotSet::of(0..self.slots()), self.retry());
         let all = missing.len();
         sink.copied = 0;
         while !missing.is_empty() {
@@ -137,14 +137,14 @@ impl<'a> Shards<'a> {
                         AttemptError::Snapshot(format!("{address}: {error}"))
                     })?;
                     missing = missing.without(&taken);
-                    found_at = Instant::now();
+                    retry.on_progress();
                 }
             }
-            if found_at.elapsed() > self.options.timeout().unwrap_or(BUSY_TIMEOUT) {
+            if retry.is_over() {
                 reasons.insert(0, format!("no shard serves {} of the slots", missing.len()));
                 return Err(AttemptError::Backup(no_backup(reasons.join("; "))));
             } else if missing.len() == before {
-                thread::sleep(PAUSE);
+                retry.pause();
             }
         }
         writer.finish(|part| write(sink, part))

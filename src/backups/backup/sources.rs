@@ -9,7 +9,8 @@ use std::{
 
 use base::shards::ShardId;
 use client::{
-    BUSY_TIMEOUT, ConnectOptions, Connection, LazyOptions, Target, Targets, members_by_shard,
+    BUSY_TIMEOUT, ConnectOptions, Connection, LazyOptions, Remote, Target, Targets,
+    members_by_shard,
 };
 use log::Disk as _;
 use node::backup::Timeline;
@@ -23,8 +24,8 @@ use super::history_files::HistoryFiles;
 
 /// The ACL rules that allow all requests for the history of a cluster.
 const USER_RULES: &str = "%R~* &* alldbs +info +status +shards|json +snapshot +history";
-/// Number of times that a node's files are read, if they lack entries that the node knows to be committed.
-pub(crate) const READS_MAX: usize = 6;
+/// Number of times that a node's files are read again, if they lack entries that the node knows to be committed.
+pub(crate) const REREADS_MAX: usize = 5;
 /// The pause before the files are read again. A node logs its commit index within a heartbeat.
 pub(crate) const READ_PAUSE: Duration = Duration::from_millis(500);
 
@@ -62,8 +63,8 @@ pub(crate) fn find(
     }
     let from = Targets::parse(from.unwrap_or_default())?;
     let options = login()?.for_targets(&from)?.required(true);
-    let (target, mut connection) = from.connect_any(&options, BUSY_TIMEOUT)?;
-    let options = options.for_target(&target)?;
+    let Remote { address: target, options, mut connection, .. } =
+        Remote::connect_any(&from, &options, BUSY_TIMEOUT)?;
     let shards = members_by_shard(&mut connection, &target)
         .map_err(|error| Failure::Remote(with_advice(format!("{target}: {error}"))))?;
     let group = |(shard, names): (Option<ShardId>, Vec<String>)| {

@@ -5,7 +5,10 @@ use std::{fmt::Write as _, time::Duration};
 use data::{audit::FlushKind, store::strong::StrongDb};
 use node::backup::{Span, Stamp};
 use serde_json::{Value as Json, json};
-use tool::output::{count, display_key, duration, keys};
+use tool::{
+    output::{count, display_key, duration, keys},
+    table::{self, Column},
+};
 
 use super::{
     events::{Author, Event, MASS_KEYS, What},
@@ -45,27 +48,33 @@ impl Report {
                 "{text}No flush, and no deletion of {MASS_KEYS} keys within a second.\n"
             );
         }
-        let names = self.shards.iter().map(|(name, _)| name.chars().count());
-        let width = names.max().filter(|_| self.shards.len() > 1).map_or(0, |width| width + 2);
-        let mut row = |time: &str, shard: &str, position: &str, db: &str, event: &str| {
-            let _ =
-                writeln!(text, "{time:24}  {shard:width$.width$}{position:>10}  {db:3}  {event}");
-        };
-        row("time", "log", "position", "db", "event");
+        let mut rows =
+            vec![Vec::from(["time", "log", "position", "db", "event"].map(str::to_owned))];
         for (shard, Event { stamp, what, .. }) in &self.events {
             let time = stamp.time_ms.map_or_else(|| "unknown".to_owned(), points::time);
             let db = match what {
                 What::Flush { kind: Some(FlushKind::All), .. } => "all".to_owned(),
                 _ => Vec::from_iter(databases(what).iter().map(u8::to_string)).join(","),
             };
-            row(
-                &time,
-                &self.shards[*shard].0,
-                &stamp.index.to_string(),
-                &db,
-                &describe(*stamp, what),
-            );
+            let (log, position) = (self.shards[*shard].0.clone(), stamp.index.to_string());
+            rows.push(vec![time, log, position, db, describe(*stamp, what)]);
         }
+        let width = self.shards.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+        let (left, right) = (Column::LEFT, Column::RIGHT);
+        let mut columns = vec![
+            left.within(24..=24),
+            left.within(width..=width),
+            right.within(10..=10),
+            left.within(3..=3),
+            left,
+        ];
+        if self.shards.len() == 1 {
+            columns.remove(1);
+            for row in &mut rows {
+                row.remove(1);
+            }
+        }
+        text += &(table::lines(&columns, &rows, "  ").join("\n") + "\n");
         if self.left_out > 0 {
             let _ = writeln!(
                 text,

@@ -1,11 +1,12 @@
 //! Reads the history of one shard from as many of its members as it takes, because each may lack another part.
 
-use std::{collections::BTreeSet, ops::ControlFlow, thread};
+use std::{collections::BTreeSet, ops::ControlFlow};
 
+use client::Retry;
 use node::backup::{CommittedEntry, Point, Span, Stamp, Walked};
 use tool::{Progress, output::escape_controls};
 
-use crate::backup::sources::{Group, READ_PAUSE, READS_MAX, Source};
+use crate::backup::sources::{Group, READ_PAUSE, REREADS_MAX, Source};
 
 type Visit<'a> = &'a mut dyn FnMut(CommittedEntry<'_>);
 
@@ -52,7 +53,8 @@ impl Coverage {
         visit: Visit<'_>,
     ) -> Result<(), String> {
         let proof = source.prove().ok();
-        for _ in 0..READS_MAX {
+        let mut retry = Retry::times(REREADS_MAX, READ_PAUSE);
+        loop {
             let since =
                 self.spans.first().map(|span| Point::Position(*span.positions.end())).or(since);
             let Walked { spans, damage } = walk(source, since, &mut |entry| {
@@ -71,10 +73,9 @@ impl Coverage {
             let Some(proof) = proof.filter(|_| damage.is_empty()) else { break };
             self.is_current =
                 self.spans.last().is_some_and(|last| *last.positions.end() > proof.position);
-            if self.is_current {
+            if self.is_current || !retry.pause() {
                 break;
             }
-            thread::sleep(READ_PAUSE);
         }
         Ok(())
     }

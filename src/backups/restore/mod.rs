@@ -323,7 +323,7 @@ impl Restore<'_> {
         let pipeline = &mut loader.pipeline;
         pipeline.keeps_existing = self.missing_only;
         if self.missing_only || self.dry_run {
-            pipeline.all_databases_strong().map_err(|error| pipeline.node.unreachable(&error))?;
+            pipeline.all_databases_strong()?;
         }
         for Route { to, .. } in filled(routes) {
             if self.missing_only && pipeline.is_strong(to) != Some(true) {

@@ -129,7 +129,7 @@ fn replaced(name: &[u8], rules: &[u8]) -> Result<User, String> {
 /// Sends a request, and fails if the reply is an error.
 fn ask(loader: &mut Loader, request: &[&[u8]]) -> Result<Value, Failure> {
     let (reply, node) = (loader.pipeline.call(request), &loader.pipeline.node);
-    match reply.map_err(|error| node.unreachable(&error))? {
+    match reply? {
         Value::Error(error) => {
             let command = Vec::from_iter(request.iter().take(2).map(|word| display_key(word)));
             let (command, error) = (command.join(" "), escape_controls(error));

@@ -1,12 +1,9 @@
 //! `quorate can-stop HOST:PORT`: says whether the cluster would go on serving without that node.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use clap::Args;
-use client::{Targets, replies::Status};
+use client::{Remote, Retry, Targets, replies::Status};
 use tool::{Failure, output::print};
 
 use super::request::fetch_status;
@@ -48,11 +45,11 @@ impl CanStop {
             return Err(Failure::Refused("name exactly one node to stop".to_owned()));
         }
         let nodes = Targets::parse(&self.node)?;
-        let (node, mut connection) =
-            nodes.connect_any(&self.login.options()?.for_targets(&nodes)?, TIMEOUT)?;
-        let deadline = Instant::now() + self.wait;
+        let options = self.login.options()?.for_targets(&nodes)?;
+        let mut remote = Remote::connect_any(&nodes, &options, TIMEOUT)?;
+        let mut retry = Retry::within(self.wait, RETRY);
         loop {
-            let status = fetch_status(&node, &mut connection, "STATUSJSON")?;
+            let (status, node) = (fetch_status(&mut remote, "STATUSJSON")?, &remote.address);
             let verdict = serde_json::from_str(&status).ok().and_then(|all: Status| all.can_stop);
             if verdict.as_ref().is_some_and(|verdict| verdict.safe) {
                 print(format_args!("{node} can be stopped\n"));
@@ -63,10 +60,9 @@ impl CanStop {
                     "{node} runs an earlier release without this check; check /readyz of all other nodes"
                 )));
             };
-            if Instant::now() >= deadline {
+            if !retry.pause() {
                 return Err(Failure::Remote(format!("don't stop {node} now: {reason}")));
             }
-            thread::sleep(RETRY);
         }
     }
 }

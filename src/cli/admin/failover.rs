@@ -1,7 +1,7 @@
 //! `quorate failover`: transfers the leadership to another member with the command FAILOVER.
 
 use clap::Args;
-use client::replies::MemberList;
+use client::{Remote, replies::MemberList};
 use serde_json::json;
 use tool::{Failure, output::print};
 
@@ -53,7 +53,7 @@ impl Failover {
     }
 
     fn move_and_show(&self) -> Result<(), Failure> {
-        let (node, options, _) = choose_node(&self.nodes, &self.login)?;
+        let Remote { address: node, options, .. } = choose_node(&self.nodes, &self.login)?;
         let list = || call_json::<MemberList>(&node, &options, &["MEMBERS", "JSON"]);
         let before = list()?;
         let mut request = vec!["FAILOVER"];

@@ -1,10 +1,8 @@
 //! `quorate members`: shows the members of a cluster, and changes them with the command MEMBERS.
 
-use std::{thread, time::Instant};
-
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-use client::{ConnectOptions, Target, replies::MemberList};
+use client::{ConnectOptions, Remote, Retry, Target, replies::MemberList};
 use tool::{Failure, output::print};
 
 use super::{
@@ -138,7 +136,7 @@ impl Members {
         {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let (node, options, _) = choose_node(nodes, &self.cluster.login)?;
+        let Remote { address: node, options, .. } = choose_node(nodes, &self.cluster.login)?;
         // List the members first: the node may leave the cluster before it can be asked again.
         let before = self.wait.then(|| list(&node, &options)).transpose()?;
         if let Some(change) = &self.change {
@@ -169,16 +167,16 @@ impl Members {
         mut last: MemberList,
         options: &ConnectOptions,
     ) -> Result<(Target, Vec<Target>), Failure> {
-        let (before, mut replied_at) = (last.clone(), Instant::now());
+        let (before, mut retry) = (last.clone(), Retry::within(SILENCE_MAX, POLL_INTERVAL));
         let mut printer = ProgressPrinter::new(self.cluster.json);
         let (mut failures, mut epoch_min) = (0, last.epoch);
         let mut is_first = self.change.is_some();
         loop {
             match list(&node, options) {
-                Ok(next) if next.epoch >= epoch_min || replied_at.elapsed() > SILENCE_MAX => {
+                Ok(next) if next.epoch >= epoch_min || retry.is_over() => {
                     epoch_min = next.epoch;
                     last = next;
-                    replied_at = Instant::now();
+                    retry.on_progress();
                     let Some(change) = &last.change else {
                         if self.change.as_ref().is_some_and(|it| it.was_cancelled(&before, &last)) {
                             return Err(Failure::refused("the change was cancelled meanwhile"));
@@ -187,7 +185,7 @@ impl Members {
                     };
                     printer.print(format!("{}\n", change.text));
                 }
-                Err(failure) if replied_at.elapsed() > SILENCE_MAX => return Err(failure),
+                Err(failure) if retry.is_over() => return Err(failure),
                 Ok(_) | Err(_) => {
                     // Another member may not know yet that the change has begun, so require a later epoch.
                     epoch_min += u64::from(is_first);
@@ -196,7 +194,7 @@ impl Members {
                 }
             }
             is_first = false;
-            thread::sleep(POLL_INTERVAL);
+            retry.pause();
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::{ConnectOptions, Connection, Target, Targets, Value};
+use client::{ConnectOptions, Remote, Target, Targets, Value};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tool::{Failure, output::print};
@@ -38,16 +38,10 @@ impl ClusterFlags {
     }
 }
 
-/// Chooses one of a list of nodes. Returns it with the options for further connections, and an open connection.
-pub(super) fn choose_node(
-    nodes: &str,
-    login: &Login,
-) -> Result<(Target, ConnectOptions, Connection), Failure> {
+/// Connects to one of a list of nodes.
+pub(super) fn choose_node(nodes: &str, login: &Login) -> Result<Remote, Failure> {
     let nodes = Targets::parse(nodes)?;
-    let options = login.options()?.for_targets(&nodes)?;
-    let (node, connection) = nodes.connect_any(&options, TIMEOUT)?;
-    let options = options.for_target(&node)?;
-    Ok((node, options, connection))
+    Remote::connect_any(&nodes, &login.options()?.for_targets(&nodes)?, TIMEOUT)
 }
 
 /// Returns `outcome`. If it is a failure and `json` is set, also prints it on stdout, where programs expect a result.
@@ -59,12 +53,8 @@ pub(super) fn with_json_error(json: bool, outcome: Result<(), Failure>) -> Resul
 }
 
 /// Sends STATUS or STATUSJSON, and returns the reply.
-pub(crate) fn fetch_status(
-    node: &Target,
-    connection: &mut Connection,
-    command: &str,
-) -> Result<String, Failure> {
-    let reply = connection.call(&[command]).map_err(|error| node.unreachable(&error))?;
+pub(crate) fn fetch_status(remote: &mut Remote, command: &str) -> Result<String, Failure> {
+    let (reply, node) = (remote.request(&[command])?, &remote.address);
     match reply.error() {
         Some(error) => Err(Failure::Remote(format!("{node} refused to show its status: {error}"))),
         None => Ok(reply.lossy_text().replace('\r', "")),
@@ -78,9 +68,7 @@ pub(super) fn call(
     options: &ConnectOptions,
     request: &[&str],
 ) -> Result<String, Failure> {
-    let reply = Connection::connect(node, options, TIMEOUT)
-        .and_then(|mut connection| connection.call(request));
-    let reply = reply.map_err(|error| node.unreachable(&error))?;
+    let reply = Remote::connect(node, options, TIMEOUT)?.request(request)?;
     let Some(error) = reply.error() else {
         return Ok(match reply {
             Value::Integer(number) => number.to_string(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::{Targets, replies};
+use client::{Remote, Targets, replies};
 use tool::{Failure, output::print};
 
 use super::request::fetch_status;
@@ -43,10 +43,10 @@ pub(crate) struct Status {
 impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let nodes = Targets::parse_with(&self.nodes, None)?;
-        let (node, mut connection) =
-            nodes.connect_any(&self.login.options()?.for_targets(&nodes)?, TIMEOUT)?;
+        let options = self.login.options()?.for_targets(&nodes)?;
+        let mut remote = Remote::connect_any(&nodes, &options, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
-        let text = fetch_status(&node, &mut connection, request)?;
+        let (text, node) = (fetch_status(&mut remote, request)?, &remote.address);
         print(format_args!("{}\n", text.trim_end()));
         let is_reached = if self.json {
             serde_json::from_str(&text).is_ok_and(|status: replies::Status| status.majority.reached)

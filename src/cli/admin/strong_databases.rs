@@ -1,7 +1,7 @@
 //! `quorate strong-databases`: chooses whether databases 1 and 2 of a running cluster are strong.
 
 use clap::{Args, ValueEnum};
-use client::{Connection, Target, Value};
+use client::{Info, Remote, Target, Value};
 use serde_json::json;
 use tool::{Failure, output::print};
 
@@ -89,16 +89,17 @@ impl StrongDatabases {
     }
 
     fn switch(&self) -> Result<(), Failure> {
-        let (node, options, mut connection) = choose_node(&self.nodes, &self.login)?;
+        let mut remote = choose_node(&self.nodes, &self.login)?;
+        let (node, options) = (remote.address.clone(), remote.options.clone());
         let wanted = self.which.name();
-        let info = call(&node, &options, &["INFO", "strong"])?;
-        let previous = info.lines().find_map(|line| line.strip_prefix("strong_databases:"));
+        let info = Info::parse(&call(&node, &options, &["INFO", "strong"])?);
+        let previous = info.field("strong_databases");
         let previous =
             previous.ok_or_else(|| Failure::Refused(format!("{node} is not a quorate node")))?;
         let keys = if previous == wanted {
             [0, 0]
         } else {
-            [count_keys(&node, &mut connection, "1")?, count_keys(&node, &mut connection, "2")?]
+            [count_keys(&mut remote, "1")?, count_keys(&mut remote, "2")?]
         };
         let effect = (keys != [0, 0]).then(|| self.which.effect_on(keys, &node));
         if let Some(effect) = effect.as_ref().filter(|_| !self.yes) {
@@ -123,13 +124,12 @@ impl StrongDatabases {
     }
 }
 
-fn count_keys(node: &Target, connection: &mut Connection, db: &str) -> Result<i64, Failure> {
-    let mut call =
-        |words: &[&str]| connection.call(words).map_err(|error| node.unreachable(&error));
-    let selected = call(&["SELECT", db])?;
-    match if selected.error().is_some() { selected } else { call(&["DBSIZE"])? } {
+fn count_keys(remote: &mut Remote, db: &str) -> Result<i64, Failure> {
+    let selected = remote.request(&["SELECT", db])?;
+    match if selected.error().is_some() { selected } else { remote.request(&["DBSIZE"])? } {
         Value::Integer(count) => Ok(count),
         other => {
+            let node = &remote.address;
             let why = other.error().unwrap_or("the reply is not a number");
             Err(Failure::Remote(format!("{node} can't count the keys of database {db}: {why}")))
         }

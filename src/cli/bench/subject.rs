@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use client::{ConnectOptions, Connection, Target, Targets};
+use client::{ConnectOptions, Connection, Remote, Target, Targets};
 use tool::{Failure, output::warn};
 
 /// How long a login may take.
@@ -54,7 +54,6 @@ impl Subject {
 /// Logs in to a server, and returns its host name and socket address. A wrong password fails here, once, and not for
 /// each connection.
 fn resolve(target: &Target, options: &ConnectOptions) -> Result<(String, SocketAddr), Failure> {
-    let find = || Connection::connect(target, options, LOGIN_TIMEOUT)?.address();
-    let address = find().map_err(|error| target.unreachable(&error))?;
+    let address = Remote::connect(target, options, LOGIN_TIMEOUT)?.run(Connection::address)?;
     Ok((target.host.clone(), address))
 }

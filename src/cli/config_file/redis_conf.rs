@@ -4,6 +4,7 @@
 
 use data::command::tuning::ignored_parameters;
 use migration::redis_names::{Alternative, alternative};
+use tool::table::{self, Column};
 
 /// Maximum number of lines with unknown directives that are listed.
 const UNKNOWN_LINES_MAX: usize = 20;
@@ -71,13 +72,13 @@ pub(super) fn explain(text: &str) -> Option<String> {
     if known.is_empty() || !unknown.is_empty() && known.iter().all(|(name, _)| name == "port") {
         return None;
     }
-    let width = known.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut lines = vec![
         "is a redis.conf, but quorate reads TOML, with lines like fsync = \"always\". \
          In place of its directives:"
             .to_owned(),
     ];
-    lines.extend(known.iter().map(|(name, advice)| format!("  {name:<width$}  {advice}")));
+    let rows = known.into_iter().map(|(name, advice)| [format!("  {name}"), advice]);
+    lines.extend(table::lines(&[Column::LEFT; 2], &Vec::from_iter(rows), "  "));
     if !unknown.is_empty() {
         let more = if unknown.len() > UNKNOWN_LINES_MAX { ", ..." } else { "" };
         unknown.truncate(UNKNOWN_LINES_MAX);

@@ -1,14 +1,10 @@
 //! Determines which member a starting node is: from its data directory, from the cluster that it joins, or from its
 //! flags.
 
-use std::{
-    path::Path,
-    sync::mpsc,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{path::Path, sync::mpsc, thread, time::Duration};
 
 use base::members::{MemberAddress, Members};
+use client::Retry;
 use log::{Disk as _, Home, OpenError};
 use os::{
     DataOptions, Directory, JoinResponse, NodeError, send_join_request,
@@ -186,15 +182,10 @@ impl MembershipOptions<'_> {
                  directory"
             )));
         }
-        let (mut tls, own, until) = (self.tls()?, self.own(), Instant::now() + JOIN_TIMEOUT);
+        let (mut tls, own) = (self.tls()?, self.own());
+        let mut retry = Retry::within(JOIN_TIMEOUT, PAUSE);
         let (mut logged, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
-        for member in self
-            .join
-            .iter()
-            .filter(|member| *member != own)
-            .cycle()
-            .take_while(|_| Instant::now() < until)
-        {
+        for member in self.join.iter().filter(|member| *member != own).cycle() {
             why = match send_join_request(member, own, true, tls.as_mut()) {
                 Ok(JoinResponse::Configuration { configuration, delay, .. })
                     if delay.is_empty() =>
@@ -229,7 +220,9 @@ impl MembershipOptions<'_> {
                 tracing::info!("waiting to join: {why}");
                 logged.push(why.clone());
             }
-            thread::sleep(PAUSE);
+            if !retry.pause() {
+                break;
+            }
         }
         Err(Failure::Remote(format!("can't join: {why}")))
     }

@@ -5,7 +5,11 @@ use std::ffi::OsString;
 use clap::Args;
 use os::tls::Tls;
 use serde_json::{Map, Value, json};
-use tool::{Failure, output::print};
+use tool::{
+    Failure,
+    output::print,
+    table::{self, Column},
+};
 
 use super::{
     LoadedSettings,
@@ -73,15 +77,14 @@ fn as_json(all: &[Setting]) -> String {
 }
 
 fn as_table(all: &[Setting]) -> String {
-    let names = all.iter().map(|setting| setting.name.len()).max().unwrap_or(0);
-    let values = all.iter().map(|setting| setting.value.len()).max().unwrap_or(0).min(ALIGNED_MAX);
-    let line = |Setting { name, value, origin }: &Setting| {
+    let columns = [Column::LEFT, Column::LEFT.within(0..=ALIGNED_MAX), Column::LEFT];
+    let row = |Setting { name, value, origin }: &Setting| {
         let value = if value.is_empty() {
             "-".to_owned()
         } else {
             value.to_string_lossy().escape_debug().to_string()
         };
-        format!("{name:<names$}  {value:<values$}  {origin}\n")
+        [name.clone(), value, origin.to_string()]
     };
-    all.iter().map(line).collect()
+    table::lines(&columns, &Vec::from_iter(all.iter().map(row)), "  ").join("\n") + "\n"
 }

@@ -218,7 +218,7 @@ impl Session {
     pub(super) fn next(&mut self) -> Option<io::Result<Value>> {
         let (target, connection) = self.connection.as_mut()?;
         let begun = connection.wait_while(|| is_alive(target, &self.options));
-        Some(begun.and_then(|()| connection.next()))
+        Some(begun.and_then(|()| connection.read_message()))
     }
 
     /// Updates the state of the session from a request and its reply.

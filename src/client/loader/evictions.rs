@@ -20,7 +20,7 @@ use super::{
     destination::Destination,
     pipeline::{CHECKED_KEYS_MAX, Pipeline},
 };
-use crate::{ConnectOptions, Connection, Target, Value, members_by_shard};
+use crate::{ConnectOptions, Connection, Retry, Target, Value, members_by_shard};
 
 /// How long another node may take to answer INFO.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,10 +68,9 @@ impl EvictionCheck {
     ) -> Result<Option<Self>, Failure> {
         let node = pipeline.node.clone();
         let options = options.for_target(&node)?.required(false).with_timeout(Some(TIMEOUT));
-        let connection = pipeline.idle_connection().map_err(|error| node.unreachable(&error))?;
-        let others = match connection.server.as_deref() {
+        let others = match pipeline.run(|connection| Ok(connection.server.clone()))?.as_deref() {
             Some("redis" | "valkey") => Some(Vec::new()),
-            Some(_) => other_nodes(connection, &node).map_err(|error| node.unreachable(&error))?,
+            Some(_) => pipeline.run(|connection| other_nodes(connection, &node))?,
             // quorate and all supported versions of Redis name themselves in their reply to HELLO.
             None => return Ok(None),
         };
@@ -106,11 +105,8 @@ impl EvictionCheck {
         is_resumed: bool,
     ) -> Result<Evicted, Failure> {
         let mut after = self.states(pipeline)?;
-        for _ in 0..WAITS_MAX {
-            if !after.iter().flatten().any(|node| node.is_evicting) {
-                break;
-            }
-            thread::sleep(WAIT);
+        let mut retry = Retry::times(WAITS_MAX, WAIT);
+        while after.iter().flatten().any(|node| node.is_evicting) && retry.pause() {
             after = self.states(pipeline)?;
         }
         let is_known = self.others.is_some() && after.iter().all(Option::is_some) && !is_resumed;
@@ -137,7 +133,7 @@ impl EvictionCheck {
 
     /// Returns the state of each node, or `None` for a node that does not tell.
     fn states(&self, pipeline: &mut Pipeline) -> Result<Vec<Option<NodeState>>, Failure> {
-        let own = pipeline.call(&[b"INFO"]).map_err(|error| pipeline.node.unreachable(&error))?;
+        let own = pipeline.call(&[b"INFO"])?;
         let ask = |node| {
             let mut connection = Connection::connect(node, &self.options, TIMEOUT).ok()?;
             NodeState::read(&connection.call(&["INFO"]).ok()?)
@@ -167,8 +163,7 @@ impl Evicted {
             if keys.is_empty() {
                 return Ok(Ok(()));
             }
-            let found =
-                pipeline.exist(db, &keys).map_err(|error| pipeline.node.unreachable(&error))?;
+            let found = pipeline.exist(db, &keys)?;
             for ((key, end_ms), exists) in keys.iter().zip(ends_ms).zip(found) {
                 match exists {
                     Ok(false) if end_ms > now_ms() + CLOCK_SKEW_MS => self.add(db, key),

@@ -184,7 +184,7 @@ impl Loader {
         let payload = rdb::dump_libraries(codes.iter().copied());
         let reply = self.pipeline.call(&[b"FUNCTION", b"RESTORE", &payload, policy]);
         let node = &self.pipeline.node;
-        let Value::Error(error) = reply.map_err(|error| node.unreachable(&error))? else {
+        let Value::Error(error) = reply? else {
             return Ok(true);
         };
         if policy == b"APPEND" && error.ends_with("already exists") {
@@ -205,7 +205,7 @@ impl Loader {
             let (db, key) = (db.number(), display_key(key));
             Failure::Remote(format!("{node} refused EXISTS in database {db}, key {key}: {error}"))
         };
-        let found = found.map_err(|error| node.unreachable(&error))?.into_iter().zip(keys);
+        let found = found?.into_iter().zip(keys);
         found.map(|(exists, key)| exists.map_err(|error| refused(key, error))).collect()
     }
 
@@ -306,7 +306,7 @@ impl Loader {
     fn check_sample(&mut self) -> Result<(), Failure> {
         let Some((db, key)) = self.sample.take() else { return Ok(()) };
         let found = self.pipeline.exist(db, &[key]);
-        if found.map_err(|error| self.pipeline.node.unreachable(&error))? == [Ok(false)] {
+        if found? == [Ok(false)] {
             return Err(Failure::Refused(format!(
                 "{} lacks a key that the interrupted run wrote; to start over, leave out --resume",
                 self.to

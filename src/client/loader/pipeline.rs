@@ -23,7 +23,9 @@ use tool::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{chunks, destination::Destination};
-use crate::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value, append_request};
+use crate::{
+    BUSY_TIMEOUT, ConnectOptions, Connection, Remote, Target, Targets, Value, append_request,
+};
 
 /// Maximum number of unanswered requests.
 const WINDOW: usize = 1024;
@@ -126,7 +128,8 @@ struct UncheckedKey {
 
 impl Pipeline {
     pub(crate) fn connect(targets: &Targets, options: &ConnectOptions) -> Result<Self, Failure> {
-        let (node, connection) = targets.connect_any(&options.required(true), BUSY_TIMEOUT)?;
+        let Remote { address: node, connection, .. } =
+            Remote::connect_any(targets, &options.required(true), BUSY_TIMEOUT)?;
         Ok(Self {
             node,
             connection,
@@ -183,9 +186,8 @@ impl Pipeline {
     }
 
     /// Asks the node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
-    pub fn all_databases_strong(&mut self) -> io::Result<Option<bool>> {
-        self.finish()?;
-        self.all_are_strong = self.connection.all_databases_strong()?;
+    pub fn all_databases_strong(&mut self) -> Result<Option<bool>, Failure> {
+        self.all_are_strong = self.run(Connection::all_databases_strong)?;
         Ok(self.all_are_strong)
     }
 
@@ -213,10 +215,10 @@ impl Pipeline {
         &mut self,
         db: Destination,
         keys: &[Vec<u8>],
-    ) -> io::Result<Vec<Result<bool, String>>> {
-        self.select(db)?;
-        self.finish()?;
-        self.ask_exists(keys.iter().map(Vec::as_slice))
+    ) -> Result<Vec<Result<bool, String>>, Failure> {
+        let idle = self.select(db).and_then(|()| self.finish());
+        let found = idle.and_then(|()| self.ask_exists(keys.iter().map(Vec::as_slice)));
+        found.map_err(|error| self.node.unreachable(&error))
     }
 
     /// Sends one request to a database, and waits for the reply. If SELECT is refused, that error is the reply.
@@ -229,15 +231,17 @@ impl Pipeline {
     }
 
     /// Sends one request that concerns no database, and waits for the reply.
-    pub fn call(&mut self, request: &[&[u8]]) -> io::Result<Value> {
-        self.finish()?;
-        self.connection.call(request)
+    pub fn call(&mut self, request: &[&[u8]]) -> Result<Value, Failure> {
+        self.run(|connection| connection.call(request))
     }
 
-    /// Waits for all replies, and returns the connection. The caller must not select another database.
-    pub(super) fn idle_connection(&mut self) -> io::Result<&mut Connection> {
-        self.finish()?;
-        Ok(&mut self.connection)
+    /// Waits for all replies, and then uses the connection. `work` must not select another database.
+    pub(super) fn run<T>(
+        &mut self,
+        work: impl FnOnce(&mut Connection) -> io::Result<T>,
+    ) -> Result<T, Failure> {
+        let outcome = self.finish().and_then(|()| work(&mut self.connection));
+        outcome.map_err(|error| self.node.unreachable(&error))
     }
 
     fn select(&mut self, db: Destination) -> io::Result<()> {

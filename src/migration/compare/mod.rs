@@ -102,8 +102,8 @@ impl Compare<'_> {
             a = behind_sentinel(a[0].clone(), options, &self.sentinel)?.into();
         }
         let mut sides = [
-            Side::connect(&a, &options, "give it in the URL or with --source-password-file")?,
-            Side::connect(b, &(self.login)()?, "give it in the URL or with --password-file")?,
+            Side::connect(&a, &options, "--source-password-file")?,
+            Side::connect(b, &(self.login)()?, "--password-file")?,
         ];
         let is_before_7 = sides.iter().any(|side| side.features.is_before_7);
         for side in &mut sides {

@@ -8,8 +8,8 @@ use std::{
 };
 
 use base::slot::{SLOTS, Slot};
-use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Target, Targets, Value};
-use tool::{Failure, output::escape_controls};
+use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Targets, Value};
+use tool::Failure;
 
 use super::query::{Features, Page, Query, list};
 use crate::{cluster::Cluster, scan::Server};
@@ -44,28 +44,23 @@ pub(super) struct Cursor {
 }
 
 struct Link {
-    target: Target,
-    options: ConnectOptions,
-    connection: Connection,
+    remote: Remote,
     used_at: Instant,
     db: String,
 }
 
 impl Side {
-    /// Connects to one of `targets`, and to the other primaries if it is a node of a Redis Cluster. `login_advice` says
-    /// how to give a password for this side.
+    /// Connects to one of `targets`, and to the other primaries if it is a node of a Redis Cluster. `password_flag`
+    /// gives the password for this side.
     pub(super) fn connect(
         targets: &Targets,
         options: &ConnectOptions,
-        login_advice: &str,
+        password_flag: &str,
     ) -> Result<Self, Failure> {
         let options = options.for_targets(targets)?;
         let (target, connection) = targets.choose(&options, open)?;
-        let mut first = Link::new(&target, options.for_target(&target)?, connection);
-        // Don't quote the server's error, which may contain the password.
-        if first.connection.refusal.is_some() {
-            return Err(first.failure(format!("the password is missing or wrong; {login_advice}")));
-        }
+        let options = options.for_target(&target)?;
+        let mut first = Link::new(Remote::new(&target, &options, connection), password_flag)?;
         let features = Features {
             is_before_7: !first.has_command(&["PEXPIRETIME", ""])?,
             has_field_expiry: first.has_command(&["HPEXPIRETIME", "", "FIELDS", "1", ""])?,
@@ -76,9 +71,8 @@ impl Side {
         if let Some(cluster) = &cluster {
             owners.resize(SLOTS as usize, 0);
             for (at, primary) in cluster.primaries.iter().enumerate() {
-                let connection = open(primary, &first.options);
-                let connection = connection.map_err(|error| primary.unreachable(&error))?;
-                links.push(Link::new(primary, first.options.clone(), connection));
+                let remote = Remote::open_unchecked(primary, &options, BUSY_TIMEOUT)?;
+                links.push(Link::new(remote, password_flag)?);
                 cluster.slots_of(at).for_each(|slot| owners[slot as usize] = at);
             }
         } else {
@@ -90,7 +84,7 @@ impl Side {
     }
 
     pub(super) fn name(&self) -> String {
-        Vec::from_iter(self.links.iter().map(|link| link.target.to_string())).join(",")
+        Vec::from_iter(self.links.iter().map(|link| link.remote.address.to_string())).join(",")
     }
 
     /// Returns the databases that INFO lists. There are none if the user may not run INFO.
@@ -154,7 +148,7 @@ impl Side {
                 let batch = rest.iter().map(|at| &queries[*at]);
                 let (sent, unsent) = rest.split_at(link.send_some(batch, self.features)?);
                 for at in sent {
-                    let reply = link.read_reply()?;
+                    let reply = link.remote.run(Connection::read_reply)?;
                     let page = queries[*at].1.page(&reply, self.features);
                     visit(*at, page.ok_or_else(|| link.unexpected(&reply))?)?;
                 }
@@ -186,7 +180,7 @@ impl Side {
         let Some((cluster, link)) = self.cluster.as_ref().zip(self.links.first()) else {
             return Ok(());
         };
-        match cluster.why_incomplete(&link.options)? {
+        match cluster.why_incomplete(&link.remote.options)? {
             Some(_) => Err(link.failure("its cluster has moved slots meanwhile; compare again")),
             None => Ok(()),
         }
@@ -194,9 +188,9 @@ impl Side {
 }
 
 impl Link {
-    fn new(target: &Target, options: ConnectOptions, connection: Connection) -> Self {
-        let (target, used_at) = (target.clone(), Instant::now());
-        Self { target, options, connection, used_at, db: "0".to_owned() }
+    fn new(remote: Remote, password_flag: &str) -> Result<Self, Failure> {
+        let remote = remote.for_reading(password_flag)?;
+        Ok(Self { remote, used_at: Instant::now(), db: "0".to_owned() })
     }
 
     fn has_command(&mut self, request: &[&str]) -> Result<bool, Failure> {
@@ -205,13 +199,13 @@ impl Link {
 
     /// Returns the Redis Cluster that the server belongs to, if any.
     fn cluster(&mut self) -> Result<Option<Cluster>, Failure> {
-        let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
+        let hello = self.remote.run(|connection| connection.hello(false))?;
         if hello.field("mode").and_then(Value::text) != Some(b"cluster") {
             return Ok(None);
         }
-        let mut server = Server::connect(&self.target, &self.options)?;
-        let cluster =
-            Cluster::find(&self.target, &mut server, &self.options)?.ok_or_else(|| {
+        let mut server = Server::connect(&self.remote.address, &self.remote.options)?;
+        let cluster = Cluster::find(&self.remote.address, &mut server, &self.remote.options)?
+            .ok_or_else(|| {
                 self.failure(
                     "it is in a Redis Cluster, and the user needs +cluster|slots +cluster|nodes",
                 )
@@ -223,21 +217,21 @@ impl Link {
     }
 
     /// Returns the connection, which it opens anew if it has been idle.
-    fn connection(&mut self) -> io::Result<&mut Connection> {
+    fn fresh(&mut self) -> Result<&mut Remote, Failure> {
         if self.used_at.elapsed() > IDLE_MAX {
-            self.connection = open(&self.target, &self.options)?;
+            let connection = open(&self.remote.address, &self.remote.options);
+            self.remote.connection = connection.map_err(|error| self.failure(error))?;
             if self.db != "0" {
-                self.connection.call_checked(&["SELECT", &self.db])?;
+                self.remote.run(|connection| connection.call_checked(&["SELECT", &self.db]))?;
             }
         }
         self.used_at = Instant::now();
-        Ok(&mut self.connection)
+        Ok(&mut self.remote)
     }
 
     /// Sends a request and returns its reply, which may be an error.
     fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, Failure> {
-        let reply = self.connection().and_then(|connection| connection.call(words));
-        reply.map_err(|error| self.failure(error))
+        self.fresh()?.request(words)
     }
 
     /// Sends as many of the queries as fit into `REQUESTS_SIZE_MAX`, but at least one. Returns their number.
@@ -256,12 +250,7 @@ impl Link {
             }
             count += 1;
         }
-        let sent = self.connection().and_then(|connection| connection.send(&requests));
-        sent.map(|()| count).map_err(|error| self.failure(error))
-    }
-
-    fn read_reply(&mut self) -> Result<Value, Failure> {
-        self.connection.read_reply().map_err(|error| self.failure(error))
+        self.fresh()?.run(|connection| connection.send(&requests)).map(|()| count)
     }
 
     fn unexpected(&self, reply: &Value) -> Failure {
@@ -278,7 +267,7 @@ impl Link {
     }
 
     fn failure(&self, why: impl Display) -> Failure {
-        Failure::Refused(format!("can't read from {}: {}", self.target, escape_controls(why)))
+        Failure::refused(self.remote.unreadable(why))
     }
 }
 

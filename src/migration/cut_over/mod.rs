@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{ConnectOptions, Targets};
+use client::{ConnectOptions, Retry, Targets};
 use serde_json::json;
 use tool::{
     Failure,
@@ -161,11 +161,14 @@ impl CutOver {
     /// lacks at the deadline.
     fn catch_up(&mut self, deadline: Instant) -> Result<Result<(), u64>, Failure> {
         let goals = self.goals()?;
+        let mut retry =
+            Retry::within(deadline.saturating_duration_since(Instant::now()), POLL_INTERVAL);
         loop {
-            match self.target.lag(&goals)? {
-                0 => return Ok(Ok(())),
-                lag if Instant::now() >= deadline => return Ok(Err(lag)),
-                _ => thread::sleep(POLL_INTERVAL),
+            let lag = self.target.lag(&goals)?;
+            if lag == 0 {
+                return Ok(Ok(()));
+            } else if !retry.pause() {
+                return Ok(Err(lag));
             }
         }
     }

@@ -1,13 +1,9 @@
 //! The target of a cut-over: a quorate cluster that follows the source, or a Redis replica of a quorate source.
 
-use std::{
-    collections::BTreeMap,
-    slice, thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, slice, time::Duration};
 
 use base::slot::SLOTS;
-use client::{ConnectOptions, Remote, Targets, Value};
+use client::{BUSY_TIMEOUT, ConnectOptions, Remote, Retry, Targets, Value};
 use tool::Failure;
 
 use super::{
@@ -44,7 +40,7 @@ pub(super) struct Successor {
 
 impl Successor {
     pub(super) fn connect(nodes: Targets, options: ConnectOptions) -> Result<Self, Failure> {
-        let mut remote = Remote::open_any(&nodes, &options)?;
+        let mut remote = Remote::connect_any(&nodes, &options, BUSY_TIMEOUT)?;
         let info = remote.ask(&["INFO", "server"])?;
         let kind = if info.is_ok_and(|info| info.info_field("quorate_version").is_none()) {
             Kind::Redis(Server::open(&remote.address, &remote.options)?)
@@ -136,10 +132,9 @@ impl Successor {
 
     /// Makes the target take writes. Once that may have happened, failures are retried for `patience`.
     pub(super) fn open(&mut self, goals: &[Goal], patience: Duration) -> Result<(), Failure> {
-        let start = Instant::now();
+        let mut retry = Retry::within(patience, RETRY_INTERVAL);
         let mut outcome = self.try_to_open();
-        while outcome.is_err() && self.may_be_open && start.elapsed() < patience {
-            thread::sleep(RETRY_INTERVAL);
+        while outcome.is_err() && self.may_be_open && retry.pause() {
             // A shard must not be opened if it has begun a new copy meanwhile.
             let checked = self.reconnect().and_then(|()| self.lag_of_closed_shards(goals));
             outcome = checked.and_then(|_| self.try_to_open());
@@ -165,7 +160,7 @@ impl Successor {
             Kind::Quorate(remote) => {
                 let mut nodes = self.nodes.clone();
                 nodes.demote(&remote.address);
-                *remote = Remote::open_any(&nodes, &self.options)?;
+                *remote = Remote::connect_any(&nodes, &self.options, BUSY_TIMEOUT)?;
                 Ok(())
             }
             Kind::Redis(server) => server.remote.reopen(),

@@ -7,12 +7,12 @@ use std::{
 };
 
 use base::slot::SLOTS;
-use client::{ConnectOptions, Connection, Info, Value};
+use client::{ConnectOptions, Connection, Info, LeaderClient, Remote, Value};
 use tool::{Failure, output::keys};
 
 use super::{
     halt::Halt, position::Position, report::Report, selection::Selection, source::Primary,
-    status::ShardStatus, target::Client,
+    status::ShardStatus,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ pub(super) fn check_source<'a>(
     primaries: &'a [Primary],
     options: &ConnectOptions,
     selection: &Selection,
-    target: &mut Client<'_>,
+    target: &mut LeaderClient<'_>,
 ) -> Result<Vec<SourceSize<'a>>, Halt> {
     let own = target.call(&["INFO", "server"])?;
     let mut sizes = Vec::new();
@@ -77,7 +77,7 @@ pub(super) fn check_not_emptied(
     sizes: &[SourceSize<'_>],
     shards: &[ShardStatus],
     selection: &Selection,
-    target: &mut Client<'_>,
+    target: &mut LeaderClient<'_>,
 ) -> Result<(), Failure> {
     let mut here = 0;
     for db in selection.databases.values() {
@@ -107,8 +107,8 @@ pub(super) fn check_not_emptied(
 /// Warns of each primary with `min-replicas-to-write`, which counts every replica, whatever it acknowledges.
 pub(super) fn warn_if_counted(primaries: &[Primary], options: &ConnectOptions, report: &Report) {
     for Primary { address, .. } in primaries {
-        let info = Connection::open(address, options, false, TIMEOUT)
-            .and_then(|mut source| source.call(&["INFO", "replication"]));
+        let info = Remote::open_unchecked(address, options, TIMEOUT)
+            .and_then(|mut remote| remote.request(&["INFO", "replication"]));
         if info.is_ok_and(|info| info.info_field("min_slaves_good_slaves").is_some()) {
             report.warn_once(&format!(
                 "{address} counts this tool for min-replicas-to-write, so it takes writes with one real replica \
@@ -120,17 +120,20 @@ pub(super) fn warn_if_counted(primaries: &[Primary], options: &ConnectOptions, r
 
 /// Returns whether a message that is published at the target arrives at the source. Unlike addresses, that reveals a
 /// replica behind any proxy or chain of replicas.
-fn echoes(source: &mut Connection, target: &mut Client<'_>) -> io::Result<bool> {
+fn echoes(source: &mut Connection, target: &mut LeaderClient<'_>) -> io::Result<bool> {
     let channel = format!("quorate-import:{:016x}", RandomState::new().hash_one(0));
     if !matches!(source.call(&["SUBSCRIBE", &channel])?, Value::Array(_)) {
         return Ok(false);
     }
     source.set_timeout(ECHO_TIMEOUT)?;
-    Ok(target.call(&["PUBLISH", &channel, ""]).is_ok() && source.next().is_ok())
+    Ok(target.call(&["PUBLISH", &channel, ""]).is_ok() && source.read_message().is_ok())
 }
 
 /// Fails if a database that the copy goes into has keys.
-pub(super) fn check_empty(selection: &Selection, target: &mut Client<'_>) -> Result<(), Failure> {
+pub(super) fn check_empty(
+    selection: &Selection,
+    target: &mut LeaderClient<'_>,
+) -> Result<(), Failure> {
     for db in selection.databases.values() {
         let count = target.count_keys(*db)?;
         if count > 0 {

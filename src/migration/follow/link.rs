@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{ConnectOptions, Connection, Target, Value, append_request};
+use client::{ConnectOptions, Connection, Remote, Target, Value, append_request};
 use tool::{Failure, output::escape_controls};
 
 use super::{
@@ -190,8 +190,8 @@ pub(crate) fn await_acknowledged_writes(
 }
 
 pub(super) fn is_shutting_down(server: &Target, options: &ConnectOptions) -> bool {
-    Connection::open(server, options, false, SHUTDOWN_CHECK_TIMEOUT)
-        .and_then(|mut connection| connection.call(&["INFO", "server"]))
+    Remote::open_unchecked(server, options, SHUTDOWN_CHECK_TIMEOUT)
+        .and_then(|mut remote| remote.request(&["INFO", "server"]))
         .is_ok_and(|info| info.info_field(SHUTDOWN_FIELD).is_some())
 }
 

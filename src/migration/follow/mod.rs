@@ -22,12 +22,11 @@ pub(crate) mod source;
 mod spool;
 pub(crate) mod status;
 mod stream;
-mod target;
 mod writer;
 
 use std::{panic, thread, time::Duration};
 
-use client::{BUSY_TIMEOUT, ConnectOptions, Target, Targets};
+use client::{BUSY_TIMEOUT, ConnectOptions, LeaderClient, Nodes, Target, Targets};
 use signal_hook::{
     consts::{SIGINT, SIGTERM},
     iterator::Signals,
@@ -40,7 +39,6 @@ pub(crate) use selection::Selection;
 pub(crate) use session::Mode;
 use session::Session;
 use source::Source;
-use target::{Client, Nodes};
 
 const TICK: Duration = Duration::from_millis(100);
 
@@ -64,7 +62,8 @@ impl Follow {
         let patience = options.timeout().unwrap_or(BUSY_TIMEOUT);
         let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
         let mut signals = Signals::new([SIGINT, SIGTERM])?;
-        let mut session = Session::new(source, Client::new(&nodes), &selection, &report, mode);
+        let mut session =
+            Session::new(source, LeaderClient::new(&nodes), &selection, &report, mode);
         report.say("source", format_args!("{}", report.source));
         let outcome = thread::scope(|scope| {
             let running = scope.spawn(|| session.run());

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::ConnectOptions;
+use client::{ConnectOptions, Nodes};
 use tool::output::duration;
 
 use super::{
@@ -26,7 +26,6 @@ use super::{
     source::Primary,
     status::ShardStatus,
     stream::Stream,
-    target::Nodes,
     writer::Writer,
 };
 

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{Remote, append_request};
+use client::{BUSY_TIMEOUT, LeaderClient, Remote, append_request};
 use tool::{
     Failure,
     output::{duration, escape_controls},
@@ -27,8 +27,7 @@ use super::{
     round::Round,
     selection::Selection,
     source::{Primary, Source},
-    status::ShardStatus,
-    target::Client,
+    status::{self, ShardStatus},
     writer::Writer,
 };
 use crate::users;
@@ -57,7 +56,7 @@ pub(crate) struct Mode {
 
 pub(super) struct Session<'a> {
     source: Source,
-    target: Client<'a>,
+    target: LeaderClient<'a>,
     selection: &'a Selection,
     report: &'a Report,
     mode: Mode,
@@ -73,7 +72,7 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(super) const fn new(
         source: Source,
-        target: Client<'a>,
+        target: LeaderClient<'a>,
         selection: &'a Selection,
         report: &'a Report,
         mode: Mode,
@@ -141,7 +140,7 @@ impl<'a> Session<'a> {
 
     /// Runs one round. `Err` is a halt before the streams have started.
     fn round(&mut self) -> Result<Halt, Halt> {
-        let shards = self.target.status()?;
+        let shards = status::fetch(&mut self.target)?;
         if self.shows_end(&shards) {
             return Err(Halt::Ended);
         }
@@ -243,7 +242,7 @@ impl<'a> Session<'a> {
                 return Err(failure.into());
             }
         }
-        let (mut shards, copy) = (self.target.status()?, RandomState::new().hash_one(0));
+        let (mut shards, copy) = (status::fetch(&mut self.target)?, RandomState::new().hash_one(0));
         self.clear(primaries, &mut shards, copy, !must_be_empty)?;
         self.copy_users(primaries)?;
         if self.mode.replaces_all {
@@ -262,8 +261,11 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let addresses = Vec::from_iter(primaries.iter().map(|primary| primary.address.clone()));
-        let mut target =
-            Remote::open_any(&self.target.nodes.addresses, &self.target.nodes.options)?;
+        let mut target = Remote::connect_any(
+            &self.target.nodes.addresses,
+            &self.target.nodes.options,
+            BUSY_TIMEOUT,
+        )?;
         let copied = users::copy(&addresses, &self.source.options, &mut target)?;
         for (what, outcome) in &copied {
             self.report.say(outcome, format_args!("{what}"));
@@ -361,7 +363,7 @@ impl<'a> Session<'a> {
     /// Tries to continue the streams that have lost their primaries.
     fn resume_lost(&mut self, round: &mut Round<'_, '_>) -> Result<(), Halt> {
         for (index, primary) in Vec::from_iter(round.lost()) {
-            let mut shards = self.target.status()?;
+            let mut shards = status::fetch(&mut self.target)?;
             // The other streams of this round may still be copying.
             for shard in &mut shards {
                 shard.positions.retain(|name, _| *name == primary.stream());
@@ -381,7 +383,7 @@ impl<'a> Session<'a> {
 
     fn has_ended(&mut self) -> bool {
         self.following.is_some()
-            && self.target.try_status().is_some_and(|shards| self.shows_end(&shards))
+            && status::try_fetch(&mut self.target).is_some_and(|shards| self.shows_end(&shards))
     }
 
     /// Whether the following that this run took part in has been stopped, even if another has been started since.
@@ -394,7 +396,7 @@ impl<'a> Session<'a> {
 
     /// Adds to a failure what state the target is left in.
     fn explain(&mut self, failure: Failure) -> Failure {
-        let shards = self.target.try_status().unwrap_or_default();
+        let shards = status::try_fetch(&mut self.target).unwrap_or_default();
         let positions = Vec::from_iter(shards.iter().flat_map(|shard| shard.positions.values()));
         if positions.is_empty() {
             return failure;

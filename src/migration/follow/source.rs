@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use base::slot::SLOTS;
-use client::{ConnectOptions, Connection, Target, Value, elements, read_password, text_field};
+use client::{ConnectOptions, Remote, Target, Value, elements, read_password, text_field};
 use tool::{Failure, output::escape_controls};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -140,21 +140,14 @@ impl Source {
     }
 
     fn ask_sentinel(&mut self, sentinel: &Target) -> Result<Primary, Failure> {
-        let unreachable = |error| sentinel.unreachable(&error);
-        let connection = Connection::open(sentinel, &self.sentinel_options, false, TIMEOUT);
-        let mut connection = connection.map_err(unreachable)?;
-        let mut list = |words: &[&str]| match connection.call_checked(words) {
-            Ok(Value::Array(items)) => Ok(items),
-            Ok(_) => Ok(Vec::new()),
-            Err(error) => Err(unreachable(error)),
-        };
-        let field =
-            |item: &Value, name| item.field(name).unwrap_or(&Value::Null).lossy_text().into_owned();
+        let mut remote = Remote::open_unchecked(sentinel, &self.sentinel_options, TIMEOUT)?;
+        let mut list =
+            |words: &[&str]| remote.run(|it| Ok(elements(&it.call_checked(words)?).to_vec()));
         let name = match &self.name {
             Some(name) => name.clone(),
             None => {
                 let all = list(&["SENTINEL", "MASTERS"])?;
-                let names = Vec::from_iter(all.iter().map(|primary| field(primary, "name")));
+                let names = Vec::from_iter(all.iter().map(|primary| text_field(primary, "name")));
                 let [only] = names.as_slice() else {
                     return Err(Failure::Refused(format!(
                         "the Sentinel {sentinel} watches {} primaries; choose one with --sentinel-primary: {}",
@@ -172,7 +165,7 @@ impl Source {
             _ => None,
         };
         for other in list(&["SENTINEL", "SENTINELS", &name]).unwrap_or_default() {
-            if let Some(other) = address(&field(&other, "ip"), &field(&other, "port")) {
+            if let Some(other) = address(&text_field(&other, "ip"), &text_field(&other, "port")) {
                 self.remember(&other);
             }
         }
@@ -185,9 +178,8 @@ impl Source {
     /// Returns the replicas that the Sentinel knows, also those that are down. Call it after `primaries`.
     pub(crate) fn replicas_at_sentinel(&self) -> Result<Vec<Target>, Failure> {
         let (sentinel, name) = (&self.known[0], self.name.as_deref().unwrap_or_default());
-        let reply = Connection::open(sentinel, &self.sentinel_options, false, TIMEOUT)
-            .and_then(|mut connection| connection.call_checked(&["SENTINEL", "REPLICAS", name]))
-            .map_err(|error| sentinel.unreachable(&error))?;
+        let reply = Remote::open_unchecked(sentinel, &self.sentinel_options, TIMEOUT)?
+            .run(|connection| connection.call_checked(&["SENTINEL", "REPLICAS", name]))?;
         let address = |replica| {
             // Programs that act as replicas, such as this one, have no port.
             let port = text_field(replica, "port").parse().ok().filter(|port| *port > 0)?;
@@ -223,8 +215,7 @@ pub(crate) fn behind_sentinel(
 
 fn is_sentinel(address: &Target, options: &ConnectOptions) -> Result<bool, Failure> {
     // A refused password is no failure yet: a Sentinel often has none, while its primary does.
-    let hello = Connection::open(address, options, false, TIMEOUT)
-        .and_then(|mut connection| connection.hello(false))
-        .map_err(|error| address.unreachable(&error))?;
+    let hello = Remote::open_unchecked(address, options, TIMEOUT)?
+        .run(|connection| connection.hello(false))?;
     Ok(hello.field("mode").and_then(Value::text) == Some(b"sentinel"))
 }

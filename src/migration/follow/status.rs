@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
-use client::{Targets, Value};
+use client::{LeaderClient, Targets, Value};
 use tool::Failure;
 
 pub(crate) struct ShardStatus {
@@ -14,6 +14,15 @@ pub(crate) struct ShardStatus {
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
     pub(crate) positions: BTreeMap<String, String>,
+}
+
+pub(super) fn fetch(target: &mut LeaderClient<'_>) -> Result<Vec<ShardStatus>, Failure> {
+    of_target(&target.call(&["FOLLOW", "STATUS"])?, &target.nodes.addresses)
+}
+
+/// Like `fetch`, but with only one attempt.
+pub(super) fn try_fetch(target: &mut LeaderClient<'_>) -> Option<Vec<ShardStatus>> {
+    parse(&target.try_call(&["FOLLOW", "STATUS"]).ok()?)
 }
 
 /// Returns the shards that have slots, sorted by id. There is at least one.

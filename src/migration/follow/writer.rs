@@ -6,13 +6,12 @@
 
 use std::{collections::VecDeque, io};
 
-use client::{Value, append_request};
+use client::{LeaderClient, Nodes, Value, append_request};
 use tool::output::escape_controls;
 
 use super::{
     halt::Halt,
-    status::ShardStatus,
-    target::{Client, Nodes},
+    status::{self, ShardStatus},
 };
 
 /// A batch is sent once it has this many bytes.
@@ -25,7 +24,7 @@ const WINDOW_SIZE: usize = 8 * BATCH_SIZE;
 const WINDOW: usize = 64;
 
 pub(super) struct Writer<'a> {
-    client: Client<'a>,
+    client: LeaderClient<'a>,
     shard: u64,
     /// One of the shard's slots, by which a request names the shard.
     slot: String,
@@ -47,7 +46,7 @@ struct Batch {
 impl<'a> Writer<'a> {
     pub(super) fn new(nodes: &'a Nodes, shard: &ShardStatus, stream: &str) -> Self {
         Self {
-            client: Client::new(nodes),
+            client: LeaderClient::new(nodes),
             shard: shard.id,
             slot: shard.slots[0].0.to_string(),
             stream: stream.to_owned(),
@@ -131,7 +130,8 @@ impl<'a> Writer<'a> {
     fn recover(&mut self, mut error: io::Error) -> Result<(), Halt> {
         loop {
             self.client.back_off(&error)?;
-            let shard = self.client.status()?.into_iter().find(|shard| shard.id == self.shard);
+            let shard =
+                status::fetch(&mut self.client)?.into_iter().find(|shard| shard.id == self.shard);
             let mut shard = shard.filter(|shard| shard.source.is_some()).ok_or(Halt::Ended)?;
             let stored = shard.positions.remove(&self.stream).unwrap_or_default();
             while self.confirmed != stored {

@@ -16,7 +16,7 @@ use std::{
 
 use base::record::VALUE_SIZE_MAX;
 use client::{
-    ConnectOptions, LazyOptions, Remote, Target, Targets,
+    BUSY_TIMEOUT, ConnectOptions, LazyOptions, Remote, Target, Targets,
     loader::{Content, Destination, Loader, Resume},
 };
 use data::{
@@ -321,7 +321,11 @@ impl Import<'_> {
         if !self.copy_users {
             return Ok(None);
         }
-        let copied = users::copy(primaries, source_options, &mut Remote::open_any(to, options)?)?;
+        let copied = users::copy(
+            primaries,
+            source_options,
+            &mut Remote::connect_any(to, options, BUSY_TIMEOUT)?,
+        )?;
         if !self.json {
             copied.iter().for_each(|(what, outcome)| print(format_args!("{outcome:<12}{what}\n")));
         }
@@ -432,9 +436,7 @@ impl Import<'_> {
 impl ImportState {
     fn connect(&mut self, options: &ConnectOptions) -> Result<&mut Loader, Failure> {
         let mut loader = Loader::connect(&self.to, options, 0)?;
-        let is_strong = loader.pipeline.all_databases_strong();
-        self.all_are_strong =
-            is_strong.map_err(|error| loader.pipeline.node.unreachable(&error))?;
+        self.all_are_strong = loader.pipeline.all_databases_strong()?;
         if self.has_default_databases && self.all_are_strong == Some(true) {
             self.databases.extend(same_numbers());
         }

@@ -3,11 +3,11 @@
 //! A node learns of a change shortly after it is committed. So each wait is for the effect of the change, and a list
 //! that does not show it yet is ignored.
 
-use std::{thread, time::Instant};
+use std::thread;
 
 use base::shards::{ShardId, TargetAssignment};
 use client::{
-    ConnectOptions, Target,
+    ConnectOptions, Retry, Target,
     replies::{Phase, Shard, ShardList},
 };
 use serde::Deserialize as _;
@@ -153,17 +153,16 @@ impl ShardsClient {
     }
 
     fn wait_until(&mut self, shows: impl Fn(&ShardList) -> bool) -> Result<(), Failure> {
-        let begun = Instant::now();
+        let mut retry = Retry::within(SILENCE_MAX, POLL_INTERVAL);
         self.refresh()?;
         while !shows(&self.list) {
-            if begun.elapsed() > SILENCE_MAX {
+            if !retry.pause() {
                 let (node, why) = (&self.node, self.list.problems.first().map(String::as_str));
                 let why = why.unwrap_or("repeat the command at another node");
                 return Err(Failure::Remote(format!(
                     "the change has begun, but {node} does not show it yet; {why}"
                 )));
             }
-            thread::sleep(POLL_INTERVAL);
             self.refresh()?;
         }
         Ok(())
@@ -171,9 +170,9 @@ impl ShardsClient {
 
     /// Fetches a list that is at least as recent as the last one, from any node.
     fn refresh(&mut self) -> Result<(), Failure> {
-        let begun = Instant::now();
+        let mut retry = Retry::within(SILENCE_MAX, POLL_INTERVAL);
         loop {
-            let is_late = begun.elapsed() > SILENCE_MAX;
+            let is_late = retry.is_over();
             match fetch_list(&self.node, &self.options) {
                 Ok((list, json)) if list.plan >= self.list.plan || is_late => {
                     (self.list, self.json) = (list, json);
@@ -186,7 +185,7 @@ impl ShardsClient {
                 self.node = next;
             }
             self.failures += 1;
-            thread::sleep(POLL_INTERVAL);
+            retry.pause();
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-use client::Target;
+use client::{Remote, Target};
 use tool::{
     Failure,
     output::{print, warn},
@@ -111,7 +111,8 @@ impl Shards {
         if let Some(Action::Add { address, .. }) = &self.action {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let (node, options, _) = choose_node(self.cluster.nodes(), &self.cluster.login)?;
+        let Remote { address: node, options, .. } =
+            choose_node(self.cluster.nodes(), &self.cluster.login)?;
         let mut client = ShardsClient::new(node, options)?;
         match &self.action {
             Some(Action::Add { address, yes }) => {

@@ -2,7 +2,10 @@
 
 use clap::ValueEnum;
 use serde_json::{Value as Json, json};
-use tool::output::{display_key, escape_controls, size};
+use tool::{
+    output::{display_key, escape_controls, size},
+    table::{self, Column},
+};
 
 use super::activity::{Activity, Figures, Subject, View, add};
 
@@ -91,21 +94,11 @@ impl Ranking {
             )
         };
         let rows = Vec::from_iter([titles].into_iter().chain(self.rows.iter().map(row)));
-        let width_of = |at: usize| rows.iter().map(|row| row[at].len()).max().unwrap_or_default();
-        let widths = Vec::from_iter((0..rows[0].len()).map(width_of));
+        let mut columns = vec![Column::RIGHT; figures.len()];
+        columns.resize(rows[0].len(), Column::LEFT);
         let mut lines =
             Vec::from_iter(self.problems.iter().map(|line| format!("! {}", escape_controls(line))));
-        for row in &rows {
-            let cells = row.iter().zip(&widths).enumerate().map(|(at, (cell, width))| {
-                if at < figures.len() {
-                    format!("{cell:>width$}")
-                } else {
-                    format!("{cell:width$}")
-                }
-            });
-            let line = Vec::from_iter(cells).join("  ");
-            lines.push(cut(line.trim_end(), width));
-        }
+        lines.extend(table::lines(&columns, &rows, "  ").iter().map(|line| cut(line, width)));
         lines.join("\n") + "\n"
     }
 

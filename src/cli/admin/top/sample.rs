@@ -119,7 +119,11 @@ impl Sample {
 
     /// What keeps the node from voting, if anything.
     pub(super) fn stuck(&self) -> Option<&str> {
-        self.problems(&["stuck"]).next().or_else(|| self.info.field("obstacle"))
+        if self.has_problem_list() {
+            self.problems(&["stuck"]).next()
+        } else {
+            self.info.field("obstacle")
+        }
     }
 
     /// The names of all nodes that this one knows, also those of other shards.

@@ -1,9 +1,7 @@
 //! The table of all nodes, and what is wrong with them, as text and as JSON.
 
-use std::fmt::Write as _;
-
 use serde_json::{Value as Json, json};
-use tool::output::size;
+use tool::{output::size, table};
 
 use super::sample::{LEVELS, Sample};
 
@@ -125,34 +123,31 @@ pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
     ];
     rows.extend(all.iter().map(|view| row(all, view)));
     rows.push(total(all));
-    let widths: Vec<usize> = (0..COLUMNS.len())
-        .map(|at| {
-            let cells = rows.iter().map(|row| row[at].chars().count());
-            cells.max().unwrap_or_default().max(COLUMNS[at].width)
-        })
-        .collect();
     let has_shards = all.iter().any(|view| view.shard().is_some());
     let mut shown: Vec<usize> =
         (0..COLUMNS.len()).filter(|at| *at != SHARD || has_shards).collect();
-    while shown.iter().map(|at| widths[*at] + 1).sum::<usize>() > width + 1
+    let mut lines = aligned(&rows, &shown);
+    while lines[0].len() > width
         && let Some(last) = shown.iter().copied().max_by_key(|at| COLUMNS[*at].rank)
         && COLUMNS[last].rank > 0
     {
         shown.retain(|at| *at != last);
+        lines = aligned(&rows, &shown);
     }
-    let mut text = String::new();
-    for row in rows {
-        let cells = shown.iter().map(|at| match (&row[*at], widths[*at]) {
-            (cell, width) if *at < TEXTS => format!("{cell:width$}"),
-            (cell, width) => format!("{cell:>width$}"),
-        });
-        let line = cells.collect::<Vec<String>>().join(" ");
-        // Writing to a string can't fail.
-        let _ = writeln!(text, "{}", line.trim_end());
-    }
+    let mut text = lines.join("\n") + "\n";
     text.extend(moves(all).map(|moves| format!("moves: {moves}\n")));
     problems(all).iter().for_each(|problem| text.push_str(&format!("! {problem}\n")));
     text
+}
+
+/// Returns the lines of the table with the columns `shown`. The first one, with the titles, has the full width.
+fn aligned(rows: &[Row], shown: &[usize]) -> Vec<String> {
+    let columns = shown.iter().map(|at| {
+        let side = if *at < TEXTS { table::Column::LEFT } else { table::Column::RIGHT };
+        side.within(COLUMNS[*at].width..=usize::MAX)
+    });
+    let rows = rows.iter().map(|row| Vec::from_iter(shown.iter().map(|at| row[*at].clone())));
+    table::lines(&Vec::from_iter(columns), &Vec::from_iter(rows), " ")
 }
 
 fn row(all: &[NodeView<'_>], view: &NodeView<'_>) -> Row {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use base::limits::Timing;
-use client::{ConnectOptions, Targets, replies::Status};
+use client::{ConnectOptions, Remote, Target, replies::Status};
 use node::{ClusterOptions, SentinelOptions};
 use os::{
     AccessOptions, DataOptions, Listeners, NodeError, Reactor, Stopper,
@@ -173,10 +173,9 @@ impl DemoNode {
     }
 
     fn fetch_status(&self) -> Option<Status> {
-        let targets = Targets::parse(&format!("localhost:{}", self.settings.port)).ok()?;
-        let (node, mut connection) =
-            targets.connect_any(&ConnectOptions::default(), STATUS_TIMEOUT).ok()?;
-        serde_json::from_str(&fetch_status(&node, &mut connection, "STATUSJSON").ok()?).ok()
+        let node = Target::parse(&format!("localhost:{}", self.settings.port)).ok()?;
+        let mut remote = Remote::connect(&node, &ConnectOptions::default(), STATUS_TIMEOUT).ok()?;
+        serde_json::from_str(&fetch_status(&mut remote, "STATUSJSON").ok()?).ok()
     }
 }
 

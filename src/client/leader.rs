@@ -1,17 +1,13 @@
-//! Connects to the cluster that follows, and repeats requests while it fails over.
+//! Connects to the leader of a cluster, and repeats requests while the cluster fails over.
 
-use std::{
-    io, thread,
-    time::{Duration, Instant},
-};
+use std::{io, time::Duration};
 
-use client::{ConnectOptions, Connection, Target, Targets, Value};
 use tool::{
     Failure,
     output::{duration, escape_controls},
 };
 
-use super::status::{self, ShardStatus};
+use crate::{ConnectOptions, Connection, Retry, Target, Targets, Value};
 
 /// A node that does not answer for this long is given up for another one. The timeout grows by the time for which
 /// requests have been failing, so that a batch which really takes long gets through.
@@ -23,21 +19,21 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const TEMPORARY: [&str; 6] =
     ["BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "TRYAGAIN"];
 
-pub(super) struct Nodes {
-    pub(super) addresses: Targets,
-    pub(super) options: ConnectOptions,
+pub struct Nodes {
+    pub addresses: Targets,
+    pub options: ConnectOptions,
     /// How long requests are repeated.
-    pub(super) patience: Duration,
+    pub patience: Duration,
 }
 
-/// A client of the target, which connects again after a failure.
-pub(super) struct Client<'a> {
-    pub(super) nodes: &'a Nodes,
+/// A client of a cluster, which connects again after a failure.
+pub struct LeaderClient<'a> {
+    pub nodes: &'a Nodes,
     connection: Option<Connection>,
     /// The nodes in the order in which they are tried. The one in use is last, so it is avoided after a failure.
     order: Targets,
-    /// When the current series of failures began.
-    failing_since: Option<Instant>,
+    /// The current series of failures.
+    failing: Option<Retry>,
 }
 
 /// What a node is to its cluster, from the least to the most useful.
@@ -48,13 +44,13 @@ enum Role {
     Leader,
 }
 
-impl<'a> Client<'a> {
-    pub(super) fn new(nodes: &'a Nodes) -> Self {
-        Self { nodes, connection: None, order: nodes.addresses.clone(), failing_since: None }
+impl<'a> LeaderClient<'a> {
+    pub fn new(nodes: &'a Nodes) -> Self {
+        Self { nodes, connection: None, order: nodes.addresses.clone(), failing: None }
     }
 
     /// Returns the connection. A new one goes to a leader if possible, which saves forwarding every batch.
-    pub(super) fn connection(&mut self) -> io::Result<&mut Connection> {
+    pub fn connection(&mut self) -> io::Result<&mut Connection> {
         if let Some(connection) = self.connection.take() {
             return Ok(self.connection.insert(connection));
         }
@@ -96,31 +92,31 @@ impl<'a> Client<'a> {
         if self.order.len() == 1 {
             return TIMEOUT_MAX;
         }
-        let failing = self.failing_since.map_or(Duration::ZERO, |since| since.elapsed());
+        let failing = self.failing.map_or(Duration::ZERO, |retry| retry.elapsed());
         TIMEOUT_MAX.min(TIMEOUT_MIN + failing)
     }
 
     /// Reads the next reply. An error that is only temporary counts as a failure of the connection.
-    pub(super) fn read_reply(&mut self) -> io::Result<Value> {
+    pub fn read_reply(&mut self) -> io::Result<Value> {
         let connection = self.connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         check(connection.read_reply()?)
     }
 
     /// Drops the connection after a failure, and waits a moment. Fails once the failures have lasted too long.
-    pub(super) fn back_off(&mut self, error: &io::Error) -> Result<(), Failure> {
+    pub fn back_off(&mut self, error: &io::Error) -> Result<(), Failure> {
         self.connection = None;
-        let failing = self.failing_since.get_or_insert_with(Instant::now).elapsed();
-        if failing >= self.nodes.patience {
-            let (nodes, time) = (&self.nodes.addresses, duration(failing));
+        let retry =
+            self.failing.get_or_insert_with(|| Retry::within(self.nodes.patience, RETRY_INTERVAL));
+        if !retry.pause() {
+            let (nodes, time) = (&self.nodes.addresses, duration(retry.elapsed()));
             return Err(Failure::Remote(format!("gave up on {nodes} after {time}: {error}")));
         }
-        thread::sleep(RETRY_INTERVAL);
         Ok(())
     }
 
     /// Ends a series of failures.
-    pub(super) fn note_success(&mut self) {
-        if self.failing_since.take().is_some() {
+    pub fn note_success(&mut self) {
+        if self.failing.take().is_some() {
             let timeout = self.timeout();
             if let Some(connection) = &mut self.connection
                 && connection.set_timeout(timeout).is_err()
@@ -131,14 +127,14 @@ impl<'a> Client<'a> {
     }
 
     /// Sends a request once. After a failure, the next request uses a new connection.
-    fn try_call(&mut self, words: &[&str]) -> io::Result<Value> {
+    pub fn try_call(&mut self, words: &[&str]) -> io::Result<Value> {
         let reply = self.connection().and_then(|connection| check(connection.call(words)?));
         reply.inspect_err(|_| self.connection = None)
     }
 
     /// Sends a request that is safe to repeat, until it gets a lasting answer. An error reply is a failure.
-    pub(super) fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
-        let failing_before = self.failing_since;
+    pub fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
+        let failing_before = self.failing;
         let reply = loop {
             match self.try_call(words) {
                 Ok(reply) => break reply,
@@ -153,17 +149,8 @@ impl<'a> Client<'a> {
         Err(Failure::Remote(format!("{nodes} refused {request}: {}", escape_controls(error))))
     }
 
-    pub(super) fn status(&mut self) -> Result<Vec<ShardStatus>, Failure> {
-        status::of_target(&self.call(&["FOLLOW", "STATUS"])?, &self.nodes.addresses)
-    }
-
-    /// Like `status`, but with only one attempt.
-    pub(super) fn try_status(&mut self) -> Option<Vec<ShardStatus>> {
-        status::parse(&self.try_call(&["FOLLOW", "STATUS"]).ok()?)
-    }
-
     /// Returns the number of keys in a database.
-    pub(super) fn count_keys(&mut self, db: u8) -> Result<u64, Failure> {
+    pub fn count_keys(&mut self, db: u8) -> Result<u64, Failure> {
         // A new connection would count database 0, so both requests are repeated together.
         loop {
             self.call(&["SELECT", &db.to_string()])?;
