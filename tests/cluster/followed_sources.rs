@@ -44,7 +44,7 @@ fn redis_does_not_rely_on_the_tool() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, mut redis) =
+    let (mut nodes, mut redis) =
         (Nodes::start(1), Redis::start("shutdown-timeout 1000\nmin-replicas-to-write 1"));
     let tool = follow(&url(redis.port), &nodes, &[]);
     wait_for_output(&tool, "counts this tool for min-replicas-to-write");
@@ -54,10 +54,13 @@ fn redis_does_not_rely_on_the_tool() {
     redis::cmd("INCR").arg("a").exec(&mut connection).unwrap();
     nodes.wait_for_value("a", "1");
     assert_eq!(redis::cmd("WAIT").arg(1).arg(500).query::<u64>(&mut connection).unwrap(), 0);
-    // The write waits until the failover has been given up.
-    send(&redis, "FAILOVER TIMEOUT 500; INCR a");
-    ask(redis.port, "SHUTDOWN").unwrap_err();
+    send(&redis, "FAILOVER TIMEOUT 500");
+    wait_until("the end of the failover", || text(redis.port, "INFO").contains("state:no-failover"));
+    nodes.process(0).signal("STOP");
+    send(&redis, "INCR a");
+    redis.process.signal("TERM");
     assert!(redis.process.wait().success());
+    nodes.process(0).signal("CONT");
     nodes.wait_for_value("a", "2");
 }
 

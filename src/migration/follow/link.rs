@@ -37,8 +37,10 @@ const VALKEY_VERSION: &str = "9.0.0";
 const WITHDRAW_VERSION: [&str; 5] = ["REPLCONF", "version", "7.2.0", "ACK", "0"];
 /// INFO has this field while a server waits for its replicas before it exits.
 const SHUTDOWN_FIELD: &str = "shutdown_in_milliseconds";
+/// The end of the command with which a primary asks for an acknowledgement.
+const ACK_REQUEST_END: &[u8] = b"GETACK\r\n$1\r\n*\r\n";
 /// How long a server may take to say whether it is shutting down.
-const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Product {
@@ -59,6 +61,7 @@ pub(super) enum Answer {
 pub(super) struct Link {
     address: Target,
     connection: Connection,
+    options: ConnectOptions,
     product: Product,
     /// The replication id in the request.
     id: String,
@@ -97,7 +100,7 @@ impl Link {
             None => ("?".to_owned(), "-1".to_owned()),
         };
         send(&mut connection, &["PSYNC", &id, &next]).map_err(lost)?;
-        Ok(Self { address: address.clone(), connection, product, id })
+        Ok(Self { address: address.clone(), connection, options: options.clone(), product, id })
     }
 
     pub(super) fn answer(&mut self) -> Result<Answer, Halt> {
@@ -136,11 +139,22 @@ impl Link {
         }
     }
 
+    /// Fails if the primary is shutting down. It then asks for an acknowledgement, falls silent, and would wait for
+    /// this tool until `shutdown-timeout`.
+    fn check_not_shutting_down(&self) -> io::Result<()> {
+        let info = Connection::open(&self.address, &self.options, false, SHUTDOWN_CHECK_TIMEOUT)
+            .and_then(|mut connection| connection.call(&["INFO", "server"]));
+        if info.is_ok_and(|info| info.info_field(SHUTDOWN_FIELD).is_some()) {
+            return Err(io::Error::other("it is shutting down"));
+        }
+        Ok(())
+    }
+
     fn pump(&mut self, spool: &Spool, committed: &AtomicU64) -> io::Result<()> {
         self.connection.set_timeout(TICK)?;
         let (mut buffer, mut held) = (vec![0; READ_SIZE], 0);
         let (mut heard, mut acknowledged) = (Instant::now(), None::<(u64, Instant)>);
-        let mut can_send = true;
+        let (mut can_send, mut is_ack_requested) = (true, false);
         while spool.why_ended().is_none() {
             let offset = if self.product == Product::Quorate { committed.load(Relaxed) } else { 0 };
             if can_send
@@ -151,6 +165,10 @@ impl Link {
                 can_send =
                     send(&mut self.connection, &["REPLCONF", "ACK", &offset.to_string()]).is_ok();
                 acknowledged = Some((offset, Instant::now()));
+            }
+            if is_ack_requested && heard.elapsed() >= ACK_INTERVAL {
+                is_ack_requested = false;
+                self.check_not_shutting_down()?;
             }
             if held == 0 {
                 match self.connection.input().read(&mut buffer) {
@@ -167,6 +185,7 @@ impl Link {
                 }
             }
             heard = Instant::now();
+            is_ack_requested |= buffer[..held].ends_with(ACK_REQUEST_END);
             if spool.push(&buffer[..held]) {
                 held = 0;
             } else {
@@ -187,12 +206,6 @@ pub(crate) fn await_acknowledged_writes(
 ) -> Result<(), Failure> {
     Link::request(node, options, Some(&Position::new(id.to_owned(), offset, 0)))?.answer()?;
     Ok(())
-}
-
-pub(super) fn is_shutting_down(server: &Target, options: &ConnectOptions) -> bool {
-    Remote::open_unchecked(server, options, SHUTDOWN_CHECK_TIMEOUT)
-        .and_then(|mut remote| remote.request(&["INFO", "server"]))
-        .is_ok_and(|info| info.info_field(SHUTDOWN_FIELD).is_some())
 }
 
 fn closed() -> io::Error {

@@ -31,8 +31,6 @@ pub(super) struct Gauges {
     pub(super) read: AtomicU64,
     /// The offset that is committed on all shards. Both offsets are 0 during a copy.
     pub(super) committed: AtomicU64,
-    /// Whether the primary has sent REPLCONF GETACK since the last check.
-    pub(super) is_ack_requested: AtomicBool,
 }
 
 impl Gauges {
@@ -43,7 +41,6 @@ impl Gauges {
             is_copying: AtomicBool::new(offset.is_none()),
             read: AtomicU64::new(offset.unwrap_or(0)),
             committed: AtomicU64::new(offset.unwrap_or(0)),
-            is_ack_requested: AtomicBool::new(false),
         }
     }
 }

@@ -14,12 +14,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{ConnectOptions, Nodes};
+use client::Nodes;
 use tool::output::duration;
 
 use super::{
     halt::Halt,
-    link::{self, Link},
+    link::Link,
     position::Position,
     report::{Gauges, Report},
     selection::{Routes, Selection},
@@ -147,18 +147,6 @@ impl<'scope, 'env> Round<'scope, 'env> {
             }
         }
         Ok(())
-    }
-
-    /// Disconnects from each primary that is shutting down. It would wait until `shutdown-timeout` for the
-    /// acknowledgement that it has asked for, which this tool never gives.
-    pub(super) fn leave_stopping_primaries(&self, options: &ConnectOptions) {
-        for Followed { primary, gauges, .. } in &self.streams {
-            if gauges.is_ack_requested.swap(false, Relaxed)
-                && link::is_shutting_down(&primary.address, options)
-            {
-                gauges.spool.end(&format!("{} is shutting down", primary.address));
-            }
-        }
     }
 
     /// Stops all streams because of `halt`. Returns whether any has committed something.

@@ -334,7 +334,6 @@ impl<'a> Session<'a> {
         let (mut watched, mut unstable_since) = (Instant::now(), None);
         loop {
             round.wait(RETRY_INTERVAL)?;
-            round.leave_stopping_primaries(&self.source.options);
             if watched.elapsed() < WATCH_INTERVAL && round.lost().next().is_none() {
                 continue;
             }

@@ -82,9 +82,6 @@ impl Stream<'_> {
             ) {
                 Step::Complete { args, consumed, .. } => {
                     (start, offset) = (start + consumed, offset + consumed as u64);
-                    if args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"replconf")) {
-                        self.gauges.is_ack_requested.store(true, Relaxed);
-                    }
                     match translator.add(args, &rest[..consumed]) {
                         Ok(true) => self.end_unit(&mut translator, offset, ahead)?,
                         Ok(false) => {}
