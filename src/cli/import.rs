@@ -37,7 +37,7 @@ Any node of a Redis Cluster stands for all its primaries.
 
 With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --to. The
 databases must be empty: --follow --replace-all empties them and exits, so run that once by hand
-first. An unreachable source or cluster is tried again for as long as --timeout.
+first. A source or cluster that becomes unreachable is tried again for as long as --timeout.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.

@@ -55,7 +55,9 @@ fn redis_does_not_rely_on_the_tool() {
     nodes.wait_for_value("a", "1");
     assert_eq!(redis::cmd("WAIT").arg(1).arg(500).query::<u64>(&mut connection).unwrap(), 0);
     send(&redis, "FAILOVER TIMEOUT 500");
-    wait_until("the end of the failover", || text(redis.port, "INFO").contains("state:no-failover"));
+    wait_until("the end of the failover", || {
+        text(redis.port, "INFO").contains("state:no-failover")
+    });
     nodes.process(0).signal("STOP");
     send(&redis, "INCR a");
     redis.process.signal("TERM");

@@ -20,10 +20,7 @@ use std::{
 
 use clap::Args;
 use client::{ConnectOptions, Connection, Target, Targets};
-use tool::{
-    Failure,
-    output::{print_bytes, warn},
-};
+use tool::{Failure, output::print_bytes};
 
 use crate::cli::{durations, login::Login};
 use activity::{Activity, Meter, View};
@@ -142,9 +139,6 @@ impl Top {
             for_each(nodes, |name, node| node.poll(name, view, interval));
         };
         poll(nodes, self.view);
-        if nodes.values().flat_map(|node| &node.now).any(|sample| !sample.has_problem_list()) {
-            warn(format_args!("to see all problems, the user needs +statusjson +client|list"));
-        }
         let mut screen = None;
         loop {
             let mut due = Instant::now() + interval;

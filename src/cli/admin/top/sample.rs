@@ -23,6 +23,8 @@ pub(super) struct Sample {
     pub(super) info: Info,
     /// `None` if the user may not run STATUSJSON.
     status: Option<Status>,
+    /// The reply to STATUS in that case, whose lines about problems are shown as they are.
+    status_text: String,
     /// `None` if there is only one shard, or the user may not list them.
     shards: Option<ShardList>,
 }
@@ -33,23 +35,23 @@ impl Sample {
     pub(super) fn take(connection: &mut Connection, last: Option<&Self>) -> io::Result<Self> {
         let (info, at) = (Info::of_node(connection)?, Instant::now());
         let mut status: Option<Status> = None;
-        if last.is_none_or(Self::has_problem_list) {
+        if last.is_none_or(|last| last.status.is_some()) {
             match connection.call(&["STATUSJSON"])? {
                 Value::Error(why) if why.starts_with("NOPERM") => {}
                 Value::Error(why) => return Err(io::Error::other(why)),
                 reply => status = Some(reply.parse_json()?),
             }
         }
+        let status_text = match status {
+            Some(_) => String::new(),
+            None => connection.call_checked(&["STATUS"])?.lossy_text().into_owned(),
+        };
         let shards = match &mut status {
             _ if info.field("shard_id").is_none() => None,
             Some(status) => status.shards.take(),
             None => connection.call(&["SHARDS", "JSON"])?.parse_json().ok(),
         };
-        Ok(Self { at, info, status, shards })
-    }
-
-    pub(super) const fn has_problem_list(&self) -> bool {
-        self.status.is_some()
+        Ok(Self { at, info, status, status_text, shards })
     }
 
     /// Returns how much a counter of INFO has risen per second since an earlier sample, or `None` if the node was
@@ -86,7 +88,7 @@ impl Sample {
 
     /// The node's warnings: that it has no leader, or that its strong databases differ from those of its peers.
     pub(super) fn warnings(&self) -> impl Iterator<Item = &str> {
-        self.problems(&WARNINGS)
+        self.problems(&WARNINGS).chain(self.lines("outage ")).chain(self.lines("databases "))
     }
 
     /// The id of the node's shard, or `None` if the cluster has only one.
@@ -96,7 +98,9 @@ impl Sample {
 
     /// The progress of slot moves, if there are any.
     pub(super) fn moves(&self) -> Option<String> {
-        let list = self.shards.as_ref()?;
+        let Some(list) = &self.shards else {
+            return self.lines("moves ").next().map(str::to_owned);
+        };
         let Moves { slots_left: left, percent, seconds_left } = list.moves?;
         Some(match seconds_left {
             _ if list.stopped => format!("stopped with {left} slots left; SHARDS BALANCE goes on"),
@@ -109,7 +113,7 @@ impl Sample {
 
     /// The problems that the node reports about other shards or slot moves.
     pub(super) fn shard_problems(&self) -> impl Iterator<Item = &str> {
-        self.problems(&SHARD_PROBLEMS)
+        self.problems(&SHARD_PROBLEMS).chain(self.lines("shards "))
     }
 
     /// The node's name in the cluster.
@@ -119,11 +123,7 @@ impl Sample {
 
     /// What keeps the node from voting, if anything.
     pub(super) fn stuck(&self) -> Option<&str> {
-        if self.has_problem_list() {
-            self.problems(&["stuck"]).next()
-        } else {
-            self.info.field("obstacle")
-        }
+        self.problems(&["stuck"]).chain(self.lines("stuck ")).next()
     }
 
     /// The names of all nodes that this one knows, also those of other shards.
@@ -141,6 +141,11 @@ impl Sample {
     pub(super) fn suspects(&self, name: &str) -> bool {
         let is_unlinked = || self.info.peers().any(|peer| peer.name == name && !peer.is_linked);
         self.health_of(name).map_or_else(is_unlinked, MemberHealth::is_suspect)
+    }
+
+    /// Returns the lines of STATUS that have this label, without it.
+    fn lines(&self, label: &'static str) -> impl Iterator<Item = &str> {
+        self.status_text.lines().filter_map(move |line| line.strip_prefix(label)).map(str::trim)
     }
 
     fn health_of(&self, name: &str) -> Option<&MemberHealth> {
@@ -182,7 +187,13 @@ pub(super) mod tests {
             operations * 1500
         );
         let status = serde_json::from_str(STATUS).expect("a status");
-        Sample { at, info: Info::parse(&(info + MEMBERS)), status, shards: None }
+        Sample {
+            at,
+            info: Info::parse(&(info + MEMBERS)),
+            status,
+            status_text: String::new(),
+            shards: None,
+        }
     }
 
     #[test]
@@ -206,7 +217,10 @@ pub(super) mod tests {
         let names = ["localhost:9000", "localhost:9001", "localhost:9002"];
         let full = sample(Instant::now(), 1, 1);
         assert_eq!((full.name(), full.stuck()), (Some(names[0]), Some("something is in the way")));
-        let limited = Sample { status: None, ..full.clone() };
+        let status_text = "stuck      something is in the way\noutage     no leader\n".to_owned();
+        let limited = Sample { status: None, status_text, ..full.clone() };
+        assert_eq!(limited.stuck(), full.stuck());
+        assert!(limited.warnings().eq(["no leader"]));
         for (sample, suspects) in [(full, [false, true, true]), (limited, [false, false, true])] {
             assert!(sample.nodes().eq(names));
             assert_eq!(names.map(|name| sample.suspects(name)), suspects);
