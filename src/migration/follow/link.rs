@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{ConnectOptions, Connection, Remote, Target, Value, append_request};
+use client::{ConnectOptions, Connection, Target, Value, append_request};
 use tool::{Failure, output::escape_controls};
 
 use super::{
