@@ -407,7 +407,7 @@ fn databases_that_stay_behind_are_stopped_only_on_request() {
 }
 
 #[test]
-fn a_redis_that_has_dropped_a_command_is_not_opened_until_it_has_copied_again() {
+fn a_redis_that_has_dropped_a_command_or_would_evict_is_not_opened() {
     if !installed("redis-server") {
         return;
     }
@@ -422,6 +422,9 @@ fn a_redis_that_has_dropped_a_command_is_not_opened_until_it_has_copied_again() 
         ask(redis.port, words).unwrap();
     }
     redis.wait_for_link();
+    ask(redis.port, "CONFIG SET maxmemory 1000 maxmemory-policy allkeys-lru").unwrap();
+    expect_refusal(&cut_over(source, redis.port), 1, &["would evict"]);
+    ask(redis.port, "CONFIG SET maxmemory 0").unwrap();
     expect_success(&cut_over(source, redis.port));
     assert_eq!(text(redis.port, "SRANDMEMBER set"), "a");
 }

@@ -144,10 +144,15 @@ fn a_key_that_was_left_out_still_replaces_others() {
     redis::cmd("RESTORE").arg(("restored", 0, payload, "REPLACE")).exec(&mut connection).unwrap();
     send(
         &redis,
-        "RENAME array renamed; XADD events IDMPAUTO me MAXLEN ~ 5 LIMIT 9 * f v; RENAME kept last",
+        "RENAME array renamed; XADD events IDMPAUTO me MAXLEN ~ 5 LIMIT 9 * f v; \
+         XADD events IDMPAUTO me MAXLEN 0 * f v; XADD events IDMPAUTO me * f v; RENAME kept last",
     );
     nodes.wait_for_value("last", "1");
     assert_eq!(["DBSIZE", "XLEN events"].map(|read| nodes.client(0).ask(read)), ["2", "1"]);
+    assert_eq!(
+        ask(nodes.ports[0], "XRANGE events - +").unwrap(),
+        ask(redis.port, "XRANGE events - +").unwrap()
+    );
 }
 
 #[test]
@@ -164,6 +169,24 @@ fn a_source_that_has_lost_most_keys_in_a_restart_is_not_copied() {
     assert_eq!(tool.wait().code(), Some(2));
     wait_for_output(&tool, "The source shows only 1 key,");
     assert_eq!(nodes.client(0).ask("DBSIZE"), "21");
+}
+
+#[test]
+fn a_source_that_restarts_during_the_copy_is_copied_once_it_has_loaded() {
+    if !installed("redis-server") {
+        return;
+    }
+    let lines =
+        "rdbcompression no\nkey-load-delay 10000\nloading-process-events-interval-bytes 1024";
+    let (nodes, mut redis) = (Nodes::start(1), Redis::start(lines));
+    (0..300).for_each(|number| send(&redis, &format!("SETRANGE k{number} 10000 x")));
+    send(&redis, "SAVE; CONFIG SET rdb-key-save-delay 20000");
+    let _tool = follow(&url(redis.port), &nodes, &[]);
+    wait_until("a part of the copy", || {
+        nodes.client(0).ask("DBSIZE").parse().is_ok_and(|keys: u32| keys >= 100)
+    });
+    redis.restart();
+    nodes.client(0).wait_for("DBSIZE", "300");
 }
 
 #[test]

@@ -165,8 +165,9 @@ fn the_move_page_leads_to_quorate_and_back() {
 fn import_once(mut page: Page, redis: &Redis) {
     page.run("--replace-all");
     assert!(page.run("compare").ends_with("equal\n"));
-    ask(redis.port, "SAVE").unwrap();
-    fs::copy(redis.folder.path().join("dump.rdb"), page.folder.path().join("dump.rdb")).unwrap();
+    ask(redis.port, "SAVE").expect("a written file");
+    fs::copy(redis.folder.path().join("dump.rdb"), page.folder.path().join("dump.rdb"))
+        .expect("a written file");
     for part in ["dump.rdb", "--rdb", "--db"] {
         assert!(page.run(part).contains("imported    3 keys"), "{part}");
     }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, slice, time::Duration};
 
 use base::slot::SLOTS;
-use client::{BUSY_TIMEOUT, ConnectOptions, Remote, Retry, Targets, Value};
-use tool::Failure;
+use client::{BUSY_TIMEOUT, ConnectOptions, Info, Remote, Retry, Targets, Value};
+use tool::{Failure, output::size};
 
 use super::{
     replicas,
@@ -124,6 +124,7 @@ impl Successor {
                 let is_replica = info.info_field("role") != Some("master");
                 if is_replica {
                     check_no_command_failed(&info, &self.nodes)?;
+                    check_memory(&Info::of(&info), &self.nodes)?;
                 }
                 Ok(vec![is_replica.then(|| Streams::from([(all.stream(), point)]))])
             }
@@ -193,6 +194,22 @@ fn check_no_command_failed(info: &Value, replica: &Targets) -> Result<(), Failur
              so that it copies all keys again"
         ))),
     }
+}
+
+/// Fails if a Redis replica is above its `maxmemory`, which takes effect only when it is promoted.
+fn check_memory(info: &Info, replica: &Targets) -> Result<(), Failure> {
+    let [used, exempt, limit] = ["used_memory", "mem_not_counted_for_evict", "maxmemory"]
+        .map(|name| info.number(name).unwrap_or(0));
+    let counted = used.saturating_sub(exempt);
+    if limit == 0 || counted <= limit {
+        return Ok(());
+    }
+    Err(Failure::Remote(format!(
+        "{replica} uses {}, and its maxmemory is {}, so as a primary it would evict keys or refuse writes; raise that \
+         limit",
+        size(counted),
+        size(limit)
+    )))
 }
 
 /// Lifts the fences of a promoted server's replicas. Returns a reason for each replica that it has missed.

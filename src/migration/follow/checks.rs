@@ -43,6 +43,9 @@ pub(super) fn check_source<'a>(
         let lost = |error| Halt::Lost(address.unreachable(&error).to_string());
         let mut source = Connection::open(address, options, false, TIMEOUT).map_err(lost)?;
         let info = source.call(&["INFO"]).map_err(lost)?;
+        if info.info_field("loading") == Some("1") {
+            return Err(Halt::Lost(format!("{address} is loading its data")));
+        }
         let identity = info.info_field("cluster_identity");
         // A quorate node may call itself a primary while its cluster follows the target.
         let may_replicate = identity.is_some() || info.info_field("role") != Some("master");
@@ -84,7 +87,8 @@ pub(super) fn check_not_emptied(
         here += target.count_keys(*db)?;
     }
     let positions = shards.iter().flat_map(|shard| shard.positions.values());
-    let known = Vec::from_iter(positions.filter_map(|text| Some(Position::parse(text)?.id)));
+    let known =
+        Vec::from_iter(positions.clone().filter_map(|text| Some(Position::parse(text)?.id)));
     let restarted = sizes.iter().filter(|size| !size.ids.iter().any(|id| known.contains(id)));
     let slots: u32 = restarted.map(|size| size.primary.slot_count()).sum();
     let (there, share) = (total_keys(sizes), here * u64::from(slots) / u64::from(SLOTS));
@@ -96,9 +100,10 @@ pub(super) fn check_not_emptied(
         }
         _ => return Ok(()),
     };
+    let copy = if known.len() == positions.count() { "" } else { " in an incomplete copy" };
     Err(Failure::Refused(format!(
-        "{} has {}. The source shows {shown}, so it may have lost its data, and a new copy would delete that here \
-         too. To keep it and take writes, send FOLLOW STOP",
+        "{} has {}{copy}. The source shows {shown}, so it may have lost its data, and a new copy would delete \
+         that here too. To keep it and take writes, send FOLLOW STOP",
         target.nodes.addresses,
         keys(here)
     )))

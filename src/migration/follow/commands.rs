@@ -19,7 +19,7 @@ use tool::output::display_key;
 use super::{
     halt::Halt,
     report::Report,
-    rewrite,
+    rewrite::{self, Producer},
     selection::{Routes, Selection},
 };
 
@@ -210,8 +210,10 @@ impl<'a> Translator<'a> {
             }
             "xadd" | "xtrim" => {
                 words.extend(args.iter());
-                if rewrite::stream_options(&mut words) {
-                    self.report.warn_once(NO_PRODUCERS);
+                match rewrite::stream_options(&mut words) {
+                    Producer::Absent => {}
+                    Producer::Added => self.report.warn_once(NO_PRODUCERS),
+                    Producer::Repeated => return Ok(()),
                 }
             }
             _ => return self.route(spec, db, args, raw),

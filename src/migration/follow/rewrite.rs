@@ -8,9 +8,19 @@ use base::proto::integer;
 /// The latest expiry time of a hash field in Redis and here, in the year 4199. Valkey allows later ones.
 const FIELD_EXPIRY_MS_MAX: &[u8] = b"70368744177663";
 
+/// What the options of an idempotent producer, IDMP and IDMPAUTO, have done in an XADD.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Producer {
+    Absent,
+    /// The source has added the entry.
+    Added,
+    /// The source had the entry already. It sends the command all the same, without an ID, for its replicas to ignore.
+    Repeated,
+}
+
 /// Removes LIMIT from an exact trim in XADD or XTRIM. Redis turns `~` into `=` for its replicas, which then ignore the
-/// limit. Also removes the options of idempotent producers, and returns whether there were any.
-pub(super) fn stream_options(words: &mut Vec<&[u8]>) -> bool {
+/// limit. Also removes the options of idempotent producers.
+pub(super) fn stream_options(words: &mut Vec<&[u8]>) -> Producer {
     let (mut at, mut limits, mut is_exact, mut has_producer) = (2, Vec::new(), true, false);
     while let Some(&[option, value]) = words.get(at..at + 2) {
         if is_any(option, &["maxlen", "minid"]) {
@@ -29,12 +39,15 @@ pub(super) fn stream_options(words: &mut Vec<&[u8]>) -> bool {
             break;
         }
     }
+    if has_producer && words.get(at).is_some_and(|id| id.ends_with(b"*")) {
+        return Producer::Repeated;
+    }
     if is_exact {
         for at in limits.into_iter().rev() {
             words.drain(at..at + 2);
         }
     }
-    has_producer
+    if has_producer { Producer::Added } else { Producer::Absent }
 }
 
 /// Limits the expiry time in HSETEX, and removes Valkey's conditions on the key, which have held at the source.
@@ -82,16 +95,24 @@ mod tests {
 
     #[test]
     fn only_the_options_of_a_stream_command_are_removed() {
-        for (sent, expected, has_producer) in [
-            ("XTRIM s MINID = 7-0 LIMIT 20", "XTRIM s MINID = 7-0", false),
-            ("XTRIM s LIMIT 1 ACKED MAXLEN = 5 limit 2", "XTRIM s ACKED MAXLEN = 5", false),
-            ("XTRIM s LIMIT 1 MAXLEN ~ 5", "XTRIM s LIMIT 1 MAXLEN ~ 5", false),
-            ("XADD limit 1-0 limit 5 idmp 6", "XADD limit 1-0 limit 5 idmp 6", false),
-            ("XADD s IDMP limit 1 MAXLEN = 2 LIMIT 4 1-0 f v", "XADD s MAXLEN = 2 1-0 f v", true),
-            ("XADD s NOMKSTREAM IDMPAUTO p 1-0 f v", "XADD s NOMKSTREAM 1-0 f v", true),
+        for (sent, expected, producer) in [
+            ("XTRIM s MINID = 7-0 LIMIT 20", "XTRIM s MINID = 7-0", Producer::Absent),
+            (
+                "XTRIM s LIMIT 1 ACKED MAXLEN = 5 limit 2",
+                "XTRIM s ACKED MAXLEN = 5",
+                Producer::Absent,
+            ),
+            ("XTRIM s LIMIT 1 MAXLEN ~ 5", "XTRIM s LIMIT 1 MAXLEN ~ 5", Producer::Absent),
+            ("XADD limit 1-0 limit 5 idmp 6", "XADD limit 1-0 limit 5 idmp 6", Producer::Absent),
+            (
+                "XADD s IDMP limit 1 MAXLEN = 2 LIMIT 4 1-0 f v",
+                "XADD s MAXLEN = 2 1-0 f v",
+                Producer::Added,
+            ),
+            ("XADD s NOMKSTREAM IDMPAUTO p 1-0 f v", "XADD s NOMKSTREAM 1-0 f v", Producer::Added),
         ] {
             let mut changed = words(sent);
-            assert_eq!(stream_options(&mut changed), has_producer, "{sent}");
+            assert_eq!(stream_options(&mut changed), producer, "{sent}");
             assert_eq!(changed, words(expected), "{sent}");
         }
     }

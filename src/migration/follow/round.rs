@@ -95,7 +95,9 @@ impl<'scope, 'env> Round<'scope, 'env> {
             let stream = Stream { selection, report, routes, gauges, writers, position };
             // After a panic, the other threads must not go on as if all were well.
             let halt = catch_unwind(AssertUnwindSafe(|| stream.run(copy)));
-            halts.send((index, halt.unwrap_or_else(|_| Halt::failed("internal error".to_owned()))))
+            let halt = halt.unwrap_or_else(|_| Halt::failed("internal error".to_owned()));
+            // Nobody listens once the round has stopped.
+            let _ = halts.send((index, halt));
         });
     }
 
