@@ -24,8 +24,6 @@ const KEYS: usize = 8;
 const BUSY_HOPS: u64 = 16;
 /// Time after a flush during which no slots move, by any clock.
 const FLUSH_HOLD: u64 = 899 * MS;
-/// A write that a node has relayed takes effect within this time or never, even if that node dies (S9).
-const RELAY_SPAN: u64 = 901 * MS;
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
@@ -268,7 +266,10 @@ impl<'a> LevelClient<'a> {
             {
                 register.add_in_doubt(Value { ends: u64::MAX, ..value });
                 if answer.is_none() {
-                    self.unsettled_until[key] = world.now_us() + RELAY_SPAN;
+                    // A relayed write takes effect within half of the request timeout or never, even if the node that
+                    // relayed it dies (S9).
+                    let span = (world.case.config.timing.request.0 / 2 + 1) * MS;
+                    self.unsettled_until[key] = world.now_us() + span;
                 }
                 return Ok(());
             }
