@@ -11,7 +11,7 @@ use data::store::strong::{Change, Tables};
 use log::Entry;
 use memory_disk::MemoryDisk;
 use node::backup::{
-    CommittedEntry, HistoryError, Point, Replay, Stamp, TIME_AHEAD_MAX_MS, Timeline, Walked,
+    CommittedEntry, HistoryError, Point, Replay, Span, Stamp, TIME_AHEAD_MAX_MS, Timeline, Walked,
 };
 
 use super::{
@@ -126,7 +126,7 @@ impl History<'_> {
         let last = match self.timeline.recover(disk, point, 0, &mut apply, &mut |_| {}) {
             Ok(recovered) => recovered.last,
             Err(HistoryError::Damaged(_)) if self.may_be_damaged => return Ok(()),
-            Err(HistoryError::Outside(_)) if !self.has(point) => return Ok(()),
+            Err(HistoryError::Outside(_)) if !self.has(disk, point) => return Ok(()),
             Err(error) => return Err(format!("can't be recovered: {error}")),
         };
         let next = self.entries.iter().find(|entry| entry.position() > last.position());
@@ -149,7 +149,7 @@ impl History<'_> {
 
     /// Whether the walk has named this point, and no other entry can be meant by it. After a disaster recovery start
     /// or a wrong clock, two parts of the history may have the same positions or times.
-    fn has(&self, point: Point) -> bool {
+    fn has(&self, disk: &mut MemoryDisk, point: Point) -> bool {
         let spans = &self.walked.spans;
         let mut pairs = spans.iter().zip(spans.iter().skip(1));
         match point {
@@ -158,10 +158,20 @@ impl History<'_> {
                     && spans.iter().any(|span| span.positions.contains(&index))
             }
             Point::Time(ms) => {
-                let mut times = spans.iter().filter_map(|span| span.times_ms.as_ref());
+                let has_time =
+                    |span: &Span| span.times_ms.as_ref().is_some_and(|times| times.contains(&ms));
+                let Some(at) = spans.iter().position(has_time) else { return false };
+                // If the time was set back within a gap, only the snapshot after that gap may show it.
                 self.entries.is_sorted_by_key(|entry| entry.time_ms)
-                    && times.any(|times| times.contains(&ms))
+                    && !spans[at + 1..].iter().any(|later| self.begins_before(disk, later, ms))
             }
         }
+    }
+
+    /// Whether the first state of a span has a time before `ms`.
+    fn begins_before(&self, disk: &mut MemoryDisk, span: &Span, ms: u64) -> bool {
+        let first = Point::Position(*span.positions.start());
+        let recovered = self.timeline.recover(disk, first, 0, &mut |_| {}, &mut |_| {});
+        recovered.is_ok_and(|recovered| recovered.last.time_ms.is_some_and(|time| time < ms))
     }
 }
