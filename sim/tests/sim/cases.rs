@@ -65,6 +65,12 @@ fn a_cut_that_removes_nothing_acknowledged_is_no_loss_on_an_unreadable_disk() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+#[test]
+fn a_request_that_waited_for_the_busy_leader_of_a_joining_shard_is_relayed() {
+    let case = Case::from_json(include_str!("joining_leader_is_busy.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 /// In every fourth seed with leases, the leader is deposed while clients read from it.
 #[test]
 fn leases_allow_a_stale_read_only_if_the_clocks_exceed_their_bound() {

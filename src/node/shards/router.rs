@@ -40,6 +40,9 @@ pub(super) struct Router {
     /// Clients with a write in doubt on the link to this node's own shard. Their later requests take that link too, so
     /// that the write can't overtake them.
     in_doubt: BTreeSet<LinkId>,
+    /// When the router got its first request. No timeout starts earlier, because until then requests have waited for
+    /// this node's own shard, which may have been slow to learn of the others.
+    started_at: Option<Instant>,
     /// No client has a timer before this time.
     pub(super) due_at: Option<Instant>,
 }
@@ -78,6 +81,7 @@ impl Router {
             runnable: VecDeque::new(),
             stalled: BTreeSet::new(),
             in_doubt: BTreeSet::new(),
+            started_at: None,
             due_at: None,
         }
     }
@@ -170,9 +174,10 @@ impl Router {
     ) -> Round {
         let Some(routed) = strong.routed(client, routing.now) else { return Round::Nothing };
         let requests = &routed.batch.requests;
+        let started_at = *self.started_at.get_or_insert(routing.now);
         let pending = self.pending.entry(client).or_insert_with(|| Pending {
             scatter: Scatter::new(&routed, routing),
-            since: Some(routed.since),
+            since: Some(routed.since.max(started_at)),
             sent_at: routing.now,
             has_progress: false,
             retry_at: None,
