@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `channels` | the published messages, and the oracle for what one subscriber has received |
 //! | `subscribers` | publishers and subscribers |
+//! | `skipped_shards` | the nodes that have missed the whole life of a shard |
 //! | `caches` | clients with CLIENT TRACKING, and their oracle |
 //! | `keyspace` | subscribers of keyspace events, and the oracles for those events and for eviction |
 
 mod caches;
 mod channels;
 mod keyspace;
+mod skipped_shards;
 mod subscribers;
 
 use super::{

@@ -1,6 +1,9 @@
 //! Publishers and subscribers at any node.
 
-use super::channels::{Channel, Outcome, Received, Sort};
+use super::{
+    channels::{Channel, Outcome, Received, Sort},
+    skipped_shards::SkippedShards,
+};
 use crate::{
     chance::Chance,
     event_sim::World,
@@ -16,7 +19,7 @@ const ORACLE: &str = "messages";
 /// The database of the channels' counters. No other client flushes it.
 const DB: u8 = 5;
 const SORTS: [Sort; 5] = [Sort::Counted, Sort::Counted, Sort::Plain, Sort::Plain, Sort::Loose];
-/// How long after a fault of its own a node may still discover that it has missed messages of a shard.
+/// How long after a fault or a stall a node may still discover that it has missed messages of a shard.
 const GAP_DELAY: u64 = 2000 * MS;
 const SUBSCRIBERS_MAX: usize = 5;
 /// Maximum number of messages on one channel in one run.
@@ -28,6 +31,7 @@ pub(in crate::event_sim::shards) struct Subscribers {
     /// For each channel, the pending publish: its connection, its message number, and when it was sent.
     sending: Vec<Option<(Connection, u64, u64)>>,
     all: Vec<Subscriber>,
+    skipped: SkippedShards,
     pub(in crate::event_sim::shards) messages: u64,
     pub(in crate::event_sim::shards) transactions: u64,
 }
@@ -55,6 +59,7 @@ impl Subscribers {
             channels: SORTS.into_iter().enumerate().map(channel).collect(),
             sending: SORTS.iter().map(|_| None).collect(),
             all: Vec::new(),
+            skipped: SkippedShards::default(),
             messages: 0,
             transactions: 0,
         }
@@ -133,6 +138,7 @@ impl Subscribers {
         context: Context<'_>,
     ) -> Result<(), Failure> {
         (0..SORTS.len()).for_each(|at| self.take_reply(world, at));
+        self.skipped.observe(world);
         for mut one in std::mem::take(&mut self.all) {
             let (node, start) = (one.connection.node, one.start);
             let wrong = |why: String| {
@@ -150,8 +156,13 @@ impl Subscribers {
                     world
                         .log(format_args!("the subscriber of {start} us on n{node} ends: {error}"));
                     one.connection.leave(world);
+                    let has_skipped_shard = error.contains("may miss messages")
+                        && self
+                            .skipped
+                            .last_time(node)
+                            .is_some_and(|at| world.now_us() <= at + GAP_DELAY);
                     // A transaction that races with the addition of the first new shard is refused with CROSSSLOT.
-                    if !error.starts_with("CROSSSLOT") {
+                    if !error.starts_with("CROSSSLOT") && !has_skipped_shard {
                         let delay = if context.excused_until[node] > 0 { GAP_DELAY } else { 0 };
                         context.excuse(
                             node,
