@@ -68,7 +68,11 @@ class Server:
         return call(self.port, *words)
 
     def shows(self, text: str) -> bool:
-        return text in self.call("INFO", "replication")
+        try:
+            return text in self.call("INFO", "replication")
+        except ConnectionError:
+            # A Sentinel closes all clients of a server whose role it changes.
+            return False
 
 
 class Alone:
