@@ -19,6 +19,8 @@ pub(crate) struct Congestion {
     since: Instant,
     /// Number of pings since the last message for the strong databases.
     pings: u8,
+    /// When a ping last arrived, or was last reported as overdue.
+    pinged_at: Instant,
 }
 
 /// Hashes nothing: the exhaustive search lets an election start at any point, so these fields must not distinguish its
@@ -29,14 +31,17 @@ impl std::hash::Hash for Congestion {
 
 impl Congestion {
     pub(crate) const fn new(now: Instant) -> Self {
-        Self { since: now, pings: PINGS_MAX }
+        Self { since: now, pings: PINGS_MAX, pinged_at: now }
     }
 
     #[inline]
     pub(crate) const fn on_frame(&mut self, now: Instant, frame: &Frame<'_>) {
         match frame {
             Frame::Strong { .. } => (self.since, self.pings) = (now, 0),
-            Frame::Ping { .. } => (self.since, self.pings) = (now, self.pings.saturating_add(1)),
+            Frame::Ping { .. } => {
+                (self.since, self.pings) = (now, self.pings.saturating_add(1));
+                self.pinged_at = now;
+            }
             _ => {}
         }
     }
@@ -50,6 +55,16 @@ impl Congestion {
             self.since = now;
         }
         is_delayed
+    }
+
+    /// Called when bytes arrive. Returns true once for every two heartbeats that pass without a ping.
+    #[inline]
+    pub(crate) fn poll_overdue_ping(&mut self, now: Instant, heartbeat: Millis) -> bool {
+        let is_overdue = now > self.pinged_at + heartbeat + heartbeat;
+        if is_overdue {
+            self.pinged_at = now;
+        }
+        is_overdue
     }
 }
 
@@ -72,6 +87,18 @@ mod tests {
         let reported: Vec<u64> =
             (0..500).step_by(60).filter(|ms| link.poll_delay(at(*ms), HEARTBEAT)).collect();
         assert_eq!(reported, [120, 240, 360, 480]);
+    }
+
+    #[test]
+    fn a_ping_is_overdue_every_two_heartbeats_even_if_raft_messages_arrive() {
+        let mut link = Congestion::new(at(0));
+        link.on_frame(at(100), &PING);
+        let is_overdue = |ms: &u64| {
+            link.on_frame(at(*ms), &RAFT);
+            link.poll_overdue_ping(at(*ms), HEARTBEAT)
+        };
+        let reported: Vec<u64> = (100..900).step_by(50).filter(is_overdue).collect();
+        assert_eq!(reported, [350, 600, 850]);
     }
 
     #[test]

@@ -257,6 +257,13 @@ impl PeerLink {
         self.congestion.poll_delay(now, heartbeat).then_some(from)
     }
 
+    /// Returns the member that dialed this link, if its pings may be queued behind the bytes that have just arrived.
+    #[inline]
+    pub fn poll_overdue_ping(&mut self, now: Instant, heartbeat: Millis) -> Option<NodeId> {
+        let Side::Accepted { from: Some(from), begun: true } = self.side else { return None };
+        self.congestion.poll_overdue_ping(now, heartbeat).then_some(from)
+    }
+
     /// Returns the bytes to write while frames that may contain versions wait for the disk. After `delay`, heartbeats
     /// and the messages of the strong databases overtake them, so that a slow disk does not make this node seem dead.
     pub fn poll_urgent(&mut self, now: Instant, delay: Millis) -> &[u8] {

@@ -59,6 +59,9 @@ impl Node {
         open.link.keep(input);
         let (side, delayed) =
             (open.side(), open.poll_delayed(now.mono, self.setup.timing.heartbeat));
+        if let Some(from) = open.poll_overdue_ping(now.mono, self.setup.timing.heartbeat) {
+            self.on_overdue_ping(link, from);
+        }
         if let Some((from, _)) = applied(&self.replica, side).filter(|at| Some(*at) != before) {
             self.with_replica(|replica| replica.acknowledge(from));
         }

@@ -404,6 +404,16 @@ impl Node {
         self.links.send(link, &Frame::Pong { asked_ms, wall_ms });
     }
 
+    /// Sends a sign of life to a dialer whose pings are queued behind other data, so that it keeps the link open. A
+    /// pong can't serve, because the dialer compares clocks by the time of the ping.
+    pub(crate) fn on_overdue_ping(&mut self, link: LinkId, from: NodeId) {
+        let health = self.health();
+        if let Some(peer) = self.peers.get_mut(from) {
+            peer.health.sent = health;
+            self.links.send(link, &health.frame());
+        }
+    }
+
     /// Handles the response to a ping. `wall_ms` is the peer's wall clock, and `asked_ms` is when the ping was sent.
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
         self.replica.wall_clock.on_received(now.mono, from, asked_ms, wall_ms);
