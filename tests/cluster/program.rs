@@ -382,7 +382,7 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
     assert_eq!(nodes.client(1).ask("ACL SETUSER monitor on >secret +status +info"), "OK");
     let limited = login(&["-a", "secret", "--user", "monitor"]);
     assert!(limited.stdout.contains(&format!("! {gone}: no answer to")), "{}", limited.stdout);
-    assert!(limited.code == Some(0) && limited.stderr.contains("+statusjson"));
+    assert_eq!((limited.code, limited.stderr.as_str()), (Some(0), ""));
     let outcome = quorate(&["top", "localhost:1", "--once"]);
     assert_eq!(outcome.code, Some(1));
     assert!(outcome.stderr.starts_with("quorate: no node answers: localhost:1: "));

@@ -315,3 +315,9 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         assert_eq!(failure.map(|failure| failure.oracle), Some(oracle), "{}", mutant.name());
     }
 }
+
+#[test]
+fn a_slow_link_stays_open_while_a_forwarded_batch_delays_its_pings() {
+    let case = Case::from_json(include_str!("long_forward_on_a_slow_link.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
