@@ -316,6 +316,14 @@ named! {
         NamesFirstMember => "names_first_member",
         /// An archive uses a checkpoint before it has the log that was written during that checkpoint.
         ArchivesCheckpointEarly => "archives_checkpoint_early",
+        /// A new copy of a followed source empties the target first.
+        CopyEmptiesTarget => "copy_empties_target",
+        /// The deletions of a slot move at a followed source are applied.
+        FollowsMovedKeys => "follows_moved_keys",
+        /// A followed member that lags behind its cluster passes for current.
+        LagPassesForCurrent => "lag_passes_for_current",
+        /// A cut-over waits only for the writes before it has fenced the source.
+        OpensBeforeFence => "opens_before_fence",
     }
 }
 
