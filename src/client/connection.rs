@@ -4,12 +4,12 @@
 
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     time::Duration,
 };
 
 use base::proto::append_header;
-use tool::output::warn;
+use tool::{output::warn, runtime::Socket};
 
 use crate::{
     options::ConnectOptions,
@@ -26,7 +26,7 @@ const REJECTIONS: [&str; 3] =
     ["DENIED ", "ERR max number of clients reached", "ERR this node speaks TLS only"];
 
 pub struct Connection {
-    reader: BufReader<Stream<TcpStream>>,
+    reader: BufReader<Stream<Box<dyn Socket>>>,
     /// The timeout of each read and write.
     timeout: Duration,
     /// The server's name, from its reply to HELLO.
@@ -63,7 +63,7 @@ impl Connection {
     }
 
     fn log_in(
-        socket: TcpStream,
+        socket: Box<dyn Socket>,
         target: &Target,
         options: &ConnectOptions,
         resp3: bool,
@@ -93,7 +93,7 @@ impl Connection {
     }
 
     fn handshake(
-        socket: TcpStream,
+        socket: Box<dyn Socket>,
         target: &Target,
         options: &ConnectOptions,
         timeout: Duration,
@@ -121,9 +121,7 @@ impl Connection {
     /// Sets the timeout of each later read and write.
     pub fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
         self.timeout = timeout;
-        let socket = self.reader.get_mut().socket();
-        socket.set_read_timeout(Some(timeout))?;
-        socket.set_write_timeout(Some(timeout))
+        self.reader.get_mut().socket().set_timeout(timeout)
     }
 
     fn authenticate(&mut self, options: &ConnectOptions, resp3: bool) -> io::Result<()> {
@@ -160,7 +158,7 @@ impl Connection {
 
     /// The server's address.
     pub fn address(&mut self) -> io::Result<SocketAddr> {
-        self.reader.get_mut().socket().peer_addr()
+        self.reader.get_mut().socket().peer_address()
     }
 
     /// Sends one of the opening requests, AUTH or HELLO. Fails if the reply rejects the connection.

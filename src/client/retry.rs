@@ -1,9 +1,8 @@
 //! The pauses and the limit of a loop that repeats a request or waits for a state.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use tool::runtime;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
@@ -16,7 +15,7 @@ pub struct Retry {
 impl Retry {
     /// Allows attempts for `patience` from now, with a pause of `interval` between them.
     pub fn within(patience: Duration, interval: Duration) -> Self {
-        Self { interval, patience, pauses_left: usize::MAX, begun: Instant::now() }
+        Self { interval, patience, pauses_left: usize::MAX, begun: runtime::now() }
     }
 
     /// Allows this many attempts after the first, however long they take.
@@ -30,7 +29,7 @@ impl Retry {
             return false;
         }
         self.pauses_left -= 1;
-        thread::sleep(self.interval);
+        runtime::sleep(self.interval);
         true
     }
 
@@ -40,11 +39,11 @@ impl Retry {
 
     /// Grants the whole patience again.
     pub fn on_progress(&mut self) {
-        self.begun = Instant::now();
+        self.begun = runtime::now();
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        runtime::since(self.begun)
     }
 }
 

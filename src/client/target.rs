@@ -10,7 +10,10 @@ use std::{
 };
 
 use base::address::{Address, without_password};
-use tool::Failure;
+use tool::{
+    Failure,
+    runtime::{self, Socket},
+};
 
 use crate::timeout::{describe, timeout_error};
 
@@ -79,19 +82,22 @@ impl Target {
     ///
     /// A connection to a Unix socket is returned as a `TcpStream` too: reads, writes and their timeouts are the same
     /// for all stream sockets.
-    pub fn dial(&self, timeout: Duration) -> io::Result<TcpStream> {
+    pub fn dial(&self, timeout: Duration) -> io::Result<Box<dyn Socket>> {
+        if let Some(simulator) = runtime::simulator() {
+            return simulator.connect(&self.host, self.port, timeout);
+        }
         if let Some(path) = &self.unix_socket {
             // Unlike a blocking connect, this one fails at once if the server's backlog is full.
             let stream = TcpStream::from(OwnedFd::from(mio::net::UnixStream::connect(path)?));
             stream.set_nonblocking(false)?;
-            return Ok(stream);
+            return Ok(Box::new(stream));
         }
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.resolve(timeout)? {
             match TcpStream::connect_timeout(&address, timeout) {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
-                    return Ok(stream);
+                    return Ok(Box::new(stream));
                 }
                 Err(error) => last = describe(error, timeout),
             }

@@ -7,6 +7,8 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use crate::runtime::simulator;
+
 /// Maximum number of bytes of a key that are shown.
 pub const KEY_DISPLAY_MAX: usize = 100;
 
@@ -15,7 +17,10 @@ static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// Prints to stdout and flushes. A closed stdout is not an error: a node must not exit because of it.
 pub fn print(text: fmt::Arguments<'_>) {
-    print_bytes(text.to_string().as_bytes());
+    match simulator() {
+        Some(simulator) => simulator.print(&text.to_string()),
+        None => _ = print_bytes(text.to_string().as_bytes()),
+    }
 }
 
 /// Prints to stdout and flushes. Returns false if stdout is closed.
@@ -85,5 +90,8 @@ pub fn display_key(key: &[u8]) -> String {
 
 /// Prints a warning to stderr. A closed stderr is not an error.
 pub fn warn(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr(), "quorate: warning: {text}");
+    match simulator() {
+        Some(simulator) => simulator.print(&format!("warning: {text}\n")),
+        None => _ = writeln!(io::stderr(), "quorate: warning: {text}"),
+    }
 }

@@ -7,7 +7,10 @@ use std::{
 
 use rustix::termios::tcgetwinsize;
 
-use crate::output::{duration, size};
+use crate::{
+    output::{duration, size},
+    runtime::simulator,
+};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The remaining time is shown only after this long, because an earlier estimate is unreliable.
@@ -25,7 +28,7 @@ pub struct Progress {
 
 impl Progress {
     pub fn new(label: &str) -> Self {
-        let on_terminal = io::stderr().is_terminal();
+        let on_terminal = simulator().is_none() && io::stderr().is_terminal();
         Self { label: label.to_owned(), on_terminal, begun: Instant::now(), drawn: None }
     }
 
