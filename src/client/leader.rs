@@ -132,8 +132,8 @@ impl<'a> LeaderClient<'a> {
         reply.inspect_err(|_| self.connection = None)
     }
 
-    /// Sends a request that is safe to repeat, until it gets a lasting answer. An error reply is a failure.
-    pub fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
+    /// Sends a request that is safe to repeat, until it gets a lasting answer. That may be an error.
+    pub fn request(&mut self, words: &[&str]) -> Result<Value, Failure> {
         let failing_before = self.failing;
         let reply = loop {
             match self.try_call(words) {
@@ -144,6 +144,12 @@ impl<'a> LeaderClient<'a> {
         if failing_before.is_none() {
             self.note_success();
         }
+        Ok(reply)
+    }
+
+    /// Like `request`, but an error reply is a failure.
+    pub fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
+        let reply = self.request(words)?;
         let Some(error) = reply.error() else { return Ok(reply) };
         let (nodes, request) = (&self.nodes.addresses, words.join(" "));
         Err(Failure::Remote(format!("{nodes} refused {request}: {}", escape_controls(error))))

@@ -112,6 +112,11 @@ impl OwnedSlots {
     }
 }
 
+/// Whether a node's reply to CLUSTER NODES shows that it has exactly these slots, and migrates none key by key.
+pub(crate) fn keeps_slots(nodes: &Value, ranges: &[(u32, u32)]) -> bool {
+    OwnedSlots::read(&nodes.lossy_text()).is_some_and(|own| !own.is_moving && own.ranges == ranges)
+}
+
 /// Whether a primary takes part in an atomic slot migration of Redis 8.4 or Valkey 9. CLUSTER NODES omits those.
 fn is_migrating_atomically(server: &mut Server) -> Result<bool, Failure> {
     if server.state()?.is_valkey() {

@@ -11,16 +11,16 @@ mod successor;
 
 use std::{
     collections::BTreeSet,
-    panic, thread,
     time::{Duration, Instant},
 };
 
+use base::probe::{Mutant, planted};
 use client::{ConnectOptions, Retry, Targets};
 use serde_json::json;
 use tool::{
     Failure,
     output::{print, size, warn},
-    strict,
+    runtime, strict,
 };
 
 use crate::follow::source::{Primary, Source};
@@ -98,7 +98,7 @@ impl CutOver {
 
     /// Returns how long neither side took writes. `None` if an earlier run had begun to open the target.
     fn hand_over(&mut self) -> Result<Option<Duration>, Failure> {
-        let goals = self.goals()?;
+        let mut goals = self.goals()?;
         let is_open = self.target.is_open(&goals)?;
         if is_open && !self.primaries.iter().all(Server::was_fenced) {
             return Err(Failure::Refused(format!(
@@ -114,19 +114,23 @@ impl CutOver {
         self.fence_replicas(&goals)?;
         if is_open {
             in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
+            // The earlier run saw all shards reach the fence. Nothing brings them the pings that have come since.
+            goals.iter_mut().flat_map(|goal| &mut goal.end).for_each(|end| end.offset = 0);
             return self.target.open(&goals, self.patience).map(|()| None);
         }
         if self.source.primaries()?.as_ref() != Ok(&self.topology) {
             return Err(Failure::Remote("the source has changed a primary or moved slots".into()));
         }
         self.target.set_timeout(self.max_pause)?;
-        let start = Instant::now();
+        let start = runtime::now();
         in_parallel(&mut self.primaries, |primary| primary.pause(self.max_pause))?;
         self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
         in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
-        self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        if !planted(Mutant::OpensBeforeFence) {
+            goals = self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        }
         self.target.open(&goals, self.patience)?;
-        Ok(Some(start.elapsed()))
+        Ok(Some(runtime::since(start)))
     }
 
     /// Fails if the fence would stop the writers of a database that stays behind, unless the user has agreed.
@@ -157,16 +161,16 @@ impl CutOver {
         Ok(self.topology.iter().zip(ends).map(goal).collect())
     }
 
-    /// Waits until the target has what the primaries have now. The inner error is the number of bytes that it still
-    /// lacks at the deadline.
-    fn catch_up(&mut self, deadline: Instant) -> Result<Result<(), u64>, Failure> {
+    /// Waits until the target has what the primaries have now, and returns that. The inner error is the number of bytes
+    /// that it still lacks at the deadline.
+    fn catch_up(&mut self, deadline: Instant) -> Result<Result<Vec<Goal>, u64>, Failure> {
         let goals = self.goals()?;
         let mut retry =
-            Retry::within(deadline.saturating_duration_since(Instant::now()), POLL_INTERVAL);
+            Retry::within(deadline.saturating_duration_since(runtime::now()), POLL_INTERVAL);
         loop {
             let lag = self.target.lag(&goals)?;
             if lag == 0 {
-                return Ok(Ok(()));
+                return Ok(Ok(goals));
             } else if !retry.pause() {
                 return Ok(Err(lag));
             }
@@ -175,9 +179,9 @@ impl CutOver {
 
     /// Waits until the target is behind by less than half of the pause, so that a pause is likely to be enough.
     fn await_small_lag(&mut self) -> Result<(), Failure> {
-        let start = Instant::now();
-        while let Err(lag) = self.catch_up(Instant::now() + self.max_pause / 2)? {
-            if start.elapsed() >= self.patience {
+        let start = runtime::now();
+        while let Err(lag) = self.catch_up(runtime::now() + self.max_pause / 2)? {
+            if runtime::since(start) >= self.patience {
                 return Err(self.too_slow(lag));
             }
         }
@@ -282,12 +286,5 @@ fn in_parallel<T: Send>(
     servers: &mut [Server],
     step: impl Fn(&mut Server) -> Result<T, Failure> + Sync,
 ) -> Result<Vec<T>, Failure> {
-    thread::scope(|scope| {
-        let step = &step;
-        let threads = Vec::from_iter(servers.iter_mut().map(|it| scope.spawn(move || step(it))));
-        let join = |it: thread::ScopedJoinHandle<'_, _>| {
-            it.join().unwrap_or_else(|panic| panic::resume_unwind(panic))
-        };
-        threads.into_iter().map(join).collect()
-    })
+    runtime::in_parallel(servers, step).into_iter().collect()
 }

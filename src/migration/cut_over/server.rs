@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::{ConnectOptions, Info, Remote, Target, Value, elements};
 use tool::Failure;
 
-use crate::follow::{link, status};
+use crate::follow::{link, position::Point, status};
 
 const MIN_REPLICAS: &str = "min-replicas-to-write";
 /// The fence adds this number to `min-replicas-to-write`, so that a later run can tell the earlier value.
@@ -17,21 +17,6 @@ const FENCE: u64 = 1_000_000;
 const MAX_LAG: &str = "min-replicas-max-lag";
 const DEFAULT_MAX_LAG: &str = "10";
 const SCRIPT_COMMANDS: [&str; 2] = ["eval", "evalsha"];
-
-/// A place in a replication stream.
-#[derive(Clone, Debug)]
-pub(super) struct Point {
-    pub(super) id: String,
-    pub(super) offset: u64,
-}
-
-impl Point {
-    /// Reads a point from two fields of INFO.
-    pub(super) fn of(info: &Value, id: &str, offset: &str) -> Option<Self> {
-        let offset = info.info_field(offset)?.parse().ok()?;
-        Some(Self { id: info.info_field(id)?.to_owned(), offset })
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fence {

@@ -6,13 +6,16 @@ use base::slot::SLOTS;
 use client::{BUSY_TIMEOUT, ConnectOptions, Info, Remote, Retry, Targets, Value};
 use tool::{Failure, output::size};
 
-use super::{
-    replicas,
-    server::{Point, Server},
+use super::{replicas, server::Server};
+use crate::follow::{
+    position::{Point, Position},
+    source::Primary,
+    status,
 };
-use crate::follow::{position::Position, source::Primary, status};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const FOLLOW_STOP: [&str; 2] = ["FOLLOW", "STOP"];
+const PROMOTE: [&str; 3] = ["REPLICAOF", "NO", "ONE"];
 
 /// What the target must have of one primary.
 pub(super) struct Goal {
@@ -131,27 +134,27 @@ impl Successor {
         }
     }
 
-    /// Makes the target take writes. Once that may have happened, failures are retried for `patience`.
+    /// Makes the target take writes, if it has reached the goals. Once that may have happened, failures are retried for
+    /// `patience`.
     pub(super) fn open(&mut self, goals: &[Goal], patience: Duration) -> Result<(), Failure> {
         let mut retry = Retry::within(patience, RETRY_INTERVAL);
-        let mut outcome = self.try_to_open();
+        let mut outcome = self.try_to_open(goals);
         while outcome.is_err() && self.may_be_open && retry.pause() {
-            // A shard must not be opened if it has begun a new copy meanwhile.
+            // Redis and earlier releases take no condition, and may have begun a new copy meanwhile.
             let checked = self.reconnect().and_then(|()| self.lag_of_closed_shards(goals));
-            outcome = checked.and_then(|_| self.try_to_open());
+            outcome = checked.and_then(|_| self.try_to_open(goals));
         }
         outcome
     }
 
-    fn try_to_open(&mut self) -> Result<(), Failure> {
-        let (remote, request): (_, &[&str]) = match &mut self.kind {
-            Kind::Quorate(remote) => (remote, &["FOLLOW", "STOP"]),
+    fn try_to_open(&mut self, goals: &[Goal]) -> Result<(), Failure> {
+        let (reply, remote, request): (_, _, &[&str]) = match &mut self.kind {
+            Kind::Quorate(remote) => (stop_following(remote, goals), remote, &FOLLOW_STOP),
             Kind::Redis(server) => {
                 server.lift()?;
-                (&mut server.remote, &["REPLICAOF", "NO", "ONE"])
+                (server.remote.ask(&PROMOTE), &mut server.remote, &PROMOTE)
             }
         };
-        let reply = remote.ask(request);
         self.may_be_open |= !matches!(&reply, Ok(Err(why)) if !why.starts_with("INDOUBT"));
         reply?.map(drop).map_err(|why| Failure::Remote(remote.refusal(request, &why)))
     }
@@ -181,6 +184,19 @@ impl Successor {
         let missed = lift_replicas(server).unwrap_or_else(|failure| vec![failure.to_string()]);
         let still_fenced = |why| format!("a replica may still have its fence: {why}");
         warnings.extend(missed.into_iter().map(still_fenced));
+    }
+}
+
+/// Opens the shards that have reached the goals (C3). The inner error is the cluster's.
+fn stop_following(remote: &mut Remote, goals: &[Goal]) -> Result<Result<Value, String>, Failure> {
+    let mut request = FOLLOW_STOP.map(str::to_owned).to_vec();
+    for Goal { primary, end } in goals {
+        request.extend(end.iter().flat_map(|end| end.condition(&primary.stream())));
+    }
+    match remote.ask(&request)? {
+        // A cluster with a node of an earlier release takes no condition.
+        Err(why) if why.starts_with("ERR") => remote.ask(&FOLLOW_STOP),
+        reply => Ok(reply),
     }
 }
 
@@ -237,7 +253,7 @@ fn lag(streams: &Streams, goals: &[Goal]) -> Result<u64, String> {
             }
             _ => Err(format!(
                 "follows another server than {}; name the source that it follows, or wait until it has caught up \
-                 with a failover",
+                 with a failover or a restart",
                 primary.address
             )),
         }

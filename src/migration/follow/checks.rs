@@ -1,18 +1,14 @@
-//! The checks that precede a copy, which deletes what the target has.
+//! The checks that precede a copy, which replaces what the target has.
 
-use std::{
-    hash::{BuildHasher as _, RandomState},
-    io,
-    time::Duration,
-};
+use std::{io, time::Duration};
 
 use base::slot::SLOTS;
-use client::{ConnectOptions, Connection, Info, LeaderClient, Remote, Value};
-use tool::{Failure, output::keys};
+use client::{ConnectOptions, Connection, Info, LeaderClient, Remote, Value, append_request};
+use tool::{Failure, output::keys, runtime};
 
 use super::{
-    halt::Halt, position::Position, report::Report, selection::Selection, source::Primary,
-    status::ShardStatus,
+    copy::Loaded, halt::Halt, position::Position, report::Report, selection::Selection,
+    source::Primary, status::ShardStatus,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,6 +24,34 @@ pub(super) struct SourceSize<'a> {
     keys: u64,
     /// The replication ids of the histories that it continues.
     ids: Vec<String>,
+}
+
+impl SourceSize<'_> {
+    /// Takes the figures of the snapshot, because the primary may have restarted just before it.
+    pub(super) fn on_loaded(&mut self, loaded: &Loaded) {
+        self.keys = loaded.keys;
+        if !self.ids.contains(&loaded.position.id) {
+            self.ids.clear();
+        }
+    }
+}
+
+/// Returns whether all shards have the commands that replace a copy, by a batch that changes nothing.
+pub(super) fn can_replace_copy(
+    shards: &[ShardStatus],
+    target: &mut LeaderClient<'_>,
+) -> Result<bool, Failure> {
+    let mut batch = Vec::new();
+    append_request(&["FOLLOW", "POSITION", "check-2", "", ""], &mut batch);
+    let batch = String::from_utf8_lossy(&batch);
+    for shard in shards {
+        let slot = shard.slots[0].0.to_string();
+        let reply = target.request(&["FOLLOW", "APPLY", &slot, "check-1", "", "", &batch])?;
+        if reply.error().is_some_and(|error| error.starts_with("ERR")) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Fails if a primary is the target or a replica of it, or has keys in a database that can't be followed.
@@ -126,7 +150,7 @@ pub(super) fn warn_if_counted(primaries: &[Primary], options: &ConnectOptions, r
 /// Returns whether a message that is published at the target arrives at the source. Unlike addresses, that reveals a
 /// replica behind any proxy or chain of replicas.
 fn echoes(source: &mut Connection, target: &mut LeaderClient<'_>) -> io::Result<bool> {
-    let channel = format!("quorate-import:{:016x}", RandomState::new().hash_one(0));
+    let channel = format!("quorate-import:{:016x}", runtime::random());
     if !matches!(source.call(&["SUBSCRIBE", &channel])?, Value::Array(_)) {
         return Ok(false);
     }

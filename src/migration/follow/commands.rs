@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, ops::Range, sync::atomic::Ordering::Relaxed};
 
 use base::{
     limits::Limits,
+    probe::{Mutant, planted},
     proto::{Args, integer},
 };
 use client::append_request;
@@ -33,6 +34,8 @@ pub(super) const OTHER_LIBRARIES: &str = "libraries of functions are taken only 
                                           of the other primaries are assumed to be the same";
 const NO_PRODUCERS: &str =
     "the entries of XADD with IDMP or IDMPAUTO are copied, but quorate lacks these options";
+const NO_POLYGONS: &str = "quorate lacks GEOSEARCHSTORE with BYPOLYGON; to leave out its results instead, add \
+                           --skip-unsupported";
 /// RENAME of a key that may have been left out. The key that it replaces must go in either case.
 const RENAME_IF_COPIED: &[u8] =
     b"if redis.call('EXISTS', KEYS[1]) == 0 then return redis.call('DEL', KEYS[2]) end \
@@ -79,7 +82,7 @@ impl<'a> Translator<'a> {
             self.is_in_transaction = !self.is_in_transaction;
         } else if is(&"select") {
             self.db = self.database_at(args, 1)?;
-        } else if SLOT_MOVES.iter().any(is) {
+        } else if SLOT_MOVES.iter().any(is) || (is(&"ping") && announces_slot_move(args)) {
             return Err(self.moved_slots());
         } else if let Some(spec) = table::lookup(name).filter(|_| !IGNORED.iter().any(is)) {
             self.translate(spec, args, raw)?;
@@ -188,6 +191,9 @@ impl<'a> Translator<'a> {
         let mut words = Vec::new();
         match spec.name {
             "geosearchstore" if rewrite::searches_polygon(&Vec::from_iter(args.iter())) => {
+                if !skips {
+                    return Err(Halt::CopyAnew(NO_POLYGONS.to_owned()));
+                }
                 self.skip(args, "GEOSEARCHSTORE with BYPOLYGON")?;
                 words.extend([b"DEL", key]);
             }
@@ -353,6 +359,11 @@ impl<'a> Translator<'a> {
     }
 }
 
+/// Whether this PING is the one that a quorate source sends before the changes of a slot move.
+fn announces_slot_move(ping: Args<'_>) -> bool {
+    ping.get(1) == Some(b"slots-moved") && !planted(Mutant::FollowsMovedKeys)
+}
+
 fn has_unsupported_type(payload: &[u8]) -> bool {
     // With a size limit of 0, the value is not built.
     matches!(
@@ -378,12 +389,7 @@ mod tests {
     /// Translates commands for a target with two shards, where `b` and `c` are in the first and `a` in the second.
     /// Database 0 stays, 5 becomes 3, and the others are left out. `own` are the slots of the source's primary.
     fn translate(own: (u32, u32), commands: &str) -> String {
-        let shard = |slots| ShardStatus {
-            id: 0,
-            source: None,
-            slots: vec![slots],
-            positions: BTreeMap::new(),
-        };
+        let shard = |slots| ShardStatus { slots: vec![slots], ..ShardStatus::default() };
         let routes = Routes::new(&[own], &[(0, 8191), (8192, 16383)].map(shard));
         let databases = BTreeMap::from([(0, 0), (5, 3)]);
         let selection = Selection {
@@ -455,7 +461,7 @@ mod tests {
             let text = translate(ALL, commands);
             assert!(text.starts_with(&format!("can't apply {name} of S: ")), "{text}");
         }
-        for commands in ["SET a 1", "FLUSHALL", "RESTORE-ASKING b 0 x"] {
+        for commands in ["SET a 1", "FLUSHALL", "RESTORE-ASKING b 0 x", "PING slots-moved"] {
             assert_eq!(translate((0, 8191), commands), "anew", "{commands}");
         }
     }

@@ -10,6 +10,8 @@ pub(super) enum Halt {
     Ended,
     /// Trying again would not help.
     Failed(Failure),
+    /// The target has reached its memory limit.
+    Full(String),
     /// The source can't be reached now, or has another primary.
     Lost(String),
     /// The target has a position that this run did not write.
@@ -37,7 +39,9 @@ impl From<Failure> for Halt {
 impl From<Halt> for Failure {
     fn from(halt: Halt) -> Self {
         match halt {
-            Halt::CopyAnew(why) | Halt::Lost(why) | Halt::Unstable(why) => Self::Remote(why),
+            Halt::CopyAnew(why) | Halt::Full(why) | Halt::Lost(why) | Halt::Unstable(why) => {
+                Self::Remote(why)
+            }
             Halt::Ended => Self::Remote("the target has stopped following".to_owned()),
             Halt::Failed(failure) => failure,
             Halt::Overtaken => Self::Remote("another import writes to the target".to_owned()),

@@ -6,12 +6,11 @@
 use std::{
     io::{self, BufRead as _, ErrorKind, Read as _},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
-    thread,
     time::{Duration, Instant},
 };
 
 use client::{ConnectOptions, Connection, Target, Value, append_request};
-use tool::{Failure, output::escape_controls};
+use tool::{Failure, output::escape_controls, runtime};
 
 use super::{
     halt::Halt,
@@ -153,20 +152,20 @@ impl Link {
     fn pump(&mut self, spool: &Spool, committed: &AtomicU64) -> io::Result<()> {
         self.connection.set_timeout(TICK)?;
         let (mut buffer, mut held) = (vec![0; READ_SIZE], 0);
-        let (mut heard, mut acknowledged) = (Instant::now(), None::<(u64, Instant)>);
+        let (mut heard, mut acknowledged) = (runtime::now(), None::<(u64, Instant)>);
         let (mut can_send, mut is_ack_requested) = (true, false);
         while spool.why_ended().is_none() {
             let offset = if self.product == Product::Quorate { committed.load(Relaxed) } else { 0 };
             if can_send
                 && acknowledged
-                    .is_none_or(|(last, at)| last != offset || at.elapsed() >= ACK_INTERVAL)
+                    .is_none_or(|(last, at)| last != offset || runtime::since(at) >= ACK_INTERVAL)
             {
                 // After a failed write, the bytes that have arrived are still read.
                 can_send =
                     send(&mut self.connection, &["REPLCONF", "ACK", &offset.to_string()]).is_ok();
-                acknowledged = Some((offset, Instant::now()));
+                acknowledged = Some((offset, runtime::now()));
             }
-            if is_ack_requested && heard.elapsed() >= ACK_INTERVAL {
+            if is_ack_requested && runtime::since(heard) >= ACK_INTERVAL {
                 is_ack_requested = false;
                 self.check_not_shutting_down()?;
             }
@@ -177,19 +176,19 @@ impl Link {
                     Ok(size) => held = size,
                     Err(error) if !is_quiet(&error) => return Err(error),
                     Err(_) if !can_send => return Err(io::Error::other("it does not read")),
-                    Err(_) if heard.elapsed() >= SILENCE_MAX => {
+                    Err(_) if runtime::since(heard) >= SILENCE_MAX => {
                         let seconds = SILENCE_MAX.as_secs();
                         return Err(io::Error::other(format!("it sent nothing for {seconds} s")));
                     }
                     Err(_) => continue,
                 }
             }
-            heard = Instant::now();
+            heard = runtime::now();
             is_ack_requested |= buffer[..held].ends_with(ACK_REQUEST_END);
             if spool.push(&buffer[..held]) {
                 held = 0;
             } else {
-                thread::sleep(TICK);
+                runtime::sleep(TICK);
             }
         }
         Ok(())

@@ -6,8 +6,11 @@
 //! The program keeps no state of its own: the target stores each stream's position together with the data.
 //! `docs/internals/following.md` has the rules.
 
+mod age;
 mod checks;
 mod commands;
+mod copy;
+mod deletions;
 mod halt;
 pub(crate) mod link;
 mod plan;
@@ -24,7 +27,7 @@ pub(crate) mod status;
 mod stream;
 mod writer;
 
-use std::{panic, thread, time::Duration};
+use std::time::Duration;
 
 use client::{BUSY_TIMEOUT, ConnectOptions, LeaderClient, Nodes, Target, Targets};
 use signal_hook::{
@@ -32,7 +35,7 @@ use signal_hook::{
     iterator::Signals,
     low_level::emulate_default_handler,
 };
-use tool::Failure;
+use tool::{Failure, runtime};
 
 use report::Report;
 pub(crate) use selection::Selection;
@@ -61,18 +64,18 @@ impl Follow {
         let report = Report::new(format!("{scheme}{address}"), to.to_string(), is_json);
         let patience = options.timeout().unwrap_or(BUSY_TIMEOUT);
         let nodes = Nodes { addresses: to, options: options.with_timeout(None), patience };
-        let mut signals = Signals::new([SIGINT, SIGTERM])?;
+        let is_real = runtime::simulator().is_none();
+        let mut signals = is_real.then(|| Signals::new([SIGINT, SIGTERM])).transpose()?;
         let mut session =
             Session::new(source, LeaderClient::new(&nodes), &selection, &report, mode);
         report.say("source", format_args!("{}", report.source));
-        let outcome = thread::scope(|scope| {
-            let running = scope.spawn(|| session.run());
-            while !running.is_finished() {
-                signals.pending().for_each(|signal| interrupt(&report, signal));
+        let mut outcome = Ok(());
+        runtime::scope(|scope| {
+            scope.spawn(|| outcome = session.run());
+            while !scope.join(TICK) {
+                signals.iter_mut().flat_map(Signals::pending).for_each(|it| interrupt(&report, it));
                 report.tick();
-                thread::sleep(TICK);
             }
-            running.join().unwrap_or_else(|panic| panic::resume_unwind(panic))
         });
         let (to, source) = (&report.to, &report.source);
         match outcome {

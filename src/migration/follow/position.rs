@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use client::Value;
+
 /// Number of hex digits in a replication id.
 const ID_SIZE: usize = 40;
 
@@ -26,7 +28,7 @@ impl Position {
         Self { id, offset, db: 0, settings, databases: Vec::new() }
     }
 
-    /// Returns `None` for any other text, such as that of an [incomplete copy](incomplete).
+    /// Returns `None` for any other text, such as that of an incomplete copy.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let parts = Vec::from_iter(text.splitn(5, ':'));
         let (&[id, offset, db, settings], list) = parts.split_first_chunk()?;
@@ -51,9 +53,24 @@ impl fmt::Display for Position {
     }
 }
 
-/// Returns the position after a batch of a snapshot. `copy` is random, so that no position occurs twice.
-pub(super) fn incomplete(copy: u64, batch: u64) -> String {
-    format!("copy:{copy:016x}:{batch}")
+/// A place in a replication stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Point {
+    pub(crate) id: String,
+    pub(crate) offset: u64,
+}
+
+impl Point {
+    /// Reads a point from two fields of INFO.
+    pub(crate) fn of(info: &Value, id: &str, offset: &str) -> Option<Self> {
+        let offset = info.info_field(offset)?.parse().ok()?;
+        Some(Self { id: info.info_field(id)?.to_owned(), offset })
+    }
+
+    /// Returns the words with which FOLLOW STOP and FOLLOW SYNCED require that `stream` has reached this point.
+    pub(crate) fn condition(&self, stream: &str) -> [String; 3] {
+        [stream.to_owned(), self.id.clone(), self.offset.to_string()]
+    }
 }
 
 pub(super) fn is_id(text: &str) -> bool {
@@ -78,7 +95,9 @@ mod tests {
             assert_eq!(position.to_string(), text);
             assert_eq!(Position::parse(&text), Some(position));
         }
-        for text in [String::new(), incomplete(1, 2), "ab:1:0:0".to_owned()] {
+        for text in
+            [String::new(), format!("copy:1:{}:7:0:0", "a".repeat(40)), "ab:1:0:0".to_owned()]
+        {
             assert_eq!(Position::parse(&text), None, "{text}");
         }
     }

@@ -5,7 +5,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -14,6 +14,7 @@ use serde_json::json;
 use tool::{
     Failure, Progress,
     output::{count, duration, keys, print, size, warn},
+    runtime,
 };
 
 use super::spool::Spool;
@@ -26,7 +27,6 @@ const NOTICES_MAX: usize = 256;
 /// The state of one stream that its two threads and the report share.
 pub(super) struct Gauges {
     pub(super) spool: Spool,
-    pub(super) is_copying: AtomicBool,
     /// The offset up to which the stream has been taken from the spool.
     pub(super) read: AtomicU64,
     /// The offset that is committed on all shards. Both offsets are 0 during a copy.
@@ -38,7 +38,6 @@ impl Gauges {
     pub(super) fn new(streams: usize, offset: Option<u64>) -> Self {
         Self {
             spool: Spool::new(streams),
-            is_copying: AtomicBool::new(offset.is_none()),
             read: AtomicU64::new(offset.unwrap_or(0)),
             committed: AtomicU64::new(offset.unwrap_or(0)),
         }
@@ -61,8 +60,9 @@ pub(super) struct Report {
 struct State {
     /// The streams that are running.
     streams: Vec<Arc<Gauges>>,
-    /// Number of copies that this run has begun. The next three fields are about the last one.
+    /// Number of copies that this run has begun. The next four fields are about the last one.
     copies: u64,
+    is_copying: bool,
     begun: Instant,
     /// The approximate number of keys, or 0 if it is unknown.
     total: u64,
@@ -77,12 +77,13 @@ impl Report {
         let state = State {
             streams: Vec::new(),
             copies: 0,
-            begun: Instant::now(),
+            is_copying: false,
+            begun: runtime::now(),
             total: 0,
             left_out: LeftOut::default(),
             notices: BTreeSet::new(),
             progress: None,
-            printed: Instant::now(),
+            printed: runtime::now(),
         };
         let [keys, commands, skipped] = [0; 3].map(AtomicU64::new);
         Self { source, to, keys, commands, skipped, is_json, state: Mutex::new(state) }
@@ -116,15 +117,16 @@ impl Report {
         }
     }
 
-    pub(super) fn set_streams(&self, streams: Vec<Arc<Gauges>>) {
-        self.lock().streams = streams;
+    pub(super) fn set_streams(&self, streams: Vec<Arc<Gauges>>, is_copying: bool) {
+        let mut state = self.lock();
+        (state.streams, state.is_copying) = (streams, is_copying);
     }
 
     /// Starts counting a copy of about `total` keys.
     pub(super) fn begin_copy(&self, total: u64) {
         let mut state = self.lock();
         state.copies += 1;
-        (state.begun, state.total, state.left_out) = (Instant::now(), total, LeftOut::default());
+        (state.begun, state.total, state.left_out) = (runtime::now(), total, LeftOut::default());
         self.keys.store(0, Relaxed);
     }
 
@@ -136,11 +138,11 @@ impl Report {
         self.lock().left_out.libraries += count;
     }
 
-    /// Records that one stream's snapshot is committed, and prints the result after the last one.
-    pub(super) fn end_copy(&self, stream: &Gauges) {
+    /// Prints the result of a complete copy.
+    pub(super) fn end_copy(&self) {
         let mut state = self.lock();
-        stream.is_copying.store(false, Relaxed);
-        if self.is_json || state.is_copying() {
+        state.is_copying = false;
+        if self.is_json {
             return;
         }
         state.progress = None;
@@ -148,7 +150,7 @@ impl Report {
             "copied      {} into {} in {}\n{}following   {}; end with quorate import --cut-over\n",
             keys(self.keys.load(Relaxed)),
             self.to,
-            duration(state.begun.elapsed()),
+            duration(runtime::since(state.begun)),
             state.left_out,
             self.source
         ));
@@ -157,19 +159,19 @@ impl Report {
     /// Shows the progress. Call it several times a second.
     pub(super) fn tick(&self) {
         let mut state = self.lock();
-        let phase = match state.is_copying() {
+        let phase = match state.is_copying {
             true => "copying",
             false if !state.is_connected() => "connecting",
             false => "following",
         };
         if self.is_json {
-            if state.printed.elapsed() >= JSON_INTERVAL {
+            if runtime::since(state.printed) >= JSON_INTERVAL {
                 self.print_json(&mut state, phase);
             }
             return;
         }
         let (copied, (bytes, delay)) = (self.keys.load(Relaxed), state.lag());
-        let total = if state.is_copying() { state.total } else { 0 };
+        let total = if state.is_copying { state.total } else { 0 };
         let detail = || match phase {
             "copying" => format!("{} copied, {} waiting", keys(copied), size(bytes)),
             "following" => format!(
@@ -198,7 +200,7 @@ impl Report {
     }
 
     fn print_json(&self, state: &mut State, phase: &str) {
-        state.printed = Instant::now();
+        state.printed = runtime::now();
         // Without a connection the lag is unknown.
         let lag = state.is_connected().then(|| state.lag());
         let line = json!({
@@ -216,10 +218,6 @@ impl State {
     fn is_connected(&self) -> bool {
         !self.streams.is_empty()
             && self.streams.iter().all(|stream| stream.spool.why_ended().is_none())
-    }
-
-    fn is_copying(&self) -> bool {
-        self.streams.iter().any(|stream| stream.is_copying.load(Relaxed))
     }
 
     /// Returns the bytes that have been received and not committed, and for how long the slowest stream's have waited.

@@ -5,42 +5,45 @@
 
 use std::{
     convert::Infallible,
-    hash::{BuildHasher as _, RandomState},
-    mem, slice, thread,
+    mem, slice,
     time::{Duration, Instant},
 };
 
-use client::{BUSY_TIMEOUT, LeaderClient, Remote, append_request};
+use client::{BUSY_TIMEOUT, LeaderClient, Remote, Retry};
 use tool::{
     Failure,
     output::{duration, escape_controls},
-    strict,
+    runtime, strict,
 };
 
 use super::{
-    checks,
+    age::{self, Age},
+    checks::{self, SourceSize},
+    copy::{self, Method, NewCopy},
     halt::Halt,
     link::Link,
     plan::{self, Refusal},
-    position::{self, Position},
+    position::Position,
     report::Report,
     round::Round,
     selection::Selection,
-    source::{Primary, Source},
+    source::{Kind, Primary, Source},
     status::{self, ShardStatus},
-    writer::Writer,
 };
 use crate::users;
 
 /// How often the target is asked whether it still follows, and the source for its primaries.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// For this long, the primaries of a cluster may disagree about their slots, as they do in a failover.
-const UNSTABLE_MAX: Duration = Duration::from_secs(2);
 /// A round that lasts this long ends a series of failures, even if the source sent nothing.
 const HEALTHY_AFTER: Duration = Duration::from_secs(10);
 /// How often a run may find positions that it did not write. The last batches of a killed run can cause that once.
 const OVERTAKEN_MAX: u32 = 2;
+/// Each copy makes Redis fork. After this many in a row, each further one waits a second longer, up to the maximum.
+const PROMPT_COPIES: u64 = 3;
+const COPY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// After a round of this length, earlier copies and foreign positions are forgotten.
+const UNDISTURBED_AFTER: Duration = Duration::from_secs(60);
 
 /// What a run does besides following.
 #[derive(Clone, Copy)]
@@ -65,6 +68,8 @@ pub(super) struct Session<'a> {
     following: Option<String>,
     /// Why the next round must copy anew, if it must.
     must_copy: Option<String>,
+    /// Whether the target had no room to stage the last copy.
+    lacks_memory: bool,
     /// When the current series of rounds without progress began.
     failing_since: Option<Instant>,
 }
@@ -85,15 +90,20 @@ impl<'a> Session<'a> {
             mode,
             following: None,
             must_copy: None,
+            lacks_memory: false,
             failing_since: None,
         }
     }
 
     /// Follows the source until the target stops following.
     pub(super) fn run(&mut self) -> Result<(), Failure> {
-        let (mut overtaken, mut shown) = (0, String::new());
+        let (mut overtaken, mut copies, mut shown) = (0, 0_u64, String::new());
         loop {
+            let begun = runtime::now();
             let halt = self.round().unwrap_or_else(|halt| halt);
+            if runtime::since(begun) >= UNDISTURBED_AFTER {
+                (overtaken, copies) = (0, 0);
+            }
             if self.failing_since.is_none() {
                 shown.clear();
             }
@@ -101,10 +111,11 @@ impl<'a> Session<'a> {
             if matches!(halt, Halt::Ended) || self.has_ended() {
                 return Ok(());
             }
-            let failing = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+            let failing = runtime::since(*self.failing_since.get_or_insert_with(runtime::now));
             let why = match halt {
                 Halt::Ended => return Ok(()),
                 Halt::Failed(failure) => return Err(self.explain(failure)),
+                Halt::Full(why) => return Err(self.explain(Failure::Remote(why))),
                 Halt::Lost(why) if self.following.is_none() => return Err(Failure::Remote(why)),
                 Halt::Lost(why) if failing >= self.target.nodes.patience => {
                     let text = format!("gave up after {}: {why}", duration(failing));
@@ -113,6 +124,9 @@ impl<'a> Session<'a> {
                 Halt::Lost(why) => format!("{why}; trying again"),
                 Halt::CopyAnew(why) => {
                     self.must_copy = Some(why);
+                    copies += 1;
+                    let delay = Duration::from_secs(copies.saturating_sub(PROMPT_COPIES));
+                    runtime::sleep(delay.min(COPY_DELAY_MAX));
                     continue;
                 }
                 Halt::Overtaken if overtaken == OVERTAKEN_MAX => {
@@ -126,7 +140,7 @@ impl<'a> Session<'a> {
                     continue;
                 }
                 Halt::Unstable(why) => {
-                    self.failing_since = Some(Instant::now());
+                    self.failing_since = Some(runtime::now());
                     format!("{why}; waiting for that")
                 }
             };
@@ -134,16 +148,17 @@ impl<'a> Session<'a> {
                 self.report.warn(format_args!("{why}"));
                 shown = why;
             }
-            thread::sleep(RETRY_INTERVAL);
+            runtime::sleep(RETRY_INTERVAL);
         }
     }
 
     /// Runs one round. `Err` is a halt before the streams have started.
     fn round(&mut self) -> Result<Halt, Halt> {
-        let shards = status::fetch(&mut self.target)?;
+        let mut shards = status::fetch(&mut self.target)?;
         if self.shows_end(&shards) {
             return Err(Halt::Ended);
         }
+        copy::finish_interrupted_switch(self.target.nodes, self.selection, &mut shards)?;
         let primaries = match self.source.primaries() {
             Ok(found) => found.map_err(Halt::Unstable)?,
             Err(Failure::Remote(why)) => return Err(Halt::Lost(why)),
@@ -159,6 +174,7 @@ impl<'a> Session<'a> {
                 match self.resume(&primaries, &shards)? {
                     Ok(links) => {
                         self.following.clone_from(&shards[0].source);
+                        copy::discard_staged(self.target.nodes, &mut shards)?;
                         self.copy_users(&primaries)?;
                         return Ok(self.run_streams(&primaries, links, &shards, None));
                     }
@@ -225,8 +241,10 @@ impl<'a> Session<'a> {
         if must_be_empty {
             checks::check_empty(self.selection, &mut self.target)?;
         }
+        let mut method = Method::Fill;
         if let Some(Refusal { why, .. }) = &refusal {
             checks::check_not_emptied(&sizes, shards, self.selection, &mut self.target)?;
+            method = self.choose_method(shards)?;
             self.report.warn(format_args!("copying everything anew, because {why}"));
         }
         self.report.begin_copy(checks::total_keys(&sizes));
@@ -242,17 +260,31 @@ impl<'a> Session<'a> {
                 return Err(failure.into());
             }
         }
-        let (mut shards, copy) = (status::fetch(&mut self.target)?, RandomState::new().hash_one(0));
-        self.clear(primaries, &mut shards, copy, !must_be_empty)?;
+        let mut shards = status::fetch(&mut self.target)?;
+        let copy = NewCopy::new(self.target.nodes, self.selection, method);
+        copy.begin(primaries, &mut shards, !must_be_empty)?;
         self.copy_users(primaries)?;
         if self.mode.replaces_all {
             // Without positions, the next run is a first copy.
-            self.clear(&[], &mut shards, copy, false)?;
+            copy.begin(&[], &mut shards, false)?;
             return Err(Halt::Ended);
         }
         self.following.clone_from(&shards[0].source);
-        self.must_copy = None;
-        Ok(self.run_streams(primaries, links, &shards, Some(copy)))
+        Ok(self.run_streams(primaries, links, &shards, Some((copy, sizes))))
+    }
+
+    /// Decides how a new copy replaces what the target has.
+    fn choose_method(&mut self, shards: &[ShardStatus]) -> Result<Method, Halt> {
+        let has_copy = shards.iter().any(ShardStatus::has_complete_copy);
+        match (checks::can_replace_copy(shards, &mut self.target)?, has_copy) {
+            (true, true) if !self.lacks_memory => Ok(Method::Stage),
+            (true, _) => Ok(Method::Overwrite),
+            (false, false) => Ok(Method::Fill),
+            (false, true) => Err(Halt::failed(format!(
+                "{} needs a new copy, and can keep the old one meanwhile only once all its nodes are upgraded",
+                self.report.to
+            ))),
+        }
     }
 
     /// Carries out `--copy-users`, once. Call it only while the target follows, or it could replace users in use.
@@ -273,100 +305,124 @@ impl<'a> Session<'a> {
         strict::check(self.mode.is_strict, users::skipped(&copied))
     }
 
-    /// Empties the target, and marks all streams as incomplete. A shard's keys go together with its first mark, and old
-    /// streams are forgotten last, so that the next run copies anew wherever this one is killed.
-    fn clear(
-        &self,
-        primaries: &[Primary],
-        shards: &mut [ShardStatus],
-        copy: u64,
-        with_libraries: bool,
-    ) -> Result<(), Halt> {
-        let (names, mark) =
-            (Vec::from_iter(primaries.iter().map(Primary::stream)), position::incomplete(copy, 0));
-        for (index, shard) in shards.iter_mut().enumerate() {
-            let old = shard.positions.keys().filter(|name| !names.contains(name));
-            let steps =
-                names.iter().map(|name| (name, mark.as_str())).chain(old.map(|name| (name, "")));
-            for (step, (name, position)) in steps.enumerate() {
-                let mut writer = Writer::new(self.target.nodes, shard, name);
-                for db in self.selection.databases.values().filter(|_| step == 0) {
-                    append_request(&["FLUSHDB"], writer.commands_in(*db));
-                }
-                if (index, step) == (0, 0) && with_libraries && !self.selection.skips_functions {
-                    append_request(&["FUNCTION", "FLUSH"], writer.commands_in(0));
-                }
-                writer.send(position)?;
-                writer.finish()?;
-            }
-            shard.positions = names.iter().map(|name| (name.clone(), mark.clone())).collect();
-        }
-        Ok(())
-    }
-
     /// Runs the streams until there is a reason to stop all of them.
     fn run_streams(
         &mut self,
         primaries: &[Primary],
         links: Vec<(Link, Position)>,
         shards: &[ShardStatus],
-        copy: Option<u64>,
+        copy: Option<(NewCopy<'a>, Vec<SourceSize<'_>>)>,
     ) -> Halt {
         let (nodes, selection, report) = (self.target.nodes, self.selection, self.report);
-        let begun = Instant::now();
-        let halt = thread::scope(|scope| {
-            let mut round = Round::new(scope, nodes, selection, report, primaries);
+        let begun = runtime::now();
+        let cluster = (self.source.kind == Kind::Cluster).then(|| self.source.options.clone());
+        let halt = runtime::scope(|scope| {
+            let mut round = Round::new(scope, nodes, selection, report, primaries, cluster);
             for (index, (link, position)) in links.into_iter().enumerate() {
-                round.start(index, link, position, shards, copy);
+                round.start(index, link, position, shards, copy.as_ref().map(|(copy, _)| *copy));
             }
-            let Err(halt) = self.watch(&mut round);
-            if round.stop(&halt) || begun.elapsed() >= HEALTHY_AFTER {
+            let copied = copy.map_or(Ok(()), |(copy, sizes)| {
+                let outcome = self.complete_copy(&mut round, copy, sizes, primaries, shards);
+                outcome.map_err(|halt| self.on_failed_copy(copy.method, halt))
+            });
+            let Err(halt) = copied.and_then(|()| self.watch(&mut round));
+            if round.stop(&halt) || runtime::since(begun) >= HEALTHY_AFTER {
                 self.failing_since = None;
             }
             halt
         });
-        report.set_streams(Vec::new());
+        report.set_streams(Vec::new(), false);
         halt
     }
 
-    /// Looks for the changes at the source and the target that the streams would not notice themselves.
-    fn watch(&mut self, round: &mut Round<'_, '_>) -> Result<Infallible, Halt> {
-        let (mut watched, mut unstable_since) = (Instant::now(), None);
+    /// Waits for all snapshots, checks that together they have the source's keys, and makes them the target's copy.
+    fn complete_copy(
+        &mut self,
+        round: &mut Round<'_, '_, '_>,
+        copy: NewCopy<'_>,
+        mut sizes: Vec<SourceSize<'_>>,
+        primaries: &[Primary],
+        shards: &[ShardStatus],
+    ) -> Result<(), Halt> {
+        let loaded = loop {
+            match round.wait(WATCH_INTERVAL)? {
+                Some(loaded) => break loaded,
+                None => _ = self.check_servers(round)?,
+            }
+        };
+        // A key that has moved between two snapshots may be in neither.
+        let mut retry = Retry::within(self.target.nodes.patience, RETRY_INTERVAL);
+        while self.check_servers(round)?.is_none() {
+            if !retry.pause() {
+                return Err(Halt::Lost(format!(
+                    "can't find the primaries of {}",
+                    self.report.source
+                )));
+            }
+        }
+        if copy.method == Method::Stage {
+            sizes.iter_mut().zip(&loaded).for_each(|(size, loaded)| size.on_loaded(loaded));
+            checks::check_not_emptied(&sizes, shards, self.selection, &mut self.target)?;
+        }
+        copy.finish(primaries, &loaded, shards)?;
+        (self.must_copy, self.lacks_memory) = (None, false);
+        round.end_copy();
+        Ok(())
+    }
+
+    fn on_failed_copy(&mut self, method: Method, halt: Halt) -> Halt {
+        if method != Method::Stage || !matches!(halt, Halt::Full(_)) {
+            return halt;
+        }
+        self.lacks_memory = true;
+        Halt::CopyAnew(format!(
+            "the max-memory of {} does not hold two copies; its keys are overwritten in place, and are inconsistent \
+             until that is done",
+            self.report.to
+        ))
+    }
+
+    /// Restarts lost streams, and keeps the age of the copy up to date.
+    fn watch(&mut self, round: &mut Round<'_, '_, '_>) -> Result<Infallible, Halt> {
+        let (mut due, mut age) = (runtime::now(), Age::default());
         loop {
             round.wait(RETRY_INTERVAL)?;
-            if watched.elapsed() < WATCH_INTERVAL && round.lost().next().is_none() {
-                continue;
-            }
-            watched = Instant::now();
-            if self.has_ended() {
-                return Err(Halt::Ended);
-            }
-            match self.source.primaries() {
-                Ok(Ok(primaries)) => {
-                    unstable_since = None;
-                    round.on_primaries(primaries)?;
+            if runtime::now() >= due || round.lost().next().is_some() {
+                due = runtime::now() + WATCH_INTERVAL;
+                let time = age::time_at(&mut self.target);
+                if let Some(primaries) = self.check_servers(round)? {
                     self.resume_lost(round)?;
-                }
-                Ok(Err(why)) => {
-                    if unstable_since.get_or_insert_with(Instant::now).elapsed() >= UNSTABLE_MAX {
-                        return Err(Halt::Unstable(why));
+                    if let Some(time) = time {
+                        age.sample(time, &primaries, &self.source.options);
                     }
                 }
-                // The streams notice themselves if their primaries are unreachable.
-                Err(_) => {}
+                round.check_patience()?;
             }
-            round.check_patience()?;
+            age.publish(&round.committed(), &mut self.target);
+        }
+    }
+
+    /// Looks for the changes at the source and the target that the streams would not notice themselves. Returns the
+    /// primaries, unless they are unknown for now.
+    fn check_servers(
+        &mut self,
+        round: &mut Round<'_, '_, '_>,
+    ) -> Result<Option<Vec<Primary>>, Halt> {
+        if self.has_ended() {
+            return Err(Halt::Ended);
+        }
+        match self.source.primaries() {
+            Ok(Ok(primaries)) => round.on_primaries(&primaries).map(|()| Some(primaries)),
+            Ok(Err(why)) => round.on_unstable(why).map(|()| None),
+            // The streams notice themselves if their primaries are unreachable.
+            Err(_) => Ok(None),
         }
     }
 
     /// Tries to continue the streams that have lost their primaries.
-    fn resume_lost(&mut self, round: &mut Round<'_, '_>) -> Result<(), Halt> {
+    fn resume_lost(&mut self, round: &mut Round<'_, '_, '_>) -> Result<(), Halt> {
         for (index, primary) in Vec::from_iter(round.lost()) {
-            let mut shards = status::fetch(&mut self.target)?;
-            // The other streams of this round may still be copying.
-            for shard in &mut shards {
-                shard.positions.retain(|name, _| *name == primary.stream());
-            }
+            let shards = status::fetch(&mut self.target)?;
             let links = match self.resume(slice::from_ref(&primary), &shards) {
                 Ok(Ok(links)) => links,
                 Ok(Err(refusal)) => return Err(Halt::CopyAnew(refusal.why)),
@@ -393,15 +449,19 @@ impl<'a> Session<'a> {
                 .any(|shard| shard.source != self.following || shard.positions.is_empty())
     }
 
-    /// Adds to a failure what state the target is left in.
+    /// Discards a staged copy, and adds to a failure what state the target is left in.
     fn explain(&mut self, failure: Failure) -> Failure {
-        let shards = status::try_fetch(&mut self.target).unwrap_or_default();
-        let positions = Vec::from_iter(shards.iter().flat_map(|shard| shard.positions.values()));
-        if positions.is_empty() {
+        let mut shards = status::try_fetch(&mut self.target).unwrap_or_default();
+        if shards.iter().all(|shard| shard.positions.is_empty()) {
             return failure;
         }
-        let state = if positions.iter().all(|text| Position::parse(text).is_some()) {
-            "It has the source's writes up to the position in FOLLOW STATUS, and another run continues from there"
+        if self.following.is_some() && !shards[0].staged.is_empty() {
+            // If this fails, the next run or FOLLOW STOP frees the memory.
+            let _ = copy::discard_staged(self.target.nodes, &mut shards);
+        }
+        let state = if shards.iter().all(ShardStatus::has_complete_copy) {
+            "It keeps its last complete copy, with the source's writes up to the position in FOLLOW STATUS, and \
+             another run continues from there"
         } else {
             "Its copy is incomplete, and another run copies anew"
         };

@@ -14,8 +14,9 @@ use tool::output::display_key;
 
 use super::{
     commands::OTHER_LIBRARIES,
+    copy::{Loaded, Method, NewCopy},
     halt::Halt,
-    position,
+    position::Position,
     report::Report,
     selection::{Routes, Selection},
     spool::SpoolReader,
@@ -39,16 +40,31 @@ pub(super) struct Snapshot<'a, 'n> {
     pub(super) routes: &'a Routes,
     pub(super) report: &'a Report,
     pub(super) writers: &'a mut [Writer<'n>],
-    /// The random number in the positions of this copy.
-    pub(super) copy: u64,
+    pub(super) copy: NewCopy<'a>,
+    pub(super) keys: u64,
     /// Number of batches that were sent.
     pub(super) batches: u64,
 }
 
 impl Snapshot<'_, '_> {
-    /// Loads the snapshot and checks its end. Returns the database that the stream after it has selected. The last
-    /// batches are left for the caller to send, with the first real position.
-    pub(super) fn load(&mut self, input: &mut SpoolReader<'_>) -> Result<u64, Halt> {
+    /// Loads the snapshot, which was taken at `position`, and checks its end.
+    pub(super) fn load(
+        mut self,
+        input: &mut SpoolReader<'_>,
+        position: &Position,
+    ) -> Result<Loaded, Halt> {
+        self.writers.iter_mut().for_each(|it| it.stages = self.copy.method == Method::Stage);
+        let read = self.read(input);
+        // Even after a failure no batch may stay under way, or the next copy would take it for another run's.
+        self.writers.iter_mut().try_for_each(Writer::finish)?;
+        let (db, libraries) = read?;
+        let position = Position { db, ..position.clone() };
+        self.writers.iter_mut().try_for_each(|it| it.commit(&self.copy.position(&position)))?;
+        Ok(Loaded { position, keys: self.keys, libraries })
+    }
+
+    /// Returns the database that the stream after the snapshot has selected, and the commands that load the libraries.
+    fn read(&mut self, input: &mut SpoolReader<'_>) -> Result<(u64, Vec<u8>), Halt> {
         let (spool, source) = (input.spool, &self.report.source);
         let damaged = |error: io::Error| {
             let text = format!("can't read the snapshot of {source}: {error}");
@@ -81,7 +97,7 @@ impl Snapshot<'_, '_> {
                 "cut off or damaged: it does not end as announced",
             )));
         }
-        self.take_libraries(&libraries, too_large).map(|()| db)
+        Ok((db, self.library_commands(&libraries, too_large)?))
     }
 
     fn take(&mut self, key: &Key<'_>) -> Result<(), Halt> {
@@ -110,6 +126,7 @@ impl Snapshot<'_, '_> {
 
     fn write(&mut self, shard: usize, db: u8, key: &Key<'_>, value: &Value) -> Result<(), Halt> {
         self.report.keys.fetch_add(1, Relaxed);
+        self.keys += 1;
         let mut send = |words: &[&[u8]]| {
             let writer = &mut self.writers[shard];
             append_request(words, writer.commands_in(db));
@@ -117,17 +134,23 @@ impl Snapshot<'_, '_> {
                 return Ok(());
             }
             self.batches += 1;
-            writer.send(&position::incomplete(self.copy, self.batches))
+            writer.send(&self.copy.position(&self.batches))
         };
         // The commands take the time 0 as invalid, or as no expiry.
         let expiry = key.expires_at_ms.map(|at_ms| at_ms.max(1).to_string());
         match (value, key.name, expiry.as_ref().map(String::as_bytes)) {
             (Value::String(string), name, None) => send(&[b"SET", name, string]),
             (Value::String(string), name, Some(at)) => send(&[b"SET", name, string, b"PXAT", at]),
-            (_, name, at) if value.size() <= chunks::SIZE => {
-                send(&[b"RESTORE", name, at.unwrap_or(b"0"), &rdb::dump(value), b"ABSTTL"])
-            }
+            (_, name, at) if value.size() <= chunks::SIZE => send(&[
+                b"RESTORE",
+                name,
+                at.unwrap_or(b"0"),
+                &rdb::dump(value),
+                b"ABSTTL",
+                b"REPLACE",
+            ]),
             (_, name, at) => {
+                send(&[b"DEL", name])?;
                 chunks::fill(name, value, &mut send)?;
                 chunks::expire_fields(name, value, &mut send)?;
                 at.map_or(Ok(()), |at| send(&[b"PEXPIREAT", name, at]))
@@ -135,10 +158,11 @@ impl Snapshot<'_, '_> {
         }
     }
 
-    fn take_libraries(&mut self, codes: &rdb::Strings, too_large: u64) -> Result<(), Halt> {
+    fn library_commands(&self, codes: &rdb::Strings, too_large: u64) -> Result<Vec<u8>, Halt> {
+        let mut commands = Vec::new();
         let count = codes.len() as u64 + too_large;
         if count == 0 {
-            return Ok(());
+            return Ok(commands);
         }
         if !self.routes.has_libraries {
             self.report.warn_once(OTHER_LIBRARIES);
@@ -151,10 +175,10 @@ impl Snapshot<'_, '_> {
         } else {
             for code in codes.iter() {
                 let request: [&[u8]; 4] = [b"FUNCTION", b"LOAD", b"REPLACE", code];
-                append_request(&request, self.writers[0].commands_in(0));
+                append_request(&request, &mut commands);
             }
         }
-        Ok(())
+        Ok(commands)
     }
 }
 

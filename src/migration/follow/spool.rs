@@ -11,9 +11,11 @@ use std::{
     io::{self, BufRead, Read},
     ops::Range,
     os::unix::fs::FileExt as _,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::{Duration, Instant},
 };
+
+use tool::runtime::{self, Monitor};
 
 /// Maximum bytes that wait in memory, for all streams together.
 const MEMORY_SIZE_MAX: u64 = 64 * 1024 * 1024;
@@ -25,8 +27,7 @@ const FILE_SIZE: u64 = 256 * 1024 * 1024;
 const CHUNK_SIZE: u64 = 256 * 1024;
 
 pub(super) struct Spool {
-    queue: Mutex<Queue>,
-    filled: Condvar,
+    queue: Monitor<Queue>,
 }
 
 #[derive(Default)]
@@ -60,25 +61,23 @@ impl Spool {
 
     fn with_limits(memory_max: u64, files_max: u64) -> Self {
         let queue = Queue { memory_max, files_max, ..Queue::default() };
-        Self { queue: Mutex::new(queue), filled: Condvar::new() }
+        Self { queue: Monitor::new(queue) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     /// Appends bytes, which must not be empty. Returns false if there is no room for them now, or the spool has ended.
     pub(super) fn push(&self, bytes: &[u8]) -> bool {
-        let mut queue = self.lock();
-        let is_taken = queue.end.is_none() && (queue.keep(bytes) || queue.write(bytes).is_some());
-        self.filled.notify_one();
-        is_taken
+        self.queue.update(|queue| {
+            queue.end.is_none() && (queue.keep(bytes) || queue.write(bytes).is_some())
+        })
     }
 
     /// Takes no more bytes. The reader still gets those that are waiting. Only the first reason is kept.
     pub(super) fn end(&self, why: &str) {
-        self.lock().end.get_or_insert_with(|| why.to_owned());
-        self.filled.notify_one();
+        self.queue.update(|queue| _ = queue.end.get_or_insert_with(|| why.to_owned()));
     }
 
     /// Drops the bytes that are waiting. Call it only after [`Self::end`].
@@ -100,17 +99,14 @@ impl Spool {
 
     /// Returns how long ago the bytes that the reader is working on arrived.
     pub(super) fn delay(&self) -> Duration {
-        self.lock().taken.map_or(Duration::ZERO, |arrived| arrived.elapsed())
+        self.lock().taken.map_or(Duration::ZERO, runtime::since)
     }
 
     /// Waits for the next chunk. Returns no bytes at the end.
     fn pop(&self) -> io::Result<Vec<u8>> {
-        let is_idle = |queue: &mut Queue| {
-            queue.taken = None;
-            queue.chunks.is_empty() && queue.end.is_none()
-        };
-        let queue = self.filled.wait_while(self.lock(), is_idle);
-        let mut queue = queue.unwrap_or_else(PoisonError::into_inner);
+        self.lock().taken = None;
+        let is_ready = |queue: &Queue| !queue.chunks.is_empty() || queue.end.is_some();
+        let mut queue = self.queue.wait_until(Duration::MAX, is_ready);
         let Some((chunk, arrived)) = queue.chunks.pop_front() else { return Ok(Vec::new()) };
         queue.taken = Some(arrived);
         match chunk {
@@ -141,7 +137,7 @@ impl Queue {
             Some((Chunk::Memory(last), _)) if (last.len() + bytes.len()) as u64 <= CHUNK_SIZE => {
                 last.extend_from_slice(bytes);
             }
-            _ => self.chunks.push_back((Chunk::Memory(bytes.to_vec()), Instant::now())),
+            _ => self.chunks.push_back((Chunk::Memory(bytes.to_vec()), runtime::now())),
         }
         true
     }
@@ -162,7 +158,7 @@ impl Queue {
                 last.end = end;
             }
             _ => {
-                self.chunks.push_back((Chunk::File(Arc::clone(&file), start..end), Instant::now()))
+                self.chunks.push_back((Chunk::File(Arc::clone(&file), start..end), runtime::now()))
             }
         }
         self.in_files += bytes.len() as u64;

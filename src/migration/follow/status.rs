@@ -6,6 +6,12 @@ use base::slot::SLOTS;
 use client::{LeaderClient, Targets, Value};
 use tool::Failure;
 
+use super::position::Position;
+
+/// The names of the streams of a staged copy begin with this.
+const STAGED: &str = "new:";
+
+#[derive(Clone, Default)]
 pub(crate) struct ShardStatus {
     pub(crate) id: u64,
     /// What the shard follows, if anything.
@@ -14,6 +20,29 @@ pub(crate) struct ShardStatus {
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
     pub(crate) positions: BTreeMap<String, String>,
+    /// The same for the streams that load the staging databases.
+    pub(crate) staged: BTreeMap<String, String>,
+}
+
+impl ShardStatus {
+    pub(super) fn has_complete_copy(&self) -> bool {
+        !self.positions.is_empty()
+            && self.positions.values().all(|at| Position::parse(at).is_some())
+    }
+
+    /// Returns the position of any stream, which is empty if it has none.
+    pub(super) fn position(&self, stream: &str) -> &str {
+        self.positions.get(stream).or_else(|| self.staged.get(stream)).map_or("", String::as_str)
+    }
+
+    pub(super) fn streams(&self) -> impl Iterator<Item = &str> {
+        self.positions.keys().chain(self.staged.keys()).map(String::as_str)
+    }
+}
+
+/// Returns the name of a staged stream. Every copy has index 0, so two copies can't be staged at once.
+pub(super) fn staged_stream(index: usize) -> String {
+    format!("{STAGED}{index}")
 }
 
 pub(super) fn fetch(target: &mut LeaderClient<'_>) -> Result<Vec<ShardStatus>, Failure> {
@@ -65,10 +94,13 @@ fn shard(reply: &Value) -> Option<ShardStatus> {
     };
     let slots = slots.as_chunks().0.iter().map(|[first, last]| slot(first).zip(slot(last)));
     let positions = positions.as_chunks().0.iter().map(|[name, at]| text(name).zip(text(at)));
+    let positions: Vec<_> = positions.collect::<Option<_>>()?;
+    let (staged, positions) = positions.into_iter().partition(|(name, _)| name.starts_with(STAGED));
     Some(ShardStatus {
         id: u64::try_from(*id).ok()?,
         source: text(source),
         slots: slots.collect::<Option<_>>()?,
-        positions: positions.collect::<Option<_>>()?,
+        positions,
+        staged,
     })
 }

@@ -7,11 +7,13 @@ use std::{io::BufRead as _, sync::atomic::Ordering::Relaxed};
 
 use base::{
     limits::Limits,
-    proto::{Dialect, Progress, Step, Workspace, next_request},
+    proto::{Args, Dialect, Progress, Step, Workspace, next_request},
 };
 
 use super::{
     commands::Translator,
+    copy::{Loaded, NewCopy},
+    deletions::DeletionCheck,
     halt::Halt,
     position::Position,
     report::{Gauges, Report},
@@ -30,34 +32,36 @@ pub(super) struct Stream<'a> {
     pub(super) writers: Vec<Writer<'a>>,
     /// The position after the last complete unit.
     pub(super) position: Position,
+    /// `None` unless the source is a cluster.
+    pub(super) deletions: Option<DeletionCheck>,
 }
 
 impl Stream<'_> {
-    /// Runs until something stops the stream. `copy` is the number of the copy, if a snapshot comes first.
-    pub(super) fn run(mut self, copy: Option<u64>) -> Halt {
-        let mut input = SpoolReader::new(&self.gauges.spool);
-        if let Some(copy) = copy
-            && let Err(halt) = self.copy(copy, &mut input)
-        {
-            return halt;
-        }
+    /// Applies commands until something stops the stream.
+    pub(super) fn run(mut self, input: &mut SpoolReader<'_>) -> Halt {
         // After a crash, some shards may be ahead of the position from which the source continues.
         let ahead = Vec::from_iter(self.writers.iter().map(committed_offset));
-        match self.apply(&mut input, &ahead) {
+        match self.apply(input, &ahead) {
             // What came before is valid, so the target gets it.
             Ok(halt) => self.commit(&ahead).err().unwrap_or(halt),
             Err(halt) => halt,
         }
     }
 
-    fn copy(&mut self, copy: u64, input: &mut SpoolReader<'_>) -> Result<(), Halt> {
+    /// Loads the snapshot. The caller must finish the copy before `run`, which goes on with the stream `name`.
+    pub(super) fn load(
+        &mut self,
+        copy: NewCopy<'_>,
+        name: &str,
+        input: &mut SpoolReader<'_>,
+    ) -> Result<Loaded, Halt> {
         let Self { selection, routes, report, .. } = *self;
         let writers = &mut self.writers;
-        self.position.db =
-            Snapshot { selection, routes, report, writers, copy, batches: 0 }.load(input)?;
-        self.commit(&vec![0; routes.shards])?;
-        report.end_copy(self.gauges);
-        Ok(())
+        let snapshot = Snapshot { selection, routes, report, writers, copy, keys: 0, batches: 0 };
+        let loaded = snapshot.load(input, &self.position)?;
+        self.position.clone_from(&loaded.position);
+        self.writers.iter_mut().for_each(|it| it.continue_at(name, &loaded.position.to_string()));
+        Ok(loaded)
     }
 
     /// Applies commands, and returns why the source's stream can't go on. Fails if the target is the reason. `ahead`
@@ -82,6 +86,9 @@ impl Stream<'_> {
             ) {
                 Step::Complete { args, consumed, .. } => {
                     (start, offset) = (start + consumed, offset + consumed as u64);
+                    if let Err(halt) = self.check_deletion(args, offset, ahead)? {
+                        return Ok(halt);
+                    }
                     match translator.add(args, &rest[..consumed]) {
                         Ok(true) => self.end_unit(&mut translator, offset, ahead)?,
                         Ok(false) => {}
@@ -109,6 +116,24 @@ impl Stream<'_> {
                 _ => return Ok(self.damaged(offset)),
             }
         }
+    }
+
+    /// The inner error says why the command that ends at `offset` may delete a key that has only moved.
+    fn check_deletion(
+        &mut self,
+        args: Args<'_>,
+        offset: u64,
+        ahead: &[u64],
+    ) -> Result<Result<(), Halt>, Halt> {
+        let is = |name: &[u8]| args.get(0).is_some_and(|word| word.eq_ignore_ascii_case(name));
+        if self.deletions.as_ref().is_none_or(|it| it.covers(offset))
+            || !(is(b"del") || is(b"unlink"))
+        {
+            return Ok(Ok(()));
+        }
+        self.commit(ahead)?;
+        let received = || self.gauges.read.load(Relaxed) + self.gauges.spool.size();
+        Ok(self.deletions.as_mut().map_or(Ok(()), |check| check.renew(received)))
     }
 
     /// Adds a complete unit, which ends at `offset`, to the batches.

@@ -35,6 +35,8 @@ pub(super) struct Writer<'a> {
     /// The commands of the next batch, and the database that they leave selected.
     commands: Vec<u8>,
     db: u8,
+    /// Whether the commands go to the staging databases.
+    pub(super) stages: bool,
 }
 
 struct Batch {
@@ -50,15 +52,25 @@ impl<'a> Writer<'a> {
             shard: shard.id,
             slot: shard.slots[0].0.to_string(),
             stream: stream.to_owned(),
-            confirmed: shard.positions.get(stream).cloned().unwrap_or_default(),
+            confirmed: shard.position(stream).to_owned(),
             unanswered: VecDeque::new(),
             commands: Vec::new(),
             db: 0,
+            stages: false,
         }
+    }
+
+    /// Goes on with the visible databases, after a copy has given `stream` this position.
+    pub(super) fn continue_at(&mut self, stream: &str, position: &str) {
+        (self.stream, self.confirmed, self.stages) =
+            (stream.to_owned(), position.to_owned(), false);
     }
 
     /// Returns the next batch, to append commands that run in this database.
     pub(super) fn commands_in(&mut self, db: u8) -> &mut Vec<u8> {
+        if self.stages && self.commands.is_empty() {
+            append_request(&["FOLLOW", "STAGE"], &mut self.commands);
+        }
         if db != self.db {
             append_request(&["SELECT", &db.to_string()], &mut self.commands);
             self.db = db;
@@ -96,6 +108,12 @@ impl<'a> Writer<'a> {
         sent.or_else(|error| self.recover(error))
     }
 
+    /// Sends the next batch, and waits until it is committed.
+    pub(super) fn commit(&mut self, position: &str) -> Result<(), Halt> {
+        self.send(position)?;
+        self.finish()
+    }
+
     /// Waits until all batches that were sent are committed.
     pub(super) fn finish(&mut self) -> Result<(), Halt> {
         while !self.unanswered.is_empty() {
@@ -109,14 +127,24 @@ impl<'a> Writer<'a> {
             Ok(Value::Error(error)) if error.starts_with("POSITION") => {
                 self.recover(io::Error::other(escape_controls(error)))
             }
-            Ok(Value::Error(error)) if error.starts_with("NOTFOLLOWING") => Err(Halt::Ended),
-            Ok(Value::Error(error)) => Err(Halt::failed(format!(
-                "{} refused a batch of the source's data: {}",
-                self.client.nodes.addresses,
-                escape_controls(error)
-            ))),
+            Ok(Value::Error(error)) => {
+                // The later batches fail too.
+                self.unanswered.clear();
+                Err(self.refusal(&error))
+            }
             Ok(_) => self.confirm_oldest(),
             Err(error) => self.recover(error),
+        }
+    }
+
+    fn refusal(&self, error: &str) -> Halt {
+        let (nodes, shown) = (&self.client.nodes.addresses, escape_controls(error));
+        let text = format!("{nodes} refused a batch of the source's data: {shown}");
+        match error.split(' ').next() {
+            Some("CONFLICT") => Halt::Overtaken,
+            Some("NOTFOLLOWING") => Halt::Ended,
+            Some("OOM") => Halt::Full(text),
+            _ => Halt::failed(text),
         }
     }
 
@@ -132,9 +160,8 @@ impl<'a> Writer<'a> {
             self.client.back_off(&error)?;
             let shard =
                 status::fetch(&mut self.client)?.into_iter().find(|shard| shard.id == self.shard);
-            let mut shard = shard.filter(|shard| shard.source.is_some()).ok_or(Halt::Ended)?;
-            let stored = shard.positions.remove(&self.stream).unwrap_or_default();
-            while self.confirmed != stored {
+            let shard = shard.filter(|shard| shard.source.is_some()).ok_or(Halt::Ended)?;
+            while self.confirmed != shard.position(&self.stream) {
                 self.confirm_oldest()?;
             }
             let resent = self.client.connection().and_then(|connection| {
