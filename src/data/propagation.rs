@@ -16,13 +16,22 @@ use crate::{
     rdb,
     store::{
         sequence::{Edit, Sequence},
-        strong::{Change, Collection, Library, StrongDb},
+        strong::{Change, Collection, Library, NoteKind, StrongDb},
     },
 };
 use base::record::Record;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
+/// Precedes the commands of each entry that is part of a slot move. Redis ignores it.
+const SLOTS_MOVED: &[u8] = b"*2\r\n$4\r\nPING\r\n$11\r\nslots-moved\r\n";
+/// The notes by which such an entry is recognized.
+const MOVE_NOTES: [u8; 4] = [
+    NoteKind::Arriving as u8,
+    NoteKind::Moved as u8,
+    NoteKind::Released as u8,
+    NoteKind::Succession as u8,
+];
 /// A single command of more bytes stays in its transaction, because removing the MULTI would move all of them.
 const UNWRAPPED_SIZE_MAX: usize = 64 * 1024;
 
@@ -34,13 +43,21 @@ pub struct Translator {
     expires_fields: bool,
 }
 
-/// An entry has an edit that was logged without its commands.
+/// Why no commands have the effect of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Untranslatable;
+pub enum Untranslatable {
+    /// An edit was logged without its commands.
+    MissingCommands,
+    /// FOLLOW SWITCH has replaced a database by keys that the replica never got.
+    Switch,
+}
 
 impl fmt::Display for Untranslatable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a write was logged without the commands for replicas")
+        f.write_str(match self {
+            Self::MissingCommands => "a leader has written without knowing of it",
+            Self::Switch => "a new copy of the source has replaced the keys",
+        })
     }
 }
 
@@ -52,17 +69,25 @@ impl Translator {
     pub fn translate(&mut self, entry: &[u8], out: &mut Vec<u8>) -> Result<(), Untranslatable> {
         let start = out.len();
         out.extend_from_slice(MULTI);
-        let mut writer =
-            Writer { commands: Commands::new(out), selected: self.selected, expires_fields: false };
-        if writer.write_all(entry).is_none() {
+        let mut writer = Writer {
+            commands: Commands::new(out),
+            selected: self.selected,
+            expires_fields: false,
+            moves_slots: false,
+        };
+        if let Err(error) = writer.write_all(entry) {
             out.truncate(start);
-            return Err(Untranslatable);
+            return Err(error);
         }
         (self.selected, self.expires_fields) = (writer.selected, writer.expires_fields);
+        let moves_slots = writer.moves_slots;
         if writer.commands.count > 1 || out.len() - start > UNWRAPPED_SIZE_MAX {
             out.extend_from_slice(EXEC);
         } else {
             out.drain(start..start + MULTI.len());
+        }
+        if moves_slots {
+            out.splice(start..start, SLOTS_MOVED.iter().copied());
         }
         Ok(())
     }
@@ -85,15 +110,24 @@ struct Writer<'a> {
     commands: Commands<'a>,
     selected: Option<StrongDb>,
     expires_fields: bool,
+    moves_slots: bool,
 }
 
 impl<'a> Writer<'a> {
-    fn write_all(&mut self, entry: &[u8]) -> Option<()> {
+    fn write_all(&mut self, entry: &[u8]) -> Result<(), Untranslatable> {
         let mut changes = Change::all(entry).peekable();
         while let Some(change) = changes.next() {
-            self.write(change?, &mut changes)?;
+            match change.ok_or(Untranslatable::MissingCommands)? {
+                Change::Swap { other, .. } if other.is_staging() => {
+                    return Err(Untranslatable::Switch);
+                }
+                change if change.is_staged() => {}
+                change => {
+                    self.write(change, &mut changes).ok_or(Untranslatable::MissingCommands)?
+                }
+            }
         }
-        Some(())
+        Ok(())
     }
 
     /// Writes the commands for a change, and takes the changes from `rest` that these commands cover too.
@@ -130,6 +164,7 @@ impl<'a> Writer<'a> {
                 let payload = rdb::dump_libraries(libraries.values().map(|it| &*it.code));
                 self.commands.command(&[b"FUNCTION", b"RESTORE", &payload, b"REPLACE"]);
             }
+            Change::Note([kind, ..]) if MOVE_NOTES.contains(kind) => self.moves_slots = true,
             Change::Note(note) => match decode_note(note) {
                 Some((count, commands)) => {
                     let Change::Edit { db, .. } = rest.next()?? else { return None };

@@ -32,9 +32,9 @@
 //!   with the configuration in Base64. The log may have a later configuration.
 //! - The format is 4, with or without `configuration`, once the log has Raft records, 5 once it has had a collection,
 //!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
-//!   It is 8 once the log has had a hash with expiring fields, a library of functions or a following state, and 9
-//!   once it has had ACL users. From format 7 on, a line `shards yes` after the history says that the cluster was given
-//!   a shard.
+//!   It is 8 once the log has had a hash with expiring fields, a library of functions or a following state, 9 once it
+//!   has had ACL users, and 10 once the following state has had staging databases, a mark or a time. From format 7 on,
+//!   a line `shards yes` after the history says that the cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -87,10 +87,15 @@ pub enum Format {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
+    /// The staging databases, the mark or the time of the following state.
+    Staging {
+        /// Whether the directory also has shard state, as in [`Format::Shards`].
+        has_shards: bool,
+    },
 }
 
 impl Format {
-    const NEWEST: u16 = 9;
+    const NEWEST: u16 = 10;
 
     const fn number(self) -> u16 {
         match self {
@@ -99,7 +104,8 @@ impl Format {
             Self::Shards => 6,
             Self::Pieces { .. } => 7,
             Self::FieldExpiryOrLibraries { .. } => 8,
-            Self::Users { .. } => Self::NEWEST,
+            Self::Users { .. } => 9,
+            Self::Staging { .. } => Self::NEWEST,
         }
     }
 
@@ -111,7 +117,8 @@ impl Format {
             Self::Shards => true,
             Self::Pieces { has_shards }
             | Self::FieldExpiryOrLibraries { has_shards }
-            | Self::Users { has_shards } => has_shards,
+            | Self::Users { has_shards }
+            | Self::Staging { has_shards } => has_shards,
         }
     }
 
@@ -123,6 +130,7 @@ impl Format {
             Self::Pieces { .. } => Self::Pieces { has_shards },
             Self::FieldExpiryOrLibraries { .. } => Self::FieldExpiryOrLibraries { has_shards },
             Self::Users { .. } => Self::Users { has_shards },
+            Self::Staging { .. } => Self::Staging { has_shards },
             newer => newer,
         }
     }
@@ -430,6 +438,7 @@ impl Identity {
                 Format::Pieces { has_shards },
                 Format::FieldExpiryOrLibraries { has_shards },
                 Format::Users { has_shards },
+                Format::Staging { has_shards },
             ];
             Some(Self {
                 home,

@@ -100,6 +100,6 @@ fn writes_in(entry: &[u8]) -> Vec<Write> {
 }
 
 fn string_of(db: StrongDb, record: &Record<'_>) -> Option<Write> {
-    let value = record.value.filter(|_| !record.is_collection)?;
+    let value = record.value.filter(|_| !record.is_collection && !db.is_staging())?;
     Some(((db.number(), record.key.to_vec()), value.to_vec()))
 }

@@ -13,7 +13,7 @@ use data::store::strong::{Base, Change, Copied, StrongDb, Tables};
 type Summaries = HashMap<Box<[u8]>, (Base, usize)>;
 
 pub(super) struct MismatchCounter {
-    databases: [Summaries; StrongDb::COUNT],
+    databases: [Summaries; StrongDb::STORED_COUNT],
     /// Holds the last collection that was put, in order to count its elements.
     scratch: Tables,
     pub(super) count: u64,

@@ -238,8 +238,8 @@ impl<'a> Replayer<'a> {
         Ok(())
     }
 
-    /// Passes to `visit` the data that a node would hold after starting from the directory, except the keys that
-    /// `is_own` rejects. Returns the number of changes that did not fit their collection.
+    /// Passes to `visit` the data that a node would hold after starting from the directory, except the staged keys
+    /// and those that `is_own` rejects. Returns the number of changes that did not fit their collection.
     pub(super) fn finish(
         self,
         strong: StrongFormat,
@@ -266,6 +266,7 @@ impl<'a> Replayer<'a> {
         }
         let mismatches =
             self.drain(strong, 0.0, 1.0, &mut |state, done| match (state, &mut snapshot) {
+                (FinalState::Strong(_, db, _), _) if db.is_staging() => Ok(()),
                 (FinalState::Strong(.., record), _) if !is_own(Db::STRONG, record.key) => Ok(()),
                 (FinalState::Record(record), _) if !is_own(record.db, record.key) => Ok(()),
                 (FinalState::Strong(tables, db, record), Some(snapshot)) => {

@@ -51,6 +51,10 @@ pub(super) enum What {
         dbs: [StrongDb; 2],
         author: Option<Author>,
     },
+    /// FOLLOW SWITCH has replaced a database by a new copy of the source.
+    Switch {
+        db: StrongDb,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +89,7 @@ impl What {
         match self {
             Self::Change { db, .. }
             | Self::Deletions { db, .. }
+            | Self::Switch { db }
             | Self::Flush { kind: Some(FlushKind::Db(db)), .. } => *db == wanted,
             Self::Flush { kind: Some(FlushKind::All), .. } => true,
             Self::Flush { emptied, .. } => emptied.contains(&wanted),
@@ -107,7 +112,7 @@ impl<'a> Detector<'a> {
     ) {
         // The notes that describe the next change.
         let (mut request, mut removal) = (None::<audit::Flush<'c>>, None);
-        let mut changes = changes.enumerate();
+        let mut changes = changes.enumerate().filter(|(_, change)| !change.is_staged());
         while let Some((place, change)) = changes.next() {
             let event = |what| Event { stamp, place, what };
             match change {
@@ -123,6 +128,9 @@ impl<'a> Detector<'a> {
                 }
                 Change::Flush { db, .. } => {
                     emit(event(What::Flush { kind: None, emptied: vec![db], author: None }));
+                }
+                Change::Swap { db, other, .. } if other.is_staging() => {
+                    emit(event(What::Switch { db }))
                 }
                 Change::Swap { db, other, .. } => {
                     let author = request.take().as_ref().map(Author::of);

@@ -128,6 +128,7 @@ fn databases(what: &What) -> Vec<u8> {
     let all: &[StrongDb] = match what {
         What::Change { db, .. }
         | What::Deletions { db, .. }
+        | What::Switch { db }
         | What::Flush { kind: Some(FlushKind::Db(db)), .. } => std::slice::from_ref(db),
         What::Flush { emptied, .. } => emptied,
         What::Swap { dbs, .. } => dbs,
@@ -156,6 +157,7 @@ fn describe(first: Stamp, what: &What) -> String {
             format!("{command}{}{}", by(author), if emptied.is_empty() { " (no keys)" } else { "" })
         }
         What::Swap { author, .. } => format!("SWAPDB{}", by(author)),
+        What::Switch { .. } => "replaced by a new copy of the source".to_owned(),
     }
 }
 
@@ -178,5 +180,6 @@ fn details(what: &What) -> Json {
             request("flush", kind.map(|kind| kind.to_string()), author)
         }
         What::Swap { author, .. } => request("swap", Some("SWAPDB".to_owned()), author),
+        What::Switch { .. } => request("switch", Some("FOLLOW SWITCH".to_owned()), &None),
     }
 }

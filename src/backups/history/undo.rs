@@ -51,7 +51,7 @@ pub(super) fn commands(
         What::Flush { emptied, .. } => {
             emptied.iter().any(|db| only_db.is_none_or(|only| only == *db))
         }
-        What::Deletions { .. } | What::Swap { .. } => true,
+        What::Deletions { .. } | What::Swap { .. } | What::Switch { .. } => true,
     };
     let parts = parts_of_last(events.iter().filter(has_effect));
     let (Some(first), Place { history, cluster, shards }) = (parts.last(), place) else {
@@ -62,6 +62,8 @@ pub(super) fn commands(
             let [db, other] = dbs.map(StrongDb::number);
             return vec![format!("quorate cli {cluster} SWAPDB {db} {other}")];
         }
+        // The keys are the source's, so this cluster is not the place to undo anything.
+        What::Switch { .. } => return Vec::new(),
         What::Change { db, key, .. } => format!("{} --match {}", only(*db), quoted(&literal(key))),
         What::Deletions { db, prefix, .. } => {
             let is_common = |size: &usize| {

@@ -32,11 +32,12 @@ const ERROR_CODES: [&str; 23] = [
     "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN",
     "UNBLOCKED", "WRONGPASS", "WRONGTYPE",
 ];
-/// The additional error codes of the cluster port, the sentinel port and FOLLOW APPLY. In plain style none of them
+/// The additional error codes of the cluster port, the sentinel port and FOLLOW. In plain style none of them
 /// appears where a value could, so a value may begin with these words.
 #[rustfmt::skip]
-const SPECIAL_CODES: [&str; 8] = [
-    "CLUSTERDOWN", "IDONTKNOW", "INPROG", "MOVED", "NOGOODSLAVE", "NOQUORUM", "NOTFOLLOWING", "POSITION",
+const SPECIAL_CODES: [&str; 10] = [
+    "BEHIND", "CLUSTERDOWN", "CONFLICT", "IDONTKNOW", "INPROG", "MOVED", "NOGOODSLAVE", "NOQUORUM", "NOTFOLLOWING",
+    "POSITION",
 ];
 /// How deep lists can nest. COMMAND needs the most.
 const DEPTH_MAX: usize = 8;

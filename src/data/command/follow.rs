@@ -1,10 +1,12 @@
 //! FOLLOW, with which `quorate import --follow` makes the cluster repeat the writes of another server
-//! (`docs/internals/following.md`). Each shard has its own state. FOLLOW APPLY runs other commands, so it is in `tx`.
+//! (`docs/internals/following-state.md`). Each shard has its own state. FOLLOW APPLY runs other commands, so it is in
+//! `tx`, with the subcommands that exist only in its payload.
 
 use super::{
-    CommandError::Fixed,
+    CommandError::{self, Fixed},
     Spec,
-    parse::word,
+    args::NOT_AN_INTEGER,
+    parse::{arity, word},
     run::words::Done,
     spec::{
         Group,
@@ -12,12 +14,18 @@ use super::{
         specs,
     },
 };
-use crate::{store::strong::SOURCE_SIZE_MAX, tx::Tx};
+use crate::{
+    store::strong::{Following, SOURCE_SIZE_MAX, STREAM_NAME_SIZE_MAX},
+    tx::Tx,
+};
 use base::{
-    proto::{Args, reply::ReplyWriter},
+    proto::{Args, integer, reply::ReplyWriter},
     shards::{Phase, ShardId, ShardState, SlotSet},
 };
 
+pub const OLD_MEMBER: &str =
+    "ERR a member runs an earlier release that lacks this command; upgrade all members";
+pub(crate) const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
 const BAD_SOURCE: &str = "ERR a source is described by one line of 1 to 512 bytes in UTF-8, without a user, a \
     password or @";
 const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have yet to move; wait until SHARDS shows \
@@ -25,7 +33,7 @@ const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have y
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "follow" -2 Server [] "" ""
-        "FOLLOW START|APPLY|STATUS|STOP ..." "Repeat the writes of another server, for quorate import --follow";
+        "FOLLOW START|APPLY|STATUS|STOP|SYNCED ..." "Repeat the writes of another server, for quorate import --follow";
 };
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
@@ -41,10 +49,21 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "follow|status" 2 Server [] "admin noscript" ""
         "FOLLOW STATUS" "Show each shard's number, source, slots and positions"
         => Function(status);
-    "follow|stop" 2 Server [] "admin noscript" ""
-        "FOLLOW STOP" "Stop following, and accept writes again"
+    "follow|stop" -2 Server [] "admin noscript" ""
+        "FOLLOW STOP [stream id offset ...]" "Stop following and accept writes, if the streams have reached the offsets"
         => Function(stop);
+    "follow|synced" -6 Server [] "admin noscript" ""
+        "FOLLOW SYNCED unix-ms stream id offset [stream id offset ...]"
+        "Record that the copy has the source's writes up to a time, if the streams have reached the offsets"
+        => Function(synced);
 };
+
+/// Whether a request is FOLLOW SYNCED or a conditional FOLLOW STOP, which an earlier release can't decode.
+#[inline]
+#[must_use]
+pub fn has_condition(called: &Spec, args: Args<'_>) -> bool {
+    matches!(called.name, "follow|stop" | "follow|synced") && args.len() > 2
+}
 
 fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let is_fit = |text: &&str| {
@@ -77,10 +96,60 @@ fn is_settled(shard_state: &ShardState) -> bool {
         && shard_state.served() == assignment.targets.slots_of(*me)
 }
 
-fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    tx.stop_following();
+fn stop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    match unmet_condition(tx, args, 2)? {
+        Some(error) if tx.following().is_on() => reply.error(error),
+        _ => {
+            tx.stop_following();
+            reply.ok();
+        }
+    }
+    Ok(())
+}
+
+fn synced<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let (unmet, time_ms) = (unmet_condition(tx, args, 3)?, unsigned(word(args, 2))?);
+    if !tx.following().is_on() {
+        return Err(Fixed(NOT_FOLLOWING));
+    }
+    if let Some(error) = unmet {
+        reply.error(error);
+        return Ok(());
+    }
+    let latest_ms = tx.following().synced_ms().unwrap_or(0).max(time_ms);
+    tx.set_following_field(Following::SYNCED, &latest_ms.to_le_bytes());
     reply.ok();
     Ok(())
+}
+
+/// Parses the triples `stream id offset` from argument `first` on. Returns the error for the first stream that is
+/// behind, if there is one.
+fn unmet_condition<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    first: usize,
+) -> Result<Option<String>, CommandError<'a>> {
+    if !(args.len() - first).is_multiple_of(3) {
+        return Err(arity(Spec::of(args)?));
+    }
+    if args.len() > first && !tx.can_stage() {
+        return Err(Fixed(OLD_MEMBER));
+    }
+    let (following, mut unmet) = (tx.following(), None);
+    for at in (first..args.len()).step_by(3) {
+        let (stream, id, offset) =
+            (word(args, at), word(args, at + 1), unsigned(word(args, at + 2))?);
+        if unmet.is_none() && !following.has_reached(stream, id, offset) {
+            let name = stream[..stream.len().min(STREAM_NAME_SIZE_MAX)].escape_ascii();
+            let stored = String::from_utf8_lossy(following.position(stream));
+            unmet = Some(format!("BEHIND stream '{name}' is at '{stored}'"));
+        }
+    }
+    Ok(unmet)
+}
+
+fn unsigned(word: &[u8]) -> Result<u64, CommandError<'static>> {
+    integer(word).and_then(|number| u64::try_from(number).ok()).ok_or(Fixed(NOT_AN_INTEGER))
 }
 
 /// Replies with a list of one shard. The client's node joins the lists of all shards.

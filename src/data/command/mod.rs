@@ -25,7 +25,7 @@ pub mod usage;
 
 mod error;
 
-mod follow;
+pub mod follow;
 mod lookup;
 mod messages;
 mod parse;

@@ -294,7 +294,10 @@ impl Spec {
             && !self.blocks;
         let publishes = contains(self.name, "publish");
         let changes_state = contains(self.name, "shards|")
-            || matches!(self.name.as_bytes(), b"follow|apply" | b"follow|start" | b"follow|stop");
+            || matches!(
+                self.name.as_bytes(),
+                b"follow|apply" | b"follow|start" | b"follow|stop" | b"follow|synced"
+            );
         let may_write = self.may_write || is_script || publishes || changes_state;
         let names_several = !matches!(self.keys, [] | [Keys { last: 0, step: 1, .. }]);
         let is_compound = matches!(run, Run::Function(_))
@@ -474,7 +477,7 @@ impl Spec {
             "cluster|countkeysinslot" | "cluster|getkeysinslot" => Scope::Visible,
             "flushdb" | "records" | "swapdb" => Scope::Database,
             "flushall" | "monitor" | "psync" | "snapshot" | "sync" => Scope::Everything,
-            "follow|apply" | "follow|start" | "follow|stop" => Scope::Everything,
+            "follow|apply" | "follow|start" | "follow|stop" | "follow|synced" => Scope::Everything,
             "history|files" | "history|read" => Scope::Everything,
             _ => Scope::Named,
         }

@@ -256,6 +256,11 @@ impl Store {
         self.database(db).counts.live + self.of_strong(db).0
     }
 
+    /// Like [`Store::live`], without the keys of the staging databases.
+    pub fn visible(&self, db: Db) -> u64 {
+        self.live(db) - if db == Db::STRONG { self.strong.staged_keys() } else { 0 }
+    }
+
     /// Returns the number of keys whose value has an expiry time, even if that has passed.
     pub fn expiring(&self, db: Db) -> u64 {
         let strong =

@@ -1,5 +1,5 @@
 //! FOLLOW APPLY, which runs a batch of the source's commands together with the change of a position
-//! (`docs/internals/following.md`).
+//! (`docs/internals/following-state.md`).
 
 use std::borrow::Cow;
 
@@ -12,22 +12,31 @@ use super::{
     script,
 };
 use crate::{
-    command::{Spec, args::word, spec::Run},
+    command::{
+        Spec,
+        args::word,
+        follow::{NOT_FOLLOWING, OLD_MEMBER},
+        run::databases::numbered,
+        spec::Run,
+    },
     lua::Engine,
     store::{
         PREFETCH_MAX,
-        strong::{POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX, STREAMS_MAX},
+        strong::{Following, POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX, STREAMS_MAX},
     },
 };
 use base::{
     buffer::OutBuf,
     limits::Limits,
     proto::{
-        Args, Dialect, Progress, Step, Style, Workspace, next_request, reply::ReplyWriter, resp,
+        Args, Dialect, Progress, Step, Style, Workspace, integer, next_request, reply::ReplyWriter,
+        resp,
     },
 };
 
-const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
+/// The start of a position while a snapshot is loaded.
+const COPYING: &[u8] = b"copy:";
+const BAD_SLOT: &str = "ERR Invalid or out of range slot";
 /// Number of bytes of a command's name that an error repeats.
 const NAME_SIZE_MAX: usize = 64;
 
@@ -39,8 +48,10 @@ pub(super) fn apply(
     reply: &mut ReplyWriter<'_>,
 ) {
     let (stream, expected, new) = (word(args, 3), word(args, 4), word(args, 5));
-    let checked = check_arguments(args, tx.slots());
-    if let Err(error) = checked.and_then(|()| check_position(tx, stream, expected, new)) {
+    if slot_of(args, tx.slots()).is_none() {
+        return reply.error(BAD_SLOT);
+    }
+    if let Err(error) = check_position(tx, [stream, expected, new], "POSITION") {
         return reply.error(error);
     }
     let payload = match args.len() {
@@ -49,7 +60,7 @@ pub(super) fn apply(
     };
     let (before, rights) = (tx.savepoint(), tx.rights.take());
     let newer_rights = tx.newer_rights.take();
-    tx.begin_batch();
+    let settings = tx.begin_batch();
     let mut batch = Batch {
         requests,
         tx,
@@ -58,13 +69,18 @@ pub(super) fn apply(
         changes: before.changes,
         count: 0,
         is_in_transaction: false,
+        is_staged: false,
         out: OutBuf::new(),
     };
     let outcome = batch.run(&payload);
-    tx.end_batch();
+    let is_staged = batch.is_staged;
+    tx.end_batch(settings);
     (tx.rights, tx.newer_rights) = (rights, newer_rights);
     match outcome {
         Ok(()) => {
+            if !is_staged && new.starts_with(COPYING) {
+                tx.set_following_field(Following::SYNCED, &[]);
+            }
             tx.set_position(stream, new);
             reply.ok();
         }
@@ -76,38 +92,29 @@ pub(super) fn apply(
     }
 }
 
-fn check_arguments(args: Args<'_>, slots: u32) -> Result<(), String> {
-    let is_word = |at, size_max| {
-        word(args, at).len() <= size_max && word(args, at).iter().all(u8::is_ascii_graphic)
-    };
-    if slot_of(args, slots).is_none() {
-        Err("ERR Invalid or out of range slot".to_owned())
-    } else if word(args, 3).is_empty() || !is_word(3, STREAM_NAME_SIZE_MAX) {
+/// Checks that a stream may go from the position `expected` to `new`. `code` is the error code for a mismatch.
+fn check_position(
+    tx: &mut Tx<'_>,
+    [stream, expected, new]: [&[u8]; 3],
+    code: &str,
+) -> Result<(), String> {
+    let is_word =
+        |word: &[u8], size_max| word.len() <= size_max && word.iter().all(u8::is_ascii_graphic);
+    let following = tx.following();
+    let stored = following.position(stream);
+    if stream.is_empty() || !is_word(stream, STREAM_NAME_SIZE_MAX) {
         Err(format!(
             "ERR a stream's name has 1 to {STREAM_NAME_SIZE_MAX} printable ASCII characters and no space"
         ))
-    } else if !is_word(4, POSITION_SIZE_MAX) || !is_word(5, POSITION_SIZE_MAX) {
+    } else if !is_word(expected, POSITION_SIZE_MAX) || !is_word(new, POSITION_SIZE_MAX) {
         Err(format!(
             "ERR a position has at most {POSITION_SIZE_MAX} printable ASCII characters and no space"
         ))
-    } else {
-        Ok(())
-    }
-}
-
-fn check_position(
-    tx: &mut Tx<'_>,
-    stream: &[u8],
-    expected: &[u8],
-    new: &[u8],
-) -> Result<(), String> {
-    let following = tx.following();
-    let stored = following.position(stream);
-    if !following.is_on() {
+    } else if !following.is_on() {
         Err(NOT_FOLLOWING.to_owned())
     } else if stored != expected {
         let [stream, stored] = [stream, stored].map(String::from_utf8_lossy);
-        Err(format!("POSITION stream '{stream}' is at '{stored}'"))
+        Err(format!("{code} stream '{stream}' is at '{stored}'"))
     } else if stored.is_empty() && !new.is_empty() && following.positions().len() >= STREAMS_MAX {
         Err(format!("ERR at most {STREAMS_MAX} streams can have a position"))
     } else {
@@ -135,6 +142,8 @@ struct Batch<'t, 'a> {
     count: usize,
     /// Whether the last MULTI has had no EXEC yet.
     is_in_transaction: bool,
+    /// Whether FOLLOW STAGE has run.
+    is_staged: bool,
     /// The reply to the running command. Only an error is looked at.
     out: OutBuf,
 }
@@ -189,7 +198,13 @@ impl Batch<'_, '_> {
             (Ok(called), Some(error)) if called.is("denyoom") => {
                 return Err(Halt::Error(error.to_owned()));
             }
+            (Ok(called), _) if self.is_staged => self.call_staged(called, args),
             (Ok(called), _) => self.call(called, args),
+            (Err(_), _) if word(args, 0).eq_ignore_ascii_case(b"follow") => match self.follow(args)
+            {
+                Err(error) if error.starts_with("CONFLICT") => return Err(Halt::Error(error)),
+                outcome => outcome,
+            },
             (Err(error), _) => Err(error.to_string()),
         };
         let tx = &mut *self.tx;
@@ -226,6 +241,70 @@ impl Batch<'_, '_> {
             [b'-', error @ ..] => Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned()),
             _ => Ok(()),
         }
+    }
+
+    /// Runs a command after FOLLOW STAGE, unless it could have an effect outside the staging databases.
+    fn call_staged(&mut self, called: &'static Spec, args: Args<'_>) -> Result<(), String> {
+        let stays_inside = match called.name {
+            "exec" | "multi" | "ping" | "select" => true,
+            "copy" | "move" => false,
+            _ => {
+                matches!(called.run, Run::Function(_))
+                    && !called.keys.is_empty()
+                    && !called.is_about_messages
+            }
+        };
+        if !stays_inside {
+            return Err("ERR this command can't come after FOLLOW STAGE".to_owned());
+        }
+        self.call(called, args)?;
+        // SELECT chooses a visible database.
+        self.tx.select(self.tx.db.staging());
+        Ok(())
+    }
+
+    /// Runs one of the subcommands of FOLLOW that exist only in a batch.
+    fn follow(&mut self, args: Args<'_>) -> Result<(), String> {
+        let tx = &mut *self.tx;
+        if !tx.can_stage() {
+            return Err(OLD_MEMBER.to_owned());
+        }
+        match (&word(args, 1).to_ascii_lowercase()[..], args.len()) {
+            (b"discard", 2) => tx.discard_staged(),
+            (b"mark", 2) => tx.set_mark(),
+            (b"position", 5) => {
+                check_position(tx, [2, 3, 4].map(|at| word(args, at)), "CONFLICT")?;
+                tx.set_position(word(args, 2), word(args, 4));
+            }
+            (b"stage", 2) => {
+                tx.stage();
+                self.is_staged = true;
+            }
+            (b"sweep", 4) => self.sweep(args)?,
+            (b"switch", 3..) => {
+                let named = args.from(2).iter().map(|db| numbered(tx, integer(db).unwrap_or(-1)));
+                let databases = named.collect::<Result<_, _>>();
+                tx.switch(databases.map_err(|error| error.to_string())?);
+            }
+            _ => return Err("ERR unknown subcommand or wrong number of arguments".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn sweep(&mut self, args: Args<'_>) -> Result<(), &'static str> {
+        let slot = |at| integer(word(args, at)).and_then(|slot| u32::try_from(slot).ok());
+        let (first, last) = slot(2).zip(slot(3)).ok_or(BAD_SLOT)?;
+        if first > last || last >= self.tx.slots() {
+            return Err(BAD_SLOT);
+        }
+        let mark = self.tx.following().mark().ok_or("ERR FOLLOW SWEEP without FOLLOW MARK")?;
+        for slot in first..=last {
+            self.tx.sweep(slot, mark);
+            if self.tx.has_too_many_changes(self.changes) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Accepts the commands that a primary sends and that change no data.

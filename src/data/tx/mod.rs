@@ -20,6 +20,7 @@
 //! | `users` | changes of ACL users, and requests that were checked against older ones |
 //! | `follow` | FOLLOW APPLY |
 //! | `follow_checks` | the refusal of other writes while a shard follows |
+//! | `follow_wire` | the form in which FOLLOW with a condition reaches other shards |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
@@ -30,6 +31,7 @@ mod excerpt;
 mod executor;
 mod follow;
 mod follow_checks;
+mod follow_wire;
 mod functions;
 mod headroom;
 mod judge;

@@ -20,11 +20,12 @@ use std::{
     sync::Arc,
 };
 
+use super::follow_wire::{unwrap_condition, wrap_condition};
 use crate::{
     acl::{Credentials, User},
     audit::Signature,
     command::{
-        Spec, Subscribe,
+        Spec, Subscribe, follow,
         script::{self, HASH_SIZE},
         spec::Run,
     },
@@ -398,6 +399,9 @@ impl Requests {
         let body = author.iter().fold(body, |body, author| body.sized(author.as_bytes()));
         let body = credentials.encode(body.u32(1 + self.scripts.len() as u32).rest(&CREDENTIALS));
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
+        if asked.is_some() && follow::has_condition(self.called(first), self.args(first)) {
+            return wrap_condition(self.args(first)).encode(0, out);
+        }
         self.words.encode(self.list[first].first as usize, out);
         self.last_commands.iter().for_each(|commands| commands.encode(0, out));
     }
@@ -446,6 +450,11 @@ impl Requests {
             }
         }
         requests.words = Stored::decode(fields.rest()?)?;
+        if requests.context.extent.asked().is_some()
+            && let Some(words) = unwrap_condition(&requests.words)
+        {
+            requests.words = words;
+        }
         let mut first = 0;
         while first < requests.words.len() {
             first = requests.read_request(first)?;

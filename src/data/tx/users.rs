@@ -11,6 +11,7 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     proto::{Args, Stored, reply::ReplyWriter},
+    protocol::Feature,
     record::{
         Version,
         fields::{Body, Fields},
@@ -76,7 +77,7 @@ impl UserRequest {
             return Err(LOG_IS_BEHIND.into());
         }
         let converts = logged.number == 0;
-        if converts && tx.info.is_some_and(|info| !info.can_log_users()) {
+        if converts && tx.info.is_some_and(|info| !info.all_have(Feature::LoggedUsers)) {
             return Err(HAS_OLD_MEMBER.into());
         }
         let updates = self.edit.updates(&EditTarget {

@@ -300,6 +300,8 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     redis_replicas(node, asker, text);
     if let Some(source) = node.store().strong.following().source() {
         line(text, format_args!("following_source:{source}"));
+        let age_ms = node.store().strong.following().age_ms(asker.now.wall_ms);
+        line(text, format_args!("following_age_ms:{}", age_ms.map_or(-1, i128::from)));
     }
     line(text, format_args!("members:{}", node.members.len()));
     line(text, format_args!("peers_went_behind:{}", node.monitoring.stats.behind));
@@ -468,7 +470,7 @@ fn log(node: &Node, text: &mut String) {
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {
-        line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
+        line(text, format_args!("keys_{}:{}", db.name(), replica.store.visible(db)));
     }
     line(text, format_args!("leader:{}", leader(node).map_or("", |id| members.name(id))));
     line(text, format_args!("term:{}", strong.raft().term().0));

@@ -91,7 +91,7 @@ pub(crate) fn account(node: &Node) -> Account {
         node.peers.iter().map(|peer| Behind::of(peer.stream(&node.replica), &node.strong).bytes);
     let mut records = [0; StrongDb::COUNT];
     for db in Db::ALL {
-        records[db.index()] = store.live(db) + store.tombstones(db);
+        records[db.index()] = store.visible(db) + store.tombstones(db);
     }
     // At this point `records[0]` counts the keys of all strong databases. Move each count to its own number.
     for (db, at) in StrongDb::all().zip(0..).skip(1) {
@@ -113,7 +113,7 @@ pub(crate) fn account(node: &Node) -> Account {
         log: node.replica.group_commit.gathered() as u64,
         undo: store.strong.overhead() as u64,
         records,
-        keys: sum(|store, db| store.live(db)),
+        keys: sum(|store, db| store.visible(db)),
         tombstones: sum(|store, db| store.tombstones(db)),
         dataset: sum(|store, db| store.bytes(db)),
     }

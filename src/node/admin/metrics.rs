@@ -96,6 +96,8 @@ pub(super) fn metrics(node: &Node, now: Now) -> String {
     out.begin("problem", "Whether this node has the problem.").by("problem", Kind::NAMES.map(has));
     out.begin("following", "Whether the cluster follows another server, and refuses other writes.")
         .is(u8::from(node.store().strong.following().is_on()));
+    out.begin("following_age_seconds", "The copy has all writes of its source that are older.")
+        .maybe(node.store().strong.following().age_ms(now.wall_ms).map(|ms| ms as f64 / 1e3));
     request_metrics(node, &mut out);
     cluster_metrics(node, &mut out);
     peer_metrics(node, now, &mut out);
@@ -206,7 +208,7 @@ fn storage_metrics(node: &Node, out: &mut Metrics) {
     let (logged, (free, total)) =
         (node.replica.group_commit.logged(), measured.space.bytes.unzip());
     out.begin("keys", "Keys with a value.")
-        .by("level", Db::ALL.map(|db| (db.name(), store.live(db))));
+        .by("level", Db::ALL.map(|db| (db.name(), store.visible(db))));
     out.begin("database_keys", "The same by the number of their database.");
     for db in numbered(store, node.strong.all_are_strong()) {
         out.sample("", &[("db", &db.number.to_string()), ("level", db.level.name())], db.keys);

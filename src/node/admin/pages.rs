@@ -82,6 +82,7 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
         "log": { "committed": node.strong.raft().leader_commit().0, "applied": node.strong.applied().index.0 },
         "strong_databases": numbering::name(node.strong.all_are_strong()),
         "following": store.strong.following().source(),
+        "following_age_ms": store.strong.following().age_ms(now.wall_ms),
         "slots": { "all": node.setup.slots, "without_leader": slots_vacant(node) },
         "highest_ballot": node.strong.ballot(),
         "members": members_json(node, now),
@@ -124,7 +125,7 @@ fn databases_json(node: &Node, now: Now) -> [Value; Db::COUNT] {
         json!({
             "number": db.number(),
             "level": db.name(),
-            "keys": store.live(db),
+            "keys": store.visible(db),
             "keyspace": own.collect::<Value>(),
             "requests": load.begun[db.index()],
             "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),

@@ -31,8 +31,8 @@ pub(crate) struct ScriptInfo<'a> {
 }
 
 impl NodeInfo for ScriptInfo<'_> {
-    fn can_log_users(&self) -> bool {
-        self.process.cluster.all_have(Feature::LoggedUsers)
+    fn all_have(&self, feature: Feature) -> bool {
+        self.process.cluster.all_have(feature)
     }
 
     fn render(

@@ -105,7 +105,9 @@ function showProblems(status) {
   if (!notices.length) notices.push(notice("good", "healthy", "no node reports a problem", []));
   if (status.following != null) {
     const text = `${status.following}; other writes are refused until FOLLOW STOP`;
-    notices.push(notice("warning", "following", "", [text]));
+    const ageMs = status.following_age_ms;
+    const age = ageMs == null ? "of unknown age" : `at most ${(ageMs / 1000).toFixed(1)} s old`;
+    notices.push(notice("warning", "following", "", [text, `the copy is ${age}`]));
   }
   fill("problems", notices);
 }

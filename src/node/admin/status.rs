@@ -78,6 +78,10 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     }
     if let Some(source) = node.store().strong.following().source() {
         line(format_args!("following  {source}; other writes are refused until FOLLOW STOP"));
+        match node.store().strong.following().age_ms(now.wall_ms) {
+            Some(ms) => line(format_args!("copy       at most {:.1} s old", ms as f64 / 1e3)),
+            None => line(format_args!("copy       of unknown age")),
+        }
     }
     if let Some(report) = shard_report(node, now) {
         line(format_args!("shard      {}", report.place()));

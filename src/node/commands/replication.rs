@@ -22,16 +22,18 @@ use crate::{
     conn::Role,
     connections::state::Caller,
     ports::directory::Mode,
-    replicas::Request,
+    replicas::{NO_STREAM, Request},
 };
 use base::{
     proto::{Args, integer},
+    protocol::Feature,
     record::NodeId,
     time::{Instant, Millis},
 };
 use data::command::{
     CommandError::{self, Fixed},
     args::{checked_key, number, word},
+    follow::OLD_MEMBER,
 };
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
@@ -122,12 +124,27 @@ pub(super) fn replconf<'a>(
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
     let (is_replica, replicas) = (call.connection().is_replica(), &mut call.node.clients.replicas);
-    if !is_replica {
+    if !is_replica && args.len() == 2 && word(args, 1).eq_ignore_ascii_case(b"getoffset") {
+        return request_offset(call);
+    } else if !is_replica {
         return replicas.handshake(call.link).configure(args.from(1), reply);
     }
     if word(args, 1).eq_ignore_ascii_case(b"ack") {
         replicas.on_acknowledged(call.link, u64::try_from(number(args, 2)?).unwrap_or(0));
     }
+    Ok(())
+}
+
+fn request_offset<'a>(call: &mut Call<'_>) -> Outcome<'a> {
+    if !call.node.cluster.all_have(Feature::Staging) {
+        return Err(Fixed(OLD_MEMBER));
+    } else if call.node.strong.is_sharded() && !call.connection().speaks_cluster() {
+        return Err(Fixed(HAS_SHARDS));
+    } else if call.node.clients.replicas.backlog().is_none() {
+        return Err(Fixed(NO_STREAM));
+    }
+    let caller = call.defer_alone();
+    call.node.clients.replicas.request_offset(call.now.mono, caller, &mut call.node.strong);
     Ok(())
 }
 

@@ -16,10 +16,11 @@ use crate::{
 };
 use base::{
     proto::{Args, Stored, Style},
+    protocol::Feature,
     record::Db,
 };
 use data::{
-    command::{Spec, Subscribe, op::Answer, spec::Run, table::lookup},
+    command::{Spec, Subscribe, follow, op::Answer, spec::Run, table::lookup},
     store::PREFETCH_MAX,
     tx::{Context, Watched},
 };
@@ -47,7 +48,9 @@ pub(super) fn takes(
     match called.name {
         _ if called.is_leaderless && !is_strong => None,
         "flushall" => Some(After::FlushAll),
-        "follow|apply" | "follow|start" | "follow|status" | "follow|stop" => Some(After::Nothing),
+        "follow|apply" | "follow|start" | "follow|status" | "follow|stop" | "follow|synced" => {
+            Some(After::Nothing)
+        }
         "records" => is_strong.then_some(After::Nothing),
         "snapshot" => Some(After::Nothing),
         "watch" => connection.can_watch(args.from(1), size_max).then_some(After::Watch),
@@ -206,6 +209,11 @@ fn enqueue(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
         return Err(NO_USERS.to_owned());
     }
     check_shard(&call.node.strong)?;
+    if follow::has_condition(request.called, request.args)
+        && !call.node.cluster.all_have(Feature::Staging)
+    {
+        return Err(follow::OLD_MEMBER.to_owned());
+    }
     if request.may_write || request.transaction.is_some() {
         call.client().wrote.note(Db::STRONG);
     }

@@ -15,6 +15,7 @@ use crate::{
 use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
+    protocol::{Feature, Protocol},
     record::NodeId,
     time::{Millis, Now},
 };
@@ -28,12 +29,21 @@ use net::{
 
 /// On the node that accepted the link.
 impl Node {
-    /// Returns why a caller may not connect, if it can't read the users in the log. Stops sending to such a member.
+    /// Names what the log has that a release with this protocol can't read, if anything.
+    fn unreadable_for(&self, protocol: Protocol) -> Option<&'static str> {
+        if self.clients.accounts.logged.stamp() > 0 && !protocol.has(Feature::LoggedUsers) {
+            Some("users")
+        } else if self.store().strong.has_had_staging() && !protocol.has(Feature::Staging) {
+            Some("following state")
+        } else {
+            None
+        }
+    }
+
+    /// Returns why a caller may not connect, if it can't read the log. Stops sending to such a member.
     fn objection_to_release(&mut self, now: Now, caller: &Caller<'_>) -> Option<String> {
         let (name, from, protocol) = (&caller.name, caller.hello.from, caller.greeting.newest);
-        if !self.is_too_old_for_users(protocol) {
-            return None;
-        }
+        let unreadable = self.unreadable_for(protocol)?;
         // While the member itself is connected, the caller is only a copy of it.
         if let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.links.accepted().is_none())
         {
@@ -42,7 +52,7 @@ impl Node {
             self.close_all(now, dialed);
         }
         Some(format!(
-            "{name} uses version {protocol} of the protocol between nodes, and can't read the users of this \
+            "{name} uses version {protocol} of the protocol between nodes, and can't read the {unreadable} of this \
              cluster; start it with the release of the other members"
         ))
     }
@@ -242,7 +252,7 @@ impl Node {
         // An older release welcomes this node, but could not read what it sends. If the peer has been upgraded, its
         // next hello says so, and this node dials again.
         if self.cluster.is_outdated(to)
-            || self.cluster.protocol_of(to).is_some_and(|it| self.is_too_old_for_users(it))
+            || self.cluster.protocol_of(to).is_some_and(|it| self.unreadable_for(it).is_some())
         {
             self.close(now, link);
             return Ok(());

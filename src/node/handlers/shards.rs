@@ -33,7 +33,7 @@ macro_rules! local_status {
             members: &$node.members,
             is_synced: $node.monitoring.observer.settings.synced,
             directory: &$node.directory,
-            keys: store.strong.keys_and_bytes().0
+            keys: store.strong.keys_and_bytes().0 - store.strong.staged_keys()
                 + store.live(Db::QUORUM)
                 + store.live(Db::EVENTUAL),
             bytes: memory::counted(store),

@@ -11,7 +11,7 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     proto::{Stored, Style},
-    protocol::{Feature, Protocol},
+    protocol::Feature,
     record::Version,
     shards::Catalog,
     time::Now,
@@ -227,11 +227,6 @@ impl Node {
             self.follow_logged_users(now, Arc::clone(logged));
         }
         self.clients.accounts.logged.store(now, &mut self.replica);
-    }
-
-    /// Whether the log has users, and a release with this protocol would ignore them.
-    pub(crate) fn is_too_old_for_users(&self, protocol: Protocol) -> bool {
-        self.clients.accounts.logged.stamp() > 0 && !protocol.has(Feature::LoggedUsers)
     }
 
     pub(crate) fn follow_logged_users(&mut self, now: Now, users: Arc<Catalog>) {

@@ -8,19 +8,24 @@
 //! |---|---|
 //! | `backlog` | the stream that all replicas of this node share |
 //! | `handshake` | the options of REPLCONF |
+//! | `offsets` | the requests for the end of the stream |
 //! | `transfer` | the snapshot for one replica |
 //! | `replica` | the state of one replica |
 
 mod backlog;
 mod handshake;
+mod offsets;
 mod replica;
 mod transfer;
 
-use std::collections::BTreeMap;
+use std::{cell::LazyCell, collections::BTreeMap};
 
 use crate::{
     LinkId,
-    connections::{Connections, state::Client},
+    connections::{
+        Connections,
+        state::{Caller, Client},
+    },
     monitoring::stats::Stats,
 };
 use backlog::Backlog;
@@ -31,6 +36,8 @@ use base::{
 };
 use data::{command::parameters::Settings, store::strong::Tables};
 use handshake::Handshake;
+pub(crate) use offsets::NO_STREAM;
+use offsets::OffsetRequests;
 pub(crate) use replica::Request;
 use replica::{Replica, State};
 use strong::{CommittedEvent, Engine};
@@ -56,6 +63,7 @@ pub(crate) struct Replicas {
     /// The replicas, in the order of their requests.
     attached: Vec<Replica>,
     backlog: Option<Backlog>,
+    offsets: OffsetRequests,
     /// Whether there are replicas or a backlog, or were any at the last [`Replicas::run`].
     is_on: bool,
     tick_at: Instant,
@@ -106,6 +114,11 @@ impl Replicas {
         self.tell_engine(strong);
     }
 
+    /// Handles REPLCONF GETOFFSET. There must be a backlog.
+    pub(crate) fn request_offset(&mut self, now: Instant, caller: Caller, strong: &mut Engine) {
+        self.offsets.add(now, caller, strong.subscriptions_mut().number());
+    }
+
     /// Handles REPLCONF ACK.
     pub(crate) fn on_acknowledged(&mut self, link: LinkId, offset: u64) {
         if let Some(replica) = self.attached.iter_mut().find(|replica| replica.link == link) {
@@ -122,6 +135,7 @@ impl Replicas {
     /// Drops the state of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
         self.handshakes.remove(&link);
+        self.offsets.forget(link);
         if let Some(at) = self.attached.iter().position(|replica| replica.link == link) {
             self.attached.remove(at).stop(tables);
         }
@@ -175,6 +189,7 @@ impl Replicas {
             }
         }
         self.enforce_limits(now.mono, source);
+        self.offsets.expire(now.mono, self.backlog.is_some(), source.table);
         source.table.free_buffers();
         self.tell_engine(source.strong);
     }
@@ -187,23 +202,24 @@ impl Replicas {
             return self.close_if(|_| true, warning, source);
         };
         if let Some(backlog) = &mut self.backlog
-            && events.entries().any(|entry| backlog.add_entry(entry).is_err())
+            && let Err(why) = events.entries().try_for_each(|entry| backlog.add_entry(entry))
         {
             self.backlog = None;
-            let warning = "replica closed: a leader has written without knowing of it";
+            let warning = &format!("replica closed: {why}");
             self.close_if(|replica| replica.offset.is_some(), warning, source);
         }
-        let mut logged = None;
+        let logged = LazyCell::new(|| {
+            let numbers = events.items(own).filter_map(|item| match item {
+                CommittedEvent::Subscribed(number) => Some(number),
+                _ => None,
+            });
+            numbers.max().unwrap_or(0)
+        });
+        if let Some(backlog) = &self.backlog {
+            self.offsets.answer(|number| number <= *logged, backlog, source.table);
+        }
         for replica in &mut self.attached {
-            let State::Announced(number) = replica.state else { continue };
-            let last_logged = || {
-                let numbers = events.items(own).filter_map(|item| match item {
-                    CommittedEvent::Subscribed(number) => Some(number),
-                    _ => None,
-                });
-                numbers.max().unwrap_or(0)
-            };
-            if number <= *logged.get_or_insert_with(last_logged) {
+            if matches!(replica.state, State::Announced(number) if number <= *logged) {
                 replica.resume(self.backlog.as_ref(), source.table);
             }
         }

@@ -43,6 +43,8 @@ enum Merged {
     /// FOLLOW STATUS: one list for each shard, which starts with the shard's number.
     Shards(Vec<Answer<'static>>),
     Sum(i64),
+    /// FOLLOW SYNCED: like `Ok`, but each shard has its own time, so nothing is in doubt if only some store it.
+    Synced,
     /// MGET: one value for each key.
     Values(Vec<Answer<'static>>),
 }
@@ -67,6 +69,7 @@ impl SplitRequest {
         let merged = match called.name {
             "flushall" | "flushdb" | "follow|start" | "follow|stop" | "mset" => Merged::Ok,
             "follow|status" => Merged::Shards(Vec::new()),
+            "follow|synced" => Merged::Synced,
             "keys" => Merged::Names(Vec::new()),
             "mget" => Merged::Values(vec![Answer::Nil; args.len() - 1]),
             "randomkey" => Merged::RandomKeys(Vec::new()),
@@ -97,7 +100,7 @@ impl SplitRequest {
                 all.extend(shards);
                 all.sort_by_key(shard_number);
             }
-            (Some(Answer::Ok), Merged::Ok, _) => {}
+            (Some(Answer::Ok), Merged::Ok | Merged::Synced, _) => {}
             (Some(Answer::Integer(count)), Merged::Sum(sum), _) => *sum = sum.saturating_add(count),
             (Some(Answer::List(values)), Merged::Values(all), Share::Keys(keys))
                 if values.len() == keys.len() =>
@@ -130,6 +133,7 @@ impl SplitRequest {
     /// Writes the merged reply. `may_write` is whether the request may write.
     pub(super) fn write(&self, may_write: bool, rng: &mut Rng, reply: &mut ReplyWriter<'_>) {
         match (&self.error, &self.merged) {
+            (Some(error), Merged::Synced) => reply.error(error),
             (Some(error), _) if may_write && self.has_answer && !error.starts_with("INDOUBT") => {
                 reply.error(format_args!("{PARTLY_WRITTEN}{error}"));
             }
@@ -142,7 +146,7 @@ impl SplitRequest {
                 reply.array(all.len());
                 all.iter().for_each(|name| reply.key(name));
             }
-            (None, Merged::Ok) => reply.ok(),
+            (None, Merged::Ok | Merged::Synced) => reply.ok(),
             (None, Merged::Sum(sum)) => reply.integer(*sum),
             (None, Merged::Shards(all) | Merged::Values(all)) => {
                 reply.array(all.len());

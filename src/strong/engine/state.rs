@@ -783,7 +783,7 @@ impl Engine {
     /// Starts a snapshot of the keys as the entries from [`Engine::poll_for_replicas`] have left them.
     pub fn begin_committed_snapshot(&mut self, tables: &mut Tables) -> SnapshotId {
         debug_assert!(self.log.entry.is_empty(), "changes outside an entry can't be redone");
-        self.log.with_committed(tables, Tables::begin_snapshot)
+        self.log.with_committed(tables, Tables::begin_visible_snapshot)
     }
 }
 

@@ -190,7 +190,7 @@ fn check(
         return fits.then_some(()).ok_or(MalformedPart::MISFIT);
     }
     let (db, record) = put(change)
-        .filter(|(_, record)| record.version <= snapshot)
+        .filter(|(db, record)| record.version <= snapshot && !db.is_staging())
         .ok_or(MalformedPart("a key can't be read, or is newer than its image"))?;
     if is_empty_collection(&record) {
         *open = Some(fingerprint((db, record.key), record.version, record.expires_at_ms));

@@ -250,7 +250,7 @@ impl Replay {
     /// Starts a snapshot, which replaces all earlier keys and libraries.
     fn begin(&mut self, version: Version, last: Position, import: Import, visit: Visit<'_>) {
         if self.counts.records > 0 {
-            StrongDb::all().for_each(|db| visit(Change::Flush { db, version }));
+            StrongDb::all_stored().for_each(|db| visit(Change::Flush { db, version }));
         }
         for name in &self.libraries {
             visit(Change::Library { version, stamp: Version::NONE, name, bytes: &[] });

@@ -23,7 +23,7 @@ use base::{
     slot::Slot,
 };
 use data::{
-    store::strong::{Change, Tables},
+    store::strong::{Change, NoteKind, Tables},
     tx::{Demand, Headroom},
 };
 use std::collections::VecDeque;
@@ -184,6 +184,9 @@ impl Arrival {
         let is_meant = |change: &Change<'_>| {
             change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
         };
+        if log.propagates() {
+            Change::encode_note(NoteKind::Arriving as u8, &[], &mut log.entry);
+        }
         log.change_silently(turn, |tx| {
             Change::all(joined.as_deref().unwrap_or(changes))
                 .all(|change| change.filter(is_meant).is_some_and(|change| tx.import(change)))

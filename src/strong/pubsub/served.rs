@@ -9,9 +9,13 @@ pub struct Served(Option<Box<ShardState>>);
 
 impl Served {
     /// Processes the next change. Returns false if it makes no cached value stale: a move copies keys before their slot
-    /// is served here, and deletes them after it has left. Any other change without a key concerns all keys.
+    /// is served here, and deletes them after it has left. Nor can clients cache staged keys or the following state.
+    /// Any other change without a key concerns all keys.
     #[inline]
     pub fn concerns_caches(&mut self, change: &Change<'_>) -> bool {
+        if change.is_staged() || matches!(change, Change::Following { .. }) {
+            return false;
+        }
         if let Change::ShardState { bytes, .. } = change {
             self.0 = ShardState::decode(bytes).map(Box::new);
             return self.0.as_deref().is_none_or(outdates_caches);

@@ -63,7 +63,7 @@ impl Selected {
 }
 
 /// Returns the strong database with this number, if the user may use it.
-pub(super) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandError<'static>> {
+pub(crate) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandError<'static>> {
     Selected::numbered(number, tx.all_are_strong)?.usable(tx)
 }
 

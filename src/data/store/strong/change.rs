@@ -19,7 +19,7 @@
 //!                 14 move string  the same fields
 //!                 15 user    0 u8, version u128, edited u128, size u32, name, size u32, rules
 //! ```
-//! Integers are little-endian. A key is preceded by its size in 16 bits.
+//! Integers are little-endian. A key is preceded by its size in 16 bits. Databases 16 to 31 are the staging databases.
 
 use std::num::NonZeroU64;
 
@@ -50,13 +50,16 @@ const COPY_STRING: u8 = 13;
 const MOVE_STRING: u8 = 14;
 const USER: u8 = 15;
 
-/// The number of a strong database.
+/// The number of a strong database, or of the hidden staging database into which FOLLOW STAGE loads its replacement.
+/// Only [`StrongDb::staging`] and the functions with `stored` in their names return a staging database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StrongDb(u8);
 
 impl StrongDb {
     /// Number of databases, the same as in Redis.
     pub const COUNT: usize = 16;
+    /// Number of databases including the staging databases.
+    pub const STORED_COUNT: usize = 2 * Self::COUNT;
     pub const FIRST: Self = Self(0);
 
     #[must_use]
@@ -68,6 +71,26 @@ impl StrongDb {
         (0..Self::COUNT as u8).map(Self)
     }
 
+    pub(super) const fn stored(number: u8) -> Option<Self> {
+        if (number as usize) < Self::STORED_COUNT { Some(Self(number)) } else { None }
+    }
+
+    pub fn all_stored() -> impl Iterator<Item = Self> + Clone {
+        (0..Self::STORED_COUNT as u8).map(Self)
+    }
+
+    /// Returns the staging database of this one. A staging database returns itself.
+    #[must_use]
+    pub const fn staging(self) -> Self {
+        Self(self.0 | Self::COUNT as u8)
+    }
+
+    #[inline]
+    #[must_use]
+    pub const fn is_staging(self) -> bool {
+        self.0 as usize >= Self::COUNT
+    }
+
     #[must_use]
     pub const fn number(self) -> u8 {
         self.0
@@ -75,7 +98,7 @@ impl StrongDb {
 
     #[inline]
     pub(super) const fn index(self) -> usize {
-        self.0 as usize % Self::COUNT
+        self.0 as usize % Self::STORED_COUNT
     }
 }
 
@@ -146,7 +169,7 @@ pub enum Change<'a> {
         version: Version,
     },
     /// Sets the position in a stream of the source that this shard follows or, if `stream` is empty, the description of
-    /// that source. An empty `value` deletes it.
+    /// that source. Names that start with a space are the other fields of [`Following`]. An empty `value` deletes it.
     Following {
         version: Version,
         stream: &'a [u8],
@@ -180,6 +203,7 @@ pub enum Change<'a> {
         offset: u32,
         bytes: &'a [u8],
     },
+    /// Exchanges two databases. For FOLLOW SWITCH, `other` is the staging database of `db`.
     Swap {
         db: StrongDb,
         version: Version,
@@ -305,7 +329,7 @@ impl<'a> Change<'a> {
         if kind == NOTE {
             return Some((Self::Note(fields.long()?), fields.rest()?));
         }
-        let db = StrongDb::new(fields.u8()?)?;
+        let db = StrongDb::stored(fields.u8()?)?;
         if kind == PUT {
             let (record, rest) = Record::split_first(fields.rest()?)?;
             return is_portable(&record).then_some((Self::Put { db, record }, rest));
@@ -348,7 +372,7 @@ impl<'a> Change<'a> {
                 version,
                 bytes: fields.long().filter(|bytes| ShardState::decode(bytes).is_some())?,
             },
-            SWAP => Self::Swap { db, version, other: StrongDb::new(fields.u8()?)? },
+            SWAP => Self::Swap { db, version, other: StrongDb::stored(fields.u8()?)? },
             USER => Self::user(version, &mut fields)?,
             _ => return None,
         };
@@ -363,7 +387,7 @@ impl<'a> Change<'a> {
             MOVE_STRING => Copied::MovedString,
             _ => Copied::Collection(Base(fields.u64()?)),
         };
-        let from = (StrongDb::new(fields.u8()?)?, fields.sized()?, copied);
+        let from = (StrongDb::stored(fields.u8()?)?, fields.sized()?, copied);
         Some(Self::Copy { db, version, key, from })
     }
 
@@ -407,6 +431,16 @@ impl<'a> Change<'a> {
             | Self::Splice { version, .. }
             | Self::Swap { version, .. }
             | Self::User { version, .. } => Some(version),
+        }
+    }
+
+    /// Whether the change affects only a staging database, so that no client may learn of it.
+    #[inline]
+    #[must_use]
+    pub const fn is_staged(&self) -> bool {
+        match (*self, self.key()) {
+            (Self::Flush { db, .. }, _) | (_, Some((db, _))) => db.is_staging(),
+            (_, None) => false,
         }
     }
 

@@ -1,7 +1,9 @@
 //! The following state: the server whose writes this shard repeats, and how far it has got in each of that server's
-//! streams (`docs/internals/following.md`). It is replicated like keys, but belongs to no database and no slot.
+//! streams (`docs/internals/following-state.md`). It is replicated like keys, but belongs to no database and no slot.
 
 use std::collections::BTreeMap;
+
+use base::record::Version;
 
 /// Maximum size of the text that describes the source.
 pub const SOURCE_SIZE_MAX: usize = 512;
@@ -14,9 +16,19 @@ pub const STREAMS_MAX: usize = 4096;
 pub struct Following {
     source: Option<Box<str>>,
     positions: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    /// The other fields. Their names start with a space, which the name of a stream can't.
+    fields: BTreeMap<Box<[u8]>, Box<[u8]>>,
 }
 
 impl Following {
+    /// The field with the version of FOLLOW MARK.
+    pub(crate) const MARK: &[u8] = b" mark";
+    /// The field that is set before a staging database changes. It raises the format of the data directory, so that
+    /// the changes themselves need no check.
+    pub(crate) const STAGING: &[u8] = b" staging";
+    /// The field with the time of FOLLOW SYNCED.
+    pub(crate) const SYNCED: &[u8] = b" synced";
+
     #[inline]
     #[must_use]
     pub const fn is_on(&self) -> bool {
@@ -40,6 +52,38 @@ impl Following {
         self.positions.iter().map(|(stream, position)| (&**stream, &**position))
     }
 
+    /// Whether a stream has a position `id:N:...` in which N is at least `offset`.
+    pub(crate) fn has_reached(&self, stream: &[u8], id: &[u8], offset: u64) -> bool {
+        let mut parts = self.position(stream).split(|byte| *byte == b':');
+        let number = |part| str::from_utf8(part).ok()?.parse::<u64>().ok();
+        parts.next() == Some(id) && parts.next().and_then(number).is_some_and(|own| own >= offset)
+    }
+
+    /// Returns a Unix time in milliseconds. The keys have every write that the source had acknowledged by then.
+    #[must_use]
+    pub fn synced_ms(&self) -> Option<u64> {
+        self.field(Self::SYNCED).try_into().ok().map(u64::from_le_bytes)
+    }
+
+    /// Returns the time since [`Following::synced_ms`].
+    #[must_use]
+    pub fn age_ms(&self, wall_ms: u64) -> Option<u64> {
+        self.synced_ms().map(|synced_ms| wall_ms.saturating_sub(synced_ms))
+    }
+
+    pub(crate) fn mark(&self) -> Option<Version> {
+        self.field(Self::MARK).try_into().ok().map(u128::from_le_bytes).map(Version::from_bits)
+    }
+
+    /// Returns the value of a field, which is empty if none is stored.
+    pub(crate) fn field(&self, name: &[u8]) -> &[u8] {
+        self.fields.get(name).map_or(&[], |value| value)
+    }
+
+    pub(super) fn is_field(name: &[u8]) -> bool {
+        name.starts_with(b" ")
+    }
+
     /// Whether a `Change::Following` may have these fields.
     pub(super) fn is_fit(stream: &[u8], value: &[u8]) -> bool {
         if stream.is_empty() {
@@ -51,13 +95,14 @@ impl Following {
 
     /// Applies the fields of a `Change::Following`, and returns the value that they replace.
     pub(super) fn replace(&mut self, stream: &[u8], value: &[u8]) -> Box<[u8]> {
+        let map = if Self::is_field(stream) { &mut self.fields } else { &mut self.positions };
         let old = if stream.is_empty() {
             let source = (!value.is_empty()).then(|| String::from_utf8_lossy(value).into());
             std::mem::replace(&mut self.source, source).map(Box::from)
         } else if value.is_empty() {
-            self.positions.remove(stream)
+            map.remove(stream)
         } else {
-            self.positions.insert(stream.into(), value.into())
+            map.insert(stream.into(), value.into())
         };
         old.unwrap_or_default()
     }
@@ -65,6 +110,7 @@ impl Following {
     /// Returns the fields of the `Change::Following`s that rebuild this state: a stream and a value for each.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let source = self.source().map(|source| (&[][..], source.as_bytes()));
-        source.into_iter().chain(self.positions())
+        let fields = self.fields.iter().map(|(name, value)| (&**name, &**value));
+        source.into_iter().chain(fields).chain(self.positions())
     }
 }

@@ -27,4 +27,6 @@ pub enum NoteKind {
     Expired = 41,
     Evicted = 42,
     Moved = 43,
+    /// Precedes the keys that arrive in a slot move, if the cluster has a Redis replica. It has no fields.
+    Arriving = 44,
 }

@@ -53,7 +53,7 @@ impl SavedRecords {
         while cost < budget
             && let Some(first) = self.blocks.front()
         {
-            let db = StrongDb::new(first[self.read]).expect("a database was written there");
+            let db = StrongDb::stored(first[self.read]).expect("a database was written there");
             let encoded = Encoded::at_start_of(&first[self.read + 1..]);
             cost += show(db, encoded.record());
             self.read += 1 + encoded.bytes().len();

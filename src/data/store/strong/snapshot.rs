@@ -52,7 +52,7 @@ pub(super) struct Snapshot {
     version: Version,
     /// For each database number, the index of the `Database` that it mapped to when the snapshot started. A flush or
     /// swap does not change these.
-    pub(super) slab_keys: [usize; StrongDb::COUNT],
+    pub(super) slab_keys: [usize; StrongDb::STORED_COUNT],
     /// The statistics of each database when the snapshot started.
     pub(super) counts: [Counts; StrongDb::COUNT],
     /// The index after that of the last database whose keys the snapshot contains.
@@ -72,7 +72,7 @@ pub(super) struct Snapshot {
     at: (usize, u32, u64),
     /// By database, the keys whose records are no newer than the snapshot, but were stored after its start, by an undo
     /// or a slot move. What such a key held at the start has been saved. `ignored_size` is the memory of the names.
-    ignored: [BTreeSet<Box<[u8]>>; StrongDb::COUNT],
+    ignored: [BTreeSet<Box<[u8]>>; StrongDb::STORED_COUNT],
     ignored_size: usize,
     /// The small records that were saved before a change.
     saved: SavedRecords,
@@ -88,18 +88,20 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) fn new(
         version: Version,
-        (slab_keys, databases): ([usize; StrongDb::COUNT], &Slab<Database>),
+        (slab_keys, databases): ([usize; StrongDb::STORED_COUNT], &Slab<Database>),
         shard_state: Option<VersionedShardState>,
         libraries: &Libraries,
         following: Following,
         users: &LoggedUsers,
     ) -> Self {
         let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
+        let counts = |index: usize| databases[slab_keys[index]].counts;
+        let has_staged = StrongDb::all().any(|db| counts(db.staging().index()).keys > 0);
         Self {
             version,
             slab_keys,
-            counts: slab_keys.map(|slab_key| databases[slab_key].counts),
-            db_end: StrongDb::COUNT,
+            counts: std::array::from_fn(counts),
+            db_end: if has_staged { StrongDb::STORED_COUNT } else { StrongDb::COUNT },
             slots: 0..u32::MAX,
             shard_state,
             following,
@@ -117,13 +119,18 @@ impl Snapshot {
         }
     }
 
-    /// Restricts the snapshot to the keys of `slots`, drops its following state and users, and removes and returns its
-    /// shard state. Must be called before anything is read or changed.
+    /// Restricts the snapshot to the keys of `slots`, drops its following state, staged keys and users, and removes
+    /// and returns its shard state. Must be called before anything is read or changed.
     pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
         (self.at.1, self.slots) = (slots.start, slots);
         self.following = Following::default();
         self.users = UnreadUsers::default();
+        self.omit_staged();
         self.shard_state.take()
+    }
+
+    pub(super) const fn omit_staged(&mut self) {
+        self.db_end = StrongDb::COUNT;
     }
 
     /// Restricts the snapshot to the keys of `db`. Must be called before anything is read or changed.
@@ -141,7 +148,7 @@ impl Snapshot {
 
     /// Returns the database of a key that the reader has yet to reach, or `None` for any other key.
     fn ahead(&self, slab_key: usize, key: Key<'_>) -> Option<StrongDb> {
-        let db = StrongDb::all().find(|db| self.slab_keys[db.index()] == slab_key)?;
+        let db = StrongDb::all_stored().find(|db| self.slab_keys[db.index()] == slab_key)?;
         let position = (db.index(), key.slot.0, fingerprint(key.hash()));
         let is_contained = db.index() < self.db_end && self.slots.contains(&key.slot.0);
         (is_contained && position >= self.at).then_some(db)
@@ -352,7 +359,7 @@ impl Snapshot {
             && !is_stopped
             && self.trees.len() < TREES_MAX
             && self.at.0 < self.db_end
-            && let Some(db) = StrongDb::new(self.at.0 as u8)
+            && let Some(db) = StrongDb::stored(self.at.0 as u8)
         {
             let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
             let (mut next, mut last) = (database.ordered((slot, self.at.2), &mut records), None);

@@ -224,7 +224,7 @@ impl Undo {
     /// Removes and returns the newest step.
     pub(super) fn pop(&mut self) -> Option<UndoEntry> {
         let &[a, b, c, d, db, kind] = self.steps.pending().last_chunk::<TRAILER_SIZE>()?;
-        let (all, db) = (self.steps.tail(), StrongDb::new(db)?);
+        let (all, db) = (self.steps.tail(), StrongDb::stored(db)?);
         all.truncate(all.len() - TRAILER_SIZE);
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
@@ -266,7 +266,7 @@ impl Undo {
             RENAME => {
                 let mut fields = Fields::of(&bytes);
                 let key = (db, fields.sized()?.to_vec());
-                let source = (StrongDb::new(fields.u8()?)?, fields.sized()?.to_vec());
+                let source = (StrongDb::stored(fields.u8()?)?, fields.sized()?.to_vec());
                 UndoEntry::Rename(key, source, fields.version()?)
             }
             REMOVE => UndoEntry::Remove(db, bytes),

@@ -92,7 +92,10 @@ fn a_large_command_stays_in_its_transaction() {
 fn an_edit_without_its_note_is_an_error() {
     let (host, mut out) = (&mut Host::new(4, 1), b"earlier".to_vec());
     let entry = [run(host, "RPUSH l 1"), run(host, "RPUSH l 2")].concat();
-    assert_eq!(Translator::default().translate(&entry, &mut out), Err(Untranslatable));
+    assert_eq!(
+        Translator::default().translate(&entry, &mut out),
+        Err(Untranslatable::MissingCommands)
+    );
     assert_eq!(out, b"earlier");
 }
 

@@ -1,5 +1,5 @@
-//! What concerns more than single keys: flushing and swapping databases, the libraries of functions, the following
-//! state, and the ACL users.
+//! What concerns more than single keys: flushing and swapping databases, the libraries of functions, and the ACL
+//! users.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::{Mode, Rights, Tx};
 use crate::audit::{Flush, FlushKind};
 use crate::store::{
     PageCursor,
-    strong::{Change, Following, Libraries, Library, StrongDb},
+    strong::{Change, Libraries, Library, StrongDb},
 };
 use base::{
     record::Version,
@@ -91,48 +91,6 @@ impl Tx<'_> {
 
     fn on_change_of_all(&mut self, db: StrongDb) {
         self.waiters.iter_mut().for_each(|waiters| waiters.on_change_of_all(db));
-    }
-}
-
-/// Methods for following a source.
-impl Tx<'_> {
-    /// Returns the following state. The reply then depends on every change so far (L3).
-    pub(crate) fn following(&mut self) -> &Following {
-        self.tables().following()
-    }
-
-    /// Whether the shard follows a source, so that the running command must not write.
-    #[inline]
-    pub(in crate::tx) const fn refuses_writes(&self) -> bool {
-        self.tables.following().is_on() && !self.scope.is_in_batch
-    }
-
-    pub(crate) fn start_following(&mut self, source: &str) {
-        self.set_position(&[], source.as_bytes());
-        self.scope.is_guarded = true;
-    }
-
-    pub fn stop_following(&mut self) {
-        let following = self.following().clone();
-        following.positions().for_each(|(stream, _)| self.set_position(stream, &[]));
-        if following.is_on() {
-            self.set_position(&[], &[]);
-        }
-    }
-
-    /// Logs a [`Change::Following`].
-    pub(in crate::tx) fn set_position(&mut self, stream: &[u8], value: &[u8]) {
-        self.change(None, |_, version| Change::Following { version, stream, value });
-    }
-
-    /// Prepares for the commands of the source. They start in database 0, and no expiry time has passed for them: the
-    /// source has decided by its own clock that their keys exist.
-    pub(in crate::tx) const fn begin_batch(&mut self) {
-        (self.scope.is_in_batch, self.due_ms, self.db) = (true, 0, StrongDb::FIRST);
-    }
-
-    pub(in crate::tx) const fn end_batch(&mut self) {
-        (self.scope.is_in_batch, self.due_ms) = (false, self.wall_ms);
     }
 }
 

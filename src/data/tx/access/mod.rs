@@ -29,6 +29,7 @@ use base::{
 
 mod collections;
 mod databases;
+mod following;
 mod keys;
 mod options;
 mod publishing;
@@ -347,7 +348,7 @@ impl<'a> Tx<'a> {
         let undone = if has_expired { self.changes.split_off(before.changes) } else { Vec::new() };
         self.undo_to(before);
         // For each database number, the database that its keys were in before the swaps so far.
-        let (own, mut origins) = (self.db, Vec::from_iter(StrongDb::all()));
+        let (own, mut origins) = (self.db, Vec::from_iter(StrongDb::all_stored()));
         for change in Change::all(&undone).flatten() {
             match change {
                 Change::Deadline { db, key, .. } | Change::Delete { db, key, .. } => {

@@ -12,6 +12,7 @@ use crate::{
 use base::{
     limits::RequestLimits,
     proto::Args,
+    protocol::Feature,
     record::Version,
     running::Running,
     shards::{ShardState, SlotSet},
@@ -143,8 +144,8 @@ pub trait Rights {
 
 /// The node on which a `Tx` runs, as INFO shows it to a script.
 pub trait NodeInfo: std::fmt::Debug {
-    /// Whether all members can read a log that has ACL users.
-    fn can_log_users(&self) -> bool;
+    /// Whether all members have a feature.
+    fn all_have(&self, feature: Feature) -> bool;
 
     /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
     /// port.

@@ -169,7 +169,7 @@ impl Tables {
     pub fn reset(&mut self, version: Version) {
         self.forget_undo(self.savepoint());
         let keeps_undo = std::mem::take(&mut self.keeps_undo);
-        StrongDb::all().for_each(|db| self.flush(db, version));
+        StrongDb::all_stored().for_each(|db| self.flush(db, version));
         for binding in &mut self.bindings {
             (binding.replaced, binding.lost) = (version, version);
             let refills = &mut self.databases[binding.slab_key].refills;
@@ -448,6 +448,7 @@ impl Tables {
         if self.keeps_undo {
             self.undo.record_following(stream, &old);
         }
+        self.has_had_staging |= Following::is_field(stream);
         (self.version, self.has_followed) = (self.version.max(version), true);
     }
 
@@ -600,8 +601,16 @@ impl Tables {
         )))
     }
 
+    /// Like [`Tables::begin_snapshot`], without the staging databases.
+    pub fn begin_visible_snapshot(&mut self) -> SnapshotId {
+        let snapshot = self.begin_snapshot();
+        self.snapshots[snapshot.0].omit_staged();
+        snapshot
+    }
+
     /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. The
-    /// following state and the users are left out. Nothing may have changed since the snapshot started.
+    /// following state, the staged keys and the users are left out. Nothing may have changed since the snapshot
+    /// started.
     pub fn narrow_snapshot(
         &mut self,
         snapshot: SnapshotId,

@@ -46,10 +46,10 @@ pub(crate) use collections::EditTarget;
 #[derive(Clone, Debug)]
 pub struct Tables {
     databases: Slab<Database>,
-    bindings: [Binding; StrongDb::COUNT],
+    bindings: [Binding; StrongDb::STORED_COUNT],
     /// The version of the last change.
     version: Version,
-    /// Number of keys and bytes, summed over the sixteen databases.
+    /// Number of keys and bytes, summed over all databases including the staging databases.
     keys_and_bytes: (u64, u64),
     deletions: Deletions,
     quiet_edits: QuietEdits,
@@ -74,6 +74,7 @@ pub struct Tables {
     has_had_libraries: bool,
     following: Following,
     has_followed: bool,
+    has_had_staging: bool,
     users: LoggedUsers,
     has_had_users: bool,
     slots: u32,
@@ -102,7 +103,7 @@ pub struct Watch {
 impl Tables {
     #[must_use]
     pub fn new(slots: u32, seed: u64) -> Self {
-        let mut databases = Slab::with_capacity(StrongDb::COUNT);
+        let mut databases = Slab::with_capacity(StrongDb::STORED_COUNT);
         let bindings = std::array::from_fn(|_| Binding {
             slab_key: databases.insert(Database::new()),
             ..Binding::default()
@@ -133,6 +134,7 @@ impl Tables {
             has_had_libraries: false,
             following: Following::default(),
             has_followed: false,
+            has_had_staging: false,
             users: LoggedUsers::default(),
             has_had_users: false,
             slots,
@@ -279,6 +281,12 @@ impl Tables {
         self.has_followed
     }
 
+    /// Whether the following state has had staging databases, a mark or a time since these tables were created.
+    #[must_use]
+    pub const fn has_had_staging(&self) -> bool {
+        self.has_had_staging
+    }
+
     /// Whether any hash has had an expiring field since these tables were created.
     #[must_use]
     pub const fn has_had_deadlines(&self) -> bool {
@@ -422,7 +430,13 @@ impl Tables {
         self.database(db).counts
     }
 
-    /// Returns the number of keys and bytes in all databases together.
+    /// Returns the number of keys in the staging databases.
+    #[must_use]
+    pub fn staged_keys(&self) -> u64 {
+        StrongDb::all().map(|db| self.counts(db.staging()).keys).sum()
+    }
+
+    /// Returns the number of keys and bytes in all databases together, including the staging databases.
     #[must_use]
     pub const fn keys_and_bytes(&self) -> (u64, u64) {
         self.keys_and_bytes
@@ -439,7 +453,8 @@ impl Tables {
     /// Whether any key or field has an expiry time.
     #[must_use]
     pub fn has_expiring(&self) -> bool {
-        self.bindings.iter().any(|binding| self.databases[binding.slab_key].counts.has_expiring())
+        let visible = &self.bindings[..StrongDb::COUNT];
+        visible.iter().any(|binding| self.databases[binding.slab_key].counts.has_expiring())
     }
 
     /// Returns the number of bytes that undo and snapshots hold.
@@ -478,9 +493,9 @@ impl Tables {
         self.database(db).page(slot, cursor, |current| visit(current.record()))
     }
 
-    /// All records, in no particular order.
+    /// All records, including the staged ones, in no particular order.
     pub fn records(&self) -> impl Iterator<Item = (StrongDb, Record<'_>)> {
-        StrongDb::all().flat_map(|db| self.records_of(db).map(move |record| (db, record)))
+        StrongDb::all_stored().flat_map(|db| self.records_of(db).map(move |record| (db, record)))
     }
 
     pub(crate) fn records_of(&self, db: StrongDb) -> impl Iterator<Item = Record<'_>> {
@@ -500,7 +515,7 @@ impl Tables {
         for (stream, value) in self.following.entries() {
             Change::Following { version: Version::NONE, stream, value }.encode(&mut following);
         }
-        StrongDb::all()
+        StrongDb::all_stored()
             .flat_map(of)
             .chain([self.users.digest()])
             .chain(shard_state)
@@ -542,7 +557,10 @@ impl Tables {
         self.databases.iter().for_each(|(_, database)| database.check());
         assert_eq!(self.keys_and_bytes, self.count_all());
         let is_idle = self.snapshots.is_empty() && self.undo.size() == 0;
-        assert!(!is_idle || self.databases.len() == StrongDb::COUNT, "a flushed database is kept");
+        assert!(
+            !is_idle || self.databases.len() == StrongDb::STORED_COUNT,
+            "a flushed database is kept"
+        );
     }
 
     #[inline(always)]
@@ -551,7 +569,7 @@ impl Tables {
     }
 
     fn count_all(&self) -> (u64, u64) {
-        StrongDb::all()
+        StrongDb::all_stored()
             .map(|db| self.counts(db))
             .fold((0, 0), |(keys, bytes), one| (keys + one.keys, bytes + one.bytes))
     }
