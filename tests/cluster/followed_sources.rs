@@ -8,14 +8,14 @@ use super::{
     import_follow::{follow, wait_for_output},
 };
 
-fn send(redis: &Redis, requests: &str) {
+pub(super) fn send(redis: &Redis, requests: &str) {
     for request in requests.split("; ") {
         ask(redis.port, request).expect(request);
     }
 }
 
 /// Starts two primaries and a replica of the first. The key `b` belongs to the first primary, and `a` to the second.
-fn cluster(program: &str, lines: &str) -> [Redis; 3] {
+pub(super) fn cluster(program: &str, lines: &str) -> [Redis; 3] {
     let buses = free_ports(3);
     let all = [0, 1, 2].map(|at| {
         let redis = Redis::start_program(

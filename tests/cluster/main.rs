@@ -55,6 +55,7 @@ mod messages;
 mod misread;
 mod monitoring;
 mod moving;
+mod new_copies;
 mod newer_sources;
 mod nightly;
 mod pages;
@@ -73,6 +74,7 @@ mod shards_page;
 mod shorter;
 #[path = "../support/skip.rs"]
 mod skip;
+mod staging;
 mod starts;
 mod stop;
 mod strong;
