@@ -380,7 +380,7 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
     assert_eq!(login(&["-a", "secret", "--user", "default"]).code, Some(0));
     // A user who may not run STATUSJSON still sees the nodes, and which of them is down.
     assert_eq!(nodes.client(1).ask("ACL SETUSER monitor on >secret +status +info"), "OK");
-    let limited = login(&["-a", "secret", "--user", "monitor"]);
+    let limited = login(&["--no-auth-warning", "-a", "secret", "--user", "monitor"]);
     assert!(limited.stdout.contains(&format!("! {gone}: no answer to")), "{}", limited.stdout);
     assert_eq!((limited.code, limited.stderr.as_str()), (Some(0), ""));
     let outcome = quorate(&["top", "localhost:1", "--once"]);
