@@ -70,10 +70,11 @@
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
 //! | `strong` | the strong databases: batches on Raft, blocked clients, snapshots, slot moves | connections |
 //! | `leaderless` | databases 1 and 2: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
+//! | `replies` | the types of the replies in JSON, for the node and the tools | all other crates |
 //! | [`node`] | connections, commands, users, peers, shards, what operators ask | the system |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | [`tool`] | what subcommands share: failures, output, tables, progress, files | flags, servers |
-//! | [`client`] | addresses, TLS, connections, retries, typed replies, the loader of keys | flags |
+//! | [`client`] | addresses, TLS, connections, retries, the loader of keys | flags |
 //! | [`backups`] | `backup`, `verify`, `history` and `restore` | flags, migration |
 //! | [`migration`] | `import`, following, the cut-over and `compare` | flags, backups |
 //! | this program | flags, the configuration file and the other subcommands, in [`cli`] | |

@@ -1,8 +1,8 @@
-//! What the status page shows of the whole cluster: this node's vitals for the others, and the vitals of all as JSON.
+//! What the status page shows of the whole cluster: this node's vitals for the others, and the vitals of all.
 
 use std::net::{IpAddr, SocketAddr};
 
-use serde_json::{Value, json};
+use replies::page;
 
 use super::{diagnosis::problems, shards::shard_report};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     monitoring::{
         bulletin::{Bulletin, PROBLEMS_MAX, ReportedProblem, TEXT_SIZE_MAX, Vitals},
         histogram::Histogram,
-        overview::{EVERY, Sample},
+        overview::EVERY,
         problems::{Kind, Problem},
     },
 };
@@ -59,7 +59,7 @@ fn http_address(address: &MemberAddress, (ip, port): (IpAddr, u16)) -> Option<Me
 
 /// Returns each node of each shard, with the URL of its page and its vitals. If `is_open`, the reader came to the HTTP
 /// port, and is sent to those of the others too. The main port needs a login, and with TLS a trusted certificate.
-pub(super) fn nodes_json(node: &Node, now: Now, is_open: bool) -> Value {
+pub(super) fn all_nodes(node: &Node, now: Now, is_open: bool) -> Vec<page::Node> {
     let scheme = if node.setup.access.members_prove { "https" } else { "http" };
     let describe = |name: &str, address: &MemberAddress| {
         let vitals = node.monitoring.stats.overview.vitals(address);
@@ -67,7 +67,7 @@ pub(super) fn nodes_json(node: &Node, now: Now, is_open: bool) -> Value {
             Some(http) => format!("http://{http}/"),
             None => format!("{scheme}://{address}/"),
         };
-        json!({ "name": name, "page": page, "report": vitals.map(vitals_json) })
+        page::Node { name: name.to_owned(), page, report: vitals.map(shown) }
     };
     let own =
         node.members.ids().map(|id| describe(node.members.name(id), node.members.address(id)));
@@ -76,31 +76,30 @@ pub(super) fn nodes_json(node: &Node, now: Now, is_open: bool) -> Value {
     own.chain(others.map(|address| describe(&address.to_string(), address))).collect()
 }
 
-fn vitals_json(vitals: &Vitals) -> Value {
-    let problems = vitals.problems.iter().map(|problem| {
-        json!({ "name": problem.name, "critical": problem.is_critical, "text": problem.text })
+fn shown(vitals: &Vitals) -> page::Vitals {
+    let problems = vitals.problems.iter().map(|problem| replies::Problem {
+        name: problem.name.clone(),
+        critical: problem.is_critical,
+        text: problem.text.clone(),
     });
-    json!({
-        "per_second": vitals.per_second,
-        "p99_us": vitals.p99_us,
-        "clients": vitals.clients,
-        "problems": problems.collect::<Value>(),
-    })
+    page::Vitals {
+        per_second: vitals.per_second,
+        p99_us: vitals.p99_us,
+        clients: vitals.clients,
+        problems: problems.collect(),
+    }
 }
 
-/// Returns the samples of the cluster's load, oldest first, as one list for each figure.
-pub(super) fn load_json(node: &Node, now: Now) -> Value {
-    let column = |figure: &dyn Fn(&Sample) -> Value| {
-        node.monitoring.stats.overview.samples().map(figure).collect::<Value>()
-    };
-    json!({
-        "every_ms": EVERY.0,
-        "age_ms": column(&|sample| now.mono.since(sample.at).0.into()),
-        "per_second": column(&|sample| sample.per_second.into()),
-        "p50_us": column(&|sample| sample.p50_us.into()),
-        "p99_us": column(&|sample| sample.p99_us.into()),
-        "nodes": column(&|sample| sample.nodes.into()),
-    })
+pub(super) fn cluster_load(node: &Node, now: Now) -> page::Load {
+    let samples = || node.monitoring.stats.overview.samples();
+    page::Load {
+        every_ms: EVERY.0,
+        age_ms: samples().map(|sample| now.mono.since(sample.at).0).collect(),
+        per_second: samples().map(|sample| sample.per_second).collect(),
+        p50_us: samples().map(|sample| sample.p50_us).collect(),
+        p99_us: samples().map(|sample| sample.p99_us).collect(),
+        nodes: samples().map(|sample| sample.nodes).collect(),
+    }
 }
 
 #[cfg(test)]

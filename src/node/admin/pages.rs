@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use serde_json::{Map, Value, json};
+use replies::{CanStop, Majority, MemberHealth, PeerLag, Status, page};
 
 use super::{
     can_stop::objection_to_stop,
@@ -10,11 +10,17 @@ use super::{
     keyspace::numbered,
     leader::{leader, slots_led, slots_vacant},
     metrics::metrics,
-    overview::{load_json, nodes_json},
+    overview::{all_nodes, cluster_load},
     shards::shard_report,
     status::{Part, state},
 };
-use crate::{Node, accounts::entrance::NO_USERS, capacity, monitoring::lag::Behind, numbering};
+use crate::{
+    Node,
+    accounts::entrance::NO_USERS,
+    capacity,
+    monitoring::{lag::Behind, problems::Problem},
+    numbering,
+};
 use base::time::Now;
 use base::{
     proto::{
@@ -62,123 +68,133 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
     let problems = problems(node, now);
     let (store, load, settings) =
         (&node.replica.store, &node.monitoring.stats.load, &node.monitoring.observer.settings);
-    let (voters, _, needed) = node.peers.tally(node.cluster.votes());
-    let listed = problems.iter().map(|problem| {
-        json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
-    });
     let (free, total) = node.capacity.disk.space.bytes.unzip();
-    let objection = objection_to_stop(node);
-    let mut status = json!({
-        "node": node.members.name(node.members.me()),
-        "version": env!("CARGO_PKG_VERSION"),
-        "uptime_ms": now.mono.since(node.monitoring.stats.started).0,
-        "ready": unready(node, &problems).is_none(),
-        "can_stop": { "safe": objection.is_none(), "reason": objection },
-        "trusts_network": node.setup.access.trusts_network,
-        "problems": listed.collect::<Value>(),
-        "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },
-        "leader": leader(node).map(|id| node.members.name(id)),
-        "term": node.strong.raft().term().0,
-        "log": { "committed": node.strong.raft().leader_commit().0, "applied": node.strong.applied().index.0 },
-        "strong_databases": numbering::name(node.strong.all_are_strong()),
-        "following": store.strong.following().source(),
-        "following_age_ms": store.strong.following().age_ms(now.wall_ms),
-        "slots": { "all": node.setup.slots, "without_leader": slots_vacant(node) },
-        "highest_ballot": node.strong.ballot(),
-        "members": members_json(node, now),
-        "databases": databases_json(node, now),
-        "clients": node.clients.census(&node.strong).open,
-        "requests": {
-            "per_second": node.monitoring.stats.traffic.rates()[0].round() as u64,
-            "in_progress": node.under_way().0,
-            "bytes": node.under_way().1,
-            "waiting_for_leader": node.strong.waiting_for_leader(),
+    replies::to_line(&page::Page {
+        status: status(node, now, &problems),
+        version: env!("CARGO_PKG_VERSION"),
+        uptime_ms: now.mono.since(node.monitoring.stats.started).0,
+        ready: unready(node, &problems).is_none(),
+        trusts_network: node.setup.access.trusts_network,
+        term: node.strong.raft().term().0,
+        log: page::Log {
+            committed: node.strong.raft().leader_commit().0,
+            applied: node.strong.applied().index.0,
         },
-        "memory": {
-            "data_bytes": capacity::counted(store),
-            "limit_bytes": (settings.memory_max > 0).then_some(settings.memory_max),
-            "resident_bytes": load.resident(),
+        strong_databases: numbering::name(node.strong.all_are_strong()),
+        following: store.strong.following().source().map(str::to_owned),
+        following_age_ms: store.strong.following().age_ms(now.wall_ms),
+        slots: page::Slots { all: node.setup.slots, without_leader: slots_vacant(node) },
+        highest_ballot: node.strong.ballot(),
+        databases: levels(node, now).into(),
+        clients: node.clients.census(&node.strong).open,
+        requests: page::Requests {
+            per_second: node.monitoring.stats.traffic.rates()[0].round() as u64,
+            in_progress: node.under_way().0,
+            bytes: node.under_way().1,
+            waiting_for_leader: node.strong.waiting_for_leader(),
         },
-        "disk": { "free_bytes": free, "total_bytes": total },
-        "history": load.measured.and_then(|all| {
+        memory: page::Memory {
+            data_bytes: capacity::counted(store),
+            limit_bytes: (settings.memory_max > 0).then_some(settings.memory_max),
+            resident_bytes: load.resident(),
+        },
+        disk: page::Disk { free_bytes: free, total_bytes: total },
+        history: load.measured.and_then(|all| {
             let files = node.checkpoint.files_size(node.replica.group_commit.logged());
-            Some(all.history?.json(now.wall_ms, files, all.archive))
+            Some(all.history?.report(now.wall_ms, files, all.archive))
         }),
-        "slow": node.monitoring.observer.slow_log.latest_requests(hides_clients, SLOW_SHOWN),
-    });
-    status["slow_groups"] = slow_groups(node.monitoring.observer.slow_log.latest(hides_clients));
-    status["time"] = node.monitoring.observer.delays.json();
-    status["nodes"] = nodes_json(node, now, is_open);
-    status["load"] = load_json(node, now);
-    if let Some(report) = shard_report(node, now) {
-        status["shards"] = report.json();
-    }
-    format!("{status}\n")
+        slow: node.monitoring.observer.slow_log.latest_requests(hides_clients, SLOW_SHOWN),
+        slow_groups: slow_groups(node.monitoring.observer.slow_log.latest(hides_clients)),
+        time: node.monitoring.observer.delays.report(),
+        nodes: all_nodes(node, now, is_open),
+        load: cluster_load(node, now),
+    })
 }
 
-fn databases_json(node: &Node, now: Now) -> [Value; Db::COUNT] {
+fn status(node: &Node, now: Now, problems: &[Problem]) -> Status {
+    let (voters, _, needed) = node.peers.tally(node.cluster.votes());
+    let problems = problems.iter().map(|problem| replies::Problem {
+        name: problem.kind.name().to_owned(),
+        critical: problem.kind.is_critical(),
+        text: problem.text.clone(),
+    });
+    let reason = objection_to_stop(node);
+    Status {
+        node: node.members.name(node.members.me()).to_owned(),
+        leader: leader(node).map(|id| node.members.name(id).to_owned()),
+        majority: Majority { reached: voters >= needed, voters, needed },
+        can_stop: Some(CanStop { safe: reason.is_none(), reason }),
+        problems: problems.collect(),
+        members: members(node, now),
+        shards: shard_report(node, now).map(|report| report.list()),
+    }
+}
+
+fn levels(node: &Node, now: Now) -> [page::Level; Db::COUNT] {
     let (store, load) = (&node.replica.store, &node.monitoring.stats.load);
     Db::ALL.map(|db| {
-        let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
         let own = numbered(store, node.strong.all_are_strong()).filter(|one| one.level == db);
-        let own = own.map(|one| json!({ "number": one.number, "keys": one.keys }));
-        json!({
-            "number": db.number(),
-            "level": db.name(),
-            "keys": store.visible(db),
-            "keyspace": own.collect::<Value>(),
-            "requests": load.begun[db.index()],
-            "latency_us": load.recent(now.mono, db).map(|all| Map::from_iter(all.map(named))),
-        })
+        let own = own.map(|one| page::Database { number: one.number, keys: one.keys });
+        page::Level {
+            number: db.number(),
+            level: db.name(),
+            keys: store.visible(db),
+            keyspace: own.collect(),
+            requests: load.begun[db.index()],
+            latency_us: load.recent(now.mono, db).map(Into::into),
+        }
     })
 }
 
 /// Groups the entries of the slow log by command, the slowest first. A group names the client of its slowest entry.
-fn slow_groups(entries: impl Iterator<Item = Value>) -> Value {
+fn slow_groups(entries: impl Iterator<Item = page::SlowRequest>) -> Vec<page::SlowGroup> {
     let mut entries = Vec::from_iter(entries.take(SLOW_GROUPED_MAX));
-    entries.sort_by_key(|entry| Reverse(entry["took_us"].as_u64()));
+    entries.sort_by_key(|entry| Reverse(entry.took_us));
     let mut seen = BTreeSet::new();
-    let worst = entries.iter().filter(|entry| seen.insert(entry["command"].as_str()));
+    let worst = entries.iter().filter(|entry| seen.insert(entry.command.as_str()));
     let groups = worst.take(SLOW_SHOWN).map(|worst| {
-        let equal = || entries.iter().filter(|entry| entry["command"] == worst["command"]);
-        json!({
-            "command": worst["command"],
-            "count": equal().count(),
-            "worst_us": worst["took_us"],
-            "last_at": equal().filter_map(|entry| entry["at"].as_u64()).max(),
-            "client": worst["client"],
-            "client_name": worst["client_name"],
-        })
+        let equal = || entries.iter().filter(|entry| entry.command == worst.command);
+        page::SlowGroup {
+            command: worst.command.clone(),
+            count: equal().count(),
+            worst_us: worst.took_us,
+            last_at: equal().map(|entry| entry.at).fold(worst.at, u64::max),
+            client: worst.client.clone(),
+            client_name: worst.client_name.clone(),
+        }
     });
     groups.collect()
 }
 
-fn members_json(node: &Node, now: Now) -> Vec<Value> {
+fn members(node: &Node, now: Now) -> Vec<MemberHealth> {
     let peers = node.peers.iter().enumerate().map(|(at, peer)| {
-        let behind = Behind::of(peer.stream(&node.replica), &node.strong);
-        json!({
-            "name": node.members.name(peer.id),
-            "state": state(node, now, peer),
-            "up": peer.links.is_live(),
-            "leads": node.strong.raft().leader() == Some(peer.id),
-            "slots_led": slots_led(node, peer.id),
-            "catching_up": behind.is_catching_up(peer.links.is_live()),
-            "lag_entries": behind.entries,
-            "lag_bytes": behind.bytes,
-            "lag_ms": node.monitoring.stats.lags.get(at)
-                .map(|lag| lag.age(now.mono, peer.stream(&node.replica), &node.strong).0),
-            "clock_offset_ms": node.replica.wall_clock.offset_ms(peer.id),
-        })
+        let (stream, lag) = (peer.stream(&node.replica), node.monitoring.stats.lags.get(at));
+        let behind = Behind::of(stream, &node.strong);
+        MemberHealth {
+            name: node.members.name(peer.id).to_owned(),
+            state: state(node, now, peer),
+            up: peer.links.is_live(),
+            leads: node.strong.raft().leader() == Some(peer.id),
+            slots_led: slots_led(node, peer.id),
+            lag_entries: behind.entries,
+            peer: Some(PeerLag {
+                catching_up: behind.is_catching_up(peer.links.is_live()),
+                lag_bytes: behind.bytes,
+                lag_ms: lag.map(|lag| lag.age(now.mono, stream, &node.strong).0),
+                clock_offset_ms: node.replica.wall_clock.offset_ms(peer.id),
+            }),
+        }
     });
     let (mut members, me) = (peers.collect::<Vec<_>>(), node.members.me());
-    let own = json!({
-        "name": node.members.name(me),
-        "state": format!("this node, {}", Part::own(&node.cluster).name()),
-        "up": true,
-        "leads": node.strong.raft().leads().is_some(),
-        "slots_led": slots_led(node, me),
-        "lag_entries": node.strong.unapplied(),
-    });
+    let own = MemberHealth {
+        name: node.members.name(me).to_owned(),
+        state: format!("this node, {}", Part::own(&node.cluster).name()),
+        up: true,
+        leads: node.strong.raft().leads().is_some(),
+        slots_led: slots_led(node, me),
+        lag_entries: Some(node.strong.unapplied()),
+        peer: None,
+    };
     members.insert(node.members.ids().filter(|id| *id < me).count(), own);
     members
 }

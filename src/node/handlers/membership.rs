@@ -22,7 +22,7 @@ use cluster::{NotVoting, Objection, Pending, Report};
 use log::{Batch, Entry};
 use net::wire::Frame;
 use raft::DataLoss;
-use serde_json::{Value, json};
+use replies::{MemberChange, MemberList};
 
 const IN_DOUBT: &str =
     "INDOUBT no majority has confirmed the change in time; it may still be made. Ask again";
@@ -270,15 +270,6 @@ impl Node {
     }
 }
 
-/// The progress of a membership change.
-pub(crate) struct Progress {
-    pub(crate) text: String,
-    /// How much of the data the learners have copied. `None` unless they are copying.
-    percent: Option<u64>,
-    seconds_left: Option<u64>,
-}
-
-/// What the cluster needs to know.
 impl Node {
     /// Returns the report that this node sends with its response to a heartbeat.
     pub(crate) fn own_report(&self) -> Report {
@@ -358,26 +349,20 @@ impl Node {
 
     pub(crate) fn list_members_json(&self, now: Now) -> String {
         let configuration = self.members.configuration();
-        let members = configuration.members.iter().map(|member| {
-            json!({
-                "id": member.id.0,
-                "address": member.name,
-                "state": member.state(),
-                "votes": self.has_vote(member),
-                "link": self.link_to(member),
-                "protocol": self.protocol_of(member.id),
-            })
+        let members = configuration.members.iter().map(|member| replies::Member {
+            id: member.id.0.into(),
+            address: member.name.clone(),
+            state: member.state().to_owned(),
+            votes: self.has_vote(member),
+            link: self.link_to(member).to_owned(),
+            protocol: self.protocol_of(member.id),
         });
-        let change = self.progress(now).map(|Progress { text, percent, seconds_left }| {
-            let joint = configuration.stage == Stage::Joint;
-            json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
-        });
-        let (members, coordinator) =
-            (members.collect::<Value>(), self.raft().leader().map(|id| id.0));
-        format!(
-            "{}\n",
-            json!({ "epoch": configuration.epoch, "coordinator": coordinator, "members": members, "change": change })
-        )
+        replies::to_line(&MemberList {
+            epoch: configuration.epoch.into(),
+            coordinator: self.raft().leader().map(|id| id.0.into()),
+            members: members.collect(),
+            change: self.progress(now),
+        })
     }
 
     /// Returns the newest protocol version that a member supports, if this node has ever received its hello.
@@ -405,7 +390,7 @@ impl Node {
         members.iter(self.peers.ids).map(|id| self.members.name(id)).collect::<Vec<_>>().join(", ")
     }
 
-    pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
+    pub(crate) fn progress(&self, now: Now) -> Option<MemberChange> {
         let configuration = self.members.configuration();
         let text = match self.cluster.pending(&self.change_progress()) {
             _ if configuration.stage == Stage::Rescued => {
@@ -424,11 +409,12 @@ impl Node {
             }
             None => "choosing the next map".to_owned(),
         };
-        Some(Progress { text, percent: None, seconds_left: None })
+        let joint = configuration.stage == Stage::Joint;
+        Some(MemberChange { text, joint, percent: None, seconds_left: None })
     }
 
     /// Returns the progress of the learner that has copied the least data.
-    fn copy_progress(&self, now: Now, learners: Votes) -> Progress {
+    fn copy_progress(&self, now: Now, learners: Votes) -> MemberChange {
         let others =
             self.members.peers().filter_map(|id| Some((id, self.cluster.peer(id)?.report()?)));
         let reports = Vec::from_iter(others.chain([(self.members.me(), self.own_report())]));
@@ -444,6 +430,7 @@ impl Node {
             .unwrap_or_default();
         let text =
             format!("copying {} to {}: {percent} %{left}", size(all), self.names_of(learners));
-        Progress { text, percent: Some(percent), seconds_left }
+        let joint = self.members.configuration().stage == Stage::Joint;
+        MemberChange { text, joint, percent: Some(percent), seconds_left }
     }
 }

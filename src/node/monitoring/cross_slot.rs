@@ -3,7 +3,6 @@
 
 use base::time::Instant;
 use data::crossings::{Crossings, Kind};
-use serde_json::{Value, json};
 
 /// The cross-slot requests that are counted when replies are delivered. Scripts and transactions are counted
 /// separately, where they run.
@@ -31,10 +30,13 @@ impl CrossSlot {
         let (count, seconds) = (all.count(), now.since(self.since).0 / 1000);
         let keys = |kind: &Kind| if shows_keys { kind.example.keys.clone() } else { Vec::new() };
         if as_json {
-            let kind =
-                |kind| json!({ "what": what(kind), "count": kind.count, "keys": keys(kind) });
-            let kinds: Value = all.kinds().iter().map(kind).collect();
-            return format!("{}\n", json!({ "count": count, "seconds": seconds, "kinds": kinds }));
+            let kind = |kind| replies::CrossSlotKind {
+                what: what(kind),
+                count: kind.count,
+                keys: keys(kind),
+            };
+            let kinds = all.kinds().iter().map(kind).collect();
+            return replies::to_line(&replies::CrossSlot { count, seconds, kinds });
         }
         let head =
             format!("requests that needed several slots, at this node in {seconds} s: {count}\n");

@@ -13,6 +13,7 @@ use super::{
 };
 use base::time::{Instant, Millis};
 use data::tx::Holdups;
+use replies::page;
 
 /// The recent figures are those of the running period and of the earlier ones that have ended within [`KEPT`].
 const PERIOD: Millis = Millis(10_000);
@@ -190,13 +191,13 @@ impl Delays {
     }
 
     /// Returns the recent figures for the status page.
-    pub(crate) fn json(&self) -> serde_json::Value {
+    pub(crate) fn report(&self) -> page::Time {
         let phases = self.recent().map(|(phase, sum)| {
             let (total, longest) = (sum.nanos / 1000, sum.longest / 1000);
-            serde_json::json!({ "phase": phase.name(), "total_us": total, "longest_us": longest })
+            page::PhaseTime { phase: phase.name(), total_us: total, longest_us: longest }
         });
         let dominant = self.dominant().map(|(phase, _)| phase.name());
-        serde_json::json!({ "dominant": dominant, "phases": phases })
+        page::Time { dominant, phases: phases.into() }
     }
 
     fn end_period(&mut self) {

@@ -1,6 +1,6 @@
 //! What the driver reports about the node's history and its archive.
 
-use serde_json::{Value, json};
+use replies::page;
 
 use super::problems::{Kind, size};
 use base::time::Millis;
@@ -47,14 +47,19 @@ impl History {
     }
 
     /// Returns the object in `/status.json`.
-    pub(crate) fn json(self, now_ms: u64, files: u64, archive: Option<ArchiveState>) -> Value {
-        json!({
-            "since_ms": self.since_ms,
-            "span_ms": now_ms.saturating_sub(self.since_ms),
-            "bytes": self.bytes,
-            "warning": self.warning(files),
-            "archive_lag_ms": archive.map(|archive| archive.lag.0),
-        })
+    pub(crate) fn report(
+        self,
+        now_ms: u64,
+        files: u64,
+        archive: Option<ArchiveState>,
+    ) -> page::History {
+        page::History {
+            since_ms: self.since_ms,
+            span_ms: now_ms.saturating_sub(self.since_ms),
+            bytes: self.bytes,
+            warning: self.warning(files),
+            archive_lag_ms: archive.map(|archive| archive.lag.0),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::{cmp::Reverse, collections::VecDeque};
 
 use base::{proto::reply::ReplyWriter, time::Now};
 use data::command::{abridged::Abridged, parameters::Settings};
+use replies::page::SlowRequest;
 
 /// Number of delayed requests that are kept.
 const DELAYED_MAX: usize = 10;
@@ -96,19 +97,19 @@ impl SlowLog {
     }
 
     /// Returns the entries for the status page, newest first. They contain no keys or values.
-    pub(crate) fn latest(&self, hides_clients: bool) -> impl Iterator<Item = serde_json::Value> {
+    pub(crate) fn latest(&self, hides_clients: bool) -> impl Iterator<Item = SlowRequest> {
         self.entries.iter().map(move |entry| {
-            json(entry.at, entry.micros, &entry.name(), &entry.asker, hides_clients)
+            describe(entry.at, entry.micros, &entry.name(), &entry.asker, hides_clients)
         })
     }
 
     /// Like [`SlowLog::latest`], for the `count` latest requests that were slow for any reason, including waiting.
-    pub(crate) fn latest_requests(&self, hides_clients: bool, count: usize) -> serde_json::Value {
+    pub(crate) fn latest_requests(&self, hides_clients: bool, count: usize) -> Vec<SlowRequest> {
         let delayed = self.delayed.iter().map(|(at, micros, name, asker)| {
-            json(*at, *micros, &name.to_uppercase(), asker, hides_clients)
+            describe(*at, *micros, &name.to_uppercase(), asker, hides_clients)
         });
         let mut all = Vec::from_iter(self.latest(hides_clients).take(count).chain(delayed));
-        all.sort_by_key(|request| Reverse(request["at"].as_u64()));
+        all.sort_by_key(|request| Reverse(request.at));
         all.into_iter().take(count).collect()
     }
 
@@ -128,19 +129,19 @@ impl SlowLog {
     }
 }
 
-fn json(
+fn describe(
     at: u64,
     micros: u64,
     command: &str,
     asker: &SlowLogClient,
     hides_clients: bool,
-) -> serde_json::Value {
+) -> SlowRequest {
     let shown = |text: &str| if hides_clients { String::new() } else { text.to_owned() };
-    serde_json::json!({
-        "at": at,
-        "took_us": micros,
-        "command": command,
-        "client": shown(&asker.address),
-        "client_name": shown(&String::from_utf8_lossy(&asker.name)),
-    })
+    SlowRequest {
+        at,
+        took_us: micros,
+        command: command.to_owned(),
+        client: shown(&asker.address),
+        client_name: shown(&String::from_utf8_lossy(&asker.name)),
+    }
 }

@@ -7,7 +7,7 @@ use base::{
     shards::{Owner, Owners, Phase, Shard, ShardId, SlotSet, TargetAssignment},
     time::{Instant, Millis},
 };
-use serde_json::{Value, json};
+use replies::{Moves, ShardList};
 use strong::{Obstacle, Rollback};
 
 const PROBLEMS_MAX: usize = 16;
@@ -285,36 +285,40 @@ impl Report<'_> {
             .fold(text, |text, (_, problem)| text + "problem: " + problem + "\n")
     }
 
-    pub(crate) fn json(&self) -> Value {
+    pub(crate) fn list(&self) -> ShardList {
         let shards = self.assignment.shards.iter().map(|shard| {
             let (state, slots) = (self.state(shard.id), self.owners.slots_of(shard.id));
-            json!({
-                "id": shard.id.0,
-                "state": shard.phase.name(),
-                "slots": slots.len(),
-                "ranges": slots.ranges().iter().map(|run| json!([run.start, run.end - 1])).collect::<Value>(),
-                "keys": state.map(|state| state.keys),
-                "bytes": state.map(|state| state.bytes),
-                "max_memory": state.map(|state| state.memory_max),
-                "leader": self.leader(shard.id),
-                "behind": self.rollback(shard.id).map(Rollback::name),
-                "members": self.members(shard),
-                "unreachable": self.unreachable(shard.id),
-            })
+            replies::Shard {
+                id: shard.id.0,
+                state: match shard.phase {
+                    Phase::Active => replies::Phase::Active,
+                    Phase::Joining => replies::Phase::Joining,
+                    Phase::Leaving => replies::Phase::Leaving,
+                },
+                slots: slots.len(),
+                ranges: slots.ranges().iter().map(|run| [run.start, run.end - 1]).collect(),
+                keys: state.map(|state| state.keys),
+                bytes: state.map(|state| state.bytes),
+                max_memory: state.map(|state| state.memory_max),
+                leader: self.leader(shard.id),
+                behind: self.rollback(shard.id).map(|rollback| rollback.name().to_owned()),
+                members: self.members(shard),
+                unreachable: self.unreachable(shard.id),
+            }
         });
         let left = slots_left(self.assignment, [self.owners, self.level_owners]);
         let (percent, seconds_left) = self.progress(left);
-        let moves = json!({ "slots_left": left, "percent": percent, "seconds_left": seconds_left });
-        json!({
-            "shard": self.me.0,
-            "plan": self.assignment.number,
-            "next_id": self.assignment.next_id().0,
-            "stopped": self.assignment.is_stopped,
-            "rate": self.assignment.rate,
-            "shards": shards.collect::<Value>(),
-            "moves": (left > 0).then_some(moves),
-            "refusal": Some(&self.assignment.refusal).filter(|refusal| !refusal.is_empty()),
-            "problems": self.problems(true).into_iter().map(|(_, text)| text).collect::<Value>(),
-        })
+        let moves = Moves { slots_left: left.into(), percent: percent.into(), seconds_left };
+        ShardList {
+            shard: self.me.0,
+            plan: self.assignment.number,
+            next_id: self.assignment.next_id().0,
+            stopped: self.assignment.is_stopped,
+            rate: self.assignment.rate,
+            shards: shards.collect(),
+            moves: (left > 0).then_some(moves),
+            refusal: Some(self.assignment.refusal.clone()).filter(|refusal| !refusal.is_empty()),
+            problems: self.problems(true).into_iter().map(|(_, text)| text).collect(),
+        }
     }
 }

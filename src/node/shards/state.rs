@@ -261,7 +261,7 @@ impl Shards {
         let (own, first) =
             (&local_status.own_state(strong), TargetAssignment::first(0, self.owners.slots()));
         let report = self.report_on(now, self.assignment.as_ref().unwrap_or(&first), Some(own));
-        if as_json { format!("{}\n", report.json()) } else { report.text() }
+        if as_json { replies::to_line(&report.list()) } else { report.text() }
     }
 
     /// Returns the report for the status of a node, or `None` if there is only one shard.

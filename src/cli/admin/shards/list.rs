@@ -51,14 +51,7 @@ mod tests {
     fn each_shard_that_stays_needs_room_for_its_part_of_all_that_leave() {
         let list = |max_memory: u64, last| {
             let (bytes, max_memory) = (Some(100), Some(max_memory));
-            let shard = |id, state| Shard {
-                id,
-                state,
-                bytes,
-                max_memory,
-                behind: None,
-                members: Vec::new(),
-            };
+            let shard = |id, state| Shard { id, state, bytes, max_memory, ..Shard::default() };
             let shards = vec![shard(0, Phase::Active), shard(1, Phase::Active), shard(2, last)];
             ShardList { shards, ..ShardList::default() }
         };

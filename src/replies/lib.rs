@@ -1,12 +1,19 @@
-//! The replies that nodes send as JSON, with the fields that the subcommands use.
+//! The replies that nodes send as JSON. The node writes these types, and the tools read them.
 //!
 //! Nodes of other releases must stay readable. So unknown fields and names are accepted, and a field that a release
-//! adds must be optional here.
+//! adds must be optional here, or have a default.
+
+pub mod page;
 
 use serde::{Deserialize, Serialize};
 
-/// The reply to STATUSJSON.
-#[derive(Clone, Debug, Deserialize)]
+/// Returns a reply as one line of JSON, with the keys in alphabetical order.
+pub fn to_line(reply: &impl Serialize) -> String {
+    format!("{}\n", serde_json::to_value(reply).expect("the keys of all maps are strings"))
+}
+
+/// The part of the reply to STATUSJSON that tools read.
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Status {
     pub node: String,
     pub leader: Option<String>,
@@ -14,34 +21,55 @@ pub struct Status {
     pub can_stop: Option<CanStop>,
     pub problems: Vec<Problem>,
     pub members: Vec<MemberHealth>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardList>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
 pub struct Majority {
     pub reached: bool,
+    pub voters: usize,
+    pub needed: usize,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct CanStop {
     /// Why the node is needed, or `None` if it can be stopped.
     pub reason: Option<String>,
     pub safe: bool,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
 pub struct Problem {
     /// One of the names in `docs/internals/monitoring.md`, like `no_leader`.
     pub name: String,
+    pub critical: bool,
     pub text: String,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
 pub struct MemberHealth {
     pub name: String,
     pub up: bool,
     /// A list like `suspect, voting`, which begins with the state of the link.
     pub state: String,
+    pub leads: bool,
+    pub slots_led: u32,
+    pub lag_entries: Option<u64>,
+    /// `None` for the reporting node.
+    #[serde(flatten)]
+    pub peer: Option<PeerLag>,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct PeerLag {
+    pub catching_up: bool,
+    pub lag_bytes: u64,
+    pub lag_ms: Option<u64>,
+    pub clock_offset_ms: Option<i64>,
 }
 
 impl MemberHealth {
@@ -52,7 +80,7 @@ impl MemberHealth {
 }
 
 /// The reply to MEMBERS JSON.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct MemberList {
     pub epoch: u64,
     /// The id of the leader.
@@ -61,15 +89,23 @@ pub struct MemberList {
     pub change: Option<MemberChange>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Member {
     pub id: u64,
     pub address: String,
+    pub state: String,
+    pub votes: bool,
+    pub link: String,
+    pub protocol: Option<u16>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct MemberChange {
     pub text: String,
+    pub joint: bool,
+    /// How much of the data the learners have copied. `None` unless they are copying.
+    pub percent: Option<u64>,
+    pub seconds_left: Option<u64>,
 }
 
 impl MemberList {
@@ -83,8 +119,10 @@ impl MemberList {
 }
 
 /// The reply to SHARDS JSON.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct ShardList {
+    /// The shard of the reporting node.
+    pub shard: u16,
     /// The number of the assignment, which rises with each change.
     pub plan: u64,
     pub next_id: u16,
@@ -96,28 +134,36 @@ pub struct ShardList {
     pub problems: Vec<String>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
 pub struct Shard {
     pub id: u16,
     pub state: Phase,
+    pub slots: u32,
+    /// The first and the last slot of each range.
+    pub ranges: Vec<[u32; 2]>,
+    pub keys: Option<u64>,
     pub bytes: Option<u64>,
     pub max_memory: Option<u64>,
     /// How the shard was rolled back, if it was.
     pub behind: Option<String>,
     pub members: Vec<String>,
+    pub leader: Option<String>,
+    pub unreachable: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
     Active,
     Joining,
     Leaving,
+    #[default]
     #[serde(other)]
     Other,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub struct Moves {
     pub slots_left: u64,
     pub percent: u64,
@@ -149,7 +195,7 @@ impl ShardList {
 }
 
 /// The reply to SHARDS CROSSSLOT JSON.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct CrossSlot {
     pub count: u64,
     pub seconds: u64,
