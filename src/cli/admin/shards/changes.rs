@@ -3,7 +3,7 @@
 //! A node learns of a change shortly after it is committed. So each wait is for the effect of the change, and a list
 //! that does not show it yet is ignored.
 
-use std::thread;
+use std::time::Duration;
 
 use base::shards::{ShardId, TargetAssignment};
 use client::{
@@ -113,6 +113,7 @@ impl ShardsClient {
     /// Waits until each slot is at its target shard, and no shard is joining or leaving.
     pub(crate) fn finish(&mut self, is_quiet: bool) -> Result<(), Failure> {
         let mut printer = ProgressPrinter::new(is_quiet);
+        let mut retry = Retry::within(Duration::MAX, POLL_INTERVAL);
         loop {
             let list = &self.list;
             if list.moves.is_none() && list.shards.iter().all(|shard| shard.state == Phase::Active)
@@ -128,7 +129,7 @@ impl ShardsClient {
                 )));
             }
             printer.print(progress(list));
-            thread::sleep(POLL_INTERVAL);
+            retry.pause();
             self.refresh()?;
         }
     }
