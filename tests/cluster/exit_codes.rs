@@ -70,6 +70,49 @@ fn an_import_or_restore_fails_if_the_leader_evicts_its_keys() {
 }
 
 #[test]
+fn a_resumed_run_reports_the_keys_that_the_interrupted_one_lost() {
+    let source = Nodes::start(1);
+    // Keys that expire don't serve as the sample by which a resumed run recognises its cluster.
+    let mut bytes = b"REDIS0009".to_vec();
+    for n in 0..5000 {
+        let (end_ms, key) = ((1_u64 << 42).to_le_bytes(), format!("\0\x05k{n:04}"));
+        bytes.extend([&b"\xfc"[..], &end_ms, key.as_bytes(), b"\x43\xe8", &[b'x'; 1000]].concat());
+    }
+    bytes.extend(b"\xfe\x03\0\x04last\x01v\xff\0\0\0\0\0\0\0\0");
+    let (rdb, backup) = (path(&source, "dump.rdb"), path(&source, "backup"));
+    fs::write(&rdb, bytes).unwrap();
+    run(&["import", &rdb, "--to", &address(&source)]);
+    run(&["backup", "--from", &address(&source), &backup]);
+
+    for (command, file, policy) in [
+        ("import", &rdb, "allkeys-lru"),
+        ("import", &rdb, "noeviction"),
+        ("restore", &backup, "noeviction"),
+    ] {
+        let target = Nodes::start_with(1, &CACHE);
+        let (mut client, to) = (target.client(0), address(&target));
+        assert_eq!(client.ask("ACL SETUSER some on >word +@all ~k*"), "OK");
+        let refused = quorate(&[command, file, "--to", &format!("redis://some:word@{to}")]);
+        expect_refusal(&refused, 1, &["database 3, key last: NOPERM"]);
+        assert_eq!(
+            client.ask(&format!("CONFIG SET maxmemory 1gb maxmemory-policy {policy}")),
+            "OK"
+        );
+        let resume = [command, file, "--to", &to, "--resume"];
+        expect_evictions(&resume, 5000, &target);
+        run(&resume);
+        assert_eq!(client.ask("DBSIZE"), "5000", "the run after that starts over");
+    }
+}
+
+#[test]
+fn status_needs_no_other_permission() {
+    let nodes = Nodes::start(1);
+    assert_eq!(nodes.client(0).ask("ACL SETUSER some on >word +status"), "OK");
+    run(&["status", &format!("redis://some:word@{}", address(&nodes))]);
+}
+
+#[test]
 fn evictions_in_another_shard_are_noticed() {
     let (source, first, second) = (Nodes::start(1), Nodes::start(1), Nodes::start_with(1, &CACHE));
     add(&first, &second, 2);

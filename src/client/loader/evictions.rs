@@ -61,10 +61,12 @@ struct NodeState {
 }
 
 impl EvictionCheck {
-    /// Asks the nodes for their policies and counters. Returns `None` if the cluster does not evict.
+    /// Asks the nodes for their policies and counters. Returns `None` if the cluster does not evict, unless it
+    /// `could_evict` during the run that is resumed.
     pub(super) fn begin(
         pipeline: &mut Pipeline,
         options: &ConnectOptions,
+        could_evict: bool,
     ) -> Result<Option<Self>, Failure> {
         let node = pipeline.node.clone();
         let options = options.for_target(&node)?.required(false).with_timeout(Some(TIMEOUT));
@@ -78,7 +80,7 @@ impl EvictionCheck {
         check.before = check.states(pipeline)?;
         let is_unknown = check.before.iter().all(Option::is_none);
         let may_evict = check.before.iter().flatten().any(|node| node.may_evict);
-        Ok((is_unknown || may_evict).then_some(check))
+        Ok((is_unknown || may_evict || could_evict).then_some(check))
     }
 
     /// Records a key that must exist until `ends_at_ms`.

@@ -34,6 +34,8 @@ pub use pipeline::{CHECKED_KEYS_MAX, Content, Pipeline};
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// What a resume file begins with.
 const MAGIC: &str = "quorate-resume-1 ";
+/// Precedes the position in the resume file if the cluster may have evicted the keys before it.
+const MAY_EVICT: &str = "may-evict ";
 const RESUME_FILE_SIZE_MAX: u64 = 128;
 
 /// Whether an interrupted run is continued, and the file with its progress.
@@ -57,6 +59,8 @@ pub struct Loader {
     pub total: u64,
     /// The position that an earlier run reached.
     resumed_at: u64,
+    /// Whether the cluster could evict during an earlier run. Its policy may have changed since.
+    could_evict: bool,
     /// Number of keys that were skipped because an earlier run wrote them.
     pub written_before: u64,
     /// The last skipped key that has no expiry, and its database. `check_sample` verifies that it exists.
@@ -81,6 +85,7 @@ impl Loader {
             position: 0,
             total,
             resumed_at: 0,
+            could_evict: false,
             written_before: 0,
             sample: None,
             eviction_check: None,
@@ -109,7 +114,9 @@ impl Loader {
             return Err(refuse("it is not a resume file; choose another with --resume-file"));
         }
         if options.resume && !text.is_empty() {
-            let position = text.strip_prefix(&head).and_then(|rest| rest.trim_end().parse().ok());
+            let rest = text.strip_prefix(&head).unwrap_or_default();
+            self.could_evict = rest.starts_with(MAY_EVICT);
+            let position = rest.trim_start_matches(MAY_EVICT).trim_end().parse().ok();
             self.resumed_at = position.ok_or_else(|| {
                 refuse("it belongs to a different file, --to or choice of keys; to start over, leave out --resume")
             })?;
@@ -120,7 +127,8 @@ impl Loader {
 
     /// Makes [`Self::finish`] fail if the cluster evicts keys of this run. Call it before the first key is written.
     pub fn watch_evictions(&mut self) -> Result<(), Failure> {
-        self.eviction_check = EvictionCheck::begin(&mut self.pipeline, &self.options)?;
+        self.eviction_check =
+            EvictionCheck::begin(&mut self.pipeline, &self.options, self.could_evict)?;
         Ok(())
     }
 
@@ -321,7 +329,8 @@ impl Loader {
         self.saved = Some(Instant::now());
         let Some((path, head)) = &self.resume_file else { return };
         let position = self.pipeline.acknowledged.max(self.resumed_at);
-        if let Err(error) = write_resume_file(path, &format!("{head}{position}\n")) {
+        let mark = if self.eviction_check.is_some() { MAY_EVICT } else { "" };
+        if let Err(error) = write_resume_file(path, &format!("{head}{mark}{position}\n")) {
             let path = escape_controls(path.display());
             self.progress = None;
             warn(format_args!(
