@@ -58,7 +58,9 @@ pub enum Source<'a> {
 impl Source<'_> {
     fn demand(self) -> Demand {
         let Self::Drawn(Options { nodes, with, without, .. }) = self else { return Demand::Faults };
-        if with.has_any(Features::NEED_SHARDS) {
+        if with.has(Feature::Following) {
+            Demand::Faults
+        } else if with.has_any(Features::NEED_SHARDS) {
             let is_free = nodes.is_none() && without.is_empty();
             if is_free { Demand::ShardEvents } else { Demand::Nothing }
         } else if with.has(Feature::Members) {

@@ -204,11 +204,13 @@ impl Flags {
         if let Some(feature) = with.iter().find(|feature| without.has(*feature)) {
             return Err(if self.without.contains(&feature) {
                 format!("{} is both asked for and excluded", feature.name())
+            } else if feature == Feature::Following {
+                "following needs the event simulator: use --tier event".to_owned()
             } else {
                 format!("--{} needs the event simulator: use --tier event", feature.name())
             });
         }
-        let has_shards = with.has(Feature::Shards);
+        let has_shards = with.has_any(&[Feature::Following, Feature::Shards]);
         if has_shards && operations.is_some() {
             return Err("the clients of shards take no --operations".to_owned());
         }

@@ -20,6 +20,7 @@ const COMMANDS: &[(Feature, &str)] = &[
     (Feature::AllCommands, "geoadd hmset lmove sadd setbit setrange unlink xtrim zincrby"),
     (Feature::Backups, "records snapshot"),
     (Feature::Fields, "hpexpire hsetex"),
+    (Feature::Following, "follow|apply"),
     (Feature::Functions, "fcall fcall_ro"),
     (Feature::Members, "members|add members|remove members|replace"),
     (Feature::PubSub, "client|tracking psubscribe ssubscribe subscribe"),
@@ -34,8 +35,8 @@ const COMMANDS: &[(Feature, &str)] = &[
     (Feature::Wait, "wait"),
 ];
 
-/// What only the runs with shards have.
-const OF_SHARDS: &str = "shards, eviction, keyspace-events, partial isolations, \
+/// What only the runs with several clusters have.
+const OF_SHARDS: &str = "shards, following, eviction, keyspace-events, partial isolations, \
     shard partitions, low disks, memory limits";
 /// What only the runs with membership changes have.
 const OF_MEMBERS: &str = "members, commands, dead machines, moves";
@@ -59,6 +60,11 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ),
     (OF_SHARDS, "clocks set", "a run would have to wait hours for keys to expire"),
     (
+        "following",
+        "eviction, keyspace-events, queues, scans, late writes",
+        "their clients and oracles take all clusters for the shards of one, which no fence closes",
+    ),
+    (
         OF_MEMBERS,
         "clones, foreign directories, disks set back",
         "these are detected for certain only while the members stay the same",
@@ -74,7 +80,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
 /// The commands that change replicated state and need not be sent, each with the reason.
 const UNSENT: &[(&str, &str)] = &[
     ("config|rewrite shutdown", "the reactor carries them out, and they change only one node"),
-    ("follow|apply follow|start follow|stop", "the tool that sends them is not simulated"),
     ("shards|recover", "no simulated shard loses committed entries"),
 ];
 

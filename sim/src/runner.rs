@@ -1,16 +1,16 @@
 //! Runs one case on one simulator. A panic during the run becomes a failure of the case.
 
 use std::{
-    cell::RefCell,
     fmt,
-    panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind},
+    panic::{AssertUnwindSafe, catch_unwind},
     str::FromStr,
 };
 
+pub use crate::oracle::panics::catch_panics;
 use crate::{
     case::{Case, FaultClass},
     event_sim,
-    oracle::{Failure, Kind},
+    oracle::{Failure, Kind, panics},
     recording::Recording,
     report::{Coverage, Report},
     trace::Trace,
@@ -56,21 +56,15 @@ impl FromStr for Simulator {
     }
 }
 
-thread_local! {
-    static PANIC: RefCell<Option<Failure>> = const { RefCell::new(None) };
-}
-
-/// Installs a panic hook that turns each panic into a failure of the running case. Call it once per process.
-pub fn catch_panics() {
-    std::panic::set_hook(Box::new(|info| PANIC.set(Some(failure_of(info)))));
-}
-
 /// Runs a case. With `events` the trace keeps its events, not only their hash.
 pub fn run_case(case: &Case, simulator: Simulator, events: bool) -> Report {
     catch(|| match simulator {
-        Simulator::Event => match &case.shards {
-            Some(shards) => event_sim::shards::run(case, shards, events),
-            None => event_sim::run(case, events),
+        Simulator::Event => match (&case.shards, &case.following) {
+            (Some(shards), Some(following)) => {
+                event_sim::shards::following::run(case, shards, following, events)
+            }
+            (Some(shards), None) => event_sim::shards::run(case, shards, events),
+            (None, _) => event_sim::run(case, events),
         },
         Simulator::Turmoil => turmoil_sim::run(case),
     })
@@ -89,7 +83,7 @@ fn catch(run: impl FnOnce() -> Report) -> Report {
         queued: Vec::new(),
         pubsub: Default::default(),
         replicas: Vec::new(),
-        failure: Some(PANIC.take().unwrap_or_else(unknown)),
+        failure: Some(panics::take().unwrap_or_else(unknown)),
     })
 }
 
@@ -119,12 +113,4 @@ pub fn run_twice(case: &Case, simulator: Simulator) -> Report {
         report.failure = Some(Failure::new(Kind::Nondeterminism, "two runs differ", &difference));
     }
     report
-}
-
-/// Converts a panic to a failure: a safety violation if the node panicked, and a harness failure if the simulator did.
-fn failure_of(info: &PanicHookInfo<'_>) -> Failure {
-    let ours = |file: &str| file.starts_with("sim/") || file.contains("/turmoil-");
-    let ours = info.location().is_some_and(|at| ours(at.file()));
-    let kind = if ours { Kind::Harness } else { Kind::Safety };
-    Failure::new(kind, "panic", &info.to_string().replace('\n', " "))
 }

@@ -5,7 +5,7 @@
 //! nothing else.
 
 use crate::{
-    case::{Case, Shards, Step},
+    case::{Case, Following, Shards, Step},
     oracle::Failure,
     runner::{Simulator, run_case},
 };
@@ -37,6 +37,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         shrinker.consider(Case { oversized: None, ..shrinker.best.clone() });
         shrinker.drop_clients();
         shrinker.drop_faults();
+        shrinker.reduce_following();
         shrinker.reduce_shards();
         shrinker.drop_steps();
         shrinker.drop_ops();
@@ -163,6 +164,22 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         }
     }
 
+    /// Removes the faults of the tool, the early cut-overs, the slot moves and the large values.
+    fn reduce_following(&mut self) {
+        let Some(Following { faults, cut_overs_ms, .. }) = self.best.following.clone() else {
+            return;
+        };
+        let mut consider = |reduce: &dyn Fn(&mut Following)| {
+            let mut case = self.best.clone();
+            case.following.iter_mut().for_each(reduce);
+            self.consider(case);
+        };
+        (0..faults.len()).rev().for_each(|at| consider(&|it| _ = it.faults.remove(at)));
+        (0..cut_overs_ms.len()).rev().for_each(|at| consider(&|it| _ = it.cut_overs_ms.remove(at)));
+        consider(&|it| it.reshards_at_ms = None);
+        consider(&|it| it.value_size = 1);
+    }
+
     /// Lowers the numbers of the clients, commands and clusters of a case with shards.
     fn reduce_shards(&mut self) {
         let reductions: [fn(&mut Shards); 14] = [
@@ -233,7 +250,11 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
             |case| case.config.core = (0..case.config.nodes).collect(),
             |case| case.config.latency_ms = (0, if case.shards.is_some() { 1 } else { 10 }),
             |case| case.config.clock_origins_ms.clear(),
-            |case| case.config.clock_offsets_ms.fill(0),
+            // With equal clocks, a target would get the identity of its source.
+            |case| {
+                case.config.clock_offsets_ms =
+                    (0..case.config.nodes).map(|id| case.is_of_target(id).into()).collect()
+            },
             |case| case.config.clock_rates_ppm.fill(0),
             |case| case.workload.steps.iter_mut().for_each(|step: &mut Step| step.fresh = false),
             |case| case.workload.steps.iter_mut().for_each(|step: &mut Step| step.torn = None),

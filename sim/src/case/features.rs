@@ -9,7 +9,8 @@ use base::limits::Timing;
 
 use crate::chance::Chance;
 
-/// With shards, every feature is drawn at least this often. Those seeds are few, and must meet all features too.
+/// With shards or following, every feature is drawn at least this often. Those seeds are few, and must meet all
+/// features too.
 const PERCENT_WITH_SHARDS: u64 = 40;
 
 /// Declares the features, each with its name on the command line and the percentage of seeds that draw it.
@@ -38,6 +39,7 @@ features! {
     ClusterPort => "cluster-port", 25;
     Eviction => "eviction", 0;
     Fields => "fields", 25;
+    Following => "following", 1;
     Functions => "functions", 20;
     History => "history", 100;
     KeyspaceEvents => "keyspace-events", 0;
@@ -90,8 +92,12 @@ impl Features {
         let has_shards = with.has_any(Self::NEED_SHARDS) || is_drawn(Feature::Shards, 0);
         let mut features = with;
         features.add_if(Feature::Shards, has_shards);
-        let percent_min = if has_shards { PERCENT_WITH_SHARDS } else { 0 };
-        for &feature in Feature::ALL {
+        // Following has several clusters too, so a seed that may not have shards does not draw it.
+        let may_follow = !has_shards && !without.has(Feature::Shards);
+        features.add_if(Feature::Following, may_follow && is_drawn(Feature::Following, 0));
+        let follows = features.has(Feature::Following);
+        let percent_min = if has_shards || follows { PERCENT_WITH_SHARDS } else { 0 };
+        for &feature in Feature::ALL.iter().filter(|it| **it != Feature::Following) {
             features.add_if(feature, is_drawn(feature, percent_min));
         }
         features

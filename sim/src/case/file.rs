@@ -3,13 +3,14 @@
 //! Older files have all fields, or lack those that were added later; a missing field always means
 //! its value in `plain.json`. So that file must not change, except for new fields.
 
+use base::slot::SLOTS;
 use serde_json::{Value, json};
 
-use super::{Case, VERSION};
+use super::{Case, Following, ToolFaultKind, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 12] = [
+const ORDER: [&str; 13] = [
     "version",
     "why",
     "seed",
@@ -21,6 +22,7 @@ const ORDER: [&str; 12] = [
     "sessions",
     "oversized",
     "shards",
+    "following",
     "faults",
 ];
 /// Maximum line width. A longer JSON value is written with one element per line.
@@ -50,10 +52,25 @@ impl Case {
         if case.shards.as_ref().is_some_and(|it| it.databases.is_empty() || it.depth == 0) {
             return Err("the clients of shards need a database, and a depth above 0".to_owned());
         }
+        if case.following.as_ref().is_some_and(|following| !case.can_run(following)) {
+            return Err(format!(
+                "following needs {SLOTS} slots, one or two clusters on each side, and nodes that exist"
+            ));
+        }
         match case.unknown_nodes().first() {
             Some(node) => Err(format!("there is no node {node} among {}", case.config.nodes)),
             None => Ok(case),
         }
+    }
+
+    fn can_run(&self, Following { source_nodes, followed, faults, .. }: &Following) -> bool {
+        let (nodes, size) = (self.config.nodes, self.cluster_size());
+        let sides = [*source_nodes, nodes.saturating_sub(*source_nodes)];
+        let is_unknown = |kind| matches!(kind, ToolFaultKind::CutOff { node } if node >= nodes);
+        self.config.slots == SLOTS
+            && sides.iter().all(|side| [size, 2 * size].contains(side))
+            && *followed < size
+            && !faults.iter().any(|fault| is_unknown(fault.kind))
     }
 
     /// Nodes that a fault or request names but the cluster does not have.

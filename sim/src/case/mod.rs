@@ -9,6 +9,7 @@ pub use draw::Options;
 pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Remedy, Room, Way, When};
 pub use features::{Feature, Features};
 pub use fields::{FIELD_DB, FIELD_TTL_MAX_MS, Target};
+pub use following::{Following, Tool, ToolFault, ToolFaultKind};
 pub use members::Command;
 pub use messages::{Channel, ClientKind, Form, Mode, PUBSUB_DB, PubSubConnection, PubSubOp, Topic};
 pub use ops::{Abort, Condition, Op, Part};
@@ -28,6 +29,7 @@ mod faults;
 mod features;
 mod fields;
 mod file;
+mod following;
 mod members;
 mod messages;
 mod ops;
@@ -73,6 +75,9 @@ pub struct Case {
     /// Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<Shards>,
+    /// Makes the clusters of `shards` a source and a target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub following: Option<Following>,
     pub faults: Vec<Fault>,
 }
 
@@ -86,6 +91,11 @@ impl Case {
     pub fn cluster_of(&self, node: usize) -> Range<usize> {
         let first = node - node % self.cluster_size();
         first..first + self.cluster_size()
+    }
+
+    /// Whether this node belongs to the target of a case with following.
+    pub fn is_of_target(&self, node: usize) -> bool {
+        self.following.as_ref().is_some_and(|following| node >= following.source_nodes)
     }
 
     /// The largest difference between the readings of any two clocks until `end_us`, even if they are read at different
@@ -262,6 +272,9 @@ impl fmt::Display for Case {
         match &self.shards {
             Some(shards) => writeln!(f, "  shards    {shards}")?,
             None => writeln!(f, "  workload  {workload}")?,
+        }
+        if let Some(following) = &self.following {
+            writeln!(f, "  following {following}")?;
         }
         if !self.queues.is_empty() {
             let ops = self.queues.iter().flat_map(|connection| &connection.ops);

@@ -7,6 +7,7 @@ use super::{
     Case, FIELD_DB,
     config::Config,
     faults::{Fault, FaultKind, When},
+    following::ToolFaultKind,
 };
 
 impl Case {
@@ -40,6 +41,14 @@ impl Case {
         let size = self.cluster_size();
         let nodes = Some(self.config.nodes - size).filter(|nodes| *nodes > size)?;
         let mut case = self.clone();
+        if let Some(following) = &mut case.following {
+            if nodes == following.source_nodes {
+                return None;
+            }
+            following
+                .faults
+                .retain(|it| !matches!(it.kind, ToolFaultKind::CutOff { node } if node >= nodes));
+        }
         case.config.nodes = nodes;
         case.config.clock_offsets_ms.truncate(nodes);
         case.config.clock_origins_ms.truncate(nodes);

@@ -467,11 +467,19 @@ impl World<'_> {
     fn new_node(&self, id: usize, config: NodeConfig) -> Box<Node> {
         let mut node = Box::new(Node::new(config, self.now(id)));
         let has_cluster_clients = self.case.shards.as_ref().is_some_and(|it| it.has_cluster_ports);
-        if self.case.config.has_cluster_ports || has_cluster_clients {
+        if self.case.config.has_cluster_ports
+            || has_cluster_clients
+            || self.case.following.is_some()
+        {
             node.set_cluster_port(ClusterOptions {
                 port: port_of(Port::Cluster, id),
                 advertise: None,
             });
+        }
+        if let Some(following) = &self.case.following {
+            let mut settings = *node.settings();
+            settings.backlog_size = following.backlog_size;
+            node.set_settings(settings);
         }
         if self.case.config.has_sentinel_ports {
             node.set_sentinel(SentinelOptions::new(port_of(Port::Sentinel, id), MASTER_NAME));

@@ -207,7 +207,7 @@ impl<'c> World<'c> {
             features: Features::default(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
-            raft_logs: clusters.map(|_| RaftLog::default()).collect(),
+            raft_logs: clusters.map(|_| RaftLog::new(case.following.is_some())).collect(),
             absences: absences::Absences::default(),
             fatal: fatal_state::Fatal::new(case),
             terms: BTreeSet::new(),
@@ -438,7 +438,7 @@ impl<'c> World<'c> {
     }
 
     fn wake_session(&mut self, id: usize) {
-        let shard_state = |id| self.node(id)?.shard_state();
+        let shard_state = |id| self.node(id).filter(|_| !self.case.is_of_target(id))?.shard_state();
         let assignments = (0..self.hosts.len()).filter_map(shard_state).map(|own| &own.assignment);
         let newest = assignments.max_by_key(|assignment| assignment.number);
         let view = |(id, host): (usize, &Host)| NodeView {

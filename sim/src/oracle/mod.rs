@@ -28,6 +28,7 @@ pub mod majority_evidence;
 pub mod messages;
 pub mod monotonic_reads;
 pub mod orderly_stop;
+pub mod panics;
 pub mod queue;
 pub mod raft_log;
 pub mod recovery;

@@ -10,11 +10,11 @@
 
 use std::collections::BTreeMap;
 
-use base::record::Version;
-use data::store::strong::Tables;
+use base::record::{Record, Version};
+use data::store::strong::{StrongDb, Tables};
 use node::Node;
 use raft::{Entry, Index, Position, Term};
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128, xxh3_128_with_seed};
 
 use super::{Failure, Kind};
 
@@ -43,16 +43,22 @@ pub struct RaftLog {
     /// Whether the term may jump by `LEAP`: the members have agreed on a disaster recovery start, or start from
     /// backups.
     may_leap: bool,
+    /// Whether the tables may have a following state and staged keys, which a replay leaves out.
+    may_follow: bool,
 }
 
 impl RaftLog {
+    pub fn new(may_follow: bool) -> Self {
+        Self { may_follow, ..Self::default() }
+    }
+
     pub const fn on_disaster_start(&mut self) {
         self.may_leap = true;
     }
 
     /// Resets the oracle for a new log. Called when no disk has the old log any more.
     pub fn forget_all(&mut self) {
-        *self = Self { may_leap: true, ..Self::default() };
+        *self = Self { may_leap: true, ..Self::new(self.may_follow) };
     }
 
     pub fn on_started(&mut self, node: usize) {
@@ -107,14 +113,28 @@ impl RaftLog {
         }
         if is_all_committed && let Some(&digest) = self.digests.get(&(tables.version(), lift)) {
             self.check_committed(applied.index, tables.version(), digest)?;
-            self.keys.entry(applied).or_insert_with(|| digest_of_keys(digest, tables));
+            if !self.keys.contains_key(&applied) {
+                self.keys.insert(applied, self.digest_of_keys(digest, tables));
+            }
         }
         Ok(has_leapt)
     }
 
-    /// Returns the [`digest_of_keys`] after a committed entry, if a member was seen in that state.
+    /// Returns the [`Self::digest_of_keys`] after a committed entry, if a member was seen in that state.
     pub fn keys_after(&self, at: Position) -> Option<u128> {
         self.keys.get(&at).copied()
+    }
+
+    /// Takes the version, the shard state and the users out of the `digest` of tables, which is a sum. Tables built
+    /// from the changes of a replay have the version of the last key in the snapshot, and neither of the others.
+    pub fn digest_of_keys(&self, digest: u128, tables: &Tables) -> u128 {
+        if self.may_follow {
+            let keys = tables.records().map(|(db, record)| digest_of_key(tables, db, record));
+            return keys.fold(0, u128::wrapping_add);
+        }
+        let digest = digest.wrapping_sub(tables.users().digest());
+        let shard_state = tables.shard_state().map_or(0, |state| xxh3_128(&state.encode()));
+        digest.wrapping_sub(tables.version().to_bits()).wrapping_sub(shard_state)
     }
 
     /// Whether the entry `at` can't have been committed, because another one was at its index.
@@ -175,12 +195,18 @@ impl RaftLog {
     }
 }
 
-/// Takes the version, the shard state and the users out of the `digest` of tables, which is a sum. Tables built
-/// from the changes of a replay have the version of the last key in the snapshot, and neither of the others.
-pub fn digest_of_keys(digest: u128, tables: &Tables) -> u128 {
-    let digest = digest.wrapping_sub(tables.users().digest());
-    let shard_state = tables.shard_state().map_or(0, |state| xxh3_128(&state.encode()));
-    digest.wrapping_sub(tables.version().to_bits()).wrapping_sub(shard_state)
+/// Returns a digest of a key that does not depend on its version, and so is equal in two clusters.
+pub fn digest_of_key(tables: &Tables, db: StrongDb, record: Record<'_>) -> u128 {
+    let seed = xxh3_64_with_seed(
+        record.key,
+        record.expires_at_ms.unwrap_or(0) << 8 | u64::from(db.number()),
+    );
+    match tables.whole(db, record).collection {
+        Some(collection) => {
+            collection.elements.iter().fold(seed, |seed, it| xxh3_64_with_seed(it, seed)).into()
+        }
+        None => xxh3_128_with_seed(record.value.unwrap_or_default(), seed),
+    }
 }
 
 fn failure(detail: &str) -> Failure {

@@ -14,10 +14,7 @@ use node::backup::{
     CommittedEntry, HistoryError, Point, Replay, Span, Stamp, TIME_AHEAD_MAX_MS, Timeline, Walked,
 };
 
-use super::{
-    Failure, Kind,
-    raft_log::{RaftLog, digest_of_keys},
-};
+use super::{Failure, Kind, raft_log::RaftLog};
 use crate::chance::Chance;
 
 const ORACLE: &str = "recovery";
@@ -140,7 +137,7 @@ impl History<'_> {
             return Err(format!("ends with the wrong entry, {}", last.position()));
         }
         match self.log.keys_after(last.position()) {
-            Some(digest) if digest != digest_of_keys(tables.digest(), &tables) => {
+            Some(digest) if digest != self.log.digest_of_keys(tables.digest(), &tables) => {
                 Err(format!("has other keys than the members had after {}", last.position()))
             }
             _ => Ok(()),

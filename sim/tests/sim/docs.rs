@@ -16,7 +16,9 @@ use sim::{
 const FOREIGN: &[&str] = &[
     "cold-start",
     "config",
+    "cut-over",
     "features",
+    "follow",
     "fsync",
     "instr-profile",
     "no-default-features",
@@ -37,7 +39,13 @@ const OF_BENCHMARKS: &[&str] =
 const GUIDE: &str = "docs/internals/simulator.md";
 const FAULTS: &str = "docs/internals/simulator-faults.md";
 const ORACLES: &str = "docs/internals/simulator-oracles.md";
-const SIMULATOR: [&str; 4] = [GUIDE, FAULTS, ORACLES, "docs/internals/simulator-shards.md"];
+const SIMULATOR: [&str; 5] = [
+    GUIDE,
+    FAULTS,
+    ORACLES,
+    "docs/internals/simulator-following.md",
+    "docs/internals/simulator-shards.md",
+];
 const FIGURES: [&str; 2] = ["docs/internals/benchmarks.md", "docs/evidence/testing.md"];
 const DEVELOPMENT: &str = "docs/internals/development.md";
 

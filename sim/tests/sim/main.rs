@@ -4,6 +4,7 @@ mod cases;
 mod determinism;
 mod docs;
 mod explore;
+mod following;
 mod kills;
 mod page;
 mod shards;

@@ -14,6 +14,7 @@ mod cluster;
 mod config;
 mod directories;
 mod fields;
+mod following;
 mod lagging_disk;
 mod late_writes;
 mod leases;
@@ -59,7 +60,8 @@ pub struct Options {
 
 impl Options {
     /// The features that change the whole case, and that the turmoil simulator lacks.
-    pub const NOT_IN_TURMOIL: &[Feature] = &[Feature::Leases, Feature::Members, Feature::Shards];
+    pub const NOT_IN_TURMOIL: &[Feature] =
+        &[Feature::Following, Feature::Leases, Feature::Members, Feature::Shards];
 
     pub fn with(features: &[Feature]) -> Self {
         Self { with: Features::of(features), ..Self::default() }
@@ -84,7 +86,9 @@ impl Case {
         if is_plain && !is_sized && lagging_disk::is_drawn(seed) {
             return lagging_disk::draw(seed);
         }
-        let mut case = if features.has(Feature::Shards) {
+        let mut case = if features.has(Feature::Following) {
+            following::draw(seed, features, nodes)
+        } else if features.has(Feature::Shards) {
             shards::draw(seed, features, nodes)
         } else if features.has(Feature::Members) {
             members::draw(seed).finish(features, operations)
@@ -142,6 +146,7 @@ impl Case {
             sessions: Vec::new(),
             oversized: None,
             shards: None,
+            following: None,
             faults,
         }
     }

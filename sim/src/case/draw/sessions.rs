@@ -24,6 +24,7 @@ pub(super) fn add(case: &mut Case, features: Features) {
     let types = Vec::from_iter(COMMANDS.split("\n\n"));
     let types = [chance.pick(&types), chance.pick(&types)];
     let commands_max = if is_wide(&case.config) { 10 } else { 2 };
+    let nodes = if case.following.is_some() { case.cluster_size() } else { case.config.nodes };
     for _ in 0..rounds {
         let mut tasks = Vec::new();
         if features.has_any(&[Feature::Backups, Feature::ClusterPort, Feature::ReadOnly]) {
@@ -47,10 +48,10 @@ pub(super) fn add(case: &mut Case, features: Features) {
         }
         let mut at_ms = moment_ms(chance, &case.config, &case.faults);
         if features.has(Feature::Users) {
-            case.sessions.push(revocation(chance, case.config.nodes, at_ms));
+            case.sessions.push(revocation(chance, nodes, at_ms));
         }
         for (port, task) in tasks {
-            let node = chance.below(case.config.nodes as u64) as usize;
+            let node = chance.below(nodes as u64) as usize;
             case.sessions.push(Session { at_ms, node, port, task });
             at_ms += chance.below(6 * case.config.slowest_ms() + 1);
         }

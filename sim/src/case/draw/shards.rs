@@ -82,12 +82,24 @@ const HOOKS: [Hook; 5] = [
 
 pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
     let shards = draw_workload(seed, features, size);
-    let mut config = draw_config(seed, &shards);
-    let mut faults = draw_failures(seed, &config, &shards);
-    faults.extend(draw_full_shards(seed, &shards, features.has(Feature::Eviction)));
-    faults.extend(skew_clocks(seed, &mut config, shards.size));
-    faults.extend(draw_stalls(seed, features, &config, &shards));
+    let mut config = draw_config(seed, &shards, None);
+    let faults = draw_faults(seed, features, &mut config, &shards);
     with_shards(seed, config, shards, faults)
+}
+
+/// Draws all faults, and the clocks in `config`.
+pub(super) fn draw_faults(
+    seed: u64,
+    features: Features,
+    config: &mut Config,
+    shards: &Shards,
+) -> Vec<Fault> {
+    let evicts = features.has(Feature::Eviction) && shards.has_keyspace_events;
+    let mut faults = draw_failures(seed, config, shards);
+    faults.extend(draw_full_shards(seed, shards, evicts));
+    faults.extend(skew_clocks(seed, config, shards.size));
+    faults.extend(draw_stalls(seed, features, config, shards));
+    faults
 }
 
 pub(super) fn idle(clusters: usize, size: usize) -> Case {
@@ -163,10 +175,11 @@ pub(super) fn plain_config(nodes: usize) -> Config {
     }
 }
 
-fn draw_config(seed: u64, shards: &Shards) -> Config {
+/// Draws the environment. `counts` may give the numbers of clusters and of slots.
+pub(super) fn draw_config(seed: u64, shards: &Shards, counts: Option<(usize, u32)>) -> Config {
     let chance = &mut Chance::new(seed, "shard config", 0);
-    let clusters = chance.pick(&[2, 3, 3, 4]);
-    let slots = chance.pick(&[4, 4, 4, 8, 8, 16, 70]);
+    let (clusters, slots) = counts
+        .unwrap_or_else(|| (chance.pick(&[2, 3, 3, 4]), chance.pick(&[4, 4, 4, 8, 8, 16, 70])));
     Config {
         slots,
         turn_us: chance.pick(&[0, 100, 300]),

@@ -13,6 +13,10 @@ pub(super) fn add(case: &mut Case, features: Features) {
     let mut chance = Chance::new(case.seed, "versions", 0);
     let counts = (0..case.config.nodes).map(|_| chance.pick(&[0, 1, 1, NEVER_UPGRADED]));
     case.config.old_incarnations = counts.collect();
+    // A target with the old protocol can't keep its copy while it gets a new one.
+    if let Some(following) = &case.following {
+        case.config.old_incarnations[following.source_nodes..].fill(0);
+    }
     // A cluster with users in its log refuses a new member that has the old protocol.
     if let Some(founders) = case.config.founders
         && features.has_any(&[Feature::Queues, Feature::Users])

@@ -88,7 +88,11 @@ impl<'c> Sessions<'c> {
     fn begin(&mut self, session: Session, net: &mut Net, trace: &mut Trace, view: &View) -> State {
         let count = view.nodes.len();
         let mut nodes = (0..count).map(|step| (session.node + step) % count);
-        let Some(node) = nodes.find(|node| view.nodes[*node].listens) else { return State::Done };
+        // With following, clients use only the first cluster, but the commands of faults go to any.
+        let is_fault = self.case.following.is_some() && session.node >= self.case.cluster_size();
+        let Some(node) = nodes.find(|node| is_fault || view.nodes[*node].listens) else {
+            return State::Done;
+        };
         let mut connection = self.connect(node, session.port, net, view);
         let (progress, commands) = self.tasks.begin(Session { node, ..session }, view);
         connection.send(net, trace, &commands);

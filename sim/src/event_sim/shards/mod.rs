@@ -29,12 +29,14 @@
 //! | `functions` | the client that loads and calls functions |
 //! | `pubsub` | subscribers, clients that cache keys, keyspace events and eviction |
 //! | `idle` | many shards without requests or faults |
+//! | `following` | the runs in which one cluster follows another |
 
 mod capacity;
 mod clients;
 mod cluster;
 mod connection;
 mod faults;
+pub mod following;
 mod functions;
 mod history;
 mod idle;

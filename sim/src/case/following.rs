@@ -1,0 +1,87 @@
+//! The part of a case in which `quorate import` follows one cluster into another, and cuts over.
+//!
+//! Such a case also has [`Shards`](super::Shards), for the size of its clusters and for what its writers do. The
+//! source's clusters come first.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Following {
+    /// Number of the source's nodes. The others belong to the target, all of whose clusters are shards.
+    pub source_nodes: usize,
+    /// Whether the source's second cluster is a shard from the start.
+    pub begins_sharded: bool,
+    /// When that cluster is added as a shard, or removed if it is one.
+    pub reshards_at_ms: Option<u64>,
+    /// The node of the first cluster whose address the tool gets.
+    pub followed: usize,
+    /// The `repl-backlog-size` of all nodes.
+    pub backlog_size: usize,
+    /// The size of the one value of each writer that never changes.
+    pub value_size: usize,
+    /// The longest pause of a writer.
+    pub pause_ms: u64,
+    /// The tool's `--timeout`.
+    pub timeout_ms: Option<u64>,
+    /// When cut-overs are tried, before the one after the faults. Each waits for the end of the one before.
+    pub cut_overs_ms: Vec<u64>,
+    pub faults: Vec<ToolFault>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ToolFault {
+    pub tool: Tool,
+    pub at_ms: u64,
+    /// If given, the fault begins only when the tool next sends a request with this word.
+    pub word: Option<String>,
+    pub for_ms: u64,
+    pub kind: ToolFaultKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tool {
+    CutOver,
+    Follow,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToolFaultKind {
+    /// Messages between the tool and the cluster of this node are held back.
+    CutOff {
+        node: usize,
+    },
+    Freeze,
+    /// The process is killed, and is not started while the fault lasts.
+    Kill,
+    /// The process is killed, and what it has sent last arrives only when the fault ends.
+    KillWithLateRequests,
+    /// All its connections break.
+    Reset,
+}
+
+impl fmt::Display for Following {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { source_nodes, followed, backlog_size, value_size, cut_overs_ms, .. } = self;
+        write!(
+            f,
+            "n{followed} into the nodes from n{source_nodes} on; backlog {backlog_size} B, "
+        )?;
+        write!(f, "values of {value_size} B, cut-overs at {cut_overs_ms:?} ms")?;
+        if let Some(at_ms) = self.reshards_at_ms {
+            let verb = if self.begins_sharded { "loses" } else { "gains" };
+            write!(f, "; the source {verb} a shard at {at_ms} ms")?;
+        }
+        self.faults.iter().try_for_each(|fault| write!(f, "\n            {fault}"))
+    }
+}
+
+impl fmt::Display for ToolFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { tool, at_ms, word, for_ms, kind } = self;
+        let trigger =
+            word.as_ref().map_or_else(String::new, |word| format!("the first {word} after "));
+        write!(f, "for {for_ms} ms from {trigger}{at_ms} ms: {kind:?} of {tool:?}")
+    }
+}

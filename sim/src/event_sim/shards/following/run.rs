@@ -1,0 +1,299 @@
+//! One run with following: the clusters form, the tool copies and follows during the faults, and after them the copy
+//! must become young and a cut-over must succeed.
+
+use std::ops::Range;
+
+use base::shards::Phase;
+
+use super::{
+    copies::{self, Copies},
+    machine::Machine,
+    writers::Writer,
+};
+use crate::{
+    case::{Case, FATAL_KEY, FaultKind, Following, Port, Shards, Tool},
+    chance::Chance,
+    event_sim::{
+        World,
+        net::Event,
+        shards::{
+            connection::Connection,
+            faults::Faults,
+            members::Replacements,
+            setup::{MS, Setup},
+        },
+    },
+    node_config::port_of,
+    oracle::{Failure, Kind},
+    report::Report,
+};
+
+/// Timeout for each stage of a run. The tool may wait 60 s for a machine that has lost power.
+const TIMEOUT: u64 = 100_000 * MS;
+/// Interval at which a run checks whether a stage is complete, and at which the operator acts.
+const POLL_INTERVAL: u64 = 50 * MS;
+/// Maximum duration of a round.
+const ROUND_MAX: u64 = 10 * MS;
+/// For this many hops after the start of a cut-over, the writers take no pauses.
+const HURRY_HOPS: u64 = 100;
+
+struct Run<'a> {
+    setup: &'a Setup,
+    following: &'a Following,
+    world: World<'a>,
+    faults: Faults,
+    replacements: Replacements<'a>,
+    writers: Vec<Writer<'a>>,
+    copies: Copies,
+    follower: Machine<'a>,
+    /// Whether a service manager keeps `--follow` running.
+    is_following: bool,
+    cut_over: Machine<'a>,
+    /// The times of the cut-overs that have not begun, the next one last.
+    cut_overs_ms: Vec<u64>,
+}
+
+/// Runs a case with its parts `shards` and `following`. With `events` the trace keeps its events.
+pub fn run(case: &Case, shards: &Shards, following: &Following, events: bool) -> Report {
+    let (setup, world) = (&Setup::new(case, shards), World::new(case, events, None));
+    let mut run = Run {
+        setup,
+        following,
+        faults: Faults::new(shards.severity, case.config.nodes),
+        replacements: Replacements::new(setup),
+        writers: Vec::new(),
+        copies: Copies::default(),
+        follower: Machine::new(&world, following, Tool::Follow),
+        is_following: false,
+        cut_over: Machine::new(&world, following, Tool::CutOver),
+        cut_overs_ms: following.cut_overs_ms.iter().rev().copied().collect(),
+        world,
+    };
+    let ended = run.begin().and_then(|()| run.work()).and_then(|()| run.end());
+    run.report(ended.err())
+}
+
+impl Run<'_> {
+    /// Forms the clusters and their shards, and lets each writer create its keys.
+    fn begin(&mut self) -> Result<(), Failure> {
+        let (Setup { seed, shards, .. }, following) = (self.setup, self.following);
+        let nodes = self.world.hosts.len();
+        self.wait_for("service", |run| {
+            let late = (0..nodes).find(|id| !run.world.is_intact(*id))?;
+            Some(format!("the cluster of n{late} does not form"))
+        })?;
+        let mut sharded =
+            Vec::from_iter(following.begins_sharded.then_some(0..following.source_nodes));
+        sharded.push(following.source_nodes..nodes);
+        sharded.retain(|side| side.len() > shards.size);
+        sharded.iter().for_each(|side| self.add_shard(side.start));
+        self.wait_for("convergence", |run| {
+            let side = sharded.iter().find(|side| !run.is_balanced((*side).clone()))?;
+            Some(format!("the nodes {side:?} do not share their slots"))
+        })?;
+        self.writers
+            .extend((0..shards.workers).map(|at| Writer::new(*seed, shards, following, at)));
+        self.wait_for("service", |run| {
+            let writer = run.writers.iter().find(|writer| writer.acknowledged.is_empty())?;
+            Some(format!("the keys of {} are not written", writer.tag))
+        })
+    }
+
+    /// Asks the cluster of the node `first` to add the next cluster as a shard.
+    fn add_shard(&mut self, first: usize) {
+        let port = port_of(Port::Main, first + self.setup.shards.size);
+        self.command(first, &format!("SHARDS ADD localhost:{port}"));
+    }
+
+    fn command(&mut self, node: usize, command: &str) {
+        self.world.log(format_args!("n{node} gets {command}"));
+        Connection::open(&mut self.world, node, 0).send(&mut self.world, command);
+    }
+
+    fn is_balanced(&self, mut nodes: Range<usize>) -> bool {
+        nodes.all(|id| {
+            self.world.node(id).and_then(|node| node.shard_state()).is_some_and(|own| {
+                let share = own.assignment.targets.slots_of(own.me);
+                own.assignment.those(Phase::Active).count() > 1
+                    && own.served() == share
+                    && own.holding.levels.served(own.me) == share
+            })
+        })
+    }
+
+    fn work(&mut self) -> Result<(), Failure> {
+        (self.is_following, self.faults.is_enabled) = (true, true);
+        let mut chance = Chance::new(self.setup.seed, "following operator", 0);
+        let mut reshards_at_ms = self.following.reshards_at_ms;
+        let end_ms = self.world.case.quiet_at_ms().max(self.world.case.config.span_ms);
+        while self.world.now_us() <= end_ms * MS {
+            self.advance(POLL_INTERVAL)?;
+            if reshards_at_ms.take_if(|at_ms| *at_ms * MS <= self.world.now_us()).is_some() {
+                if self.following.begins_sharded {
+                    self.command(0, "SHARDS REMOVE 1");
+                } else {
+                    self.add_shard(0);
+                }
+            }
+            if chance.percent(30) {
+                let node = chance.below(self.world.hosts.len() as u64) as usize;
+                self.replacements.on_progress(&mut self.world, &mut self.faults, node);
+            }
+        }
+        Ok(())
+    }
+
+    fn end(&mut self) -> Result<(), Failure> {
+        self.world.log(format_args!("no more faults begin"));
+        (self.world.quiet, self.faults.is_enabled) = (true, false);
+        self.world.sessions.cancel_planned();
+        self.cut_overs_ms.clear();
+        self.wait_for("workload", |Run { world, follower, cut_over, .. }| {
+            let has_fault = world.faults_on > 0 || follower.has_fault() || cut_over.has_fault();
+            (has_fault || !world.sessions.are_done())
+                .then(|| "a fault or a session lasts".to_owned())
+        })?;
+        self.wait_for("completion", |run| run.replacements.unfinished())?;
+        if self.cut_over.has_succeeded {
+            self.copies.checked.insert("runs with a cut-over during the faults");
+        } else if !self.world.case.config.has_old_nodes() {
+            // A source with the oldest protocol does not say where its stream ends.
+            self.wait_for("age", |run| {
+                let node = copies::stale_node(&run.world)?;
+                Some(format!("the copy of n{node} stays old; the tool {}", run.follower.last_words))
+            })?;
+        }
+        self.cut_over_finally()?;
+        self.wait_for("replica", |run| {
+            Some(run.world.compare_redis_replicas().err()?.to_string())
+        })?;
+        self.follower.kill(&mut self.world);
+        self.world.open = Vec::from_iter(0..self.world.hosts.len());
+        self.world.check_histories()?;
+        self.world.write_oversized()
+    }
+
+    /// Repeats the cut-over until one succeeds, and then lets each writer meet the fence.
+    fn cut_over_finally(&mut self) -> Result<(), Failure> {
+        self.wait_for("cut-over", |run| {
+            if !run.cut_over.has_succeeded {
+                run.maybe_cut_over();
+            }
+            let is_done = run.cut_over.has_succeeded && !run.cut_over.is_running();
+            (!is_done).then(|| format!("the last cut-over {}", run.cut_over.last_words))
+        })?;
+        for writer in &mut self.writers {
+            writer.refused = 0;
+            writer.hurry(0);
+        }
+        self.wait_for("cut-over", |run| {
+            match run.writers.iter().find(|writer| writer.refused == 0) {
+                Some(writer) => Some(format!("the writer of {} meets no fence", writer.tag)),
+                None => copies::unequal(&run.world),
+            }
+        })
+    }
+
+    /// Starts a cut-over, unless one runs or has only just ended. Returns whether it did.
+    fn maybe_cut_over(&mut self) -> bool {
+        let has_started = self.cut_over.maybe_start(&self.world);
+        if has_started {
+            let until = self.world.now_us() + HURRY_HOPS * self.setup.hop;
+            self.writers.iter_mut().take(2).for_each(|writer| writer.hurry(until));
+        }
+        has_started
+    }
+
+    /// Runs until `unfinished` returns `None`. If that does not happen within `TIMEOUT`, `oracle` fails.
+    fn wait_for(
+        &mut self,
+        oracle: &'static str,
+        mut unfinished: impl FnMut(&mut Self) -> Option<String>,
+    ) -> Result<(), Failure> {
+        let end = self.world.now_us() + TIMEOUT;
+        while let Some(detail) = unfinished(self) {
+            if self.world.now_us() >= end {
+                return Err(Failure::new(Kind::Liveness, oracle, &detail).after(TIMEOUT / MS));
+            }
+            self.advance(POLL_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    /// Runs rounds for the time `span`. Each handles events until shortly after one has come for a client.
+    fn advance(&mut self, span: u64) -> Result<(), Failure> {
+        let (end, reaction) = (self.world.now_us() + span, self.setup.hop / 4);
+        while self.world.now_us() < end {
+            let turns = self.writers.iter().map(|writer| writer.turn);
+            let turn =
+                turns.fold(self.follower.next_turn().min(self.cut_over.next_turn()), u64::min);
+            let mut until =
+                turn.min(self.world.now_us() + ROUND_MAX).max(self.world.now_us() + reaction);
+            while let Some(event) = self.world.next_event(until)? {
+                if self.handle(event)? {
+                    until = until.min(self.world.now_us() + reaction);
+                }
+                self.copies.observe(&self.world, &self.writers)?;
+            }
+            self.run_clients()?;
+            self.world.check_hosts()?;
+            self.world.false_claim.take().map_or(Ok(()), Err)?;
+        }
+        Ok(())
+    }
+
+    /// Handles one event. Returns whether clients should react to it.
+    fn handle(&mut self, event: Event) -> Result<bool, Failure> {
+        let world = &mut self.world;
+        match event {
+            Event::Begin(index) => {
+                if self.faults.begin(world, index)
+                    && let FaultKind::FatalRequest { node, .. } = world.fault_kinds[index]
+                {
+                    self.command(node, &format!("SET {FATAL_KEY} 1"));
+                }
+            }
+            Event::End(index) if self.faults.extend(world, index)? => {}
+            Event::End(index) => self.faults.end(world, index)?,
+            Event::Arrive(end, ..) | Event::Room(end)
+                if world.net.place(end) >= world.client_host() =>
+            {
+                world.handle(event);
+                return Ok(true);
+            }
+            _ => world.handle(event),
+        }
+        Ok(false)
+    }
+
+    fn run_clients(&mut self) -> Result<(), Failure> {
+        if self.is_following {
+            self.follower.maybe_start(&self.world);
+            let is_due =
+                self.cut_overs_ms.last().is_some_and(|at_ms| at_ms * MS <= self.world.now_us());
+            if is_due && self.maybe_cut_over() {
+                self.cut_overs_ms.pop();
+            }
+        }
+        self.replacements.run(&mut self.world, &mut self.faults);
+        self.writers.iter_mut().for_each(|writer| writer.run(&mut self.world));
+        self.follower.run(&mut self.world)?;
+        self.copies.may_overwrite = self.follower.has_seen_oom;
+        self.cut_over.run(&mut self.world)?;
+        if self.cut_over.has_succeeded { self.copies.check_cut_over(&self.writers) } else { Ok(()) }
+    }
+
+    fn report(mut self, failure: Option<Failure>) -> Report {
+        let mut report = self.world.report(failure);
+        report.coverage.answered = self.writers.iter().map(|it| it.acknowledged.len() as u64).sum();
+        let counts = [
+            ("faults of the tool", self.follower.injected + self.cut_over.injected),
+            ("members replaced", self.replacements.done),
+            ("starts of --cut-over", self.cut_over.starts),
+            ("starts of --follow", self.follower.starts),
+        ];
+        let counts = counts.into_iter().chain(self.copies.checked.iter().map(|what| (*what, 1)));
+        report.coverage.seen.extend(counts.map(|(what, count)| (what.to_owned(), count)));
+        report
+    }
+}

@@ -1,0 +1,57 @@
+//! Tests of the runs in which the real tool follows one simulated cluster into another, and cuts over.
+
+use sim::{
+    case::{Case, Feature, Options},
+    runner::{Simulator, run_case, run_twice},
+    shrink::shrink_by,
+};
+
+fn draw(seed: u64) -> Case {
+    Case::draw_with(seed, Options::with(&[Feature::Following]))
+}
+
+/// Any change to the node or the tool changes what a seed does, so the test searches for a failing seed.
+#[cfg(feature = "mutants")]
+#[test]
+fn the_oracles_find_planted_bugs() {
+    use base::probe::Mutant;
+
+    for (mutant, oracle) in [
+        (Mutant::CopyEmptiesTarget, "copy"),
+        (Mutant::FollowsMovedKeys, "copy"),
+        (Mutant::LagPassesForCurrent, "age"),
+        (Mutant::OpensBeforeFence, "cut-over"),
+    ] {
+        let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
+        let reshards = |case: &Case| case.following.iter().any(|it| it.reshards_at_ms.is_some());
+        let mut cases =
+            (0..200).map(draw).filter(|it| reshards(it) == (mutant == Mutant::FollowsMovedKeys));
+        sim::batch::plant(Some(mutant));
+        let found = cases.find(|case| failure(case).is_some_and(|it| it.oracle == oracle));
+        sim::batch::plant(None);
+        assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
+    }
+}
+
+#[test]
+fn a_seed_gives_one_hash_although_the_tool_has_threads() {
+    for seed in 0..3 {
+        let report = run_twice(&draw(seed), Simulator::Event);
+        assert_eq!(report.failure, None, "seed {seed}");
+        assert!(report.coverage.commands.contains("follow|stop"), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_case_can_be_shrunk_saved_and_loaded() {
+    let tool_faults = |case: &Case| case.following.as_ref().map_or(0, |it| it.faults.len());
+    for case in (0..20).map(draw).filter(|case| tool_faults(case) > 1) {
+        let (small, _) = shrink_by(&case, |case| tool_faults(case) > 0);
+        assert_eq!((tool_faults(&small), small.faults.len()), (1, 0));
+        for mut case in [case, small] {
+            assert_eq!(Case::from_json(&case.to_json()).as_ref(), Ok(&case));
+            case.shards = None;
+            assert!(Case::from_json(&case.to_json()).is_err());
+        }
+    }
+}
