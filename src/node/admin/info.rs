@@ -470,7 +470,7 @@ fn log(node: &Node, text: &mut String) {
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {
-        line(text, format_args!("keys_{}:{}", db.name(), replica.store.visible(db)));
+        line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
     }
     line(text, format_args!("leader:{}", leader(node).map_or("", |id| members.name(id))));
     line(text, format_args!("term:{}", strong.raft().term().0));

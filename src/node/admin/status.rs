@@ -53,6 +53,13 @@ impl Part {
     }
 }
 
+fn age_of_copy(node: &Node, now: Now) -> String {
+    match node.store().strong.following().age_ms(now.wall_ms) {
+        Some(ms) => format!("at most {:.1} s old", ms as f64 / 1e3),
+        None => "of unknown age".to_owned(),
+    }
+}
+
 /// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
 pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     let (members, me) = (&node.members, node.members.me());
@@ -78,10 +85,7 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     }
     if let Some(source) = node.store().strong.following().source() {
         line(format_args!("following  {source}; other writes are refused until FOLLOW STOP"));
-        match node.store().strong.following().age_ms(now.wall_ms) {
-            Some(ms) => line(format_args!("copy       at most {:.1} s old", ms as f64 / 1e3)),
-            None => line(format_args!("copy       of unknown age")),
-        }
+        line(format_args!("copy       {}", age_of_copy(node, now)));
     }
     if let Some(report) = shard_report(node, now) {
         line(format_args!("shard      {}", report.place()));

@@ -116,7 +116,7 @@ impl Replicas {
 
     /// Handles REPLCONF GETOFFSET. There must be a backlog.
     pub(crate) fn request_offset(&mut self, now: Instant, caller: Caller, strong: &mut Engine) {
-        self.offsets.add(now, caller, strong.subscriptions_mut().number());
+        self.offsets.add(caller, strong.subscriptions_mut().number(), now + CUT_OFF_MAX);
     }
 
     /// Handles REPLCONF ACK.

@@ -3,7 +3,7 @@
 //! Like PSYNC, each request has the leader log a number. When this node has applied that entry, its stream has every
 //! write that was acknowledged before the request.
 
-use super::{CUT_OFF_MAX, backlog::Backlog};
+use super::backlog::Backlog;
 use crate::{
     LinkId,
     connections::{Connections, state::Caller},
@@ -25,8 +25,8 @@ struct OffsetRequest {
 }
 
 impl OffsetRequests {
-    pub(super) fn add(&mut self, now: Instant, caller: Caller, number: u64) {
-        self.0.push(OffsetRequest { caller, number, deadline: now + CUT_OFF_MAX });
+    pub(super) fn add(&mut self, caller: Caller, number: u64, deadline: Instant) {
+        self.0.push(OffsetRequest { caller, number, deadline });
     }
 
     pub(super) fn forget(&mut self, link: LinkId) {

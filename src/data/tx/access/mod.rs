@@ -29,7 +29,6 @@ use base::{
 
 mod collections;
 mod databases;
-mod following;
 mod keys;
 mod options;
 mod publishing;
