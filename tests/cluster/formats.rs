@@ -15,6 +15,9 @@
 //!
 //! `format-9-directory.tar.gz` has the users `saved` and `gone` in its checkpoint. Its log adds `logged`, and deletes
 //! `gone`. Each user's password is its name.
+//!
+//! `format-10-directory.tar.gz` follows a source. Its checkpoint has the key `old`, a later mark, a time and the staged
+//! key `saved`. Its log switches to that key, and stages `logged` in database 3.
 
 use std::{collections::BTreeMap, fs, io, path::Path, process::Command};
 
@@ -433,6 +436,17 @@ fn a_directory_with_logged_users_is_verified_and_opened() {
     assert_eq!(nodes.client(0).ask("AUTH saved saved"), "OK");
     assert_eq!(nodes.client(0).ask("AUTH logged logged"), "OK");
     assert_eq!(nodes.client(0).ask("ACL DELUSER saved logged gone"), "2");
+}
+
+#[test]
+fn a_directory_with_staged_keys_is_verified_and_opened() {
+    let nodes = start_on_packed("format-10-directory.tar.gz", 10);
+    let mut client = nodes.client(0);
+    assert_eq!([client.ask("DBSIZE"), client.ask("GET saved")], ["1", "v"]);
+    let info = client.info("replication");
+    assert!(info.contains("following_age_ms:") && !info.contains("following_age_ms:-1"));
+    super::staging::apply(&nodes, "FOLLOW SWEEP 0 16383,FOLLOW SWITCH 3");
+    assert_eq!(["DBSIZE", "SELECT 3", "GET logged"].map(|it| client.ask(it)), ["1", "OK", "v"]);
 }
 
 #[test]

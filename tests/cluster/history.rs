@@ -25,7 +25,7 @@ fn names(prefix: &str, count: usize) -> BTreeSet<String> {
 }
 
 /// Returns the keys of a backup, and checks that none occurs twice.
-fn keys_of(file: &str) -> BTreeSet<String> {
+pub(crate) fn keys_of(file: &str) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     for ((_, key), _) in records_of(file) {
         assert!(keys.insert(key), "a key occurs twice");
@@ -34,7 +34,7 @@ fn keys_of(file: &str) -> BTreeSet<String> {
 }
 
 /// Returns the report of `quorate history` once it lists `count` events.
-fn listed(args: &[&str], count: usize) -> Json {
+pub(crate) fn listed(args: &[&str], count: usize) -> Json {
     wait_for(&format!("{count} events"), || {
         let outcome = quorate(&[&["history", "--json"], args].concat());
         let report: Json = serde_json::from_str(&outcome.stdout).ok()?;

@@ -2,8 +2,8 @@
 
 use crate::stage::Stage;
 
-/// Returns FOLLOW APPLY with the commands, which are separated by commas. Position 0 stands for none.
-fn apply(slot: u32, expected: usize, commands: &str) -> String {
+/// Returns the escaped payload with the commands, which are separated by commas.
+pub(crate) fn payload(commands: &str) -> String {
     let bulk = |word: &str| {
         // `Stage` replaces `K0` by a tag of three bytes.
         format!("${}\\r\\n{word}\\r\\n", word.len() + usize::from(word.starts_with('K')))
@@ -12,7 +12,12 @@ fn apply(slot: u32, expected: usize, commands: &str) -> String {
         let words = Vec::from_iter(command.split(' ').map(bulk));
         format!("*{}\\r\\n{}", words.len(), words.concat())
     };
-    let payload: String = commands.split(',').map(array).collect();
+    commands.split(',').map(array).collect()
+}
+
+/// Returns FOLLOW APPLY with the commands. Position 0 stands for none.
+pub(crate) fn apply(slot: u32, expected: usize, commands: &str) -> String {
+    let payload = payload(commands);
     let old = if expected == 0 { String::new() } else { expected.to_string() };
     format!("FOLLOW APPLY {slot} s \"{old}\" {} \"{payload}\"", expected + 1)
 }

@@ -56,6 +56,7 @@ mod shards_view;
 mod shared_users;
 mod slow_disks;
 mod stage;
+mod staging;
 mod stuck_disk;
 mod three;
 mod tracking;
