@@ -11,8 +11,8 @@ use crate::cli::login::Login;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The start of the line that STATUS prints if the node can reach a majority. It decides only for a user who may not
-/// run STATUSJSON.
+/// The start of the line that STATUS prints if the node can reach a majority. A second request could contradict
+/// the printed text, and the user may be allowed no other command.
 const REACHED: &str = "majority   reached";
 
 const EXAMPLES: &str = "\
@@ -46,20 +46,16 @@ impl Status {
         let options = self.login.options()?.for_targets(&nodes)?;
         let mut remote = Remote::connect_any(&nodes, &options, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
-        let text = fetch_status(&mut remote, request)?;
+        let (text, node) = (fetch_status(&mut remote, request)?, &remote.address);
         print(format_args!("{}\n", text.trim_end()));
-        let json =
-            if self.json { Ok(text.clone()) } else { fetch_status(&mut remote, "STATUSJSON") };
-        let is_reached = match json {
-            Ok(json) => {
-                serde_json::from_str(&json).is_ok_and(|all: replies::Status| all.majority.reached)
-            }
-            Err(_) => text.lines().any(|line| line.starts_with(REACHED)),
+        let is_reached = if self.json {
+            serde_json::from_str(&text).is_ok_and(|status: replies::Status| status.majority.reached)
+        } else {
+            text.lines().any(|line| line.starts_with(REACHED))
         };
         if is_reached {
             return Ok(());
         }
-        let node = remote.address;
         Err(Failure::Remote(format!(
             "{node} reaches no majority, so the levels strong and quorum refuse requests there"
         )))
