@@ -194,8 +194,8 @@ fn stop_following(remote: &mut Remote, goals: &[Goal]) -> Result<Result<Value, S
         request.extend(end.iter().flat_map(|end| end.condition(&primary.stream())));
     }
     match remote.ask(&request)? {
-        // A cluster with a node of an earlier release takes no condition.
-        Err(why) if why.starts_with("ERR") => remote.ask(&FOLLOW_STOP),
+        // A shard with a node of an earlier release takes no condition. INDOUBT quotes its error if others have opened.
+        Err(why) if why.split(' ').any(|word| word == "ERR") => remote.ask(&FOLLOW_STOP),
         reply => Ok(reply),
     }
 }
