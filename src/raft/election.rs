@@ -28,6 +28,8 @@ pub const TERMS_SKIPPED: u64 = 1 << 20;
 const TERMS_PER_MS: u64 = 1 << 12;
 /// The latest time that [`Raft::skip_lost_terms`] uses, so that a wrong clock can't give a term too high to decode.
 const TIME_MAX_MS: u64 = 1 << 46;
+/// The number of terms without a log entry in which a refused candidate retries without a random delay.
+const QUICK_RETRIES_MAX: u64 = 4;
 
 impl Raft {
     /// Raises the term to one derived from the Unix time `time_ms`, and so above those that this member has used. For
@@ -194,13 +196,21 @@ impl Raft {
             (_, Role::Candidate { votes, .. }) if !vote.is_pre_vote => {
                 votes.on_vote(from, vote);
                 if !vote.is_granted {
-                    // The votes may be split, so retry soon.
-                    self.wait(now, self.local.config.stagger, rng);
+                    let timeout = self.retry_timeout(rng);
+                    self.wait(now, timeout, rng);
                 }
             }
             _ => return,
         }
         self.count_votes(now, rng);
+    }
+
+    /// Returns how long a candidate waits after a refusal. The votes may be split, so it retries soon. On slow nodes
+    /// and links the stagger may never separate two candidates, so after several terms the timeout is random.
+    fn retry_timeout(&self, rng: &mut Rng) -> Millis {
+        let Config { silence, stagger, .. } = self.local.config;
+        let terms = self.local.promise.term.0.saturating_sub(self.local.log.last().term.0);
+        if terms <= QUICK_RETRIES_MAX { stagger } else { Millis(stagger.0 + rng.below(silence.0)) }
     }
 
     pub(crate) fn count_votes(&mut self, now: Instant, rng: &mut Rng) {

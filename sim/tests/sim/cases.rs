@@ -317,6 +317,12 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
 }
 
 #[test]
+fn two_slow_candidates_do_not_split_the_vote_forever() {
+    let case = Case::from_json(include_str!("repeated_split_votes.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_slow_link_stays_open_while_a_forwarded_batch_delays_its_pings() {
     let case = Case::from_json(include_str!("long_forward_on_a_slow_link.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
