@@ -323,6 +323,12 @@ fn two_slow_candidates_do_not_split_the_vote_forever() {
 }
 
 #[test]
+fn a_cluster_that_joins_again_with_a_lower_id_keeps_its_disks() {
+    let case = Case::from_json(include_str!("rejoin_with_a_lower_id.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_slow_link_stays_open_while_a_forwarded_batch_delays_its_pings() {
     let case = Case::from_json(include_str!("long_forward_on_a_slow_link.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);

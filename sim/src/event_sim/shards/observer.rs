@@ -189,9 +189,12 @@ impl Observer {
     /// had shown before.
     fn on_committed(&mut self, node: usize, shard_state: &ShardState) -> Result<bool, Failure> {
         let ShardState { me, holding, assignment, .. } = shard_state;
-        // A cluster that joins again gets a higher id, but a member that restarts or lags may still show the old one.
+        // A cluster can join with another id, even a lower one, once its old id is removed. A member that restarts or
+        // lags may still show the old id, but then with an assignment from before the new one could be removed.
         let shard = &mut self.shards[node / self.size];
-        *shard = Some(*me).max(*shard);
+        if shard.is_none_or(|id| id < assignment.next_id() && assignment.get(id).is_none()) {
+            *shard = Some(*me);
+        }
         self.homes.insert(*me, node / self.size);
         self.named.extend((0..self.slots).map(|slot| (holding.owners.of(slot).shard, slot)));
         let mut has_changed = !self.plans.contains_key(&assignment.number);
