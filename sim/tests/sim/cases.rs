@@ -329,6 +329,12 @@ fn a_cluster_that_joins_again_with_a_lower_id_keeps_its_disks() {
 }
 
 #[test]
+fn the_stop_of_a_paused_node_lasts_until_it_has_drained() {
+    let case = Case::from_json(include_str!("stop_during_a_pause.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_slow_link_stays_open_while_a_forwarded_batch_delays_its_pings() {
     let case = Case::from_json(include_str!("long_forward_on_a_slow_link.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);

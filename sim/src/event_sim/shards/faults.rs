@@ -129,7 +129,9 @@ impl Faults {
         let (kind, now) = (world.fault_kinds[index], world.now_us());
         let FaultKind::Stop { node } = kind else { return Ok(false) };
         let may_wait = self.severity == Severity::Severe || world.has_idle_reader(node);
-        if !may_wait || world.hosts[node].phase != Phase::Draining {
+        // A paused node begins to drain when it resumes.
+        let is_stopping = world.hosts[node].phase == Phase::Draining || world.hosts[node].signalled;
+        if !may_wait || !is_stopping {
             return Ok(false);
         }
         let is_stop = |index: &usize| matches!(world.fault_kinds[*index], FaultKind::Stop { .. });
