@@ -333,7 +333,10 @@ impl Leader {
     pub(crate) fn end_turn(&mut self, now: Instant, local: &mut Local) {
         self.follow_configuration(now, local);
         self.advance(local);
-        self.append_recovery_entries(now, local);
+        // A successor that was told to campaign would miss a new entry, and lose the election for that reason.
+        if !self.transfer.is_some_and(|transfer| transfer.is_sent) {
+            self.append_recovery_entries(now, local);
+        }
         self.answer_pending_reads(local);
         let is_heartbeat = self.heartbeat_at.0 <= now;
         let is_for_all = is_heartbeat && self.schedule_heartbeat(now, local);

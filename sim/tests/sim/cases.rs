@@ -339,3 +339,9 @@ fn a_slow_link_stays_open_while_a_forwarded_batch_delays_its_pings() {
     let case = Case::from_json(include_str!("long_forward_on_a_slow_link.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
+
+#[test]
+fn a_recovering_learner_does_not_cost_the_successor_its_election() {
+    let case = Case::from_json(include_str!("recovery_during_a_transfer.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
