@@ -345,3 +345,9 @@ fn a_recovering_learner_does_not_cost_the_successor_its_election() {
     let case = Case::from_json(include_str!("recovery_during_a_transfer.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
+
+#[test]
+fn a_deleted_key_stays_deleted_if_a_node_catches_up_with_a_second_source() {
+    let case = Case::from_json(include_str!("source_changes_in_catch_up.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}

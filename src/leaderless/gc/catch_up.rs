@@ -12,7 +12,7 @@ use super::state::GarbageCollector;
 use crate::{Quorum, Replica, Requester, replica::horizon::Step, stream::repair::Dead};
 use base::{
     probe::{Hook, Mutant, planted, reached},
-    record::{NodeId, Record},
+    record::{Db, NodeId, Record},
     time::Now,
 };
 use net::wire::Frame;
@@ -189,6 +189,14 @@ impl GarbageCollector {
                 held.version == *version && held.visible(now.wall_ms).is_some() && !is_common
             };
             let held = replica.store.get(*db, key).filter(|_| gives_up);
+            // A tombstone of database 2 stays until this node has the horizon. The source may change before then, to a
+            // member that still has the deleted value.
+            let is_tombstone = held
+                .as_ref()
+                .is_some_and(|held| held.value.is_none() && held.expires_at_ms.is_none());
+            if is_tombstone && *db == Db::EVENTUAL && replica.horizon.is_behind() {
+                continue;
+            }
             if let Some(held) = held.filter(is_unique) {
                 if self.unmerged.is_full() {
                     return replica.streams.restart_repair(from, now);
