@@ -354,6 +354,7 @@ fn a_deleted_key_stays_deleted_if_a_node_catches_up_with_a_second_source() {
 
 #[test]
 fn a_user_need_not_be_logged_before_all_upgraded_members_have_met() {
-    let case = Case::from_json(include_str!("user_created_during_an_upgrade.json")).expect("a case");
+    let case =
+        Case::from_json(include_str!("user_created_during_an_upgrade.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
