@@ -64,6 +64,12 @@ impl Cluster {
 
     /// Returns why the import may miss keys, as far as that is known before it starts.
     pub(crate) fn why_unstable(&self) -> Option<String> {
+        let why = self.why_unsettled()?;
+        Some(format!("{why}, so keys may be missed; wait until `redis-cli --cluster check` passes"))
+    }
+
+    /// Like `why_unstable`, without the advice.
+    pub(crate) fn why_unsettled(&self) -> Option<String> {
         why_unstable(&self.owned)
     }
 
@@ -138,9 +144,7 @@ fn why_unstable(owned: &[OwnedSlots]) -> Option<String> {
         0 => return None,
         odd => format!("has no primary, or several, for {odd} of its slots"),
     };
-    Some(format!(
-        "is a Redis Cluster that {state}, so keys may be missed; wait until `redis-cli --cluster check` passes"
-    ))
+    Some(format!("is a Redis Cluster that {state}"))
 }
 
 /// Returns the host and port of the primary of each range in a reply to CLUSTER SLOTS. An empty host means the host of

@@ -167,7 +167,7 @@ fn a_source_that_has_lost_most_keys_in_a_restart_is_not_copied() {
     wait_for_copy(nodes.ports[0]);
     redis.restart();
     assert_eq!(tool.wait().code(), Some(2));
-    wait_for_output(&tool, "The source shows only 1 key,");
+    wait_for_output(&tool, "The source shows only 1 key of 21");
     assert_eq!(nodes.client(0).ask("DBSIZE"), "21");
 }
 

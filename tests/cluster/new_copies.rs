@@ -149,3 +149,35 @@ fn the_copy_ages_while_nothing_feeds_it() {
     redis.process.signal("CONT");
     wait_until("a fresh copy", || age_ms(&nodes).is_some_and(|age| age < 4000));
 }
+
+#[test]
+fn a_new_copy_needs_the_databases_of_the_old_one() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    assert_eq!(nodes.client(0).ask("SET own 1"), "OK");
+    let redis = Redis::start("enable-debug-command yes\nrdb-key-save-delay 200000");
+    send(&redis, "DEBUG POPULATE 100");
+    let mut first = follow(&url(redis.port), &nodes, &["--db", "0=3"]);
+    wait_until("a copy", || status(&nodes).contains("copy:"));
+    first.kill();
+    let mut second = follow(&url(redis.port), &nodes, &[]);
+    wait_for_output(&second, "other values of --db");
+    assert_eq!((second.wait().code(), nodes.client(0).ask("GET own").as_str()), (Some(2), "1"));
+}
+
+#[test]
+fn the_growth_of_one_primary_does_not_hide_the_loss_of_another() {
+    if !installed("redis-server") {
+        return;
+    }
+    let (nodes, [first, mut second, _replica]) = (Nodes::start(1), cluster("redis-server", ""));
+    (0..30).for_each(|number| send(&second, &format!("SET {{a}}{number} 1")));
+    wait_for_output(&follow(&url(first.port), &nodes, &[]), "copied ");
+    (0..40).for_each(|number| send(&first, &format!("SET {{b}}{number} 1")));
+    second.restart();
+    wait_until("a cluster", || text(second.port, "CLUSTER INFO").contains("cluster_state:ok"));
+    wait_for_output(&follow(&url(first.port), &nodes, &[]), "only 0 keys of 30");
+    assert_eq!(nodes.client(0).ask("DBSIZE"), "30");
+}

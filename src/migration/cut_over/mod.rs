@@ -222,6 +222,11 @@ impl CutOver {
     /// Lifts the fences that this run has set, unless the target may be open. Returns `failure` with the outcome.
     fn give_up(&mut self, failure: &Failure) -> Failure {
         let mut lines = vec![failure.to_string()];
+        if self.target.is_staging {
+            lines.push(
+                "a new copy is being loaded; wait until --follow has completed it".to_owned(),
+            );
+        }
         let may_lift = !self.target.may_be_open();
         for server in self.primaries.iter_mut().chain(&mut self.replicas) {
             if may_lift && let Err(failure) = server.take_back() {

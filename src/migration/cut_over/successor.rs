@@ -39,6 +39,8 @@ pub(super) struct Successor {
     kind: Kind,
     /// Whether a shard was seen open, or may have carried out a request to open.
     may_be_open: bool,
+    /// Whether a shard was last seen with a part of a new copy.
+    pub(super) is_staging: bool,
 }
 
 impl Successor {
@@ -50,7 +52,7 @@ impl Successor {
         } else {
             Kind::Quorate(remote)
         };
-        Ok(Self { nodes, options, kind, may_be_open: false })
+        Ok(Self { nodes, options, kind, may_be_open: false, is_staging: false })
     }
 
     pub(super) const fn is_quorate(&self) -> bool {
@@ -110,6 +112,7 @@ impl Successor {
         match &mut self.kind {
             Kind::Quorate(remote) => {
                 let shards = status::of_target(&remote.call(&["FOLLOW", "STATUS"])?, &self.nodes)?;
+                self.is_staging = shards.iter().any(|shard| !shard.staged.is_empty());
                 let stream = |(name, text): (String, String)| {
                     (name, Position::parse(&text).map(|it| Point { id: it.id, offset: it.offset }))
                 };

@@ -6,9 +6,9 @@
 use std::{collections::VecDeque, mem, time::Duration};
 
 use base::probe::{Mutant, planted};
-use client::{ConnectOptions, LeaderClient, Remote, Value, elements};
+use client::{ConnectOptions, Info, LeaderClient, Remote, Value, elements};
 
-use super::{position::Point, source::Primary};
+use super::{position::Point, report::Report, source::Primary};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of samples that the target has yet to reach.
@@ -29,8 +29,12 @@ struct Sample {
 }
 
 /// Returns the target's time in Unix milliseconds.
-pub(super) fn time_at(target: &mut LeaderClient<'_>) -> Option<u64> {
+pub(super) fn time_at(target: &mut LeaderClient<'_>, report: &Report) -> Option<u64> {
     let reply = target.try_call(&["TIME"]).ok()?;
+    if reply.error().is_some_and(|error| error.starts_with("NOPERM")) {
+        report
+            .warn_once("the age of the copy stays unknown, because the target's user lacks +time");
+    }
     let [seconds, micros] = elements(&reply) else { return None };
     let number = |value: &Value| value.lossy_text().parse::<u64>().ok();
     number(seconds)?.checked_mul(1000)?.checked_add(number(micros)? / 1000)
@@ -40,17 +44,22 @@ impl Age {
     /// Takes a sample. `primaries` must have been looked up after the time `unix_ms` was read.
     pub(super) fn sample(&mut self, unix_ms: u64, primaries: &[Primary], options: &ConnectOptions) {
         let (mut open, mut ends) = (mem::take(&mut self.remotes).into_iter(), Vec::new());
+        let mut source_age_ms = 0;
         for primary @ Primary { address, .. } in primaries {
             let remote = open.next().filter(|remote| remote.address == *address);
             let connect = || Remote::open_unchecked(address, options, TIMEOUT).ok();
             let Some(mut remote) = remote.or_else(connect) else { return };
-            let Ok(end) = end_of_stream(&mut remote) else { return };
+            let Ok(info) = remote.request(&["INFO", "replication"]) else { return };
+            // A source that is a copy itself passes its age on.
+            source_age_ms =
+                source_age_ms.max(Info::of(&info).number("following_age_ms").unwrap_or(0));
+            let Ok(end) = end_of_stream(&mut remote, &info) else { return };
             self.remotes.push(remote);
             let Some(end) = end else { return };
             ends.push((primary.stream(), end));
         }
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_back(Sample { unix_ms, ends });
+        self.samples.push_back(Sample { unix_ms: unix_ms.saturating_sub(source_age_ms), ends });
     }
 
     /// Sends the newest sample that the `committed` offsets have reached. The target checks the replication ids.
@@ -68,14 +77,13 @@ impl Age {
 }
 
 /// Returns a point behind all acknowledged writes. A replica of Redis does not know one.
-fn end_of_stream(remote: &mut Remote) -> Result<Option<Point>, tool::Failure> {
-    let info = remote.request(&["INFO", "replication"])?;
+fn end_of_stream(remote: &mut Remote, info: &Value) -> Result<Option<Point>, tool::Failure> {
     if info.info_field("psync_replid").is_none() {
         let is_primary = info.info_field("role") == Some("master");
-        return Ok(Point::of(&info, "master_replid", "master_repl_offset").filter(|_| is_primary));
+        return Ok(Point::of(info, "master_replid", "master_repl_offset").filter(|_| is_primary));
     }
     if planted(Mutant::LagPassesForCurrent) {
-        return Ok(Point::of(&info, "psync_replid", "psync_offset"));
+        return Ok(Point::of(info, "psync_replid", "psync_offset"));
     }
     let reply = remote.request(&["REPLCONF", "GETOFFSET"])?;
     let [id, Value::Integer(offset)] = elements(&reply) else { return Ok(None) };

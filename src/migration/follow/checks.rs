@@ -2,39 +2,17 @@
 
 use std::{io, time::Duration};
 
-use base::slot::SLOTS;
 use client::{ConnectOptions, Connection, Info, LeaderClient, Remote, Value, append_request};
 use tool::{Failure, output::keys, runtime};
 
 use super::{
-    copy::Loaded, halt::Halt, position::Position, report::Report, selection::Selection,
-    source::Primary, status::ShardStatus,
+    halt::Halt, loss::SourceSize, report::Report, selection::Selection, source::Primary,
+    status::ShardStatus,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a message may take from the target to a source that replicates it.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
-/// A source that lacks fewer keys than this is copied anew without consent, unless it has none at all.
-const MISSING_KEYS_MIN: u64 = 10;
-
-/// What a primary has before it is copied.
-pub(super) struct SourceSize<'a> {
-    primary: &'a Primary,
-    /// The approximate number of keys to copy.
-    keys: u64,
-    /// The replication ids of the histories that it continues.
-    ids: Vec<String>,
-}
-
-impl SourceSize<'_> {
-    /// Takes the figures of the snapshot, because the primary may have restarted just before it.
-    pub(super) fn on_loaded(&mut self, loaded: &Loaded) {
-        self.keys = loaded.keys;
-        if !self.ids.contains(&loaded.position.id) {
-            self.ids.clear();
-        }
-    }
-}
 
 /// Returns whether all shards have the commands that replace a copy, by a batch that changes nothing.
 pub(super) fn can_replace_copy(
@@ -89,48 +67,9 @@ pub(super) fn check_source<'a>(
         let fields = ["master_replid", "master_replid2", "psync_replid"];
         let ids =
             fields.iter().filter_map(|name| info.info_field(name)).map(str::to_owned).collect();
-        sizes.push(SourceSize { primary, keys, ids });
+        sizes.push(SourceSize { primary, keys: info.text().map(|_| keys), ids });
     }
     Ok(sizes)
-}
-
-pub(super) fn total_keys(sizes: &[SourceSize<'_>]) -> u64 {
-    sizes.iter().fold(0, |total, size| total.saturating_add(size.keys))
-}
-
-/// Fails if the source seems to have lost keys of which the target may have the only copy: it has none, or primaries
-/// with a new history lack more than half of their share.
-pub(super) fn check_not_emptied(
-    sizes: &[SourceSize<'_>],
-    shards: &[ShardStatus],
-    selection: &Selection,
-    target: &mut LeaderClient<'_>,
-) -> Result<(), Failure> {
-    let mut here = 0;
-    for db in selection.databases.values() {
-        here += target.count_keys(*db)?;
-    }
-    let positions = shards.iter().flat_map(|shard| shard.positions.values());
-    let known =
-        Vec::from_iter(positions.clone().filter_map(|text| Some(Position::parse(text)?.id)));
-    let restarted = sizes.iter().filter(|size| !size.ids.iter().any(|id| known.contains(id)));
-    let slots: u32 = restarted.map(|size| size.primary.slot_count()).sum();
-    let (there, share) = (total_keys(sizes), here * u64::from(slots) / u64::from(SLOTS));
-    let missing = here.saturating_sub(there);
-    let shown = match there {
-        0 if here > 0 => "no keys".to_owned(),
-        _ if slots > 0 && missing >= MISSING_KEYS_MIN && missing > share / 2 => {
-            format!("only {}", keys(there))
-        }
-        _ => return Ok(()),
-    };
-    let copy = if known.len() == positions.count() { "" } else { " in an incomplete copy" };
-    Err(Failure::Refused(format!(
-        "{} has {}{copy}. The source shows {shown}, so it may have lost its data, and a new copy would delete \
-         that here too. To keep it and take writes, send FOLLOW STOP",
-        target.nodes.addresses,
-        keys(here)
-    )))
 }
 
 /// Warns of each primary with `min-replicas-to-write`, which counts every replica, whatever it acknowledges.

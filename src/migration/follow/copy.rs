@@ -63,7 +63,7 @@ impl<'a> NewCopy<'a> {
     /// Returns the position after a step of this copy. `copy:` tells users that the visible keys are incomplete.
     pub(super) fn position(&self, step: &dyn std::fmt::Display) -> String {
         let kind = if self.method == Method::Stage { "staged" } else { "copy" };
-        format!("{kind}:{:016x}:{step}", self.id)
+        format!("{kind}:{:016x}-{:08x}:{step}", self.id, self.selection.fingerprint())
     }
 
     /// Prepares the shards for the snapshots. `Method::Fill` deletes the libraries only `with_libraries`.
@@ -185,6 +185,15 @@ impl<'a> NewCopy<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the fingerprint of the flags in the position of a complete or an incomplete copy.
+pub(super) fn settings_in(position: &str) -> Option<u32> {
+    if let Some(complete) = Position::parse(position) {
+        return Some(complete.settings);
+    }
+    let (_, settings) = position.split(':').nth(1)?.split_once('-')?;
+    u32::from_str_radix(settings, 16).ok()
 }
 
 /// Switches the shards that an interrupted run has left behind. The first shard always switches first, and no stream

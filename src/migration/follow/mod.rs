@@ -13,6 +13,7 @@ mod copy;
 mod deletions;
 mod halt;
 pub(crate) mod link;
+mod loss;
 mod plan;
 pub(crate) mod position;
 mod report;

@@ -18,10 +18,11 @@ use tool::{
 
 use super::{
     age::{self, Age},
-    checks::{self, SourceSize},
+    checks,
     copy::{self, Method, NewCopy},
     halt::Halt,
     link::Link,
+    loss::{self, SourceSize},
     plan::{self, Refusal},
     position::Position,
     report::Report,
@@ -141,7 +142,7 @@ impl<'a> Session<'a> {
                 }
                 Halt::Unstable(why) => {
                     self.failing_since = Some(runtime::now());
-                    format!("{why}; waiting for that")
+                    format!("{why}; waiting until that has ended")
                 }
             };
             if why != shown {
@@ -194,17 +195,21 @@ impl<'a> Session<'a> {
                 format!("only some shards of {} still follow; repeat FOLLOW STOP", self.report.to);
             return Err(Halt::refused(text));
         }
-        let stored = match (&self.must_copy, plan::stored_positions(primaries, shards)) {
-            (Some(why), _) => return Ok(Err(Refusal::new(why))),
-            (None, Err(why)) => return Ok(Err(Refusal::new(why))),
-            (None, Ok(stored)) => stored,
-        };
-        if stored.iter().flatten().any(|at| at.settings != self.selection.fingerprint()) {
+        let positions = shards.iter().flat_map(|shard| shard.positions.values());
+        if positions
+            .filter_map(|at| copy::settings_in(at))
+            .any(|it| it != self.selection.fingerprint())
+        {
             return Err(Halt::refused(format!(
                 "{} was copied with other values of --db or --skip-functions; use the same",
                 self.report.to
             )));
         }
+        let stored = match (&self.must_copy, plan::stored_positions(primaries, shards)) {
+            (Some(why), _) => return Ok(Err(Refusal::new(why))),
+            (None, Err(why)) => return Ok(Err(Refusal::new(why))),
+            (None, Ok(stored)) => stored,
+        };
         let links = plan::resume(primaries, &self.source.options, &stored)?;
         for (primary, (_, at)) in primaries.iter().zip(links.iter().flatten()) {
             self.report.say("resumed", format_args!("{} at offset {}", primary.address, at.offset));
@@ -243,11 +248,14 @@ impl<'a> Session<'a> {
         }
         let mut method = Method::Fill;
         if let Some(Refusal { why, .. }) = &refusal {
-            checks::check_not_emptied(&sizes, shards, self.selection, &mut self.target)?;
             method = self.choose_method(shards)?;
+            // A staged copy is checked again before the switch, when its size is known.
+            if method != Method::Stage || sizes.iter().all(|size| size.keys.is_some()) {
+                loss::check(&sizes, shards, self.selection, &mut self.target)?;
+            }
             self.report.warn(format_args!("copying everything anew, because {why}"));
         }
-        self.report.begin_copy(checks::total_keys(&sizes));
+        self.report.begin_copy(loss::total_keys(&sizes));
         let (options, settings) = (&self.source.options, self.selection.fingerprint());
         let links = refusal.unwrap_or_default().request_snapshots(primaries, options, settings)?;
         if self.following.is_none() && shards.iter().any(|shard| shard.source.is_none()) {
@@ -362,7 +370,7 @@ impl<'a> Session<'a> {
         }
         if copy.method == Method::Stage {
             sizes.iter_mut().zip(&loaded).for_each(|(size, loaded)| size.on_loaded(loaded));
-            checks::check_not_emptied(&sizes, shards, self.selection, &mut self.target)?;
+            loss::check(&sizes, shards, self.selection, &mut self.target)?;
         }
         copy.finish(primaries, &loaded, shards)?;
         (self.must_copy, self.lacks_memory) = (None, false);
@@ -389,7 +397,7 @@ impl<'a> Session<'a> {
             round.wait(RETRY_INTERVAL)?;
             if runtime::now() >= due || round.lost().next().is_some() {
                 due = runtime::now() + WATCH_INTERVAL;
-                let time = age::time_at(&mut self.target);
+                let time = age::time_at(&mut self.target, self.report);
                 if let Some(primaries) = self.check_servers(round)? {
                     self.resume_lost(round)?;
                     if let Some(time) = time {
@@ -460,8 +468,7 @@ impl<'a> Session<'a> {
             let _ = copy::discard_staged(self.target.nodes, &mut shards);
         }
         let state = if shards.iter().all(ShardStatus::has_complete_copy) {
-            "It keeps its last complete copy, with the source's writes up to the position in FOLLOW STATUS, and \
-             another run continues from there"
+            "It keeps its last complete copy, with the source's writes up to the position in FOLLOW STATUS"
         } else {
             "Its copy is incomplete, and another run copies anew"
         };

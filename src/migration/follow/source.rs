@@ -128,7 +128,7 @@ impl Source {
             )));
         };
         cluster.primaries.iter().for_each(|primary| self.remember(primary));
-        if let Some(why) = cluster.why_unstable() {
+        if let Some(why) = cluster.why_unsettled() {
             return Ok(Err(format!("{node} {why}")));
         }
         let mut primaries =
