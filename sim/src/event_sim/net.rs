@@ -396,6 +396,11 @@ impl Net {
         closed || (self.ends[other].closed && in_flight == 0)
     }
 
+    /// Whether some bytes that this end has sent have not been delivered.
+    pub(super) fn has_unacknowledged(&self, end: EndId) -> bool {
+        self.ends[self.ends[end].other].in_flight > 0
+    }
+
     pub(super) fn slow_down(&mut self, a: usize, b: usize, by_us: i64) {
         for (from, to) in [(a, b), (b, a)] {
             let slower = &mut self.slower_us[from][to];

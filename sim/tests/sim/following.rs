@@ -15,6 +15,7 @@ fn draw(seed: u64) -> Case {
 #[test]
 fn the_oracles_find_planted_bugs() {
     use base::probe::Mutant;
+    use sim::oracle::Kind;
 
     for (mutant, oracle) in [
         (Mutant::CopyEmptiesTarget, "copy"),
@@ -27,7 +28,9 @@ fn the_oracles_find_planted_bugs() {
         let mut cases =
             (0..200).map(draw).filter(|it| reshards(it) == (mutant == Mutant::FollowsMovedKeys));
         sim::batch::plant(Some(mutant));
-        let found = cases.find(|case| failure(case).is_some_and(|it| it.oracle == oracle));
+        let found = cases.find(|case| {
+            failure(case).is_some_and(|it| (it.kind, it.oracle) == (Kind::Safety, oracle))
+        });
         sim::batch::plant(None);
         assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
     }

@@ -14,9 +14,11 @@ use crate::{
 
 /// The time from which faults begin, which is during the first copy. Clusters that first become shards need longer.
 const START_MS: u64 = 1000;
-const SHARDED_START_MS: u64 = 3500;
+const SHARDED_START_MS: u64 = 2500;
 /// For how long faults begin.
-const SPAN_MS: u64 = 7000;
+const SPAN_MS: u64 = 5000;
+/// In a calm case, all faults of nodes are shorter than this.
+const CALM_FAULT_MS: u64 = 1000;
 /// The total size of large values, which fills several of the tool's batches.
 const LARGE_SIZE: usize = 1200 << 10;
 /// With list elements of this size, the smallest backlog lasts for about a second.
@@ -26,12 +28,12 @@ const OUTPUT_PAUSE_MIN: usize = 4096;
 
 pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
     let chance = &mut Chance::new(seed, "following", 0);
-    let layouts: &[_] =
-        if features.has(Feature::Shards) { &[(2, 1), (2, 1), (1, 2), (2, 2)] } else { &[(1, 1)] };
-    let (sources, targets) = chance.pick(layouts);
-    let is_small = !features.has(Feature::Members)
-        && chance.percent(if sources + targets > 2 { 70 } else { 15 });
-    let size = size.unwrap_or(if is_small { 1 } else { 3 });
+    let has_shards = features.has(Feature::Shards);
+    // Shards of three nodes make a run several times as long.
+    let is_replicated = chance.percent(if has_shards { 10 } else { 85 });
+    let size = size.unwrap_or(if is_replicated { 3 } else { 1 });
+    let (sources, targets) =
+        if has_shards { chance.pick(&[(2, 1), (2, 1), (1, 2), (2, 2)]) } else { (1, 1) };
     let workload = draw_workload(chance, features, size);
     let mut config = shards::draw_config(seed, &workload, Some((sources + targets, SLOTS)));
     let begins_sharded = sources > 1 && chance.percent(50);
@@ -59,12 +61,19 @@ pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
         backlog_size: if overflows { 1 } else { 16 << 20 },
         value_size: if is_large { LARGE_SIZE / workload.workers } else { chance.pick(&[10, 1000]) },
         pause_ms: if is_large { 1500 } else { chance.pick(&[300, 800]) },
-        timeout_ms: chance.pick(&[None, Some(3000), Some(3000)]),
+        timeout_ms: chance.pick(&[None, Some(2000), Some(3000), Some(5000)]),
         cut_overs_ms: Vec::new(),
         faults: Vec::new(),
     };
-    faults.extend(draw_aimed_faults(chance, &config, &following));
-    add_tool_faults(chance, &config, &faults, &mut following);
+    // A cut-over gets far only if the copy is complete and current, which needs calm.
+    let cut_overs = if chance.percent(25) {
+        faults.retain(|fault| !fault.kind.is_crash() && fault.for_ms < CALM_FAULT_MS);
+        4
+    } else {
+        faults.extend(draw_aimed_faults(chance, &config, &following));
+        chance.pick(&[0, 0, 2, 3])
+    };
+    add_tool_faults(chance, &config, &faults, cut_overs, &mut following);
     Case {
         shards: Some(workload),
         following: Some(following),
@@ -106,7 +115,8 @@ fn spread(fault: &mut Fault, seed: u64, config: &Config, size: usize) {
         .renumbered(|node| (node / size + ahead / size) % clusters * size + (node + ahead) % size);
 }
 
-/// Draws faults that make the followed member lag, or cause a new copy, for which the target may lack the memory.
+/// Draws faults that make the followed member lag, damage a disk, or cause a new copy, for which the target may lack
+/// the memory.
 fn draw_aimed_faults(chance: &mut Chance, config: &Config, following: &Following) -> Vec<Fault> {
     let (node, mut faults) = (following.followed, Vec::new());
     let [lag, copy] =
@@ -119,8 +129,22 @@ fn draw_aimed_faults(chance: &mut Chance, config: &Config, following: &Following
         faults.push(Fault { when: copy.clone(), for_ms: 10, kind: FaultKind::Kill { node } });
         if chance.percent(40) {
             let kind = FaultKind::MemoryLimit { node: config.nodes - 1, room: Room::Little };
-            faults.push(Fault { when: copy, for_ms: 5000, kind });
+            faults.push(Fault { when: copy, for_ms: 4000, kind });
         }
+    }
+    // These rarely take effect among other faults, because they need an intact cluster.
+    let node = chance.below(config.nodes as u64) as usize;
+    let damages = [
+        FaultKind::BitRot { node },
+        FaultKind::Misdirected { node, twin: false },
+        FaultKind::Wipe { node },
+    ];
+    if chance.percent(50) {
+        faults.push(Fault {
+            when: When::At(config.start_ms),
+            for_ms: 600,
+            kind: chance.pick(&damages),
+        });
     }
     faults
 }
@@ -130,6 +154,7 @@ fn add_tool_faults(
     chance: &mut Chance,
     config: &Config,
     faults: &[Fault],
+    cut_overs: u64,
     following: &mut Following,
 ) {
     for _ in 0..chance.pick(&[0, 1, 2, 4]) {
@@ -138,7 +163,7 @@ fn add_tool_faults(
     }
     // Little happens after a cut-over that succeeds, so they come late.
     let mut at_ms = moment_ms(chance, config, faults).max(moment_ms(chance, config, faults));
-    for _ in 0..chance.pick(&[0, 0, 2, 3]) {
+    for _ in 0..cut_overs {
         following.cut_overs_ms.push(at_ms);
         if chance.percent(70) {
             let tool = chance.pick(&[Tool::CutOver, Tool::CutOver, Tool::Follow]);

@@ -20,7 +20,8 @@ pub(super) fn add(case: &mut Case, features: Features) {
     case.config.has_cluster_ports = features.has(Feature::ClusterPort);
     case.config.has_sentinel_ports = features.has(Feature::SentinelPort);
     // With shards, a run is longer and has more nodes to visit.
-    let rounds = chance.between(2, 5) * if case.shards.is_some() { 4 } else { 1 };
+    let rounds = chance.between(2, 5)
+        * if case.shards.is_some() && case.following.is_none() { 4 } else { 1 };
     let types = Vec::from_iter(COMMANDS.split("\n\n"));
     let types = [chance.pick(&types), chance.pick(&types)];
     let commands_max = if is_wide(&case.config) { 10 } else { 2 };

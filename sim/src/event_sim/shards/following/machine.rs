@@ -185,9 +185,14 @@ impl<'a> Machine<'a> {
                 world.case.is_of_target(world.net.caller(end)) && contains(&bytes, "OOM");
             buffers.received.extend(bytes);
         }
-        let end = &world.net.ends[end];
+        // TCP repeats what a machine has missed without power, and then learns that the connection is gone.
+        let (net, node) = (&world.net, world.net.caller(end));
+        let is_repeated =
+            net.has_unacknowledged(end) && !net.dark[node] && !net.is_blocked(self.host, node);
+        let is_reset = is_repeated && net.is_dead(end) && buffers.received.is_empty();
+        let end = &net.ends[end];
         buffers.has_ended = end.fin && end.inbox.is_empty();
-        if end.closed {
+        if end.closed || is_reset {
             buffers.error = Some(ErrorKind::ConnectionReset);
         }
     }
