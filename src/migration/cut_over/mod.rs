@@ -5,6 +5,7 @@
 //! fence. The pause only spares the clients errors if the attempt is given up; nothing depends on how long it lasts.
 //! The program keeps no state, so a second run sees from the servers how far the first one came.
 
+mod quorate_fence;
 mod replicas;
 mod server;
 mod successor;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use client::{ConnectOptions, Info, Remote, Target, Value, elements};
 use tool::Failure;
 
+use super::quorate_fence;
 use crate::follow::{link, position::Point, status};
 
 const MIN_REPLICAS: &str = "min-replicas-to-write";
@@ -194,7 +195,7 @@ impl Server {
         if !self.was_fenced() {
             self.fence = Fence::Set;
         }
-        Ok(())
+        if self.is_quorate() { quorate_fence::confirm(&mut self.remote) } else { Ok(()) }
     }
 
     /// Sends a request that is a part of the fence.
@@ -252,7 +253,7 @@ impl Server {
     pub(super) fn lift(&mut self) -> Result<(), Failure> {
         match &self.kind {
             _ if self.fence == Fence::Absent => {}
-            Kind::Quorate { .. } => drop(self.remote.call(&["FOLLOW", "STOP"])?),
+            Kind::Quorate { .. } => quorate_fence::lift(&mut self.remote)?,
             Kind::Redis(Redis { min_replicas, denied, .. }) => {
                 self.remote.call(&["CONFIG", "SET", MIN_REPLICAS, &min_replicas.to_string()])?;
                 for (user, command) in denied {
