@@ -6,10 +6,10 @@
 use std::time::{Duration, Instant};
 
 use base::probe::{Mutant, planted};
-use client::{ConnectOptions, Remote, Value};
+use client::{ConnectOptions, Remote};
 use tool::{Failure, runtime};
 
-use super::{halt::Halt, source::Primary};
+use super::{halt::Halt, source::Primary, status};
 use crate::cluster;
 
 /// The shortest time between two questions to a primary.
@@ -20,6 +20,7 @@ pub(super) struct DeletionCheck {
     primary: Primary,
     options: ConnectOptions,
     remote: Option<Remote>,
+    is_quorate: bool,
     asked: Option<Instant>,
     /// The offset up to which the stream had arrived before the last answer.
     checked: u64,
@@ -27,7 +28,7 @@ pub(super) struct DeletionCheck {
 
 impl DeletionCheck {
     pub(super) const fn new(primary: Primary, options: ConnectOptions) -> Self {
-        Self { primary, options, remote: None, asked: None, checked: 0 }
+        Self { primary, options, remote: None, is_quorate: false, asked: None, checked: 0 }
     }
 
     pub(super) fn covers(&self, offset: u64) -> bool {
@@ -42,8 +43,7 @@ impl DeletionCheck {
         }
         self.asked = Some(runtime::now());
         let received = received();
-        let nodes = self.fetch_nodes().map_err(|failure| Halt::Lost(failure.to_string()))?;
-        if !cluster::keeps_slots(&nodes, &self.primary.slots) {
+        if !self.keeps_slots().map_err(|failure| Halt::Lost(failure.to_string()))? {
             let address = &self.primary.address;
             return Err(Halt::Lost(format!(
                 "{address} moves slots, or is no longer their primary"
@@ -53,13 +53,20 @@ impl DeletionCheck {
         Ok(())
     }
 
-    fn fetch_nodes(&mut self) -> Result<Value, Failure> {
-        let request = ["CLUSTER", "NODES"];
+    fn keeps_slots(&mut self) -> Result<bool, Failure> {
         // A server may close an idle connection.
-        if let Some(Ok(nodes)) = self.remote.as_mut().map(|remote| remote.call(&request)) {
-            return Ok(nodes);
+        if let Some(Ok(keeps)) = self.remote.take().map(|remote| self.ask(remote)) {
+            return Ok(keeps);
         }
-        let remote = Remote::open_unchecked(&self.primary.address, &self.options, TIMEOUT)?;
-        self.remote.insert(remote).call(&request)
+        let mut remote = Remote::open_unchecked(&self.primary.address, &self.options, TIMEOUT)?;
+        let info = remote.request(&["INFO", "server"])?;
+        self.is_quorate = info.info_field("quorate_version").is_some();
+        self.ask(remote)
+    }
+
+    fn ask(&mut self, remote: Remote) -> Result<bool, Failure> {
+        let (remote, slots) = (self.remote.insert(remote), &self.primary.slots);
+        Ok(cluster::keeps_slots(&remote.call(&["CLUSTER", "NODES"])?, slots)
+            && (!self.is_quorate || status::stores_slots(remote, slots)?))
     }
 }

@@ -7,6 +7,7 @@ use client::{ConnectOptions, Remote, Target, Value, elements, read_password, tex
 use tool::{Failure, output::escape_controls};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::status;
 use crate::{cluster::Cluster, scan::Server};
 
 /// How long a server may take to answer a question about the primaries.
@@ -136,6 +137,16 @@ impl Source {
                 |(address, slots)| Primary { address: address.clone(), slots: slots.to_vec() },
             ));
         primaries.sort_by(|one, other| one.slots.cmp(&other.slots));
+        if server.state()?.is_quorate() {
+            for Primary { address, slots } in &primaries {
+                let mut remote = Remote::open_unchecked(address, &self.options, TIMEOUT)?;
+                if !status::stores_slots(&mut remote, slots)? {
+                    return Ok(Err(format!(
+                        "{address} is moving slots, or does not know a cluster port of each shard"
+                    )));
+                }
+            }
+        }
         Ok(Ok(primaries))
     }
 

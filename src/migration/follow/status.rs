@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
-use client::{LeaderClient, Targets, Value};
+use client::{LeaderClient, Remote, Targets, Value};
 use tool::Failure;
 
 use super::position::Position;
@@ -52,6 +52,18 @@ pub(super) fn fetch(target: &mut LeaderClient<'_>) -> Result<Vec<ShardStatus>, F
 /// Like `fetch`, but with only one attempt.
 pub(super) fn try_fetch(target: &mut LeaderClient<'_>) -> Option<Vec<ShardStatus>> {
     parse(&target.try_call(&["FOLLOW", "STATUS"]).ok()?)
+}
+
+/// Whether the shard behind a cluster port of quorate stores exactly these slots. CLUSTER NODES also gives it the slots
+/// of each shard whose cluster port it does not know, whose keys are not in its stream. A user who may not ask has to
+/// trust that reply.
+pub(super) fn stores_slots(primary: &mut Remote, slots: &[(u32, u32)]) -> Result<bool, Failure> {
+    let request = ["FOLLOW", "STATUS"];
+    match primary.ask(&request)? {
+        Ok(reply) => Ok(parse(&reply).is_some_and(|shards| shards[0].slots == slots)),
+        Err(why) if why.starts_with("NOPERM") => Ok(true),
+        Err(why) => Err(Failure::Remote(primary.refusal(&request, &why))),
+    }
 }
 
 /// Returns the shards that have slots, sorted by id. There is at least one.
