@@ -58,3 +58,18 @@ fn a_case_can_be_shrunk_saved_and_loaded() {
         }
     }
 }
+
+fn check(json: &str) {
+    let case = Case::from_json(json).expect("a case");
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+#[test]
+fn a_late_request_of_a_killed_cut_over_does_not_lift_the_fence_of_the_next() {
+    check(include_str!("late_undo_of_a_fence.json"));
+}
+
+#[test]
+fn a_shard_that_knows_no_cluster_port_of_another_is_not_taken_for_the_whole_source() {
+    check(include_str!("port_claims_another_shard.json"));
+}

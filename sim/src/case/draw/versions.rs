@@ -14,7 +14,9 @@ pub(super) fn add(case: &mut Case, features: Features) {
     let counts = (0..case.config.nodes).map(|_| chance.pick(&[0, 1, 1, NEVER_UPGRADED]));
     case.config.old_incarnations = counts.collect();
     // A target with the old protocol can't keep its copy while it gets a new one.
-    if let Some(following) = &case.following {
+    if let Some(following) = &mut case.following {
+        // Nor can such a source refuse a late request to lift its fence, which only a failed cut-over sends.
+        following.cut_overs_ms.clear();
         case.config.old_incarnations[following.source_nodes..].fill(0);
     }
     // A cluster with users in its log refuses a new member that has the old protocol.
