@@ -2,6 +2,8 @@
 
 use std::{
     fs,
+    io::{self, Read, Write as _},
+    net::TcpStream,
     path::Path,
     process::Command,
     sync::{
@@ -90,8 +92,25 @@ fn command(words: &str) -> redis::Cmd {
     command
 }
 
+/// Repeats a read that the exit of another test's process has interrupted, which the redis crate does not.
+struct Uninterrupted(TcpStream);
+
+impl Read for Uninterrupted {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.0.read(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                outcome => return outcome,
+            }
+        }
+    }
+}
+
 pub(super) fn ask(port: u16, words: &str) -> RedisResult<Value> {
-    command(words).query(&mut connect(port)?)
+    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(&command(words).get_packed_command())?;
+    redis::Parser::new().parse_value(Uninterrupted(stream))?.extract_error()
 }
 
 pub(super) fn text(port: u16, words: &str) -> String {
