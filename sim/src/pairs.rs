@@ -61,7 +61,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     (OF_SHARDS, "clocks set", "a run would have to wait hours for keys to expire"),
     (
         "following",
-        "eviction, keyspace-events, queues, scans, late writes",
+        "eviction, keyspace-events, queues, late writes",
         "their clients and oracles take all clusters for the shards of one, which no fence closes",
     ),
     (

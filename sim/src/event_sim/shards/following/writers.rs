@@ -31,7 +31,8 @@ const FAR_MS: u64 = 2 * EPOCH_MS;
 const TIMEOUT: u64 = 700 * MS;
 /// The script and the library have no spaces, because those separate the arguments of a command.
 const SCRIPT: &str = "return(redis.call('incr',KEYS[1]))";
-const LIBRARY: &str = "#!lua\tname=steps\nredis.register_function('step',function(keys)return(redis.call('incr',keys[1]))end)";
+const LIBRARY: &str = "#!lua\tname=steps\n\
+    redis.register_function('step',function(keys)return(redis.call('incr',keys[1]))end)";
 
 pub(super) struct Writer<'a> {
     shards: &'a Shards,
