@@ -1,9 +1,12 @@
 //! Faults that leave nodes short of memory or disk space, as their driver would report it, and the oracle for
 //! writes that are larger than the room.
 
-use data::command::{
-    eviction::{Order, Policy},
-    parameters::Settings,
+use data::{
+    command::{
+        eviction::{Order, Policy},
+        parameters::Settings,
+    },
+    tx::checkpoint_room,
 };
 use node::{Fullness, Measured, Space};
 
@@ -13,7 +16,7 @@ use super::{
     net::{Owner, Segment},
 };
 use crate::{
-    case::{Feature, Oversized, Resource, Room},
+    case::{Burst, Feature, Oversized, Resource, Room},
     dialect::bursts,
     oracle::{Failure, Kind},
 };
@@ -122,7 +125,8 @@ impl World<'_> {
     }
 
     /// Leaves a node little memory or disk space. Returns how many bytes of data it may hold from then on.
-    fn leave_room(&mut self, id: usize, &Oversized { resource, room, .. }: &Oversized) -> u64 {
+    fn leave_room(&mut self, id: usize, oversized: &Oversized) -> u64 {
+        let &Oversized { resource, room, .. } = oversized;
         let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
         let used = members.map(|node| node.store().memory().0).max().unwrap_or(0);
         let (now, host) = (self.now(id), &mut self.hosts[id]);
@@ -134,7 +138,7 @@ impl World<'_> {
                 let free = Space::reserve(DISK_SIZE) + node.disk_room_wanted() + room;
                 let space = Space { fullness: Fullness::Fine, bytes: Some((free, DISK_SIZE)) };
                 node.handle_measured(now, Measured { space, ..Measured::default() });
-                used / 4
+                used / 4 + leaderless_bytes_that_fit(&oversized.bursts, room + used / 4)
             }
             Resource::Memory => {
                 host.memory_limit = MemoryLimit { bytes: used + room, evicts: false };
@@ -144,4 +148,15 @@ impl World<'_> {
         self.on_capacity_changed(id);
         used + room + slack + SMALL_WRITES
     }
+}
+
+/// Returns the bytes of the bursts in databases 1 and 2 that each fit into `room` bytes of a disk. The client's node
+/// accepts such a burst without knowing what the leader or another node accepts at the same time.
+fn leaderless_bytes_that_fit(bursts: &[Burst], room: u64) -> u64 {
+    bursts
+        .iter()
+        .filter(|burst| matches!(burst.db, 1 | 2))
+        .map(|burst| burst.size * burst.count)
+        .filter(|&size| size + checkpoint_room(size as i64) as u64 <= room)
+        .sum()
 }
