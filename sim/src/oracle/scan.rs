@@ -90,10 +90,12 @@ impl Watches {
 
     /// Called after each turn of a leader. A follower that is behind lets the leader run its reads of database 0, so a
     /// key that the leader lacks counts as written: it may be missing, but only if a client has asked to delete it.
+    /// So does a key of which the leader has another version, since one turn may delete it, scan and write it again.
     pub fn sample_leader(&mut self, store: &Store) {
         let strong = self.open.iter_mut().filter(|watch| watch.db == Db::STRONG);
-        for (key, (_, written)) in strong.flat_map(|watch| &mut watch.held) {
-            *written |= store.strong.get(StrongDb::FIRST, key).is_none();
+        for (key, (version, written)) in strong.flat_map(|watch| &mut watch.held) {
+            let record = store.strong.get(StrongDb::FIRST, key);
+            *written |= record.is_none_or(|record| record.version != *version);
         }
     }
 
@@ -511,6 +513,26 @@ mod tests {
         }
         let held = Held::from([(b"a".to_vec(), false)]);
         assert_eq!(watches.take(), (0..3).map(|node| (node, held.clone())).collect());
+    }
+
+    #[test]
+    fn a_key_that_the_leader_deletes_and_writes_again_counts_as_written() {
+        let mut cluster = Cluster::new(Setup::default());
+        assert!(cluster.advance_until(Millis(20_000), |cluster| cluster.leader().is_some()));
+        cluster.advance(Millis(1000));
+        let leader = cluster.leader().expect("there is a leader");
+        let client = cluster.connect(leader);
+        assert_eq!(cluster.ask(client, b"MSET a 1 b 2\n"), b"OK\n");
+        cluster.advance(Millis(1000));
+        let scan = Entry { db: 0, node: (leader + 1) % 3, ..page(0, 0, &[], (10, 20)) };
+        let mut watches = Watches::default();
+        watches.on_asked(0, &scan, cluster.node(scan.node));
+        cluster.ask(client, b"DEL b\n");
+        assert_eq!(cluster.ask(client, b"SET b 3\n"), b"OK\n");
+        watches.sample_leader(cluster.node(leader).expect("it is up").store());
+        watches.on_answered(0, &scan);
+        let held = Held::from([(b"a".to_vec(), false), (b"b".to_vec(), true)]);
+        assert_eq!(watches.take(), BTreeMap::from([(0, held)]));
     }
 
     /// The keys observed on the replica (`Observed::held`) must be returned even in the strong database, and even after
