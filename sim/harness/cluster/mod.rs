@@ -69,7 +69,8 @@ impl Pipe {
 /// A simulated machine: its node, if that is up, and its disk and clocks.
 #[derive(Debug)]
 struct Host {
-    node: Option<Node>,
+    /// Boxed because each turn moves it, which the instruction counts would include.
+    node: Option<Box<Node>>,
     disk: MemoryLog,
     next_link: u32,
     incarnation: u64,
@@ -163,7 +164,7 @@ impl Cluster {
     }
 
     pub fn node(&self, node: usize) -> Option<&Node> {
-        self.hosts[node].node.as_ref()
+        self.hosts[node].node.as_deref()
     }
 
     /// Returns the number of nodes, including those that are down.
@@ -244,7 +245,7 @@ impl Cluster {
             node.set_cluster_port(ClusterOptions { port, advertise: None });
         }
         host.disk.recover(&mut node, now, host.incarnation, disaster);
-        host.node = Some(node);
+        host.node = Some(Box::new(node));
     }
 
     /// Makes the next incarnation of a node that is down take its number from the wall clock alone.
@@ -317,7 +318,7 @@ impl Cluster {
     /// Returns a running node and its time, so that a test can give it inputs that only a real driver has.
     pub fn drive(&mut self, node: usize) -> Option<(&mut Node, Now)> {
         let now = self.now(node);
-        Some((self.hosts[node].node.as_mut()?, now))
+        Some((self.hosts[node].node.as_deref_mut()?, now))
     }
 
     /// Tells a node to stop. It has stopped when [`Node::is_drained`].
@@ -337,7 +338,7 @@ impl Cluster {
         let link = self.new_link(node);
         let (here, there) = (End::Client(client), End::Node(node, link));
         let now = self.now(node);
-        match self.hosts[node].node.as_mut() {
+        match self.hosts[node].node.as_deref_mut() {
             Some(at) => {
                 at.handle_open(now, link, Origin::Accepted(addresses(client, port)));
                 self.pipes.insert(here, Pipe::new(there));
@@ -436,7 +437,7 @@ impl Cluster {
     /// Whether all nodes that are up have the same records and flushes. Also checks the invariants
     /// of each store.
     pub fn agrees(&self) -> bool {
-        let mut images = self.hosts.iter().filter_map(|host| host.node.as_ref()).map(image);
+        let mut images = self.hosts.iter().filter_map(|host| host.node.as_deref()).map(image);
         let Some(first) = images.next() else { return true };
         images.all(|image| image == first)
     }
@@ -473,7 +474,7 @@ impl Cluster {
                 pipe.bytes.clear();
                 return true;
             };
-            let wanted = self.hosts[node].node.as_ref().is_some_and(|at| at.wants_read(link));
+            let wanted = self.hosts[node].node.as_deref().is_some_and(|at| at.wants_read(link));
             if !wanted {
                 return false;
             }
@@ -481,7 +482,7 @@ impl Cluster {
             let bytes = pipe.bytes.make_contiguous()[..size].to_vec();
             pipe.bytes.drain(..size);
             let now = self.now(node);
-            if let Some(at) = self.hosts[node].node.as_mut() {
+            if let Some(at) = self.hosts[node].node.as_deref_mut() {
                 at.handle_bytes(now, link, &bytes);
             }
             self.turn(node);
@@ -490,7 +491,7 @@ impl Cluster {
         if std::mem::take(&mut pipe.finished) {
             if let End::Node(node, link) = to {
                 let now = self.now(node);
-                if let Some(at) = self.hosts[node].node.as_mut() {
+                if let Some(at) = self.hosts[node].node.as_deref_mut() {
                     at.handle_eof(now, link);
                 }
                 self.turn(node);
@@ -511,7 +512,7 @@ impl Cluster {
             End::Client(client) => self.clients[client].closed = true,
             End::Node(node, link) => {
                 let now = self.now(node);
-                if let Some(at) = self.hosts[node].node.as_mut() {
+                if let Some(at) = self.hosts[node].node.as_deref_mut() {
                     at.handle_close(now, link);
                     self.turn(node);
                 }
@@ -534,7 +535,7 @@ impl Cluster {
         let mut ran = false;
         for node in 0..self.hosts.len() {
             let now = self.now(node);
-            let Some(at) = self.hosts[node].node.as_mut() else { continue };
+            let Some(at) = self.hosts[node].node.as_deref_mut() else { continue };
             if at.poll_timeout().is_some_and(|due| due <= now.mono) {
                 at.handle_timeout(now);
                 self.turn(node);

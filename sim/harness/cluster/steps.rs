@@ -37,7 +37,7 @@ impl Cluster {
 
     /// When the next timer of any node is due.
     pub fn next_timer(&self) -> Option<Instant> {
-        let due = |host: &Host| host.node.as_ref()?.poll_timeout();
+        let due = |host: &Host| host.node.as_deref()?.poll_timeout();
         self.hosts.iter().filter_map(due).min()
     }
 
@@ -76,7 +76,7 @@ impl Cluster {
             End::Node(to, link) => {
                 let reads = |node: &Node| pipe.bytes.is_empty() || node.wants_read(link);
                 from.node().is_none_or(|from| !self.stalled.contains(&(from, to)))
-                    && self.hosts[to].node.as_ref().is_some_and(reads)
+                    && self.hosts[to].node.as_deref().is_some_and(reads)
             }
         }
     }

@@ -67,7 +67,7 @@ impl Cluster {
         let (now_from, now_to) = (self.now(from), self.now(to.min(self.len() - 1)));
         if self.hosts.get(to).is_none_or(|host| host.node.is_none()) || self.shielded.contains(&to)
         {
-            if let Some(at) = self.hosts[from].node.as_mut() {
+            if let Some(at) = self.hosts[from].node.as_deref_mut() {
                 at.handle_dial_failed(now_from, route);
             }
             return self.turn(from);
@@ -76,10 +76,10 @@ impl Cluster {
         let (a, b) = (End::Node(from, here), End::Node(to, there));
         self.pipes.insert(a, Pipe::new(b));
         self.pipes.insert(b, Pipe::new(a));
-        if let Some(at) = self.hosts[to].node.as_mut() {
+        if let Some(at) = self.hosts[to].node.as_deref_mut() {
             at.handle_open(now_to, there, Origin::Accepted(Addresses::UNKNOWN));
         }
-        if let Some(at) = self.hosts[from].node.as_mut() {
+        if let Some(at) = self.hosts[from].node.as_deref_mut() {
             at.handle_open(now_from, here, Origin::Dialed(route));
         }
         self.turn(to);
@@ -108,11 +108,11 @@ impl Cluster {
     }
 
     /// Takes a node out, so that it gets no turns until `thaw`, as if it were in a long request. Its links stay open.
-    pub fn freeze(&mut self, node: usize) -> Option<Node> {
+    pub fn freeze(&mut self, node: usize) -> Option<Box<Node>> {
         self.hosts[node].node.take()
     }
 
-    pub fn thaw(&mut self, node: usize, frozen: Option<Node>) {
+    pub fn thaw(&mut self, node: usize, frozen: Option<Box<Node>>) {
         self.hosts[node].node = frozen;
     }
 
