@@ -11,7 +11,7 @@ use tool::Failure;
 use crate::scan::Server;
 
 /// Number of fields before the slots in a line of CLUSTER NODES.
-const FIELDS_BEFORE_SLOTS: usize = 8;
+pub(crate) const FIELDS_BEFORE_SLOTS: usize = 8;
 /// The states of the migrations that Valkey still lists after their end.
 const ENDED_STATES: [&str; 3] = ["cancelled", "failed", "success"];
 

@@ -3,7 +3,7 @@
 use redis::Value;
 
 use super::{
-    common::{Nodes, free_ports, installed, program_in, wait_until},
+    common::{Nodes, free_ports, installed, program_in, quorate, wait_until},
     cut_over::{Redis, ask, text, url, wait_for_copy},
     import_follow::{follow, wait_for_output},
 };
@@ -203,4 +203,23 @@ fn the_tool_leaves_a_frozen_node_of_the_target() {
         nodes.client((frozen + 1) % 3).wait_for("GET count", &(frozen + 1).to_string());
         nodes.process(frozen).signal("CONT");
     }
+}
+
+#[test]
+fn a_replaced_primary_is_fenced_before_it_has_connected_to_its_successor() {
+    if !installed("redis-server") {
+        return;
+    }
+    let (nodes, [first, _second, replica]) = (Nodes::start(1), cluster("redis-server", ""));
+    send(&first, "CONFIG SET masteruser nobody masterauth wrong");
+    send(&replica, "CLUSTER FAILOVER TAKEOVER");
+    wait_until("a failover", || text(first.port, "INFO").contains("role:slave"));
+    let (source, to) = (url(replica.port), nodes.ports[0].to_string());
+    let _tool = follow(&source, &nodes, &[]);
+    wait_for_copy(nodes.ports[0]);
+    wait_until("a cut-over", || {
+        quorate(&["import", &source, "--cut-over", "--to", &to]).code == Some(0)
+    });
+    let setting = ask(first.port, "CONFIG GET min-replicas-to-write");
+    assert!(format!("{setting:?}").contains("1000000"), "{setting:?}");
 }

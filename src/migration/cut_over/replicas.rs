@@ -6,7 +6,10 @@ use client::{Target, Value};
 use tool::Failure;
 
 use super::server::Server;
-use crate::follow::source::{Kind, Source};
+use crate::{
+    cluster::FIELDS_BEFORE_SLOTS,
+    follow::source::{Kind, Source},
+};
 
 /// Maximum number of servers that are visited. It is the size up to which a Redis Cluster is designed to grow.
 const SERVERS_MAX: usize = 1000;
@@ -31,10 +34,12 @@ pub(super) fn find(
     mut listed: Vec<Target>,
     ids: &[&str],
 ) -> Result<(Vec<Server>, Vec<String>), Failure> {
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut earlier_ids) = (BTreeSet::new(), Vec::new());
     for primary in &mut *primaries {
         seen.insert(primary.address().to_string());
-        listed.extend(connected(&primary.replication()?));
+        let info = primary.replication()?;
+        listed.extend(connected(&info));
+        earlier_ids.extend(info.info_field("master_replid2").map(str::to_owned));
     }
     let (mut found, mut missed) = (Vec::new(), Vec::new());
     while let Some(address) = listed.pop() {
@@ -53,11 +58,18 @@ pub(super) fn find(
             }
         };
         let is_ours = |field| info.info_field(field).is_some_and(|id| ids.contains(&id));
+        // After a failover, the other servers keep the earlier id until they have connected to the new primary.
+        let was_ours = earlier_ids.iter().any(|id| info.info_field("master_replid") == Some(id));
         match info.info_field("role") {
             Some("master") if is_ours("master_replid2") => {
                 return Err(Failure::Remote(format!("{address} has just become a primary")));
             }
-            Some("slave") if is_ours("master_replid") => {
+            Some("master") if was_ours => {
+                return Err(Failure::Remote(format!(
+                    "{address} has yet to step down after a failover"
+                )));
+            }
+            Some("slave") if was_ours || is_ours("master_replid") => {
                 if info.info_field("slave_read_only") == Some("0") {
                     missed
                         .push(format!("{address} takes them even now, with replica-read-only no"));
@@ -81,12 +93,14 @@ fn connected(info: &Value) -> Vec<Target> {
     info.lossy_text().lines().filter_map(replica).collect()
 }
 
-/// Returns the address in a line of CLUSTER NODES if that node is a replica, or has failed and would return as one.
+/// Returns the address in a line of CLUSTER NODES if that node has failed or has no slots. A primary that has just
+/// been replaced is not listed as a replica yet.
 fn cluster_replica(line: &str) -> Option<Target> {
     let mut fields = line.split(' ').skip(1);
     let (host, port) = fields.next()?.split('@').next()?.rsplit_once(':')?;
-    let is_replica = fields.next()?.split(',').any(|flag| ["slave", "fail"].contains(&flag));
-    address(host, port).filter(|_| is_replica)
+    let has_failed = fields.next()?.split(',').any(|flag| flag == "fail");
+    let has_slots = line.split_whitespace().count() > FIELDS_BEFORE_SLOTS;
+    address(host, port).filter(|_| has_failed || !has_slots)
 }
 
 fn address(host: &str, port: &str) -> Option<Target> {
@@ -102,7 +116,15 @@ mod tests {
         let info = "slave_read_only:1\r\nslave0:ip=::1,port=7,state=online\r\nslave1:ip=a,port=0,state=online";
         let ports = Vec::from_iter(connected(&Value::Bulk(info.into())).iter().map(|it| it.port));
         assert_eq!(ports, [7]);
-        let nodes = ["a h:1@2 myself,master -", "b h:3@4,name slave a", "c h:5@6 master,fail -"];
-        assert_eq!(nodes.map(|line| Some(cluster_replica(line)?.port)), [None, Some(3), Some(5)]);
+        let nodes = [
+            "a h:1@2 myself,master - 0 0 1 connected 0-9",
+            "b h:3@4,name slave a 0 0 1 connected",
+            "c h:5@6 master,fail - 0 0 2 disconnected 10",
+            "d h:7@8 master - 0 0 0 connected",
+        ];
+        assert_eq!(
+            nodes.map(|line| Some(cluster_replica(line)?.port)),
+            [None, Some(3), Some(5), Some(7)]
+        );
     }
 }
