@@ -73,7 +73,7 @@
 //! | `replies` | the types of the replies in JSON, for the node and the tools | all other crates |
 //! | [`node`] | connections, commands, users, peers, shards, what operators ask | the system |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
-//! | [`tool`] | what subcommands share: failures, output, tables, progress, files | flags, servers |
+//! | [`tool`] | what subcommands share: failures, output, files, and a runtime that can be simulated | flags, servers |
 //! | [`client`] | addresses, TLS, connections, retries, the loader of keys | flags |
 //! | [`backups`] | `backup`, `verify`, `history` and `restore` | flags, migration |
 //! | [`migration`] | `import`, following, the cut-over and `compare` | flags, backups |

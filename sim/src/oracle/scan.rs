@@ -90,7 +90,7 @@ impl Watches {
 
     /// Called after each turn of a leader. A follower that is behind lets the leader run its reads of database 0, so a
     /// key that the leader lacks counts as written: it may be missing, but only if a client has asked to delete it.
-    /// So does a key of which the leader has another version, since one turn may delete it, scan and write it again.
+    /// A key with another version at the leader also counts as written: one turn may delete, scan and rewrite it.
     pub fn sample_leader(&mut self, store: &Store) {
         let strong = self.open.iter_mut().filter(|watch| watch.db == Db::STRONG);
         for (key, (version, written)) in strong.flat_map(|watch| &mut watch.held) {

@@ -8,7 +8,7 @@ use tool::{Failure, runtime};
 
 use crate::follow::status::{self, ShardStatus};
 
-/// With the name of a staged stream, the token does not make the source look like a copy.
+/// The stream that holds the token. Its prefix is that of staged streams, so the source does not look like a copy.
 const STREAM: &str = "new:undo";
 
 pub(super) fn lift(source: &mut Remote) -> Result<(), Failure> {
@@ -33,7 +33,7 @@ pub(super) fn confirm(source: &mut Remote) -> Result<(), Failure> {
     }
 }
 
-/// A port that serves replicas answers for one shard.
+/// Returns the status of the source if it is fenced. A port that serves replicas answers for one shard.
 fn fenced_shard(source: &mut Remote) -> Result<Option<ShardStatus>, Failure> {
     let shards = status::parse(&source.call(&["FOLLOW", "STATUS"])?);
     Ok(shards.into_iter().flatten().find(|shard| shard.source.is_some()))

@@ -18,7 +18,7 @@ const SAMPLES_MAX: usize = 256;
 pub(super) struct Age {
     /// The connections of the last sample.
     remotes: Vec<Remote>,
-    /// The oldest comes first.
+    /// The samples that the target has not reached, oldest first.
     samples: VecDeque<Sample>,
 }
 

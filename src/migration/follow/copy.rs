@@ -95,7 +95,7 @@ impl<'a> NewCopy<'a> {
         Ok(())
     }
 
-    /// Empties a shard, with commands that every release has. The keys go together with the first mark, and old
+    /// Empties a shard, with commands that version 0.1 has. The keys go together with the first mark, and old
     /// streams are forgotten last, so that the next run copies anew wherever this one is killed.
     fn clear(
         &self,

@@ -29,7 +29,7 @@ impl SourceSize<'_> {
         }
     }
 
-    /// Whether it lacks more than half of the `copied` keys that the target has of it.
+    /// Whether the primary lacks more than half of the `copied` keys that the target has of it.
     fn lacks_most_of(&self, copied: u64) -> bool {
         let missing = copied.saturating_sub(self.keys.unwrap_or(0));
         missing >= MISSING_KEYS_MIN && missing > copied / 2

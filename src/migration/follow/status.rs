@@ -20,7 +20,7 @@ pub(crate) struct ShardStatus {
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
     pub(crate) positions: BTreeMap<String, String>,
-    /// The same for the streams that load the staging databases.
+    /// The positions of the streams that load the staging databases.
     pub(crate) staged: BTreeMap<String, String>,
 }
 
