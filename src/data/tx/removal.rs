@@ -1,11 +1,12 @@
-//! The note that marks a deletion which no client has asked for, so that `quorate history` can tell it from a DEL.
+//! The notes that tell `quorate history` what a deletion does not show: that no client has asked for it, or its size.
 //!
 //! ```text
 //!   kind 41: the key has expired, or its last fields have
 //!   kind 42: the key is evicted
 //!   kind 43: the key is in a slot that another shard owns
+//!   kind 45, elements u64: a client deletes a large collection, or most of it
 //! ```
-//! The note comes directly before the deletion. Nodes skip it.
+//! The note comes before its change, with no other change in between. Nodes skip it.
 
 use crate::store::strong::{Change, NoteKind};
 
@@ -28,5 +29,28 @@ impl Removal {
         [Self::Expired, Self::Evicted, Self::Moved]
             .into_iter()
             .find(|removal| note == [*removal as u8])
+    }
+}
+
+/// Marks the change by which a client deletes a large collection, or three quarters of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LargeLoss {
+    /// The length of the collection before the change.
+    pub elements: u64,
+}
+
+impl LargeLoss {
+    /// The length from which a collection is large.
+    pub const ELEMENTS_MIN: usize = 1000;
+
+    pub(super) fn encode(self, changes: &mut Vec<u8>) {
+        Change::encode_note(NoteKind::LargeLoss as u8, &[&self.elements.to_le_bytes()], changes);
+    }
+
+    /// Returns `None` if the note is of another kind.
+    #[must_use]
+    pub fn decode(note: &[u8]) -> Option<Self> {
+        let elements = note.strip_prefix(&[NoteKind::LargeLoss as u8])?;
+        Some(Self { elements: u64::from_le_bytes(elements.try_into().ok()?) })
     }
 }

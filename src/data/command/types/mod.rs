@@ -51,3 +51,13 @@ pub(super) fn encoding(collection: Collection<'_>) -> &'static str {
         Kind::Stream => "stream",
     }
 }
+
+/// Returns the length of a collection, as LLEN, HLEN, SCARD, ZCARD or XLEN reports it.
+pub(crate) fn len(collection: Collection<'_>) -> usize {
+    match collection.head.kind {
+        Kind::Hash | Kind::Set => members::Members::from(collection).len(),
+        Kind::List => collection.elements.len(),
+        Kind::SortedSet => sorted_sets::members(collection).len(),
+        Kind::Stream => streams::entry_count(collection),
+    }
+}

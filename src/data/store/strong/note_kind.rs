@@ -29,4 +29,5 @@ pub enum NoteKind {
     Moved = 43,
     /// Precedes the keys that arrive in a slot move, if the cluster has a Redis replica. It has no fields.
     Arriving = 44,
+    LargeLoss = 45,
 }

@@ -22,7 +22,7 @@ use crate::{
     },
     tx::{
         excerpt::{Excerpt, Ranks, Show},
-        removal::Removal,
+        removal::{LargeLoss, Removal},
         waiters::{Need, Wait},
     },
 };
@@ -321,7 +321,7 @@ impl Tx<'_> {
         end: Option<u64>,
         steps: Steps<'_>,
     ) {
-        if let Some(logged) = self.log_edit(target, end, steps) {
+        if let Some(logged) = self.log_edit(target, end, steps, false) {
             self.apply_logged(target, logged);
         }
     }
@@ -330,22 +330,26 @@ impl Tx<'_> {
     /// its elements.
     #[inline]
     fn use_up(&mut self, target: (Key<'_>, EditTarget), end: Option<u64>, edit: &mut Edit) {
-        if let Some(logged) = self.log_edit(target, end, edit.steps()) {
+        if let Some(logged) = self.log_edit(target, end, edit.steps(), true) {
             edit.release();
             self.apply_logged(target, logged);
         }
     }
 
     /// Appends an edit to the log entry. Returns `None` if there is nothing left to apply, for example because the key
-    /// was deleted instead.
+    /// was deleted instead. `is_own` is false for the steps of a slot move, whose collection may be incomplete.
     #[inline(always)]
     fn log_edit(
         &mut self,
         (key, held): (Key<'_>, EditTarget),
         expires_at_ms: Option<u64>,
         steps: Steps<'_>,
+        is_own: bool,
     ) -> Option<LoggedEdit> {
         let effect = steps.effect_on(held.len).expect("its ranks are in the collection");
+        if is_own && held.len >= LargeLoss::ELEMENTS_MIN && effect.len <= held.len / 4 {
+            self.note_large_edit(key);
+        }
         if effect.len == 0 {
             self.remove(key);
             return None;
@@ -359,6 +363,30 @@ impl Tx<'_> {
             .encode_inlined(self.changes);
         let steps_at = self.changes.len() - steps.0.len();
         Some(LoggedEdit { stamp: (version, expires_at_ms), steps_at, removed: effect.removed })
+    }
+
+    /// Logs that a client is about to delete the collection at `found`, or most of it, if it is large.
+    #[inline(never)]
+    pub(super) fn note_loss_if_large(&mut self, found: Found) {
+        let held = self.tables.collection(self.db, found);
+        let held = held.filter(|held| held.elements.len() >= LargeLoss::ELEMENTS_MIN);
+        let elements = held.map_or(0, crate::command::types::len);
+        if elements >= LargeLoss::ELEMENTS_MIN && self.leads() {
+            LargeLoss { elements: elements as u64 }.encode(self.changes);
+        }
+    }
+
+    /// Like [`Tx::note_loss_if_large`], for an edit. One of a hash with expiring fields may be their expiry.
+    #[cold]
+    fn note_large_edit(&mut self, key: Key<'_>) {
+        if let Some(found) = self.tables.find(self.db, key)
+            && self
+                .tables
+                .collection(self.db, found)
+                .is_some_and(|held| held.head.deadline.is_none())
+        {
+            self.note_loss_if_large(found);
+        }
     }
 
     /// Logs the commands that a Redis replica gets for an edit that is not applied yet.

@@ -339,11 +339,12 @@ impl Tx<'_> {
         if self.is_leaderless() {
             return self.test_record(key, Action::Delete);
         }
-        let existed = self.find(key).is_some();
-        if existed {
-            self.remove(key);
+        let Some(found) = self.find(key) else { return false };
+        if self.tables.record(self.db, found).is_collection {
+            self.note_loss_if_large(found);
         }
-        existed
+        self.remove(key);
+        true
     }
 
     /// Evicts a key of a strong database, and returns whether it existed.

@@ -158,3 +158,8 @@ const XINFO: &[Spec] = rows! { Stream
         "XINFO STREAM key [FULL [COUNT n]]" "Describe a stream; FULL adds entries, groups and consumers"
         info::stream;
 };
+
+/// Returns the number of entries.
+pub(super) fn entry_count(stream: crate::store::strong::Collection<'_>) -> usize {
+    stream::Stream { all: stream.elements }.entries().len()
+}
