@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`server`] | `quorate PORT` and `demo`: starting a node |
 //! | [`settings`] | a node's flags, variables and configuration file; `config` |
-//! | [`compare`], [`import`] | the flags for the crate [`migration`] |
+//! | [`compare`], [`import`], [`standby`] | the flags for the crate [`migration`] |
 //! | [`restore`], [`backup`], [`history`], [`verify`] | the flags for the crate [`backups`] |
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
@@ -37,6 +37,7 @@ mod restore;
 mod server;
 mod settings;
 mod shell;
+mod standby;
 mod verify;
 
 use std::ffi::OsString;
@@ -105,6 +106,8 @@ enum Command {
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(server::demo::Demo),
+    /// Makes a cluster the standby of another one, which replaces its data
+    Demote(standby::DemoteFlags),
     /// Transfers leadership to another member without downtime
     Failover(admin::failover::Failover),
     /// Lists flushes, mass deletions or changes of keys, and how to undo them
@@ -115,6 +118,8 @@ enum Command {
     Manual(manual::Manual),
     /// Shows the members, or adds, replaces or removes one without downtime
     Members(admin::members::Members),
+    /// Opens a standby for writes, and makes its source the standby
+    Promote(standby::PromoteFlags),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::RestoreFlags),
     /// Creates a cluster secret, which encrypts the links between nodes
@@ -199,11 +204,13 @@ fn run_subcommand(command: Command) -> Result<(), Failure> {
         }
         Command::Config(show) => show.run(),
         Command::Demo(demo) => demo.run(),
+        Command::Demote(demote) => demote.run(),
         Command::Failover(failover) => failover.run(),
         Command::History(history) => history.run(),
         Command::Import(import) => import.run(),
         Command::Manual(manual) => manual.run(command_line()),
         Command::Members(members) => members.run(),
+        Command::Promote(promote) => promote.run(),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
         Command::Shards(shards) => shards.run(),

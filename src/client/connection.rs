@@ -45,7 +45,7 @@ impl Connection {
         timeout: Duration,
     ) -> io::Result<Self> {
         let first = options.timeout().unwrap_or_else(|| timeout.min(CONNECT_TIMEOUT));
-        let socket = target.dial(first)?;
+        let socket = options.dial(target, first)?;
         let mut connection = match Self::log_in(socket, target, options, resp3, first) {
             Err(error)
                 if is_timeout(&error) && options.is_required() && options.timeout().is_none() =>
@@ -54,7 +54,7 @@ impl Connection {
                 warn(format_args!(
                     "{target}: {error}; it may be busy, so waiting for up to {seconds} s"
                 ));
-                Self::log_in(target.dial(first)?, target, options, resp3, timeout)?
+                Self::log_in(options.dial(target, first)?, target, options, resp3, timeout)?
             }
             connection => connection?,
         };

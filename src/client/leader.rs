@@ -107,7 +107,7 @@ impl<'a> LeaderClient<'a> {
         self.connection = None;
         let retry =
             self.failing.get_or_insert_with(|| Retry::within(self.nodes.patience, RETRY_INTERVAL));
-        if !retry.pause() {
+        if self.nodes.options.has_ended() || !retry.pause() {
             let (nodes, time) = (&self.nodes.addresses, duration(retry.elapsed()));
             return Err(Failure::Remote(format!("gave up on {nodes} after {time}: {error}")));
         }
@@ -127,7 +127,7 @@ impl<'a> LeaderClient<'a> {
     }
 
     /// Sends a request once. After a failure, the next request uses a new connection.
-    pub fn try_call(&mut self, words: &[&str]) -> io::Result<Value> {
+    pub fn try_call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
         let reply = self.connection().and_then(|connection| check(connection.call(words)?));
         reply.inspect_err(|_| self.connection = None)
     }

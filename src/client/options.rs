@@ -1,9 +1,9 @@
 //! The settings for connecting to servers: credentials, TLS and timeouts.
 
-use std::{path::Path, time::Duration};
+use std::{fmt, io, path::Path, sync::Arc, time::Duration};
 
 use os::config::Password;
-use tool::Failure;
+use tool::{Failure, runtime::Socket};
 
 use crate::{
     target::{Credentials, Target},
@@ -12,6 +12,14 @@ use crate::{
 
 /// Returns the options once a connection is needed, because that may read files or prompt for a password.
 pub type LazyOptions<'a> = &'a dyn Fn() -> Result<ConnectOptions, Failure>;
+
+/// Opens connections to one node, without the network.
+pub trait Connector: fmt::Debug + Send + Sync {
+    fn connect(&self) -> io::Result<Box<dyn Socket>>;
+
+    /// Whether no connection will ever succeed again.
+    fn has_ended(&self) -> bool;
+}
 
 /// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +34,7 @@ pub struct ConnectOptions {
     /// Whether no other server can replace this one. If it accepts the connection but does not reply, it is assumed to
     /// be busy.
     is_required: bool,
+    connector: Option<Arc<dyn Connector>>,
 }
 
 impl ConnectOptions {
@@ -33,6 +42,20 @@ impl ConnectOptions {
         let mut options = Self::default();
         options.set_credentials(user, password);
         options
+    }
+
+    /// Returns options with which every address leads to `connector`.
+    pub fn with_connector(connector: Arc<dyn Connector>) -> Self {
+        Self { connector: Some(connector), ..Self::default() }
+    }
+
+    pub(crate) fn dial(&self, target: &Target, timeout: Duration) -> io::Result<Box<dyn Socket>> {
+        self.connector.as_ref().map_or_else(|| target.dial(timeout), |own| own.connect())
+    }
+
+    /// See [`Connector::has_ended`].
+    pub fn has_ended(&self) -> bool {
+        self.connector.as_ref().is_some_and(|own| own.has_ended())
     }
 
     /// Sets the TLS settings. If any of them is given, TLS is used by default.

@@ -48,6 +48,15 @@ impl Targets {
         self.0.iter_mut().for_each(|target| target.login = None);
     }
 
+    /// Appends the nodes that are not in the list yet.
+    pub fn extend(&mut self, nodes: impl IntoIterator<Item = Target>) {
+        for node in nodes {
+            if !self.iter().any(|known| known.to_string() == node.to_string()) {
+                self.0.push(node);
+            }
+        }
+    }
+
     /// Makes this node the last one to be tried.
     pub fn demote(&mut self, failed: &Target) {
         let failed = failed.to_string();

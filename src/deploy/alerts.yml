@@ -127,6 +127,14 @@ groups:
           summary: "The archive of {{ $labels.instance }} lacks the latest writes"
           runbook: docs/operate/backups.md#history
 
+      - alert: QuorateStandbyBehind
+        expr: quorate_problem{problem="standby_behind"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby of which {{ $labels.instance }} is a node has an old copy, or none"
+          runbook: docs/operate/disasters.md
+
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1
         labels: { severity: critical }

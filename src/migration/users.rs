@@ -55,7 +55,7 @@ impl Users {
 }
 
 /// Returns the arguments of ACL SETUSER that replace all rules of a user.
-fn words(rules: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn words(rules: &[u8]) -> impl Iterator<Item = &[u8]> {
     [b"reset".as_slice()].into_iter().chain(rules.split(|byte| *byte == b' '))
 }
 

@@ -51,6 +51,8 @@ pub enum Origin {
 /// What the other side of an accepted link has authenticated as, before its first byte reaches the node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Proof {
+    /// The node's own feeder, to which no user's rules apply.
+    Feeder,
     /// A member of this cluster.
     Member,
     /// The user with this name, which is the common name of the client's certificate.

@@ -26,12 +26,13 @@
 //! | `failover` | an operator's pending request to transfer the leadership |
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
+//! | `standby` | whether this node must feed a standby, and why that fails |
 //! | `capacity` | memory and disk limits |
 //! | `ports` | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
 //! | `audit` | the flushes and administrative commands that wait for their line in the audit trail |
 //! | `monitoring` | counters, latencies, the slow log and MONITOR |
 //!
-//! [`backup`] merges the data of a cluster's nodes into a backup.
+//! [`backup`] merges the data of a cluster's nodes into a backup, and [`lineage`] records what it was restored from.
 
 pub use crate::{
     busy::{Busy, Interrupt, Task},
@@ -52,11 +53,13 @@ pub use crate::{
     },
     node::Node,
     numbering::StrongDatabases,
+    standby::FeederTask,
 };
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;
 pub mod conn;
+pub mod lineage;
 pub mod turn;
 pub mod wire;
 
@@ -88,3 +91,4 @@ mod refusal;
 mod reply_to;
 mod setup;
 mod shards;
+mod standby;

@@ -17,6 +17,7 @@ use crate::{
     reply_to::ReplyTo,
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
+    standby::Standby,
 };
 use base::{
     members::{ClusterIdentity, Configuration, Members, Provenance},
@@ -63,6 +64,7 @@ pub struct Node {
     pub(crate) shards: Option<Box<Shards>>,
     /// The state of databases 1 and 2 with several shards. Present whenever `shards` is.
     pub(crate) levels: Option<Box<Levels>>,
+    pub(crate) standby: Standby,
     pub(crate) stopping: Stopping,
     pub(crate) actions: VecDeque<Action>,
     pub(crate) rng: Rng,
@@ -113,6 +115,7 @@ impl Node {
             sentinel: None,
             shards: None,
             levels: None,
+            standby: Standby::default(),
             stopping: Stopping::default(),
             members,
             setup: Setup { slots, limits, timing, access },

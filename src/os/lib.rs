@@ -12,6 +12,7 @@ pub mod text_file;
 pub mod tls;
 
 mod disk;
+mod feeder;
 mod inbox;
 mod network;
 mod process;
@@ -20,6 +21,7 @@ mod startup;
 mod tokens;
 
 pub use disk::directory::{Directory, PRIVATE_DIR_MODE, PRIVATE_FILE_MODE};
+pub use feeder::{Feed, OwnNode};
 pub use network::{
     join::{JoinResponse, send_join_request},
     listener::{BindError, Listeners},
@@ -35,6 +37,7 @@ pub use process::{
 pub use reactor::Reactor;
 pub use startup::{
     access::AccessOptions,
+    archived::ArchiveReader,
     recovery::{DataOptions, NodeError, Recovered, Recovering},
 };
 

@@ -11,6 +11,7 @@
 //! once. A disk failure ends the reactor with its error, because memory may then hold data that is not durable.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token};
@@ -19,11 +20,12 @@ use tracing::{debug, info, warn};
 use super::{
     config::Fsync,
     disk::{DiskThreads, reports::Completion},
+    feeder::{Feed, Feeder},
     inbox::Inbox,
     network::{
         encryption::Encryption,
         keepalive::{self, Keepalive, Template},
-        listener::{ACCEPTS_MAX, Listeners, refuse},
+        listener::{ACCEPTS_MAX, Accepted, Listeners, refuse},
         seeds::Seeds,
         sockets::{LinkEvent, Read, Sockets},
     },
@@ -37,6 +39,7 @@ use super::{
     },
     startup::{
         access::AccessOptions,
+        archived::ArchiveReader,
         early_clients::{EarlyClients, EarlyLinks},
         loading::Loading,
         recovery::{self, DataOptions, NodeError, Recovered, Recovering},
@@ -52,7 +55,7 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use node::{
-    Measured, Node, NodeConfig, Origin,
+    Measured, Node, NodeConfig, Origin, Proof,
     turn::{Transport as _, finish_turn},
 };
 
@@ -86,6 +89,7 @@ pub struct Reactor {
     sockets: Sockets,
     inbox: Inbox,
     disk: DiskThreads,
+    archive_reader: Option<Arc<dyn ArchiveReader>>,
     heartbeat: Millis,
     /// How long the last turn took, if that was longer than a heartbeat.
     long_turn: Option<Millis>,
@@ -97,6 +101,7 @@ pub struct Reactor {
     signals: Option<StopSignals>,
     service: Option<Service>,
     seeds: Option<Seeds>,
+    feeder: Option<Feeder>,
     /// Whether SIGTERM or SIGINT has been received before.
     signalled: bool,
     stopper: Stopper,
@@ -172,6 +177,7 @@ impl Reactor {
             sockets,
             inbox: Inbox::default(),
             disk,
+            archive_reader: options.archive_reader.clone(),
             keepalive,
             heartbeat: timing.heartbeat,
             long_turn: None,
@@ -182,6 +188,7 @@ impl Reactor {
             signals: None,
             service: None,
             seeds: None,
+            feeder: None,
             signalled: false,
             stopper,
             phase: Phase::Serving,
@@ -214,6 +221,14 @@ impl Reactor {
     ) -> io::Result<()> {
         self.seeds = Seeds::start(seeds, self.node.members(), tls, &self.stopper)?;
         Ok(())
+    }
+
+    /// Runs `feed` in a thread whenever this node leads a standby. `is_configured` is whether `standby-of` is set.
+    pub fn set_feed(&mut self, feed: Feed, is_configured: bool) {
+        self.feeder = Some(Feeder::new(feed));
+        if is_configured {
+            self.node.configure_standby();
+        }
     }
 
     pub fn stopper(&self) -> Stopper {
@@ -332,6 +347,7 @@ impl Reactor {
         }
         finish_turn(&mut self.node, now, &mut self.sockets, &mut self.disk);
         self.sockets.reap();
+        self.update_feeder(now);
         self.end_turn(now);
         Ok(())
     }
@@ -381,7 +397,8 @@ impl Reactor {
 
     /// Hands the node system measurements every [`MEASURE_EVERY`], and when the disk fills up.
     fn measure(&mut self, now: Now) {
-        self.disk.set_keep_history(self.node.settings().keep_history);
+        let settings = self.node.settings();
+        self.disk.set_keep_history(settings.keep_history, settings.history_size_max);
         if now.mono >= self.measure_at || self.disk.free_space.has_changed() {
             let (resident_bytes, peak_bytes) = memory::resident_bytes();
             let (system_bytes, allowed_bytes) = self.memory;
@@ -395,6 +412,7 @@ impl Reactor {
                 system: (std::env::consts::OS, std::env::consts::ARCH),
                 process_id: std::process::id(),
                 certificate_ends: self.sockets.certificate_ends(),
+                archived_cluster: self.archive_reader.as_ref().and_then(|it| it.oldest_cluster()),
                 ..Measured::default()
             };
             self.disk.measure(&mut measured, self.node.disk_room_wanted());
@@ -403,6 +421,23 @@ impl Reactor {
             self.measure_at = now.mono + MEASURE_EVERY;
             if let Some(service) = &mut self.service {
                 service.tick(now.mono, self.node.settings());
+            }
+        }
+    }
+
+    fn update_feeder(&mut self, now: Now) {
+        let (Some(feeder), Some(listeners)) = (&mut self.feeder, &self.listeners) else {
+            self.feeder = None;
+            return;
+        };
+        for stream in feeder.update(&mut self.node, &self.stopper) {
+            match self.sockets.open(Accepted::local(stream, listeners.port())) {
+                Ok((link, addresses)) => {
+                    self.keepalive.set_client(link, None);
+                    self.node.handle_open(now, link, Origin::Accepted(addresses));
+                    self.node.handle_proved(link, &Proof::Feeder);
+                }
+                Err(error) => debug!("can't accept a connection of the feeder: {error}"),
             }
         }
     }
@@ -585,6 +620,7 @@ mod tests {
             path,
             fsync: Fsync::Always,
             archive: None,
+            archive_reader: None,
             repair: false,
             disaster_start: false,
             strong_databases: node::StrongDatabases::Default,

@@ -46,7 +46,7 @@ impl Import {
     }
 
     /// Returns the version above which the leader of `term` assigns its versions.
-    pub(crate) const fn floor(self, term: Term) -> Version {
+    pub const fn floor(self, term: Term) -> Version {
         Version::from_bits((self.version_base.saturating_add(term.0) as u128) << 64)
     }
 

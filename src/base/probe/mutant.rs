@@ -324,6 +324,12 @@ named! {
         LagPassesForCurrent => "lag_passes_for_current",
         /// A cut-over waits only for the writes before it has fenced the source.
         OpensBeforeFence => "opens_before_fence",
+        /// A late request makes a promoted cluster a standby again.
+        RepeatsStandbyEpoch => "repeats_standby_epoch",
+        /// A promotion does not bring over the last changes of users.
+        PromotesWithOldUsers => "promotes_with_old_users",
+        /// A standby does not raise its versions above those of its source.
+        StandbyKeepsVersions => "standby_keeps_versions",
     }
 }
 

@@ -3,7 +3,7 @@
 //! The source never gets the password, the variables or the `--config` of the other side. It shares that side's TLS
 //! flags only while it has none of its own.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use client::{ConnectOptions, TlsSettings, read_password};
@@ -11,7 +11,7 @@ use tool::Failure;
 
 use super::{Login, defaults::Defaults};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Login and TLS of the source")]
 pub(crate) struct SourceLogin {
     /// Take the source's CA and password from this TOML file
@@ -58,6 +58,25 @@ pub(crate) struct SourceLogin {
 impl SourceLogin {
     /// Returns the credentials and connection settings for the source. `other` has the flags of the other side.
     pub(crate) fn options(&self, other: &Login) -> Result<ConnectOptions, Failure> {
+        self.add_to(other.for_other_server(None))
+    }
+
+    /// Like `options`, but returns `same` if the source has no flags. A standby has the users of its source.
+    pub(crate) fn options_or(
+        &self,
+        same: &ConnectOptions,
+        other: &Login,
+    ) -> Result<ConnectOptions, Failure> {
+        if *self == Self::default() { Ok(same.clone()) } else { self.options(other) }
+    }
+
+    /// Returns the options that `--source-config` gives by itself.
+    pub(crate) fn of_file(path: &Path) -> Result<ConnectOptions, Failure> {
+        Self { source_config: Some(path.to_owned()), ..Self::default() }
+            .add_to(ConnectOptions::default())
+    }
+
+    fn add_to(&self, mut options: ConnectOptions) -> Result<ConnectOptions, Failure> {
         let file =
             self.source_config.as_deref().map(Defaults::read).transpose()?.unwrap_or_default();
         let mut tls = TlsSettings {
@@ -70,7 +89,6 @@ impl SourceLogin {
             ..TlsSettings::default()
         };
         file.complete(&mut tls);
-        let mut options = other.for_other_server(None);
         if tls.are_set() {
             options = options.with_tls(tls);
         }
@@ -81,7 +99,7 @@ impl SourceLogin {
             Some(path) => options.set_credentials(user, read_password(&path)?),
             None if user.is_some() => {
                 return Err(Failure::refused(
-                    "the file of --source-config names a user, but no password-file; add --source-password-file",
+                    "the file for the source names a user, but no password-file; add that, or --source-password-file",
                 ));
             }
             None => {}

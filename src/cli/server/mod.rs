@@ -5,6 +5,7 @@
 
 pub(crate) mod demo;
 mod membership;
+mod standby;
 
 use std::{ffi::OsString, net::SocketAddr, path::Path};
 
@@ -80,6 +81,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     let alone = members.len() == 1;
     let (first, password) = (connect_hint(port, &access), access.password.clone());
     let tls = access.tls.clone();
+    let feed = standby::feed(&loaded.flags, tls.as_ref(), port)?;
     let mut reactor = Reactor::new(
         listeners,
         members,
@@ -89,6 +91,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
         &options,
         &mut print_progress,
     )?;
+    reactor.set_feed(feed, loaded.flags.standby.source()?.is_some());
     reactor.start_seed_queries(&node.join, tls)?;
     reactor.catch_signals(Some(Box::new(LiveSettings::new(arguments, loaded, password, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);

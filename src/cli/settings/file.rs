@@ -20,7 +20,8 @@ use crate::cli::config_file;
 
 /// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and (as in
 /// redis.conf) no log file and no Unix socket.
-const MAY_BE_EMPTY: [&str; 5] = ["join", "listen", "log-file", "peers", "unix-socket"];
+const MAY_BE_EMPTY: [&str; 6] =
+    ["join", "listen", "log-file", "peers", "standby-of", "unix-socket"];
 /// The setting whose number is octal. It is taken as it is written, because TOML would turn 0o770 into 504.
 const OCTAL: &str = "unix-socket-perm";
 

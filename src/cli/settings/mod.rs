@@ -33,7 +33,7 @@ pub(super) use reload::LiveSettings;
 use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of};
 pub(super) use show::Show;
 
-pub(super) use flags::Flags;
+pub(super) use flags::{Flags, standby::source_addresses};
 
 /// Whether a node's file may have this key.
 pub(super) fn is_setting(name: &str) -> bool {

@@ -103,7 +103,8 @@ impl Loader {
     ) -> Result<(), Failure> {
         let beside = || Some(input.path.as_ref()?.with_added_extension("resume"));
         let Some(path) = options.resume_file.clone().or_else(beside) else {
-            let text = "input from a pipe can be resumed only if each run has --resume-file";
+            let text =
+                "input from a pipe or from S3 can be resumed only if each run has --resume-file";
             return if options.resume { Err(Failure::Refused(text.to_owned())) } else { Ok(()) };
         };
         let head = format!("{MAGIC}{:016x} ", xxh3_64(format!("{job} {}", self.to).as_bytes()));

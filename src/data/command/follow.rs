@@ -15,10 +15,11 @@ use super::{
     },
 };
 use crate::{
-    store::strong::{Following, SOURCE_SIZE_MAX, STREAM_NAME_SIZE_MAX},
+    store::strong::{Following, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, StrongDb},
     tx::Tx,
 };
 use base::{
+    probe::{Mutant, planted},
     proto::{Args, integer, reply::ReplyWriter},
     shards::{Phase, ShardId, ShardState, SlotSet},
 };
@@ -43,8 +44,10 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         => Run::Batch;
     "follow|help" 2 Server [] "loading stale" ""
         "FOLLOW HELP" "Print this help";
-    "follow|start" 3 Server [] "admin noscript" ""
-        "FOLLOW START source" "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
+    "follow|scripts" -2 Server [] "admin noscript" ""
+        "FOLLOW SCRIPTS [sha1]" "List the cached scripts, or show one";
+    "follow|start" -3 Server [] "admin noscript" ""
+        "FOLLOW START source [epoch]" "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
         => Function(start);
     "follow|status" 2 Server [] "admin noscript" ""
         "FOLLOW STATUS" "Show each shard's number, source, slots and positions"
@@ -58,11 +61,15 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         => Function(synced);
 };
 
-/// Whether a request is FOLLOW SYNCED or a conditional FOLLOW STOP, which an earlier release can't decode.
+/// Whether a request is FOLLOW SYNCED or a conditional START or STOP, which an earlier release can't decode.
 #[inline]
 #[must_use]
 pub fn has_condition(called: &Spec, args: Args<'_>) -> bool {
-    matches!(called.name, "follow|stop" | "follow|synced") && args.len() > 2
+    match called.name {
+        "follow|start" => args.len() > 3,
+        "follow|stop" | "follow|synced" => args.len() > 2,
+        _ => false,
+    }
 }
 
 fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
@@ -75,6 +82,8 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
         return Err(Fixed(SLOTS_MOVE));
     }
     match tx.following().source() {
+        _ if args.len() > 4 => return Err(arity(Spec::of(args)?)),
+        _ if args.len() == 4 => become_standby(tx, source, unsigned(word(args, 3))?)?,
         Some(other) if other != source => {
             reply.error(format_args!(
                 "ERR this cluster already follows {other}; FOLLOW STOP ends that"
@@ -85,6 +94,32 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
         None => tx.start_following(source),
     }
     reply.ok();
+    Ok(())
+}
+
+/// Begins a new epoch as a standby, which keeps the keys and forgets whose copy they are. In the current epoch only the
+/// source's addresses change. An epoch that has ended never begins again, so neither the setting `standby-of`, which
+/// asks for epoch 1, nor a late request undoes a promotion.
+fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
+    if !tx.can_stage() {
+        return Err(Fixed(OLD_MEMBER));
+    } else if !source.starts_with(STANDBY_SCHEME) {
+        return Err(Fixed("ERR with an epoch, the source is quorate://HOST:PORT,..."));
+    }
+    let current = tx.following().epoch();
+    if epoch != current || tx.following().standby_source().is_none() {
+        let has_keys = StrongDb::all().any(|db| tx.tables().counts(db).keys > 0);
+        if epoch <= current && !planted(Mutant::RepeatsStandbyEpoch) {
+            return Err(Fixed("ERR this cluster has been promoted or demoted meanwhile"));
+        } else if (current, epoch) == (0, 1) && (has_keys || tx.following().is_on()) {
+            return Err(Fixed("ERR this cluster is in use; quorate demote makes it a standby"));
+        }
+        tx.stop_following();
+        tx.set_following_field(Following::EPOCH, &epoch.to_le_bytes());
+    }
+    if tx.following().source() != Some(source) {
+        tx.start_following(source);
+    }
     Ok(())
 }
 
@@ -159,7 +194,7 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     let ends = Vec::from_iter(slots.ranges().iter().flat_map(|run| [run.start, run.end - 1]));
     let following = tables.following();
     reply.array(1);
-    reply.array(4);
+    reply.array(if following.epoch() > 0 { 5 } else { 4 });
     reply.integer(tables.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
     match following.source() {
         Some(source) => reply.bulk(source.as_bytes()),
@@ -171,6 +206,9 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     for (stream, position) in following.positions() {
         reply.bulk(stream);
         reply.bulk(position);
+    }
+    if following.epoch() > 0 {
+        reply.integer(following.epoch() as i64);
     }
     Ok(())
 }

@@ -32,11 +32,13 @@ use base::{
         Args, Dialect, Progress, Step, Style, Workspace, integer, next_request, reply::ReplyWriter,
         resp,
     },
+    record::Version,
 };
 
 /// The start of a position while a snapshot is loaded.
 const COPYING: &[u8] = b"copy:";
 const BAD_SLOT: &str = "ERR Invalid or out of range slot";
+const BAD_VERSION: &str = "ERR a version has 32 hexadecimal digits, and begins with 0 to 7";
 /// Number of bytes of a command's name that an error repeats.
 const NAME_SIZE_MAX: usize = 64;
 
@@ -120,6 +122,12 @@ fn check_position(
     } else {
         Ok(())
     }
+}
+
+/// Parses a version that leaves room for later ones.
+fn version(digits: &[u8]) -> Option<Version> {
+    let bits = i128::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
+    u128::try_from(bits).ok().map(Version::from_bits)
 }
 
 /// Why a batch has not run to its end.
@@ -276,6 +284,7 @@ impl Batch<'_, '_> {
                 check_position(tx, [2, 3, 4].map(|at| word(args, at)), "CONFLICT")?;
                 tx.set_position(word(args, 2), word(args, 4));
             }
+            (b"raise", 3) => tx.raise_versions(version(word(args, 2)).ok_or(BAD_VERSION)?),
             (b"stage", 2) => {
                 tx.stage();
                 self.is_staged = true;

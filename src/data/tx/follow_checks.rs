@@ -11,6 +11,11 @@ use base::{
 /// Returns the error for a write of a client, if the shard follows a source.
 #[cold]
 pub(super) fn refusal(tx: &mut Tx<'_>) -> Option<String> {
+    if let Some(source) = tx.following().standby_source() {
+        return Some(format!(
+            "READONLY this cluster is a standby of {source} and takes no writes; quorate promote ends that"
+        ));
+    }
     let source = tx.following().source()?;
     Some(format!(
         "READONLY this cluster follows {source} and takes no other writes; quorate import --cut-over or FOLLOW STOP \

@@ -1,4 +1,4 @@
-//! The form in which FOLLOW SYNCED and a conditional FOLLOW STOP are relayed to a shard, each in a batch of its own.
+//! The form in which FOLLOW SYNCED and a conditional START or STOP are relayed to a shard, each in a batch of its own.
 //!
 //! A node does not know the protocol of other shards, and a leader of protocol 19 closes the link at a request that it
 //! can't decode. So the request is wrapped in a FOLLOW APPLY without a slot, which that leader answers with an error.

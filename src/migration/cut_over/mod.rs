@@ -16,21 +16,28 @@ use std::{
 };
 
 use base::probe::{Mutant, planted};
-use client::{ConnectOptions, Retry, Targets};
+use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Targets};
+use data::acl::DEFAULT_USER;
 use serde_json::json;
 use tool::{
     Failure,
-    output::{print, size, warn},
+    output::{display_key, print, size, warn},
     runtime, strict,
 };
 
-use crate::follow::source::{Primary, Source};
+use crate::{
+    follow::source::{Primary, Source},
+    mirror::accounts::Accounts,
+};
 use server::Server;
 use successor::{Goal, Successor};
 
 /// How long to wait for a small lag, and for the target to open, unless `--timeout` is given.
 const PATIENCE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A step between the target's last write and its opening, after which the fences stay. It gets the first primary.
+type BeforeOpening<'a> = &'a mut dyn FnMut(&mut Remote) -> Result<(), Failure>;
 
 /// The options of `--cut-over`. Each field has the meaning of the flag of that name.
 pub struct CutOverOptions {
@@ -46,9 +53,12 @@ pub(crate) struct CutOver {
     primaries: Vec<Server>,
     replicas: Vec<Server>,
     target: Successor,
+    target_options: ConnectOptions,
     max_pause: Duration,
     patience: Duration,
     stops_all_databases: bool,
+    /// Whether a failure must leave the fences in place, although the target is closed.
+    keeps_fences: bool,
     /// What could not be ensured.
     warnings: Vec<String>,
 }
@@ -65,7 +75,7 @@ impl CutOver {
         let open = |primary: &Primary| Server::open(&primary.address, &source.options);
         let primaries = topology.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let (max_pause, patience) = (limits.max_pause, options.timeout().unwrap_or(PATIENCE));
-        let target = Successor::connect(to, options)?;
+        let target = Successor::connect(to, options.clone())?;
         if !target.is_quorate() && !primaries.iter().all(Server::is_quorate) {
             return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
         }
@@ -76,18 +86,21 @@ impl CutOver {
             primaries,
             replicas,
             target,
+            target_options: options,
             max_pause,
             patience,
             stops_all_databases: limits.stop_all_databases,
+            keeps_fences: false,
             warnings,
         })
     }
 
     pub(crate) fn run(mut self, is_json: bool, is_strict: bool) -> Result<(), Failure> {
-        let outcome = self.hand_over().map_err(|failure| self.give_up(&failure));
+        let outcome = self.hand_over(None).map_err(|failure| self.give_up(&failure));
         // Clients that were held now get an answer. If this fails, the pause ends by itself.
         let _ = in_parallel(&mut self.primaries, Server::unpause);
         let paused = outcome?;
+        self.warn_of_other_users();
         self.target.tidy_up(&mut self.warnings);
         let own = self.servers().flat_map(Server::warnings);
         let warnings = Vec::from_iter(own.chain(self.warnings.iter().cloned()));
@@ -97,8 +110,33 @@ impl CutOver {
         })
     }
 
+    /// Cuts over between two quorate clusters, without a report. Returns what [`Self::hand_over`] does.
+    pub(crate) fn switch(mut self, step: BeforeOpening<'_>) -> Result<Option<Duration>, Failure> {
+        self.hand_over(Some(step)).map_err(|failure| self.give_up(&failure))
+    }
+
+    pub(crate) fn connect_to_primaries(&self) -> Result<Vec<Remote>, Failure> {
+        self.topology.iter().map(|it| Remote::open(&it.address, &self.source.options)).collect()
+    }
+
+    /// Names the users that a quorate target has not taken over as they are, if both logins may list them.
+    fn warn_of_other_users(&mut self) {
+        let (addresses, options) = (self.target.nodes.clone(), self.target_options.clone());
+        let target = Nodes { addresses, options, patience: Duration::ZERO };
+        let Ok(old) = Accounts::of_source(&mut self.primaries[0].remote) else { return };
+        let Ok(new) = Accounts::of_target(&mut LeaderClient::new(&target)) else { return };
+        let names = old.differing_users(&new).into_iter().filter(|name| *name != DEFAULT_USER);
+        let names = Vec::from_iter(names.map(display_key)).join(", ");
+        if !names.is_empty() {
+            warn(format_args!(
+                "these users differ between the source and {}: {names}",
+                self.target.nodes
+            ));
+        }
+    }
+
     /// Returns how long neither side took writes. `None` if an earlier run had begun to open the target.
-    fn hand_over(&mut self) -> Result<Option<Duration>, Failure> {
+    fn hand_over(&mut self, step: Option<BeforeOpening<'_>>) -> Result<Option<Duration>, Failure> {
         let mut goals = self.goals()?;
         let is_open = self.target.is_open(&goals)?;
         if is_open && !self.primaries.iter().all(Server::was_fenced) {
@@ -129,6 +167,10 @@ impl CutOver {
         in_parallel(&mut self.primaries, |primary| primary.fence(&self.target.nodes[0]))?;
         if !planted(Mutant::OpensBeforeFence) {
             goals = self.catch_up(start + self.max_pause)?.map_err(|lag| self.too_slow(lag))?;
+        }
+        if let Some(step) = step {
+            self.keeps_fences = true;
+            step(&mut self.primaries[0].remote)?;
         }
         self.target.open(&goals, self.patience)?;
         Ok(Some(runtime::since(start)))
@@ -179,7 +221,7 @@ impl CutOver {
     }
 
     /// Waits until the target is behind by less than half of the pause, so that a pause is likely to be enough.
-    fn await_small_lag(&mut self) -> Result<(), Failure> {
+    pub(crate) fn await_small_lag(&mut self) -> Result<(), Failure> {
         let start = runtime::now();
         while let Err(lag) = self.catch_up(runtime::now() + self.max_pause / 2)? {
             if runtime::since(start) >= self.patience {
@@ -230,7 +272,10 @@ impl CutOver {
         }
         let may_lift = !self.target.may_be_open();
         for server in self.primaries.iter_mut().chain(&mut self.replicas) {
-            if may_lift && let Err(failure) = server.take_back() {
+            if may_lift
+                && !self.keeps_fences
+                && let Err(failure) = server.take_back()
+            {
                 lines.push(failure.to_string());
             }
         }

@@ -28,7 +28,7 @@ pub(crate) mod status;
 mod stream;
 mod writer;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use client::{BUSY_TIMEOUT, ConnectOptions, LeaderClient, Nodes, Target, Targets};
 use signal_hook::{
@@ -38,6 +38,7 @@ use signal_hook::{
 };
 use tool::{Failure, runtime};
 
+pub use report::Observer;
 use report::Report;
 pub(crate) use selection::Selection;
 pub(crate) use session::Mode;
@@ -89,6 +90,28 @@ impl Follow {
         }
         outcome
     }
+}
+
+/// Follows the source into a standby, until that is promoted or something fails.
+pub(crate) fn feed(
+    (address, source): (&Target, Source),
+    standby: &Nodes,
+    selection: &Selection,
+    observer: Arc<dyn Observer>,
+) -> Result<(), Failure> {
+    let mut report = Report::new(address.to_string(), "this cluster".to_owned(), false);
+    report.observer = Some(observer);
+    let mode = Mode { replaces_all: false, copies_users: false, is_strict: false };
+    Session::new(source, LeaderClient::new(standby), selection, &report, mode).run()
+}
+
+/// Switches the shards to the new copy that the first one has switched to, if there are any.
+pub(crate) fn finish_switch(
+    target: &Nodes,
+    selection: &Selection,
+    shards: &mut [status::ShardStatus],
+) -> Result<(), Failure> {
+    Ok(copy::finish_interrupted_switch(target, selection, shards)?)
 }
 
 /// Ends the process. That needs no care, because the target is consistent after every batch.

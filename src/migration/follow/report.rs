@@ -44,6 +44,14 @@ impl Gauges {
     }
 }
 
+/// Gets the events of a standby's feeder, which has no terminal.
+pub trait Observer: Send + Sync {
+    /// Reports a step that has succeeded, so that earlier failures are over.
+    fn on_progress(&self, text: &str);
+
+    fn on_failure(&self, text: &str);
+}
+
 pub(super) struct Report {
     pub(super) source: String,
     pub(super) to: String,
@@ -54,6 +62,8 @@ pub(super) struct Report {
     /// Number of unsupported commands that this run has left out.
     pub(super) skipped: AtomicU64,
     is_json: bool,
+    /// Takes the place of stdout and stderr.
+    pub(super) observer: Option<Arc<dyn Observer>>,
     state: Mutex<State>,
 }
 
@@ -86,7 +96,16 @@ impl Report {
             printed: runtime::now(),
         };
         let [keys, commands, skipped] = [0; 3].map(AtomicU64::new);
-        Self { source, to, keys, commands, skipped, is_json, state: Mutex::new(state) }
+        Self {
+            source,
+            to,
+            keys,
+            commands,
+            skipped,
+            is_json,
+            observer: None,
+            state: Mutex::new(state),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -96,15 +115,18 @@ impl Report {
     pub(super) fn warn(&self, text: fmt::Arguments<'_>) {
         let mut state = self.lock();
         state.progress = None;
-        warn(text);
+        match &self.observer {
+            Some(observer) => observer.on_failure(&text.to_string()),
+            None => warn(text),
+        }
     }
 
     /// Warns, unless the same text was shown before.
     pub(super) fn warn_once(&self, text: &str) {
         let mut state = self.lock();
         if state.notices.len() < NOTICES_MAX && state.notices.insert(text.to_owned()) {
-            state.progress = None;
-            warn(format_args!("{text}"));
+            drop(state);
+            self.warn(format_args!("{text}"));
         }
     }
 
@@ -112,7 +134,9 @@ impl Report {
     pub(super) fn say(&self, label: &str, text: fmt::Arguments<'_>) {
         let mut state = self.lock();
         state.progress = None;
-        if !self.is_json {
+        if let Some(observer) = &self.observer {
+            observer.on_progress(&format!("{label} {text}"));
+        } else if !self.is_json {
             print(format_args!("{label:12}{text}\n"));
         }
     }
@@ -124,6 +148,9 @@ impl Report {
 
     /// Starts counting a copy of about `total` keys.
     pub(super) fn begin_copy(&self, total: u64) {
+        if let Some(observer) = &self.observer {
+            observer.on_progress(&format!("copying {}", self.source));
+        }
         let mut state = self.lock();
         state.copies += 1;
         (state.begun, state.total, state.left_out) = (runtime::now(), total, LeftOut::default());
@@ -142,7 +169,9 @@ impl Report {
     pub(super) fn end_copy(&self) {
         let mut state = self.lock();
         state.is_copying = false;
-        if self.is_json {
+        if let Some(observer) = &self.observer {
+            return observer.on_progress(&format!("copied {}", keys(self.keys.load(Relaxed))));
+        } else if self.is_json {
             return;
         }
         state.progress = None;

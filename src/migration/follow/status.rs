@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
 use client::{LeaderClient, Remote, Targets, Value};
+use data::store::strong::STANDBY_SCHEME;
 use tool::Failure;
 
 use super::position::Position;
@@ -11,11 +12,13 @@ use super::position::Position;
 /// The names of the streams of a staged copy begin with this.
 const STAGED: &str = "new:";
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct ShardStatus {
     pub(crate) id: u64,
     /// What the shard follows, if anything.
     pub(crate) source: Option<String>,
+    /// The last epoch as a standby, or 0.
+    pub(crate) epoch: u64,
     /// The first and the last slot of each of the shard's ranges. There is at least one.
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
@@ -25,7 +28,12 @@ pub(crate) struct ShardStatus {
 }
 
 impl ShardStatus {
-    pub(super) fn has_complete_copy(&self) -> bool {
+    /// Returns the addresses of the source if the shard is a standby.
+    pub(crate) fn standby_source(&self) -> Option<&str> {
+        self.source.as_ref()?.strip_prefix(STANDBY_SCHEME).filter(|_| self.epoch > 0)
+    }
+
+    pub(crate) fn has_complete_copy(&self) -> bool {
         !self.positions.is_empty()
             && self.positions.values().all(|at| Position::parse(at).is_some())
     }
@@ -45,7 +53,7 @@ pub(super) fn staged_stream(index: usize) -> String {
     format!("{STAGED}{index}")
 }
 
-pub(super) fn fetch(target: &mut LeaderClient<'_>) -> Result<Vec<ShardStatus>, Failure> {
+pub(crate) fn fetch(target: &mut LeaderClient<'_>) -> Result<Vec<ShardStatus>, Failure> {
     of_target(&target.call(&["FOLLOW", "STATUS"])?, &target.nodes.addresses)
 }
 
@@ -94,7 +102,7 @@ pub(crate) fn of_target(reply: &Value, nodes: &Targets) -> Result<Vec<ShardStatu
 
 fn shard(reply: &Value) -> Option<ShardStatus> {
     let Value::Array(fields) = reply else { return None };
-    let [Value::Integer(id), source, Value::Array(slots), Value::Array(positions), ..] =
+    let [Value::Integer(id), source, Value::Array(slots), Value::Array(positions), rest @ ..] =
         fields.as_slice()
     else {
         return None;
@@ -111,6 +119,7 @@ fn shard(reply: &Value) -> Option<ShardStatus> {
     Some(ShardStatus {
         id: u64::try_from(*id).ok()?,
         source: text(source),
+        epoch: if let [Value::Integer(epoch), ..] = rest { *epoch as u64 } else { 0 },
         slots: slots.collect::<Option<_>>()?,
         positions,
         staged,

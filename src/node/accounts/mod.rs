@@ -156,6 +156,7 @@ impl Accounts {
             method: match (password, &client.proof) {
                 (Some(hash), _) => LoginMethod::Password(*hash),
                 (None, Some(Proof::User(_))) => LoginMethod::Certificate,
+                (None, Some(Proof::Feeder)) => return Credentials::FINAL,
                 (None, _) => LoginMethod::Open,
             },
         }
@@ -201,6 +202,7 @@ impl Accounts {
     pub(crate) fn first_login(&self, proof: Option<&Proof>) -> Login {
         match proof {
             Some(Proof::User(name)) => self.users.proved(name.as_bytes()).unwrap_or(Login::Nobody),
+            Some(Proof::Feeder) => Login::Default,
             Some(Proof::Member) | None => self.users.before_login(),
         }
     }
@@ -246,7 +248,9 @@ impl Accounts {
     /// Records the identity that the other side of a link has proved. A user's certificate logs the connection in.
     pub(crate) fn on_proved(&mut self, link: LinkId, proof: &Proof, table: &mut Connections) {
         table.change(link, |Client { connection, proof: known, client_info, .. }| {
-            if let Proof::User(name) = proof {
+            if *proof == Proof::Feeder {
+                connection.set_login(Login::Default);
+            } else if let Proof::User(name) = proof {
                 connection.set_login(self.first_login(Some(proof)));
                 if *connection.login() == Login::Nobody && client_info.since >= self.quiet_until {
                     self.quiet_until = client_info.since + WARNING_PAUSE;
@@ -362,7 +366,10 @@ impl Accounts {
 
     fn renew_logins(&mut self, table: &mut Connections) {
         let mut gone = Vec::new();
-        table.change_all(|link, Client { connection, .. }| {
+        table.change_all(|link, Client { connection, proof, .. }| {
+            if *proof == Some(Proof::Feeder) {
+                return;
+            }
             let renewed = self.users.renewed(connection.login());
             if renewed.as_ref() != Some(connection.login()) {
                 self.changed_logins.push(link);

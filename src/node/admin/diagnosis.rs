@@ -4,6 +4,7 @@ use super::shards::shard_problems;
 use crate::{
     Busy, Node,
     capacity::{self, disk::checkpoint_estimate, stall::STALL},
+    lineage,
     monitoring::{
         expiry::expiry_warning,
         problems::{Kind, Problem, size},
@@ -79,9 +80,18 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
     let archive = node.monitoring.stats.load.measured.and_then(|all| all.archive?.problem());
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
+        .chain([node.standby_problem(now)])
         .chain(stall_problems(node))
         .chain(certificate_problems(node, now))
+        .chain([foreign_archive_problem(node)])
         .flatten()
+}
+
+fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {
+    let archived = node.monitoring.stats.load.measured?.archived_cluster?;
+    // A node that is catching up may not have the record or the shard state yet.
+    let own = node.cluster.identity().filter(|_| node.votes() && node.strong.import().is_done())?;
+    Some((Kind::ArchiveForeign, lineage::problem(own, archived, &node.replica.store)?))
 }
 
 /// Returns the problems for a stalled disk at this node and at its peers. A write that waits for space on a full

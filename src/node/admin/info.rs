@@ -452,6 +452,14 @@ fn strong(node: &Node, _: Asker<'_>, text: &mut String) {
         line(text, format_args!("{name}:{value}"));
     }
     line(text, format_args!("cross_slot_requests:{}", cross_slot_requests(node)));
+    let floor = node.strong.import().floor(node.raft().term());
+    line(
+        text,
+        format_args!(
+            "highest_version:{:032x}",
+            floor.max(replica.store.strong.version()).to_bits()
+        ),
+    );
     line(text, format_args!("highest_ballot:{}", node.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));

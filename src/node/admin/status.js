@@ -104,7 +104,8 @@ function showProblems(status) {
   document.title = `${notices.length ? "⚠ " : ""}${status.node} · quorate`;
   if (!notices.length) notices.push(notice("good", "healthy", "no node reports a problem", []));
   if (status.following != null) {
-    const text = `${status.following}; other writes are refused until FOLLOW STOP`;
+    const end = status.following.startsWith("quorate://") ? "quorate promote" : "FOLLOW STOP";
+    const text = `${status.following}; other writes are refused until ${end}`;
     const ageMs = status.following_age_ms;
     const age = ageMs == null ? "of unknown age" : `at most ${(ageMs / 1000).toFixed(1)} s old`;
     notices.push(notice("warning", "following", "", [text, `the copy is ${age}`]));

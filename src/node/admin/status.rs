@@ -84,7 +84,9 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         line(format_args!("change     {change}"));
     }
     if let Some(source) = node.store().strong.following().source() {
-        line(format_args!("following  {source}; other writes are refused until FOLLOW STOP"));
+        let standby_of = node.store().strong.following().standby_source();
+        let end = standby_of.map_or("FOLLOW STOP", |_| "`quorate promote`");
+        line(format_args!("following  {source}; other writes are refused until {end}"));
         line(format_args!("copy       {}", age_of_copy(node, now)));
     }
     if let Some(report) = shard_report(node, now) {

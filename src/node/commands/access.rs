@@ -113,7 +113,7 @@ pub(super) fn log_in(
     let (accounts, client) = (&call.node.clients.accounts, call.node.clients.table.current());
     let login = match &client.proof {
         Some(Proof::User(holder)) => accounts.users.log_in_from(holder.as_bytes(), user, password),
-        Some(Proof::Member) | None => accounts.users.log_in(user, password),
+        Some(Proof::Feeder | Proof::Member) | None => accounts.users.log_in(user, password),
     };
     match login {
         Ok(login) => {

@@ -32,6 +32,21 @@ pub(super) fn exists<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '
     Ok(())
 }
 
+/// FOLLOW SCRIPTS, by which a standby copies the cache.
+pub(super) fn show<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let scripts = &call.node.clients.accounts.scripts;
+    if args.len() > 3 {
+        return Err(Fixed("ERR syntax error"));
+    } else if let Some(digits) = args.get(2) {
+        let cached = script::hash_of_hex(digits).and_then(|hash| scripts.peek(&hash));
+        reply.bulk(&cached.ok_or(Fixed(script::NO_SCRIPT))?.text);
+    } else {
+        reply.array(scripts.len());
+        scripts.hashes().iter().for_each(|hash| reply.bulk(script::hex(hash).as_bytes()));
+    }
+    Ok(())
+}
+
 pub(super) fn flush<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     if args.len() > 3 || !is_flush_mode(args.get(2)) {
         return Err(Fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
@@ -150,7 +165,11 @@ fn send_to_first_shard(call: &mut Call<'_>, change: Change) {
 }
 
 /// Sends the answer to a change of the stored scripts once the reachable members have the change.
-fn answer_when_replicated(call: &mut Call<'_>, answer: Answer<'static>, reply: Reply<'_, '_>) {
+pub(super) fn answer_when_replicated(
+    call: &mut Call<'_>,
+    answer: Answer<'static>,
+    reply: Reply<'_, '_>,
+) {
     if matches!(answer, Answer::Error(_)) || call.node.capacity.disk.is_stalled() {
         return answer.write(reply);
     }

@@ -1,7 +1,7 @@
 //! Connects this node's users with those in the log (`docs/internals/users.md`). This module owns no state.
 
 use crate::{
-    LinkId, Node,
+    LinkId, Node, Proof,
     accounts::catalog_writer::Change,
     client::user_changes::{NOT_READY, Spread},
     commands::{NOT_ALONE, finish_config_set},
@@ -23,6 +23,7 @@ use data::{
 };
 use std::sync::Arc;
 
+const IS_STANDBY: &str = "READONLY a standby has the users of its source; change them there";
 const NO_MAJORITY: &str = "NOREPLICAS a change of users needs a majority; nothing changed";
 
 macro_rules! catalog_writer {
@@ -57,6 +58,11 @@ impl Node {
         edit: Edit,
         config_set: Option<Stored>,
     ) {
+        let is_feeder =
+            self.clients.table.get(caller.0).is_some_and(|it| it.proof == Some(Proof::Feeder));
+        if self.store().strong.following().standby_source().is_some() && !is_feeder {
+            return self.answer_when_replicated(now, caller, Answer::Error(IS_STANDBY.into()));
+        }
         if self.has_several_shards() {
             return self.send_change(now, caller, Change::Users(edit));
         }

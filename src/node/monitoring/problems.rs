@@ -32,11 +32,13 @@ pub(crate) enum Kind {
     DatabaseRefusals,
     ArchiveBehind,
     LeaderBusy,
+    ArchiveForeign,
+    StandbyBehind,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 25] = [
+    pub(crate) const NAMES: [&str; 27] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -62,6 +64,8 @@ impl Kind {
         "database_refusals",
         "archive_behind",
         "leader_busy",
+        "archive_foreign",
+        "standby_behind",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -80,8 +84,9 @@ impl Kind {
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")
             }
-            Self::ArchiveBehind => Some("archive"),
+            Self::ArchiveBehind | Self::ArchiveForeign => Some("archive"),
             Self::LeaderBusy => Some("busy"),
+            Self::StandbyBehind => Some("standby"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")

@@ -82,6 +82,12 @@ impl Accepted {
     pub(crate) const fn tcp(stream: TcpStream) -> Self {
         Self { stream, unix: None }
     }
+
+    /// A connection from this machine without addresses of its own, which counts as one to the main `port`.
+    pub(crate) fn local(stream: TcpStream, port: u16) -> Self {
+        let [from, to] = [0, port].map(|port| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
+        Self { stream, unix: Some(Addresses { from, to, is_unix: true }) }
+    }
 }
 
 impl Listeners {
@@ -310,11 +316,7 @@ impl Listener {
     fn accept(&self) -> io::Result<Accepted> {
         Ok(match &self.socket {
             Listening::Tcp(socket) => Accepted::tcp(socket.accept()?.0),
-            Listening::Unix(socket) => {
-                let from = SocketAddr::new(self.address.ip(), 0);
-                let addresses = Addresses { from, to: self.address, is_unix: true };
-                Accepted { stream: socket.accept()?, unix: Some(addresses) }
-            }
+            Listening::Unix(socket) => Accepted::local(socket.accept()?, self.address.port()),
         })
     }
 

@@ -9,6 +9,7 @@ mod network;
 pub(super) mod node;
 pub(super) mod parameters;
 pub(crate) mod sentinel;
+pub(super) mod standby;
 mod tls;
 mod unix_socket;
 
@@ -23,6 +24,7 @@ use cluster::ClusterFlags;
 use network::NetworkFlags;
 use node::NodeFlags;
 use sentinel::SentinelFlags;
+use standby::StandbyFlags;
 use unix_socket::UnixSocketFlags;
 
 #[derive(Debug, Args)]
@@ -31,6 +33,8 @@ pub(crate) struct Flags {
     pub(crate) node: NodeFlags,
     #[command(flatten)]
     pub(crate) network: NetworkFlags,
+    #[command(flatten)]
+    pub(crate) standby: StandbyFlags,
     #[command(flatten)]
     sentinel: SentinelFlags,
     #[command(flatten)]

@@ -41,7 +41,7 @@ pub(crate) struct NetworkFlags {
     ///
     /// It is ignored once a command has changed the default user.
     #[arg(long, value_name = "FILE")]
-    password_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
 
     /// Let anyone who can reach this node read and change all data
     ///

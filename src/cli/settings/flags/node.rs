@@ -45,6 +45,13 @@ pub(crate) struct NodeFlags {
     /// and for as long as --keep-history says. `quorate backup` reads that subfolder like a data directory.
     #[arg(long, value_name = "DIR")]
     archive: Option<PathBuf>,
+
+    /// Recover from the archive if all nodes are empty
+    ///
+    /// Set it on all nodes. A new cluster then waits until the archive can be read.
+    #[arg(long)]
+    pub(crate) restore_if_empty: bool,
+
     /// Sync to disk: always or everysec
     ///
     /// This decides when a write is durable and can be acknowledged.
@@ -140,6 +147,7 @@ impl NodeFlags {
                 FsyncFlag::Everysec => Fsync::EverySec,
             },
             archive: self.archive.clone(),
+            archive_reader: None,
             repair,
             disaster_start,
             strong_databases: match self.strong_databases {

@@ -11,6 +11,8 @@ pub const STREAM_NAME_SIZE_MAX: usize = 128;
 pub const POSITION_SIZE_MAX: usize = 256;
 /// Maximum number of streams with a position. A Redis Cluster has one for each primary.
 pub const STREAMS_MAX: usize = 4096;
+/// The description of a standby's source is this, followed by a list of addresses.
+pub const STANDBY_SCHEME: &str = "quorate://";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Following {
@@ -18,9 +20,16 @@ pub struct Following {
     positions: BTreeMap<Box<[u8]>, Box<[u8]>>,
     /// The other fields. Their names start with a space, which the name of a stream can't.
     fields: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    /// The value of the field [`Following::LIFT`], which every batch of writes needs.
+    lift: u64,
 }
 
 impl Following {
+    /// The field that rises each time the cluster becomes a standby. It outlasts FOLLOW STOP.
+    pub(crate) const EPOCH: &[u8] = b" epoch";
+    /// The field that is added to the high half of all versions, to keep them above those of a source. It outlasts
+    /// FOLLOW STOP.
+    pub(crate) const LIFT: &[u8] = b" lift";
     /// The field with the version of FOLLOW MARK.
     pub(crate) const MARK: &[u8] = b" mark";
     /// The field that is set before a staging database changes. It raises the format of the data directory, so that
@@ -39,6 +48,24 @@ impl Following {
     #[must_use]
     pub fn source(&self) -> Option<&str> {
         self.source.as_deref()
+    }
+
+    /// Returns the addresses of the source if the cluster is a standby, which feeds itself.
+    #[inline]
+    #[must_use]
+    pub fn standby_source(&self) -> Option<&str> {
+        self.source.as_ref()?.strip_prefix(STANDBY_SCHEME).filter(|_| self.epoch() > 0)
+    }
+
+    /// Returns 0 if the cluster has never been a standby.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.field(Self::EPOCH).try_into().map_or(0, u64::from_le_bytes)
+    }
+
+    #[inline]
+    pub(crate) const fn lift(&self) -> u64 {
+        self.lift
     }
 
     /// Returns the position in a stream, which is empty if none is stored.
@@ -95,6 +122,9 @@ impl Following {
 
     /// Applies the fields of a `Change::Following`, and returns the value that they replace.
     pub(super) fn replace(&mut self, stream: &[u8], value: &[u8]) -> Box<[u8]> {
+        if stream == Self::LIFT {
+            self.lift = value.try_into().map_or(0, u64::from_le_bytes);
+        }
         let map = if Self::is_field(stream) { &mut self.fields } else { &mut self.positions };
         let old = if stream.is_empty() {
             let source = (!value.is_empty()).then(|| String::from_utf8_lossy(value).into());

@@ -51,7 +51,8 @@ pub use collection::{
 };
 pub use database::{Counts, Found};
 pub use following::{
-    Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STREAM_NAME_SIZE_MAX, STREAMS_MAX,
+    Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX,
+    STREAMS_MAX,
 };
 pub use large::LargeChange;
 pub use libraries::{

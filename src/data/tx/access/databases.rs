@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Mode, Rights, Tx};
+use super::{Mode, Rights, Tx, options::lift_of};
 use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
@@ -23,6 +23,9 @@ const DELETED_PER_SLOT: u64 = 4;
 const SLOTS_PER_KEY: usize = 32;
 /// Approximate size in bytes of the change that deletes a key.
 const DELETION_SIZE: usize = 32;
+/// By how much the high half of a copy's versions exceeds that of its source. That covers what the source may do
+/// unseen: elections, disaster recovery starts, and a new shard with another base.
+const VERSION_MARGIN: u64 = 1 << 33;
 
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
@@ -96,11 +99,12 @@ impl Tx<'_> {
     }
 }
 
-/// The settings that FOLLOW STAGE turns off until the end of its batch.
+/// The settings that a batch may change until its end.
 #[derive(Clone, Copy)]
 pub(in crate::tx) struct BeforeBatch {
     events: Events,
     propagates: bool,
+    all_are_strong: bool,
 }
 
 /// Methods for following a source.
@@ -133,6 +137,23 @@ impl Tx<'_> {
         }
     }
 
+    /// Makes all later versions higher than those that the source will have assigned when this cluster takes over.
+    pub(in crate::tx) fn raise_versions(&mut self, of_source: Version) {
+        let Mode::Leader { floor } = self.mode else { return };
+        let own = floor.max(self.tables().version());
+        let needed = of_source.hlc().saturating_add(VERSION_MARGIN);
+        let Some(short) = needed.checked_sub(own.hlc()) else { return };
+        // The second margin spares a change after each election of the source.
+        let more = short.saturating_add(VERSION_MARGIN);
+        let lift = lift_of(self.tables).saturating_add(more);
+        self.mode = Mode::Leader { floor: own }.lifted(more);
+        self.set_position(Following::LIFT, &lift.to_le_bytes());
+        self.mode = Mode::Leader { floor };
+        if let Some(shard_state) = self.tables.shard_state().cloned() {
+            self.set_shard_state(&shard_state);
+        }
+    }
+
     /// Sets a field of [`Following`], or deletes it if `value` is empty. Logs nothing if it has that value.
     pub(crate) fn set_following_field(&mut self, name: &[u8], value: &[u8]) {
         if self.following().field(name) != value {
@@ -146,14 +167,18 @@ impl Tx<'_> {
     }
 
     /// Prepares for the commands of the source. They start in database 0, and no expiry time has passed for them: the
-    /// source has decided by its own clock that their keys exist.
-    pub(in crate::tx) const fn begin_batch(&mut self) -> BeforeBatch {
+    /// source has decided by its own clock that their keys exist. A standby copies all strong databases, also those
+    /// that clients can't select.
+    pub(in crate::tx) fn begin_batch(&mut self) -> BeforeBatch {
         (self.scope.is_in_batch, self.due_ms, self.db) = (true, 0, StrongDb::FIRST);
-        BeforeBatch { events: self.events, propagates: self.propagates }
+        let all_are_strong = self.all_are_strong;
+        self.all_are_strong |= self.tables.following().standby_source().is_some();
+        BeforeBatch { events: self.events, propagates: self.propagates, all_are_strong }
     }
 
     pub(in crate::tx) const fn end_batch(&mut self, before: BeforeBatch) {
         (self.events, self.propagates) = (before.events, before.propagates);
+        self.all_are_strong = before.all_are_strong;
         (self.scope.is_in_batch, self.due_ms) = (false, self.wall_ms);
     }
 }

@@ -150,7 +150,7 @@ impl<'a> Tx<'a> {
         options: Options<'a>,
     ) -> Self {
         Self {
-            mode: options.mode.under(tables.shard_state()),
+            mode: options.mode.lifted(options::lift_of(tables)),
             wall_ms: options.wall_ms,
             due_ms: options.wall_ms,
             limits: options.limits,

@@ -10,14 +10,8 @@ use crate::{
     },
 };
 use base::{
-    limits::RequestLimits,
-    proto::Args,
-    protocol::Feature,
-    record::Version,
-    running::Running,
-    shards::{ShardState, SlotSet},
-    slot::Slot,
-    time::Clock,
+    limits::RequestLimits, proto::Args, protocol::Feature, record::Version, running::Running,
+    shards::SlotSet, slot::Slot, time::Clock,
 };
 
 /// The conditions under which requests run.
@@ -211,15 +205,19 @@ impl ShardScope<'_> {
 }
 
 impl Mode {
-    /// Raises a leader's floor, so that its versions are above those of the shards from which its shard has taken
-    /// slots.
+    /// Adds `lift` to the high half of a leader's floor.
     #[inline]
-    pub(super) fn under(self, shard_state: Option<&ShardState>) -> Self {
-        let (Self::Leader { floor }, Some(shard_state)) = (self, shard_state) else { return self };
+    pub(super) fn lifted(self, lift: u64) -> Self {
+        let Self::Leader { floor } = self else { return self };
         Self::Leader {
-            floor: Version::from_bits(
-                floor.to_bits().saturating_add(u128::from(shard_state.lift) << 64),
-            ),
+            floor: Version::from_bits(floor.to_bits().saturating_add(u128::from(lift) << 64)),
         }
     }
+}
+
+/// Returns what keeps a shard's versions above those of the sources and shards from which it has taken keys. The lift
+/// of a shard state includes that of the following state.
+#[inline]
+pub(super) fn lift_of(tables: &Tables) -> u64 {
+    tables.shard_state().map_or_else(|| tables.following().lift(), |own| own.lift)
 }

@@ -42,7 +42,8 @@ impl Tx<'_> {
 /// Methods for slot moves. These changes cause no keyspace notifications.
 impl Tx<'_> {
     pub fn set_shard_state(&mut self, shard_state: &ShardState) {
-        let bytes = &shard_state.encode();
+        let lift = shard_state.lift.max(self.tables.following().lift());
+        let bytes = &ShardState { lift, ..shard_state.clone() }.encode();
         self.change(None, |_, version| Change::ShardState { version, bytes });
     }
 

@@ -1,0 +1,127 @@
+//! Connects the feeder of a standby with its node, its settings and the log.
+
+use std::{
+    io::{self, Read, Write},
+    net::{SocketAddr, TcpStream},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use client::{ConnectOptions, Connector, Target, TlsSettings, read_password};
+use migration::{Feeder, Observer};
+use os::{
+    Feed, OwnNode,
+    tls::{TlsFiles, TlsOptions},
+};
+use tool::{Failure, output::escape_controls, runtime::Socket};
+
+use crate::cli::{login::SourceLogin, settings::Flags};
+
+/// Returns the work of the feeder. Every node has that, because a command can make any cluster a standby.
+pub(super) fn feed(flags: &Flags, tls: Option<&TlsOptions>, port: u16) -> Result<Feed, Failure> {
+    let (configured, node) =
+        (flags.standby.source()?, Target::parse_with("localhost", Some(port))?);
+    let files = LoginFiles {
+        config: flags.standby.standby_config.clone(),
+        password: flags.network.password_file.clone(),
+        tls: tls.map(|tls| tls.files.clone()),
+    };
+    if files.config.is_some() {
+        files.read()?.for_target(&node)?;
+    }
+    Ok(Arc::new(move |own| {
+        let own = Arc::new(Own(own));
+        let feeder = Feeder {
+            node: node.clone(),
+            options: ConnectOptions::with_connector(own.clone()),
+            configured: configured.clone(),
+            source_login: &|| files.read(),
+            observer: own,
+        };
+        feeder.run();
+    }))
+}
+
+/// Where the login to the source comes from. The files are read for each attempt, so they may change.
+struct LoginFiles {
+    config: Option<PathBuf>,
+    password: Option<PathBuf>,
+    tls: Option<TlsFiles>,
+}
+
+impl LoginFiles {
+    fn read(&self) -> Result<ConnectOptions, Failure> {
+        if let Some(file) = &self.config {
+            return SourceLogin::of_file(file);
+        }
+        let mut tls = TlsSettings::default();
+        match &self.tls {
+            Some(TlsFiles::Provided { authorities, .. }) => tls.cacert = Some(authorities.clone()),
+            Some(TlsFiles::Secret(file)) => tls.secret_file = Some(file.clone()),
+            None => {}
+        }
+        let mut options = ConnectOptions::default().with_tls(tls);
+        if let Some(file) = &self.password {
+            options.set_credentials(None, read_password(file)?);
+        }
+        Ok(options)
+    }
+}
+
+#[derive(Debug)]
+struct Own(OwnNode);
+
+impl Connector for Own {
+    fn connect(&self) -> io::Result<Box<dyn Socket>> {
+        Ok(Box::new(SharedSocket(self.0.connect()?)))
+    }
+
+    fn has_ended(&self) -> bool {
+        self.0.has_ended()
+    }
+}
+
+impl Observer for Own {
+    fn on_progress(&self, text: &str) {
+        self.0.set_failure(None);
+        tracing::info!("standby: {}", escape_controls(text));
+    }
+
+    fn on_failure(&self, text: &str) {
+        let text = escape_controls(text);
+        if self.0.set_failure(Some(text.clone())) {
+            tracing::warn!("standby: {text}");
+        }
+    }
+}
+
+/// A socket that the reactor can shut down.
+struct SharedSocket(Arc<TcpStream>);
+
+impl Read for SharedSocket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (&*self.0).read(buffer)
+    }
+}
+
+impl Write for SharedSocket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (&*self.0).write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Socket for SharedSocket {
+    fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
+        self.0.set_read_timeout(Some(timeout))?;
+        self.0.set_write_timeout(Some(timeout))
+    }
+
+    fn peer_address(&self) -> io::Result<SocketAddr> {
+        self.0.peer_addr()
+    }
+}

@@ -1,0 +1,102 @@
+//! The flags of `quorate promote` and `quorate demote`.
+
+use std::time::Duration;
+
+use clap::Args;
+use client::Targets;
+use migration::{Demote, Promote};
+use tool::Failure;
+
+use super::{
+    durations,
+    login::{Login, SourceLogin},
+    settings::source_addresses,
+};
+
+const PROMOTE_NOTES: &str = "\
+Examples:
+  quorate promote far1:9000            swap the roles of a standby and its source, losing no write
+  quorate promote far1:9000 --force    open the standby even if its source is lost
+
+If it is interrupted, run it again. The source gets the same login, unless it has flags of its own.
+It waits 20 s for a cluster that makes no progress.";
+
+const DEMOTE_NOTES: &str = "\
+Examples:
+  quorate demote db1:9000 --standby-of far1:9000 --yes    replace its data, and keep following
+
+It ends when the copy is complete. The source gets the same login, unless it has flags of its own.
+It waits 20 s for a cluster that makes no progress.";
+
+#[derive(Debug, Args)]
+#[command(after_help = PROMOTE_NOTES)]
+pub(super) struct PromoteFlags {
+    /// A node of the standby, or a list of them
+    #[arg(value_name = "NODE")]
+    nodes: String,
+
+    /// If the source can't hand over, give up the writes that the standby lacks
+    #[arg(long)]
+    force: bool,
+
+    /// Give up if the standby takes this long for the last writes
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = durations::positive_seconds)]
+    max_pause: Duration,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+
+    #[command(flatten)]
+    source_login: SourceLogin,
+}
+
+impl PromoteFlags {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let Self { force, max_pause, json, .. } = self;
+        let nodes = Targets::parse(&self.nodes)?;
+        let login = self.login.options()?.for_targets(&nodes)?;
+        let source_login = self.source_login.options_or(&login, &self.login)?;
+        Promote { nodes, force, max_pause, json, login, source_login }.run()
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = DEMOTE_NOTES)]
+pub(super) struct DemoteFlags {
+    /// A node of the cluster that is to become a standby, or a list of them
+    #[arg(value_name = "NODE")]
+    nodes: String,
+
+    /// Follow the cluster of these nodes
+    #[arg(long, value_name = "HOST:PORT,...")]
+    standby_of: String,
+
+    /// Replace the keys and users that the cluster has
+    #[arg(long)]
+    yes: bool,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+
+    #[command(flatten)]
+    source_login: SourceLogin,
+}
+
+impl DemoteFlags {
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let Self { yes, json, .. } = self;
+        let (nodes, standby_of) =
+            (Targets::parse(&self.nodes)?, source_addresses(&[self.standby_of])?);
+        let login = self.login.options()?.for_targets(&nodes)?;
+        let source_login = self.source_login.options_or(&login, &self.login)?;
+        Demote { nodes, standby_of, yes, json, login, source_login }.run()
+    }
+}

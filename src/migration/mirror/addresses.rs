@@ -1,0 +1,52 @@
+//! The addresses under which a standby has stored its source. They outlast restarts, and tell `quorate promote` where
+//! the source is.
+
+use std::net::IpAddr;
+
+use client::{LeaderClient, Remote, Target, Targets};
+use data::store::strong::{SOURCE_SIZE_MAX, STANDBY_SCHEME};
+use replies::ShardList;
+use tool::Failure;
+
+use super::send;
+use crate::follow::status;
+
+/// Returns the nodes of a cluster, those of its first shard first.
+pub(crate) fn members(node: &mut Remote) -> Result<Vec<Target>, Failure> {
+    let reply = node.call(&["SHARDS", "JSON"])?;
+    let list: ShardList =
+        serde_json::from_str(&reply.lossy_text()).map_err(|error| node.unreadable(error))?;
+    list.nodes().map(Target::parse).collect()
+}
+
+/// Whether an address means something else on each machine.
+pub(crate) fn is_local(address: &Target) -> bool {
+    address.host == "localhost" || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Returns the description for FOLLOW START, with as many of the addresses as fit.
+pub(crate) fn describe<'a>(addresses: impl IntoIterator<Item = &'a Target>) -> String {
+    let (mut kept, mut size) = (Vec::new(), STANDBY_SCHEME.len());
+    for address in addresses.into_iter().map(Target::to_string) {
+        if !kept.contains(&address) && size + address.len() <= SOURCE_SIZE_MAX {
+            size += address.len() + 1;
+            kept.push(address);
+        }
+    }
+    format!("{STANDBY_SCHEME}{}", kept.join(","))
+}
+
+/// Stores the source's members once one of them is missing. The first address stays, because it may be the only one
+/// that is reachable from here, such as that of a load balancer.
+pub(super) fn update(source: &mut Remote, target: &mut LeaderClient<'_>) -> Result<(), Failure> {
+    let shard = &status::fetch(target)?[0];
+    let Some(stored) = shard.standby_source() else { return Ok(()) };
+    let (stored, mut members) = (Targets::parse(stored)?, members(source)?);
+    members.retain(|member| !is_local(member) || is_local(&stored[0]));
+    let description = describe(stored[..1].iter().chain(&members).chain(&*stored));
+    if members.iter().any(|it| !stored.contains(it)) && shard.source.as_ref() != Some(&description)
+    {
+        send(target, &["FOLLOW", "START", &description, &shard.epoch.to_string()])?;
+    }
+    Ok(())
+}

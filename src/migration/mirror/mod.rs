@@ -1,0 +1,71 @@
+//! Keeps up what is not in the stream of commands: users, cluster-wide settings, scripts and versions.
+//!
+//! Each step compares the two sides and removes the differences, so it can be interrupted and repeated at any point.
+
+pub(crate) mod accounts;
+pub(crate) mod addresses;
+pub(crate) mod scripts;
+pub(crate) mod versions;
+
+use client::{LeaderClient, Remote, Value};
+use tool::{Failure, output::escape_controls};
+
+use accounts::Accounts;
+
+/// What follows besides the keys. The versions of a quorate source always do.
+pub(crate) enum Scope {
+    /// For a standby.
+    Everything,
+    Keys,
+    /// For `--copy-users`: the changes of users since this state of the source, once there is one.
+    Users(Option<Accounts>),
+}
+
+pub(crate) struct Mirror {
+    scope: Scope,
+    versions: versions::Versions,
+}
+
+impl Mirror {
+    pub(crate) fn new(scope: Scope) -> Self {
+        Self { scope, versions: versions::Versions::default() }
+    }
+
+    /// Brings the target up to date. Each of `primaries` must just have shown that it belongs to the followed source,
+    /// and has all acknowledged writes.
+    pub(crate) fn update(
+        &mut self,
+        primaries: &mut [Remote],
+        target: &mut LeaderClient<'_>,
+    ) -> Result<(), Failure> {
+        self.versions.raise(primaries, target)?;
+        let source = &mut primaries[0];
+        match &mut self.scope {
+            Scope::Everything => {
+                Accounts::of_source(source)?.replace(target)?;
+                scripts::copy(source, target)?;
+                addresses::update(source, target)
+            }
+            Scope::Keys => Ok(()),
+            Scope::Users(earlier) => {
+                let current = Accounts::of_source(source)?;
+                if let Some(earlier) = earlier {
+                    current.repeat_changes(earlier, target)?;
+                }
+                *earlier = Some(current);
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Sends a request once. A failure shows only its first two words, because the others may have password hashes.
+fn send<W: AsRef<[u8]>>(target: &mut LeaderClient<'_>, words: &[W]) -> Result<Value, Failure> {
+    let why = match target.try_call(words) {
+        Ok(Value::Error(why)) => escape_controls(why),
+        Ok(reply) => return Ok(reply),
+        Err(error) => error.to_string(),
+    };
+    let name = Vec::from_iter(words.iter().take(2).map(|it| String::from_utf8_lossy(it.as_ref())));
+    Err(Failure::Remote(format!("{} refuses {}: {why}", target.nodes.addresses, name.join(" "))))
+}

@@ -1,0 +1,80 @@
+//! `quorate demote`: makes a cluster the standby of another one, whatever it was before.
+
+use client::{ConnectOptions, LeaderClient, Retry, Targets};
+use serde_json::json;
+use tool::{
+    Failure,
+    output::{keys, print},
+};
+
+use super::{
+    POLL_INTERVAL, age, await_feeder, begin_epoch, count_keys, find_node, has_settled, not_fed,
+    with_members,
+};
+use crate::{follow::status, mirror::addresses};
+
+/// The options of `quorate demote`. Each field has the meaning of the flag or argument of that name.
+pub struct Demote {
+    pub nodes: Targets,
+    pub standby_of: Targets,
+    pub yes: bool,
+    pub json: bool,
+    pub login: ConnectOptions,
+    pub source_login: ConnectOptions,
+}
+
+impl Demote {
+    pub fn run(&self) -> Result<(), Failure> {
+        let Self { nodes, standby_of, .. } = self;
+        let own = with_members(nodes, &self.login.for_targets(nodes)?)?;
+        let cluster = &mut LeaderClient::new(&own);
+        let shards = status::fetch(cluster)?;
+        self.check(cluster).map_err(|failure| failure.and("nothing was changed"))?;
+        begin_epoch(cluster, &shards, &addresses::describe(&**standby_of))?;
+        if !self.json {
+            print(format_args!("fenced      {nodes} refuses writes, and copies {standby_of}\n"));
+        }
+        await_feeder(cluster, has_settled)?;
+        // The age is known once the users have followed too.
+        let mut retry = Retry::within(own.patience, POLL_INTERVAL);
+        while age(cluster)?.is_none() {
+            if !retry.pause() {
+                return Err(not_fed(cluster));
+            }
+        }
+        if self.json {
+            let report = json!({ "demoted": nodes.to_string(), "source": standby_of.to_string() });
+            print(format_args!("{report}\n"));
+        } else {
+            print(format_args!("demoted     {nodes} is a standby with a complete copy\n"));
+        }
+        Ok(())
+    }
+
+    fn check(&self, cluster: &mut LeaderClient<'_>) -> Result<(), Failure> {
+        let Self { nodes, standby_of, .. } = self;
+        let options = self.source_login.for_targets(standby_of)?;
+        let (mut node, shards) = find_node(standby_of, &options)?;
+        if shards.iter().any(|shard| shard.standby_source().is_some()) {
+            return Err(Failure::Refused(format!("{standby_of} is a standby; promote it first")));
+        }
+        let (own, other) = (cluster.call(&["INFO", "server"])?, node.call(&["INFO", "server"])?);
+        let is_member = |it: &client::Target| own.info_field("node") == Some(&it.to_string());
+        let members = addresses::members(&mut node)?;
+        if own.info_field("cluster_identity") == other.info_field("cluster_identity")
+            || members.iter().any(|it| is_member(it) && members.len() > 1)
+        {
+            return Err(Failure::Refused(format!("{nodes} and {standby_of} are the same cluster")));
+        }
+        let count = if self.yes { 0 } else { count_keys(cluster)? };
+        if count > 0 {
+            let source = with_members(&node.address.into(), &options)?;
+            let (count, new) = (keys(count), keys(count_keys(&mut LeaderClient::new(&source))?));
+            return Err(Failure::Refused(format!(
+                "{nodes} has {count}. They and its users would be replaced by the {new} and the users of \
+                 {standby_of}. If it may have writes that you need, take a backup first. Add --yes to go on"
+            )));
+        }
+        Ok(())
+    }
+}

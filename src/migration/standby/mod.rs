@@ -1,0 +1,147 @@
+//! A cluster that follows another one by itself, and the commands that change the roles
+//! (`docs/internals/standby.md`).
+
+mod demote;
+mod feeder;
+mod promote;
+
+use std::time::Duration;
+
+use client::{ConnectOptions, Info, LeaderClient, Nodes, Remote, Retry, Target, Targets};
+use data::store::strong::StrongDb;
+use tool::{Failure, output::escape_controls};
+
+use crate::{
+    follow::{
+        source::{SentinelAccess, Source},
+        status::{self, ShardStatus},
+    },
+    mirror::addresses,
+};
+pub use demote::Demote;
+pub use feeder::Feeder;
+pub use promote::Promote;
+
+/// How long a node may take to show that it serves.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a command waits for a cluster that makes no progress, unless `--timeout` is given.
+const PATIENCE: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How many attempts at a copy count as progress.
+const COPIES_MAX: u32 = 5;
+
+/// Connects to the first node whose cluster serves, and returns it with the state of all shards.
+fn find_node(
+    nodes: &[Target],
+    options: &ConnectOptions,
+) -> Result<(Remote, Vec<ShardStatus>), Failure> {
+    let probe = |address: &Target| {
+        let mut remote = Remote::open(address, &options.clone().with_timeout(Some(PROBE_TIMEOUT)))?;
+        let reply = remote.call(&["FOLLOW", "STATUS"])?;
+        Ok::<_, Failure>((remote, status::of_target(&reply, &address.clone().into())?))
+    };
+    let mut failures = Vec::new();
+    for address in nodes {
+        match probe(address) {
+            Ok(found) => return Ok(found),
+            Err(failure) => failures.push(failure.to_string()),
+        }
+    }
+    Err(Failure::Remote(failures.join("; ")))
+}
+
+/// Returns the nodes that were given, and the other members of their cluster, which stand in if those fail.
+fn with_members(given: &Targets, options: &ConnectOptions) -> Result<Nodes, Failure> {
+    let mut all = given.clone();
+    let patience = options.timeout().unwrap_or(PATIENCE);
+    let mut node = Remote::connect_any(given, options, patience)?;
+    let members = addresses::members(&mut node)?;
+    // A node that was reached under another name may be behind a tunnel, and its members' names may lead elsewhere.
+    let is_direct = |member: &Target| {
+        member.port == node.address.port
+            && (member.host == node.address.host
+                || addresses::is_local(member) && addresses::is_local(&node.address))
+    };
+    if members.iter().any(is_direct) {
+        all.extend(members);
+    }
+    Ok(Nodes { addresses: all, options: options.clone().with_timeout(None), patience })
+}
+
+fn open_source(address: &Target, options: &ConnectOptions) -> Result<Source, Failure> {
+    let no_sentinel = SentinelAccess { primary: None, password_file: None };
+    Source::open(address, options.clone(), &no_sentinel, false)
+}
+
+/// Makes a cluster with these shards a standby in a new epoch. Epoch 1 is left to the setting `standby-of`.
+fn begin_epoch(
+    cluster: &mut LeaderClient<'_>,
+    shards: &[ShardStatus],
+    source: &str,
+) -> Result<(), Failure> {
+    let epoch = shards.iter().fold(1, |last, shard| shard.epoch.max(last)) + 1;
+    cluster.call(&["FOLLOW", "START", source, &epoch.to_string()]).map(drop)
+}
+
+/// Returns the number of keys in all databases and shards.
+fn count_keys(cluster: &mut LeaderClient<'_>) -> Result<u64, Failure> {
+    // The connection is left in database 0.
+    let numbers = Vec::from_iter(StrongDb::all().map(StrongDb::number));
+    numbers.into_iter().rev().map(|db| cluster.count_keys(db)).sum()
+}
+
+/// Returns the age of a cluster's copy, if that is known.
+fn age(cluster: &mut LeaderClient<'_>) -> Result<Option<Duration>, Failure> {
+    let info = Info::of(&cluster.call(&["INFO", "replication"])?);
+    Ok(info.number("following_age_ms").map(Duration::from_millis))
+}
+
+/// Whether a standby has a complete copy, and is not loading another.
+fn has_settled(shard: &ShardStatus) -> bool {
+    shard.has_complete_copy() && shard.staged.is_empty()
+}
+
+/// Waits until `is_done` holds for all shards of a standby, for as long as it receives something.
+fn await_feeder(
+    standby: &mut LeaderClient<'_>,
+    is_done: impl Fn(&ShardStatus) -> bool,
+) -> Result<(), Failure> {
+    let patience = standby.nodes.patience;
+    let (mut retry, mut last) = (Retry::within(patience, POLL_INTERVAL), Vec::new());
+    let mut copies = 0;
+    loop {
+        let shards = status::fetch(standby)?;
+        if shards.iter().all(&is_done) {
+            return Ok(());
+        }
+        // A copy that keeps failing begins again and again.
+        copies += u32::from(copy_id(&shards).is_some() && copy_id(&shards) != copy_id(&last));
+        if shards != last && copies <= COPIES_MAX {
+            retry = Retry::within(patience, POLL_INTERVAL);
+        }
+        last = shards;
+        if !retry.pause() {
+            return Err(not_fed(standby));
+        }
+    }
+}
+
+/// Returns what tells the copy in progress from earlier attempts.
+fn copy_id(shards: &[ShardStatus]) -> Option<&str> {
+    let first = shards.first().filter(|first| !has_settled(first))?;
+    first.staged.values().chain(first.positions.values()).next()?.split(':').nth(1)
+}
+
+/// Returns the failure for a standby that does not get on, with the cause that its leader reports.
+fn not_fed(standby: &LeaderClient<'_>) -> Failure {
+    let status = LeaderClient::new(standby.nodes).try_call(&["STATUSJSON"]).ok();
+    let status =
+        status.and_then(|it| serde_json::from_str::<replies::Status>(&it.lossy_text()).ok());
+    let problem =
+        status.into_iter().flat_map(|it| it.problems).find(|it| it.name == "standby_behind");
+    let why = problem.map_or_else(|| "see its leader's log".into(), |it| escape_controls(it.text));
+    Failure::Remote(format!(
+        "{} does not catch up with its source: {why}",
+        standby.nodes.addresses[0]
+    ))
+}
