@@ -15,10 +15,14 @@ use base::{
 use data::store::strong::{Change, LIBRARIES_SIZE_MAX, Libraries, Library, StrongDb, has_deadline};
 use log::{
     Disk, DiskError, Entry, Owner,
-    backup::{self, Extension, Reader},
+    backup::{self, Extension, Reader, Writer},
 };
 use node::backup::{BackupReader, Piece};
-use tool::{Failure, Progress, files::InputFile};
+use tool::{
+    Failure, Progress,
+    files::{InputFile, OutputFile},
+    output::now_ms,
+};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{accounts::Accounts, shard_part::ShardPart};
@@ -32,6 +36,8 @@ const ADVICE: &str =
 const ACCOUNTS_SIZE_MAX: usize = 256 * 1024 * 1024;
 
 pub(super) type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
+
+pub(super) type Push<'a> = dyn FnMut(Entry<'_>) -> io::Result<()> + 'a;
 
 /// A summary of what a backup contains, collected entry by entry.
 #[derive(Debug, Default)]
@@ -193,7 +199,22 @@ pub(crate) struct Header {
 impl BackupFile {
     /// Opens a backup and checks it by reading it to the end.
     pub(crate) fn check(path: &Path) -> Result<Self, Failure> {
-        let input = InputFile::open(path, &[backup::MAGIC, CHECKPOINT_MAGIC], "a backup", ADVICE)?;
+        Self::read(InputFile::open(path, &[backup::MAGIC, CHECKPOINT_MAGIC], "a backup", ADVICE)?)
+    }
+
+    /// Returns a backup in the temporary file `output`, with the entries that `write` passes on.
+    pub(super) fn temporary(
+        output: &OutputFile,
+        name: String,
+        write: impl FnOnce(&mut Push<'_>) -> Result<(), Failure>,
+    ) -> Result<Self, Failure> {
+        let failed = |error| output.failure(&error);
+        let mut writer = Writer::new(output.file.try_clone()?, now_ms()).map_err(failed)?;
+        write(&mut |entry| writer.push(entry))?;
+        Self::read(InputFile::temporary(writer.finish().map_err(failed)?.0, name)?)
+    }
+
+    fn read(input: InputFile) -> Result<Self, Failure> {
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
         let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
         let mut record_entry = |entry: Entry<'_>| contents.record_entry(entry).map_err(malformed);

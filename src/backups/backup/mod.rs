@@ -53,6 +53,7 @@ use directory::{DirectoryScan, Item, read_directory};
 use file::Visit;
 pub(crate) use file::{BackupFile, Contents};
 use past::Past;
+pub(crate) use past::recover_unnamed;
 pub use recovery::Before;
 pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
 use replayed::write_replayed;

@@ -1,7 +1,7 @@
 //! `quorate backup --before`: the strong databases as they were at an earlier time
 //! (`docs/internals/history.md#listing-and-backing-up`).
 
-use std::{fmt::Write as _, io};
+use std::{env, fmt::Write as _, io};
 
 use base::shards::{ShardId, SlotSet};
 use log::Entry;
@@ -14,6 +14,7 @@ use tool::{
 };
 
 use super::{
+    file::BackupFile,
     recovery::{Before, Miss, MissKind, Recovery, recover},
     replayed::write_replayed,
     shard_part::ShardPart,
@@ -189,6 +190,16 @@ impl<'a> Past<'a> {
             }
         }
     }
+}
+
+/// Recovers the strong databases into a temporary file in `$TMPDIR`.
+pub(crate) fn recover_unnamed(groups: &[Group], before: &Before) -> Result<BackupFile, Failure> {
+    let output = OutputFile::temporary(&env::temp_dir())?;
+    let past = Past::recover(groups, before, &output)?;
+    if let Some(part) = past.part() {
+        return Err(refusal(before, &format!(": the history is only that of {part}"), &[]));
+    }
+    BackupFile::temporary(&output, format!("the state {before}"), |push| past.write(&output, push))
 }
 
 /// Refuses positions that don't fit the shards.

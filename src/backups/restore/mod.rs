@@ -78,19 +78,68 @@ struct Counts {
     libraries: usize,
 }
 
-impl Restore<'_> {
-    pub fn run(self) -> Result<(), Failure> {
-        match (&self.data, &self.rdb) {
-            (Some(path), _) | (_, Some(path)) if self.dry_run => self.forecast_new(path),
-            (Some(data), _) => self.fill_directory(data),
-            (_, Some(rdb)) => self.write_rdb(rdb),
-            _ => self.fill_cluster(&Targets::parse(self.to.as_deref().unwrap_or_default())?),
+impl<'a> Restore<'a> {
+    /// Returns the options that write all keys to a running cluster, for [`Self::run_with`].
+    pub(crate) fn to_cluster(to: String, login: LazyOptions<'a>) -> Self {
+        Self {
+            file: PathBuf::new(),
+            data: None,
+            to: Some(to),
+            rdb: None,
+            valkey: false,
+            selection: Selection::all(),
+            missing_only: false,
+            dry_run: false,
+            with_users: false,
+            only_users: false,
+            skip_users: false,
+            resume: Resume { resume: false, resume_file: None },
+            strict: false,
+            json: false,
+            login,
         }
     }
 
-    fn check(&self) -> Result<BackupFile, Failure> {
-        let backup =
-            BackupFile::check(&self.file).map_err(|failure| failure.and("nothing was restored"))?;
+    pub fn run(self) -> Result<(), Failure> {
+        self.check_destination()?;
+        let begun = Instant::now();
+        self.write(&BackupFile::check(&self.file).map_err(nothing_restored)?, begun)
+    }
+
+    /// Restores this backup instead of `file`.
+    pub(crate) fn run_with(&self, backup: &BackupFile) -> Result<(), Failure> {
+        self.write(backup, Instant::now())
+    }
+
+    /// Finds mistakes in the flags before the input is read, which may take long.
+    fn check_destination(&self) -> Result<(), Failure> {
+        if self.data.as_ref().is_some_and(s3::Address::is_s3) {
+            return Err(Failure::refused("a data directory can't be in S3"));
+        }
+        if let Some(to) = &self.to {
+            Destination::from_url(&Targets::parse(to)?)?;
+        }
+        match self.rdb.as_deref().filter(|path| *path != Path::new(STDIO)) {
+            Some(path) => OutputFile::create(path).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    fn write(&self, backup: &BackupFile, begun: Instant) -> Result<(), Failure> {
+        self.check(backup)?;
+        match (&self.data, &self.rdb) {
+            (Some(_), _) | (_, Some(_)) if self.dry_run => self.forecast_new(backup),
+            (Some(data), _) => self.fill_directory(backup, data, begun),
+            (_, Some(rdb)) => self.write_rdb(backup, rdb, begun),
+            _ => self.fill_cluster(
+                backup,
+                &Targets::parse(self.to.as_deref().unwrap_or_default())?,
+                begun,
+            ),
+        }
+    }
+
+    fn check(&self, backup: &BackupFile) -> Result<(), Failure> {
         if (self.with_users || self.only_users) && backup.contents.accounts.is_empty() {
             return Err(Failure::Refused(format!(
                 "{} has no users, because it was taken without --with-users; nothing was restored",
@@ -103,7 +152,7 @@ impl Restore<'_> {
                 if self.rdb.is_some() { "" } else { "; restore the other parts with --to" };
             warn(format_args!("{name} has only a part of its cluster: {part}{advice}"));
         }
-        Ok(backup)
+        Ok(())
     }
 
     /// Describes what the destination does not get, although no flag excludes it.
@@ -123,9 +172,13 @@ impl Restore<'_> {
         !restores_users && !self.skip_users && contents.accounts.users().next().is_some()
     }
 
-    fn fill_directory(&self, data: &Path) -> Result<(), Failure> {
-        let (begun, backup, shown) =
-            (Instant::now(), self.check()?, escape_controls(data.display()));
+    fn fill_directory(
+        &self,
+        backup: &BackupFile,
+        data: &Path,
+        begun: Instant,
+    ) -> Result<(), Failure> {
+        let shown = escape_controls(data.display());
         let failed =
             |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
         let mut directory = Directory::own(data).map_err(failed)?;
@@ -150,7 +203,7 @@ impl Restore<'_> {
         let saved = checkpoint.finish(&mut directory)?;
         drop(progress);
         let (records, tombstones) = (backup.contents.records(), backup.contents.tombstones);
-        let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
+        let users = if has_users { UserPlan::of_new_cluster(backup) } else { UserPlan::default() };
         if self.json {
             let report = json!({
                 "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
@@ -171,16 +224,15 @@ impl Restore<'_> {
                 ));
             }
         }
-        strict::check(self.strict, self.skipped(&backup))
+        strict::check(self.strict, self.skipped(backup))
     }
 
-    fn write_rdb(&self, path: &Path) -> Result<(), Failure> {
-        let (begun, mut output) = (Instant::now(), OutputFile::create(path)?);
-        let backup = self.check()?;
-        let routes = self.selection.routes(&backup, None).and_then(|routes| numbered(&routes));
+    fn write_rdb(&self, backup: &BackupFile, path: &Path, begun: Instant) -> Result<(), Failure> {
+        let mut output = OutputFile::create(path)?;
+        let routes = self.selection.routes(backup, None).and_then(|routes| numbered(&routes));
         let conversion = Conversion {
-            backup: &backup,
-            routes: routes.map_err(|failure| failure.and("nothing was restored"))?,
+            backup,
+            routes: routes.map_err(nothing_restored)?,
             selection: &self.selection,
             libraries: self.libraries(&backup.contents),
             dialect: if self.valkey { Dialect::Valkey } else { Dialect::Redis },
@@ -214,30 +266,25 @@ impl Restore<'_> {
                 "the users of the backup were left out, because an RDB file has none"
             ));
         }
-        strict::check(self.strict, self.skipped(&backup))
+        strict::check(self.strict, self.skipped(backup))
     }
 
     /// Reports what a new directory or RDB file would get.
-    fn forecast_new(&self, path: &Path) -> Result<(), Failure> {
-        let backup = self.check()?;
-        let routes = self.selection.routes(&backup, None)?;
+    fn forecast_new(&self, backup: &BackupFile) -> Result<(), Failure> {
+        let routes = self.selection.routes(backup, None)?;
         if self.rdb.is_some() {
             numbered(&routes)?;
-            if path != Path::new(STDIO) && path.symlink_metadata().is_ok() {
-                let name = escape_controls(path.display());
-                return Err(Failure::Refused(format!("{name} exists; choose another name")));
-            }
-        } else if path.exists() {
+        } else if let Some(path) = self.data.as_deref().filter(|path| path.exists()) {
             let entries =
                 fs::read_dir(path).map_err(|e| Failure::disk("read", path.display(), &e))?;
             let names = entries.flatten().map(|it| it.file_name().to_string_lossy().into_owned());
             check_empty(path, &Vec::from_iter(names))?;
         }
         let has_users = self.data.is_some() && !self.skip_users;
-        let users = if has_users { UserPlan::of_new_cluster(&backup) } else { UserPlan::default() };
-        let forecast = Forecast::make(&backup, (&self.selection, &routes), None)?;
-        self.print_forecast(&backup, &forecast, &users);
-        strict::check(self.strict, self.skipped(&backup))
+        let users = if has_users { UserPlan::of_new_cluster(backup) } else { UserPlan::default() };
+        let forecast = Forecast::make(backup, (&self.selection, &routes), None)?;
+        self.print_forecast(backup, &forecast, &users);
+        strict::check(self.strict, self.skipped(backup))
     }
 
     fn print_forecast(&self, backup: &BackupFile, forecast: &Forecast, users: &UserPlan) {
@@ -261,32 +308,35 @@ impl Restore<'_> {
         if self.only_users { Vec::new() } else { self.selection.libraries(contents) }
     }
 
-    fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
+    fn fill_cluster(
+        &self,
+        backup: &BackupFile,
+        to: &Targets,
+        begun: Instant,
+    ) -> Result<(), Failure> {
         let (options, url_database) =
             ((self.login)()?.for_targets(to)?, Destination::from_url(to)?);
-        let (begun, backup) = (Instant::now(), self.check()?);
-        let nothing = |failure: Failure| failure.and("nothing was restored");
         let routes = if self.only_users {
             Vec::new()
         } else {
-            self.selection.routes(&backup, url_database).map_err(nothing)?
+            self.selection.routes(backup, url_database).map_err(nothing_restored)?
         };
         let mut loader = self.connect(to, &options, &routes)?;
         let mut users = if self.with_users || self.only_users {
-            UserPlan::make(&backup, &mut loader).map_err(nothing)?
+            UserPlan::make(backup, &mut loader).map_err(nothing_restored)?
         } else {
             UserPlan::default()
         };
         if self.dry_run {
-            let forecast = Forecast::make(&backup, (&self.selection, &routes), Some(&mut loader))?;
-            self.print_forecast(&backup, &forecast, &users);
-            return strict::check(self.strict, forecast.refusals().chain(self.skipped(&backup)));
+            let forecast = Forecast::make(backup, (&self.selection, &routes), Some(&mut loader))?;
+            self.print_forecast(backup, &forecast, &users);
+            return strict::check(self.strict, forecast.refusals().chain(self.skipped(backup)));
         }
         let mut counts = Counts::default();
         let mut outcome = Ok(());
         if !self.only_users {
-            counts.libraries = self.prepare(&backup, &routes, &mut loader)?;
-            let read = self.write_keys(&backup, &routes, &mut loader, &mut counts);
+            counts.libraries = self.prepare(backup, &routes, &mut loader)?;
+            let read = self.write_keys(backup, &routes, &mut loader, &mut counts);
             outcome = loader.finish(read);
         }
         // A run that has failed is to be repeated, so its login must stay valid.
@@ -295,7 +345,7 @@ impl Restore<'_> {
         } else {
             users = UserPlan::default();
         }
-        let outcome = outcome.and_then(|()| strict::check(self.strict, self.skipped(&backup)));
+        let outcome = outcome.and_then(|()| strict::check(self.strict, self.skipped(backup)));
         if self.json {
             let (Counts { deleted, expired, libraries }, pipeline) = (counts, &loader.pipeline);
             let report = json!({
@@ -410,7 +460,11 @@ impl Restore<'_> {
     }
 }
 
-fn check_empty(directory: &Path, names: &[String]) -> Result<(), Failure> {
+fn nothing_restored(failure: Failure) -> Failure {
+    failure.and("nothing was restored")
+}
+
+pub(crate) fn check_empty(directory: &Path, names: &[String]) -> Result<(), Failure> {
     let Some(name) = names.iter().find(|name| is_content(name)) else { return Ok(()) };
     Err(Failure::Refused(format!(
         "{} is not empty, it has {}; choose a new directory",

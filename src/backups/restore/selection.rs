@@ -13,6 +13,7 @@ use super::collections::KeyAssembler;
 use crate::backup::{BackupFile, Contents};
 
 /// The choice of keys. `patterns` are the values of `--match`, and `excluded` those of `--exclude`.
+#[derive(PartialEq, Eq)]
 pub struct Selection {
     /// All databases that are wanted. [`Db::STRONG`] stands for all strong ones.
     pub db: Vec<Db>,
@@ -53,6 +54,17 @@ enum Item<'a> {
 }
 
 impl Selection {
+    pub(crate) fn all() -> Self {
+        Self {
+            db: Db::ALL.into(),
+            only_db: Vec::new(),
+            patterns: Vec::new(),
+            excluded: Vec::new(),
+            into_db: None,
+            skip_functions: false,
+        }
+    }
+
     /// Returns whether the patterns select a key.
     pub(super) fn has(&self, key: &[u8]) -> bool {
         let matches = |pattern: &OsString| glob::matches(pattern.as_encoded_bytes(), key);

@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::object::S3Object;
 use crate::{
     failure::Failure,
     output::{escape_controls, size},
@@ -25,7 +26,7 @@ const STEP_SIZE: u64 = 1024 * 1024;
 #[derive(Debug)]
 pub struct InputFile {
     file: File,
-    /// `None` if the input came from a pipe or standard input.
+    /// `None` if the input came from a pipe, standard input or S3.
     pub path: Option<PathBuf>,
     /// The name to show in messages.
     pub name: String,
@@ -38,6 +39,16 @@ impl InputFile {
     /// Opens a file that begins with one of `magics`. For any other file, the error says that it is not `kind`, and
     /// adds `advice`.
     pub fn open(path: &Path, magics: &[&[u8]], kind: &str, advice: &str) -> Result<Self, Failure> {
+        if let Some(object) = S3Object::at(path)? {
+            let (mut bytes, mut start) = (object.download()?, Vec::new());
+            let failed = |error| object.failure("download", &error);
+            bytes.by_ref().take(START_SIZE).read_to_end(&mut start).map_err(failed)?;
+            let name = object.address.to_string();
+            if !magics.iter().any(|magic| start.starts_with(magic)) {
+                return Err(Failure::Refused(format!("{name} is not {kind}; {advice}")));
+            }
+            return Ok(Self::temporary(spool(&start, bytes).map_err(failed)?, name)?);
+        }
         let is_stdin = path == Path::new(STDIO);
         let name =
             if is_stdin { "standard input".to_owned() } else { escape_controls(path.display()) };
@@ -72,6 +83,14 @@ impl InputFile {
             }
         };
         Ok(Self { size: file.metadata()?.len(), file, path, name, start })
+    }
+
+    /// Wraps a temporary file, which messages call `name`.
+    pub fn temporary(mut file: File, name: String) -> io::Result<Self> {
+        let mut start = Vec::new();
+        file.rewind()?;
+        (&file).take(START_SIZE).read_to_end(&mut start)?;
+        Ok(Self { size: file.metadata()?.len(), file, path: None, name, start })
     }
 
     pub fn rewound(&self) -> io::Result<&File> {

@@ -18,7 +18,7 @@ use os::PRIVATE_FILE_MODE;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::TempPath;
 
-use super::input::STDIO;
+use super::{input::STDIO, object::S3Object};
 use crate::{
     failure::Failure,
     output::{escape_controls, warn},
@@ -34,10 +34,22 @@ pub struct OutputFile {
     pub folder: PathBuf,
     /// The file's temporary name, on systems that can't create an unnamed file.
     temporary_name: Option<TempPath>,
+    /// Where the complete file is uploaded to, if `path` is an S3 address.
+    object: Option<S3Object>,
 }
 
 impl OutputFile {
     pub fn create(path: &Path) -> Result<Self, Failure> {
+        if let Some(object) = S3Object::at(path)? {
+            object.check_free()?;
+            let (path, name) = (Some(path.to_owned()), object.address.to_string());
+            return Ok(Self {
+                path,
+                name,
+                object: Some(object),
+                ..Self::temporary(&env::temp_dir())?
+            });
+        }
         if path == Path::new(STDIO) {
             if io::stdout().is_terminal() {
                 let text = "standard output is a terminal; redirect it, or name a file";
@@ -56,6 +68,7 @@ impl OutputFile {
                 name,
                 folder: env::temp_dir(),
                 temporary_name: None,
+                object: None,
             });
         }
         let name = escape_controls(path.display());
@@ -75,7 +88,21 @@ impl OutputFile {
             let (file, temporary_name) = made.into_parts();
             (file, Some(temporary_name))
         };
-        Ok(Self { file, path: Some(path.to_owned()), name, folder, temporary_name })
+        Ok(Self { file, path: Some(path.to_owned()), name, folder, temporary_name, object: None })
+    }
+
+    /// Creates a file in `folder` that never gets a name.
+    pub fn temporary(folder: &Path) -> Result<Self, Failure> {
+        let name = format!("a temporary file in {}", escape_controls(folder.display()));
+        let file = tempfile::tempfile_in(folder).map_err(|e| Failure::disk("create", &name, &e))?;
+        Ok(Self {
+            file,
+            path: None,
+            name,
+            folder: folder.to_owned(),
+            temporary_name: None,
+            object: None,
+        })
     }
 
     pub fn failure(&self, error: &io::Error) -> Failure {
@@ -87,6 +114,9 @@ impl OutputFile {
 
     /// Syncs the file and gives it its final name. Fails if another file has taken that name meanwhile.
     pub fn publish(&mut self) -> Result<(), Failure> {
+        if let Some(object) = &self.object {
+            return object.upload(&self.file);
+        }
         if self.file.metadata()?.is_file() {
             self.file.sync_all().map_err(|error| self.failure(&error))?;
         }
