@@ -740,6 +740,15 @@ impl Cluster {
         self.bootstrap.is_restored()
     }
 
+    /// Whether this node knows of no bootstrap, and its directory was not restored from a backup.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.lacks_identity()
+            && self.bootstrap.has_never_voted()
+            && self.bootstrap.directory_ids().is_empty()
+            && !self.guards_backup()
+    }
+
     /// Whether this incarnation has bootstrapped the cluster from empty directories.
     #[must_use]
     pub const fn has_bootstrapped_empty(&self) -> bool {

@@ -106,6 +106,19 @@ impl<D: Disk> CheckpointWriter<D> {
         if self.buffered.len() >= FRAME_SIZE { self.write_buffered(disk) } else { Ok(()) }
     }
 
+    /// Writes encoded entries as the first frame. A later call replaces them, and must pass as many entries and bytes.
+    ///
+    /// # Panics
+    /// If `payload` does not consist of whole entries.
+    pub fn write_first_frame(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
+        if self.frames == Seq(0) {
+            self.entries += count(payload).expect("a checkpoint consists of entries");
+            return self.write_frame(disk, Seq(0), payload);
+        }
+        let head = encode_head(self.seed, Seq(1), Seq(0), payload);
+        disk.write_parts(&self.file, HEADER_SIZE as u64, [&head, payload])
+    }
+
     /// Bytes written since the last [`CheckpointWriter::sync`].
     pub const fn unsynced(&self) -> u64 {
         self.size - self.synced

@@ -10,7 +10,7 @@ use super::{
     entry::Entry,
     frame::Seq,
     header::{HEADER_SIZE, Header, Kind, Owner},
-    identity::{Home, IDENTITY, Identity, Loss},
+    identity::{Format, Home, IDENTITY, Identity, Loss},
     kept::{self, File},
     scan::{Fault, Files, Finding, Progress, Scan, Source},
 };
@@ -80,6 +80,37 @@ impl Listing {
     /// Whether the node has lost data, and has not recovered yet.
     pub fn has_lost(&self) -> bool {
         self.identity.as_ref().is_some_and(|identity| identity.loss != Loss::None)
+    }
+
+    /// Whether the node's cluster was ever given a shard.
+    pub fn has_had_shards(&self) -> bool {
+        self.identity.as_ref().and_then(|identity| identity.format).is_some_and(Format::has_shards)
+    }
+
+    /// Returns the first frame of each segment, the oldest first.
+    pub fn segments(&self) -> Vec<Seq> {
+        self.files.iter().filter(|file| file.is_segment()).map(|file| file.first).collect()
+    }
+
+    /// Passes on the entries of the segment that begins with the frame `first`.
+    pub fn read_segment<D: Disk>(
+        &self,
+        disk: &mut D,
+        first: Seq,
+        visit: &mut dyn FnMut(Entry<'_>),
+    ) -> Result<(), ReadError> {
+        let segments = self.files.iter().filter(|file| file.is_segment() && file.first == first);
+        let mut files =
+            Files { all: false, checkpoints: vec![], segments: segments.map(source).collect() };
+        let mut visit = |_: &mut D, entry: Entry<'_>| {
+            visit(entry);
+            Ok(())
+        };
+        let mut scan = Scan::run(disk, self.owner, &mut files, &mut visit, &mut |_| {});
+        if let Ok(scan) = &mut scan {
+            scan.findings.retain(|finding| finding.fault != Fault::Gap { expected: Seq(1) });
+        }
+        self.judge(disk, &files, scan).map(drop)
     }
 
     /// Returns where reading can begin, the oldest first.

@@ -120,8 +120,7 @@ impl fmt::Display for OpenError {
         match self {
             Self::Archive => write!(
                 f,
-                "it is an archive, on which no node can run; make a backup from it with `quorate \
-                 backup`, and restore that"
+                "it is an archive, on which no node can run; use `quorate restore ARCHIVE --data DIR`"
             ),
             Self::Damage(findings) => {
                 for finding in findings.iter().take(3) {

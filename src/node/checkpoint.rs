@@ -241,6 +241,11 @@ impl Checkpoint {
         matches!(self.stage, Stage::Writing { .. })
     }
 
+    /// Whether the next entries are the first ones of a checkpoint.
+    pub(crate) const fn takes_first_entries(&self) -> bool {
+        self.takes_entries() && self.size == 0
+    }
+
     /// Counts `size` bytes of entries that were added to the checkpoint from outside the store.
     pub(crate) const fn on_entries(&mut self, size: usize) {
         self.size += size as u64;

@@ -62,7 +62,10 @@ impl Failure {
                 3.into()
             }
             Self::Node(
-                NodeError::Data { .. } | NodeError::Tls(_) | NodeError::Incompatible { .. },
+                NodeError::Data { .. }
+                | NodeError::Tls(_)
+                | NodeError::Restore(_)
+                | NodeError::Incompatible { .. },
             ) => 2.into(),
             Self::Node(NodeError::System(_)) | Self::Remote(_) => 1.into(),
         }

@@ -186,6 +186,8 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "HISTORY HELP" "Print this help";
     "history|read" 5 Server [] "admin noscript stale" ""
         "HISTORY READ file offset count" "Return the size of a file of the history, and up to 1 MiB of it";
+    "history|restored" 3 Server [] "admin noscript no_multi" ""
+        "HISTORY RESTORED identity,..." "Record which clusters this one was restored from";
     "latency|doctor" 2 Server [] "admin noscript loading stale" ""
         "LATENCY DOCTOR" "Say where the time of recent requests went";
     "latency|help" 2 Server [] "loading stale" ""

@@ -3,7 +3,7 @@
 
 use crate::{
     Action, Append, Found, LinkId, LogRead, Node, capacity::disk::entries_size,
-    checkpoint::CheckpointPart,
+    checkpoint::CheckpointPart, lineage,
 };
 use base::{
     probe::{Hook, Mutant, planted, reached},
@@ -253,6 +253,13 @@ impl Node {
             return None;
         }
         self.slice.clear();
+        if self.checkpoint.takes_first_entries() {
+            lineage::write_checkpoint(
+                self.cluster.identity(),
+                &self.replica.store,
+                &mut self.slice,
+            );
+        }
         if self.checkpoint.takes_entries()
             && self.strong.poll_checkpoint(
                 &mut self.replica.store.strong,

@@ -7,6 +7,7 @@
 use crate::{
     Action, LinkId, Node, capacity,
     conn::Ticket,
+    lineage,
     membership::Request,
     monitoring::problems::size,
     peers::{Peer, Service},
@@ -73,6 +74,7 @@ impl Node {
                 self.strong.suggest(next);
                 ""
             }
+            Ok(None) if !add && self.cluster.is_new() => lineage::HAS_NO_DATA,
             Ok(None) => "",
             Err(Objection::Unavailable(why)) => why,
             Err(Objection::Refused(why)) => {

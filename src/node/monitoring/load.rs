@@ -20,6 +20,7 @@ use super::{
 use crate::{capacity::disk::Space, conn::Ticket};
 use base::{
     limits::Limits,
+    members::ClusterIdentity,
     record::Db,
     time::{Instant, Millis},
 };
@@ -42,6 +43,8 @@ pub struct Measured {
     pub history: Option<super::history::History>,
     /// `None` without `--archive`.
     pub archive: Option<super::history::ArchiveState>,
+    /// The oldest cluster that had data in the archive when this node started.
+    pub archived_cluster: Option<ClusterIdentity>,
     pub certificate_ends: CertificateEnds,
     /// Resident memory of the process. This and the following figures are `None` if the system does not report them.
     pub resident_bytes: Option<u64>,

@@ -3,11 +3,13 @@
 use std::{
     fmt, io,
     path::PathBuf,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use tracing::{info, warn};
 
+use super::archived::ArchiveReader;
 use crate::{
     config::Fsync,
     disk::{directory::Directory, log_end::LogEnd},
@@ -24,13 +26,14 @@ use node::{Found, Node};
 const BOOT_SIZE_MAX: usize = 64;
 
 /// Where a node keeps its data, and how.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct DataOptions {
     /// The data directory. It is created if it does not exist.
     pub path: PathBuf,
     pub fsync: Fsync,
     /// The directory in which a subfolder gets a copy of the log and the checkpoints.
     pub archive: Option<PathBuf>,
+    pub archive_reader: Option<Arc<dyn ArchiveReader>>,
     /// Whether to set damaged files aside and continue with the intact data.
     pub repair: bool,
     /// Whether to take part in a disaster recovery start. The node then does not vote until that has happened, or until
@@ -74,6 +77,8 @@ pub enum NodeError {
     Disk(DiskError),
     /// The data is intact, but is incompatible with this node's settings.
     Incompatible { path: PathBuf, why: &'static str },
+    /// The empty data directory can't be restored from the archive.
+    Restore(String),
     /// Another system call failed.
     System(io::Error),
     /// The TLS files can't be used.
@@ -89,6 +94,7 @@ impl fmt::Display for NodeError {
                 write!(f, "data directory {}: {error}", path.display())
             }
             Self::Disk(error) => write!(f, "the disk failed: {error}"),
+            Self::Restore(why) => write!(f, "can't restore the empty data directory: {why}"),
             Self::System(error) => write!(f, "a system call failed: {error}"),
             Self::Tls(error) => error.fmt(f),
             Self::Incompatible { path, why } => {
@@ -129,6 +135,9 @@ pub(crate) fn open(
     let failed = |error| NodeError::Data { path: options.path.clone(), error };
     if options.disaster_start && !options.path.exists() {
         return Err(failed(OpenError::Empty));
+    }
+    if let Some(reader) = &options.archive_reader {
+        reader.prepare_directory().map_err(NodeError::Restore)?;
     }
     let mut directory = Directory::own(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
     let home = Home::of(members, SLOTS);

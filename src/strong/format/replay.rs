@@ -76,6 +76,21 @@ impl Stamp {
         Change::all(changes).flatten().find_map(time_in)
     }
 
+    /// Raises the position to the one that a part shows to be committed, and the time to that of an entry in it. This
+    /// finds the end of a log without its beginning.
+    pub fn advance(&mut self, part: &[u8]) {
+        let (committed, time_ms) = match Part::decode(part) {
+            Some(Part::Raft(Record::Commit(at))) => (at, None),
+            Some(Part::Begin(head)) => (head.snapshot.last, None),
+            Some(Part::Raft(Record::Entry {
+                entry: Entry { payload: Payload::Data(changes), .. },
+                ..
+            })) => (self.position(), Self::time_of(changes.own())),
+            other => (self.position(), other.and_then(|part| part.time_ms())),
+        };
+        *self = Self::new(committed.max(self.position()), time_ms.max(self.time_ms));
+    }
+
     pub(super) const fn new(at: Position, time_ms: Option<u64>) -> Self {
         Self { index: at.index.0, term: at.term.0, time_ms }
     }
@@ -201,6 +216,12 @@ impl Replay {
         self.shard_state.as_ref().filter(|shard_state| shard_state.is_sharded())
     }
 
+    /// Like [`Replay::sharded`], but also if the other shards have been removed or have not joined yet.
+    #[must_use]
+    pub const fn shard_state(&self) -> Option<&ShardState> {
+        self.shard_state.as_ref()
+    }
+
     /// Returns the committed users.
     #[must_use]
     pub const fn users(&self) -> &LoggedUsers {
@@ -213,7 +234,8 @@ impl Replay {
     }
 
     /// Returns the last entry that is applied, with the time of the last one that has data.
-    pub(super) const fn stamp(&self) -> Stamp {
+    #[must_use]
+    pub const fn stamp(&self) -> Stamp {
         Stamp::new(self.committed, self.time_ms)
     }
 
@@ -223,7 +245,8 @@ impl Replay {
     }
 
     /// Whether the log goes on from a state that the parts so far don't lead to.
-    pub(super) const fn is_stuck(&self) -> bool {
+    #[must_use]
+    pub const fn is_stuck(&self) -> bool {
         self.is_detached || self.has_gap()
     }
 

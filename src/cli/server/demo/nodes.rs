@@ -52,6 +52,7 @@ impl NodeSettings {
             path: self.path.clone(),
             fsync: Fsync::Always,
             archive: None,
+            archive_reader: None,
             repair: false,
             disaster_start: false,
             strong_databases: node::StrongDatabases::Auto,
