@@ -52,6 +52,7 @@ mod logins;
 mod lua;
 mod members;
 mod messages;
+mod minio;
 mod misread;
 mod monitoring;
 mod moving;

@@ -18,7 +18,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 const PLANTED_MAX: usize = 45;
 
 /// The folders of `src` that may use the operating system.
-const WITH_IO: [&str; 7] = ["backups", "cli", "client", "main.rs", "migration", "os", "tool"];
+const WITH_IO: [&str; 8] = ["backups", "cli", "client", "main.rs", "migration", "os", "s3", "tool"];
 
 /// The modules that work on a `Read` or `Write` that is handed in.
 const STREAMS: [&str; 2] = ["log/backup.rs", "/rdb"];
