@@ -32,7 +32,8 @@ impl History {
     fn warning(self, files: u64) -> Option<String> {
         (self.keep.0 > 0 && files > self.bytes_max).then(|| {
             format!(
-                "the next checkpoint ends it, because it needs {} and may take only {}; enlarge the disk",
+                "the next checkpoint ends it, because it needs {} and may take only {}; raise max-history-size, \
+                 or enlarge the disk",
                 size(files),
                 size(self.bytes_max)
             )

@@ -46,6 +46,7 @@ use tracing::{debug, info};
 use super::{config::Fsync, process::stop::Stopper};
 use archive::ArchiveThread;
 use base::{members::Configuration, time::Millis};
+use data::command::parameters::HistorySize;
 use directory::Directory;
 use free_space::FreeSpace;
 use log::{Appender, CheckpointWriter, DiskError, Seq};
@@ -181,7 +182,8 @@ impl DiskThreads {
         Ok(())
     }
 
-    pub(super) fn set_keep_history(&self, keep: Millis) {
+    pub(super) fn set_keep_history(&self, keep: Millis, size_max: HistorySize) {
+        self.retention.set_size_max(size_max);
         self.retention.keep_ms.store(keep.0, Ordering::Relaxed);
     }
 
@@ -195,7 +197,7 @@ impl DiskThreads {
         let history = measured.history.map_or(0, |history| history.bytes);
         measured.space = self.free_space.measure(history);
         if let Some((history, space)) = measured.history.as_mut().zip(measured.space.bytes) {
-            history.bytes_max = retention::bytes_max(space, room);
+            history.bytes_max = self.retention.bytes_max(space, room);
         }
         self.retention.room.store(room, Ordering::Relaxed);
         let space = measured.space.bytes.map(|(free, total)| (free - history, total));

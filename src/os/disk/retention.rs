@@ -20,14 +20,13 @@ use super::{
     log_thread::lock,
 };
 use base::time::Millis;
+use data::command::parameters::HistorySize;
 use log::{
     DiskError,
     kept::{Kept, Policy},
 };
 use node::History;
 
-/// History takes at most this part of its disk.
-const DISK_PART: u64 = 10;
 /// The shortest and the longest time between two checks of the history's age.
 const CHECK_EVERY_MIN: Duration = Duration::from_secs(1);
 const CHECK_EVERY_MAX: Duration = Duration::from_secs(10);
@@ -37,6 +36,8 @@ const CHECK_EVERY_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Retention {
     /// The value of `keep-history`. It is unlimited until the node's settings are known.
     pub(super) keep_ms: AtomicU64,
+    /// The value of `max-history-size`, which is unlimited until then too.
+    size_max: Mutex<HistorySize>,
     /// The free bytes that the node wants for its next checkpoint.
     pub(super) room: AtomicU64,
     /// When the directory was created, in Unix milliseconds.
@@ -46,17 +47,19 @@ pub(super) struct Retention {
     is_requested: AtomicBool,
 }
 
-/// When a directory's history was trimmed, and with which setting.
+/// When a directory's history was trimmed, and with which settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trimmed {
     at: Instant,
     keep_ms: u64,
+    size_max: HistorySize,
 }
 
 impl Retention {
     pub(super) fn new(created_ms: u64) -> Self {
         Self {
             keep_ms: AtomicU64::new(u64::MAX),
+            size_max: Mutex::new(HistorySize::Bytes(u64::MAX)),
             room: AtomicU64::new(0),
             created_ms,
             last: Mutex::new(None),
@@ -64,8 +67,18 @@ impl Retention {
         }
     }
 
+    pub(super) fn set_size_max(&self, size_max: HistorySize) {
+        *lock(&self.size_max) = size_max;
+    }
+
+    /// Returns how large the history may be after the next checkpoint. `space` has the free bytes, including those of
+    /// the history, and the disk's size.
+    pub(super) fn bytes_max(&self, space: (u64, u64), room: u64) -> u64 {
+        if shortfall(space, room) > 0 { 0 } else { lock(&self.size_max).on_disk_of(space.1) }
+    }
+
     /// Returns the history of the data directory, or `None` if it could not be trimmed. The caller measures the disk,
-    /// and sets [`History::bytes_max`] by [`bytes_max`].
+    /// and sets [`History::bytes_max`] by [`Retention::bytes_max`].
     pub(super) fn history(&self) -> Option<History> {
         let (_, kept) = (*lock(&self.last))?;
         let Kept { bytes, since_ms } = kept?;
@@ -82,15 +95,19 @@ impl Retention {
         (is_in_the_way || self.is_due(trimmed)) && !self.is_requested.swap(true, Relaxed)
     }
 
-    pub(super) fn is_due(&self, Trimmed { at, keep_ms }: Trimmed) -> bool {
+    pub(super) fn is_due(&self, Trimmed { at, keep_ms, size_max }: Trimmed) -> bool {
         let every = Duration::from_millis(keep_ms).clamp(CHECK_EVERY_MIN, CHECK_EVERY_MAX);
-        keep_ms != self.keep_ms.load(Relaxed) || at.elapsed() >= every
+        keep_ms != self.keep_ms.load(Relaxed)
+            || size_max != *lock(&self.size_max)
+            || at.elapsed() >= every
     }
 
     /// Trims the history of the data directory. A failure does not stop the node, which needs none of these files.
     pub(super) fn trim(&self, directory: &Directory) {
         self.is_requested.store(false, Relaxed);
-        let (trimmed, kept) = self.trim_leaving(directory, self.room.load(Relaxed));
+        let (keep_ms, size_max) = (self.keep_ms.load(Relaxed), *lock(&self.size_max));
+        let kept = trim(directory, Millis(keep_ms), size_max, self.room.load(Relaxed));
+        let trimmed = Trimmed { at: Instant::now(), keep_ms, size_max };
         let before = lock(&self.last).replace((trimmed, kept.as_ref().ok().copied()));
         if let Err(error) = kept
             && before.is_none_or(|(_, kept)| kept.is_some())
@@ -99,28 +116,33 @@ impl Retention {
         }
     }
 
-    /// Trims the history of any directory, so that `room` bytes can be written there without a warning.
+    /// Trims an archive, to which `max-history-size` does not apply, so that `room` bytes can be written there without a warning.
     pub(super) fn trim_leaving(
         &self,
         directory: &Directory,
         room: u64,
     ) -> (Trimmed, Result<Kept, DiskError>) {
-        let (keep_ms, now_ms) = (self.keep_ms.load(Relaxed), unix_ms(SystemTime::now()));
-        let trim = |bytes_max| directory.trim_history(Policy { keep_ms, bytes_max }, now_ms);
-        let space = || free_and_total(directory.path());
-        let kept = trim(space().map_or(u64::MAX, |(_, total)| total / DISK_PART));
-        let kept = kept.and_then(|kept| match space().map_or(0, |space| shortfall(space, room)) {
-            0 => Ok(kept),
-            missing => trim(kept.bytes.saturating_sub(missing)),
-        });
-        (Trimmed { at: Instant::now(), keep_ms }, kept)
+        let (keep_ms, size_max) = (self.keep_ms.load(Relaxed), *lock(&self.size_max));
+        let kept = trim(directory, Millis(keep_ms), HistorySize::DEFAULT, room);
+        (Trimmed { at: Instant::now(), keep_ms, size_max }, kept)
     }
 }
 
-/// Returns how large the history may be after the next checkpoint. `space` has the free bytes, including those of the
-/// history, and the disk's size.
-pub(super) fn bytes_max(space: (u64, u64), room: u64) -> u64 {
-    if shortfall(space, room) > 0 { 0 } else { space.1 / DISK_PART }
+/// Trims the history of any directory to an age and a size, and so that `room` bytes can be written without a warning.
+pub(super) fn trim(
+    directory: &Directory,
+    Millis(keep_ms): Millis,
+    size_max: HistorySize,
+    room: u64,
+) -> Result<Kept, DiskError> {
+    let now_ms = unix_ms(SystemTime::now());
+    let trim = |bytes_max| directory.trim_history(Policy { keep_ms, bytes_max }, now_ms);
+    let space = || free_and_total(directory.path());
+    let kept = trim(size_max.on_disk_of(space().map_or(u64::MAX, |(_, total)| total)))?;
+    match space().map_or(0, |space| shortfall(space, room)) {
+        0 => Ok(kept),
+        missing => trim(kept.bytes.saturating_sub(missing)),
+    }
 }
 
 /// Returns how many more bytes should be free.

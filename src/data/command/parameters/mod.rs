@@ -3,11 +3,13 @@
 //! There are three tables: the [`SETTINGS`] that can be changed while a node runs, the parameters that describe the
 //! node, and those that have no effect ([`tuning`]). Any other name is unknown.
 
+mod history_size;
 mod settings;
 pub(super) mod values;
 
 use std::{fmt, net::SocketAddr, path::Path};
 
+pub use history_size::HistorySize;
 pub use settings::{SETTINGS, SettingSpec, Settings, TCP_KEEPALIVE_SECONDS, warn_if_ambiguous};
 pub use values::{NO_MEMORY_VALUE, NOT_A_SIZE, Reason, bytes};
 

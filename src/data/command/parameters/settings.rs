@@ -7,7 +7,10 @@
 
 use std::str::FromStr;
 
-use super::values::{self, NO_MEMORY_VALUE, NOT_A_SIZE, Reason, boolean, integer, yes_or_no};
+use super::{
+    HistorySize,
+    values::{self, NO_MEMORY_VALUE, NOT_A_SIZE, Reason, boolean, integer, yes_or_no},
+};
 use crate::{
     command::{
         client_memory::{ClientMemory, OutputLimits},
@@ -153,9 +156,14 @@ settings! {
     keep_history: Millis = Millis(24 * HOUR_MS),
         config "keep-history", flag "keep-history" "DURATION",
         help "Keep old data this long for recovery",
-        details "Old checkpoints and log segments take at most a tenth of the disk, and are removed earlier if it gets \
-                 short. Give a time with a unit, like 90m or 7d. 0 turns it off.",
+        details "Give a time with a unit, like 90m or 7d. 0 turns it off.",
         parse keep_history(text), format with_unit;
+
+    history_size_max: HistorySize = HistorySize::DEFAULT,
+        config "max-history-size", flag "max-history-size" "SIZE",
+        help "Limit the old data on disk",
+        details "Give a size like 20gb, or a share of the disk. Less is kept if the disk gets short.",
+        parse HistorySize::parse(text);
 
     clients_max: usize = limits.clients_max,
         config "maxclients", flag "max-clients" "N",
