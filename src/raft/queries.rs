@@ -133,6 +133,19 @@ impl Raft {
         self.local.holds_messages()
     }
 
+    /// Returns the oldest position that is known to be [in the log](Raft::is_in_log).
+    #[must_use]
+    pub fn oldest(&self) -> Position {
+        let log = &self.local.log;
+        log.known_position(log.oldest()).unwrap_or_else(|| log.base())
+    }
+
+    /// Returns the last entry that is no longer in memory.
+    #[must_use]
+    pub const fn last_dropped(&self) -> Index {
+        self.local.log.base().index
+    }
+
     /// Returns the entry at `index`, if it is in memory.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {

@@ -27,6 +27,7 @@
 //! | `upgrade` | the import of the keys of a release before Raft |
 //! | `format` | the contents of entries, checkpoints and backups |
 //! | `replication` | Raft, the entries that are applied, the disk, and snapshots for followers |
+//! | `standbys` | the registration of standbys, and the entries that each reads next |
 //! | `pubsub` | subscriber counts, and committed entries for subscribers and caching clients |
 //! | `shard` | what every member keeps if there are several shards |
 //! | `client` | the requests of this node's clients, until they are answered |
@@ -47,6 +48,7 @@ pub mod records;
 mod replication;
 mod request_id;
 mod shard;
+mod standbys;
 mod turn;
 mod upgrade;
 
@@ -84,6 +86,10 @@ pub use crate::{
     shard::{
         rollback::{Certainty, Rollback, unverified},
         transfer::{Obstacle, Progress, Step, Transfer},
+    },
+    standbys::{
+        StandbyLimits,
+        tail::{Gap, LogPosition},
     },
     turn::{Hooks, RequestWatcher, Turn},
     upgrade::Import,

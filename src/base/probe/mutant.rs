@@ -324,6 +324,10 @@ named! {
         LagPassesForCurrent => "lag_passes_for_current",
         /// A cut-over waits only for the writes before it has fenced the source.
         OpensBeforeFence => "opens_before_fence",
+        /// A member continues the stream of a standby whose position is from another history of the log.
+        ResumesAnyHistory => "resumes_any_history",
+        /// A member that lacks the entries after a standby's position continues with those that it has.
+        ResumesAfterGap => "resumes_after_gap",
         /// A late request makes a promoted cluster a standby again.
         RepeatsStandbyEpoch => "repeats_standby_epoch",
         /// A promotion does not bring over the last changes of users.

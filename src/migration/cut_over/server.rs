@@ -9,7 +9,7 @@ use client::{ConnectOptions, Info, Remote, Target, Value, elements};
 use tool::Failure;
 
 use super::quorate_fence;
-use crate::follow::{link, position::Point, status};
+use crate::follow::{link, position::Point, source::Primary, status};
 
 const MIN_REPLICAS: &str = "min-replicas-to-write";
 /// The fence adds this number to `min-replicas-to-write`, so that a later run can tell the earlier value.
@@ -48,6 +48,8 @@ pub(super) struct Server {
     pub(super) remote: Remote,
     kind: Kind,
     fence: Fence,
+    /// See [`Primary::log_id`].
+    log_id: Option<String>,
     /// The length of the pause, once it has begun.
     pause: Option<Duration>,
     /// Why the settings could not be written to the configuration file.
@@ -56,7 +58,16 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn open(address: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
-        let mut remote = Remote::open(address, options)?;
+        Self::of_primary(&Primary::of_all_slots(address.clone()), options)
+    }
+
+    /// Like `open`. A member whose log is followed stands for its own shard alone, on any port.
+    pub(super) fn of_primary(primary: &Primary, options: &ConnectOptions) -> Result<Self, Failure> {
+        let (mut remote, log_id) =
+            (Remote::open(&primary.address, options)?, primary.log_id.clone());
+        if log_id.is_some() {
+            remote.call(&link::AS_STANDBY)?;
+        }
         let info = remote.call(&["INFO"])?;
         let (kind, is_fenced) = if info.info_field("quorate_version").is_some() {
             let has_weak_databases = info.info_field("strong_databases") != Some("all");
@@ -81,7 +92,7 @@ impl Server {
             (Kind::Redis(redis), value >= FENCE && max_lag > 0)
         };
         let fence = if is_fenced { Fence::Inherited } else { Fence::Absent };
-        Ok(Self { remote, kind, fence, pause: None, unsaved: None })
+        Ok(Self { remote, kind, fence, log_id, pause: None, unsaved: None })
     }
 
     pub(super) const fn address(&self) -> &Target {
@@ -110,7 +121,9 @@ impl Server {
 
     /// Returns a point behind all writes that this primary has acknowledged. `None` if it has no stream.
     pub(super) fn end_of_stream(&mut self) -> Result<Option<Point>, Failure> {
-        if self.is_quorate() {
+        if let Some(id) = &self.log_id {
+            return Point::end_of_log(&mut self.remote, id).map(Some);
+        } else if self.is_quorate() {
             return self.end_of_quorate_stream();
         }
         let info = self.replication()?;
@@ -125,7 +138,7 @@ impl Server {
     /// leader answer.
     fn end_of_quorate_stream(&mut self) -> Result<Option<Point>, Failure> {
         let end = |info: Value| Point::of(&info, "psync_replid", "psync_offset");
-        let Some(Point { id, offset }) = end(self.replication()?) else { return Ok(None) };
+        let Some(Point { id, offset, .. }) = end(self.replication()?) else { return Ok(None) };
         let timeout = self.pause.or_else(|| self.remote.options.timeout());
         let options = self.remote.options.clone().with_timeout(timeout);
         link::await_acknowledged_writes(self.address(), &options, &id, offset).map_err(
@@ -245,6 +258,9 @@ impl Server {
             return Ok(());
         }
         self.remote.reopen()?;
+        if self.log_id.is_some() {
+            self.remote.call(&link::AS_STANDBY)?;
+        }
         self.lift()?;
         if self.is_quorate() { Ok(()) } else { self.save() }
     }

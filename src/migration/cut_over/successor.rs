@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeMap, slice, time::Duration};
 
-use base::slot::SLOTS;
 use client::{BUSY_TIMEOUT, ConnectOptions, Info, Remote, Retry, Targets, Value};
 use tool::{Failure, output::size};
 
 use super::{replicas, server::Server};
 use crate::follow::{
     position::{Point, Position},
-    source::Primary,
+    source::{Primary, Source},
     status,
 };
 
@@ -63,6 +62,12 @@ impl Successor {
         self.may_be_open
     }
 
+    /// Makes `source` name the primaries of the kind of stream that this target follows.
+    pub(super) fn choose_stream(&mut self, source: &mut Source) -> Result<(), Failure> {
+        let Kind::Quorate(remote) = &mut self.kind else { return Ok(()) };
+        source.choose_stream(&status::of_target(&remote.call(&["FOLLOW", "STATUS"])?, &self.nodes)?)
+    }
+
     /// Returns the source databases that are followed, or none if all are.
     pub(super) fn followed_databases(&mut self) -> Result<Vec<u64>, Failure> {
         let Kind::Quorate(remote) = &mut self.kind else { return Ok(Vec::new()) };
@@ -90,7 +95,7 @@ impl Successor {
         Ok(self.may_be_open)
     }
 
-    /// Returns the number of bytes by which the slowest shard falls short of the goals.
+    /// Returns the number of bytes, or of entries of a log, by which the slowest shard falls short of the goals.
     pub(super) fn lag(&mut self, goals: &[Goal]) -> Result<u64, Failure> {
         let lag = self.lag_of_closed_shards(goals)?;
         if self.may_be_open {
@@ -114,7 +119,14 @@ impl Successor {
                 let shards = status::of_target(&remote.call(&["FOLLOW", "STATUS"])?, &self.nodes)?;
                 self.is_staging = shards.iter().any(|shard| !shard.staged.is_empty());
                 let stream = |(name, text): (String, String)| {
-                    (name, Position::parse(&text).map(|it| Point { id: it.id, offset: it.offset }))
+                    (
+                        name,
+                        Position::parse(&text).map(|it| Point {
+                            id: it.id,
+                            offset: it.offset,
+                            stamp: it.stamp,
+                        }),
+                    )
                 };
                 let streams = |shard: status::ShardStatus| {
                     shard.source.map(|_| shard.positions.into_iter().map(stream).collect())
@@ -125,8 +137,7 @@ impl Successor {
                 let info = server.remote.call(&["INFO"])?;
                 let point = Point::of(&info, "master_replid", "slave_repl_offset");
                 let point = point.filter(|_| info.info_field("master_link_status") == Some("up"));
-                let all =
-                    Primary { address: server.address().clone(), slots: vec![(0, SLOTS - 1)] };
+                let all = Primary::of_all_slots(server.address().clone());
                 let is_replica = info.info_field("role") != Some("master");
                 if is_replica {
                     check_no_command_failed(&info, &self.nodes)?;
@@ -243,7 +254,7 @@ fn lift_replicas(primary: &mut Server) -> Result<Vec<String>, Failure> {
     Ok(missed)
 }
 
-/// Returns the number of bytes that a shard lacks. The error continues a sentence that begins with the target's name.
+/// Returns how much a shard lacks. The error continues a sentence that begins with the target's name.
 fn lag(streams: &Streams, goals: &[Goal]) -> Result<u64, String> {
     if streams.is_empty() || streams.values().any(Option::is_none) {
         return Err("has no complete copy yet; wait until it is following".to_owned());
@@ -251,6 +262,7 @@ fn lag(streams: &Streams, goals: &[Goal]) -> Result<u64, String> {
     goals.iter().try_fold(0_u64, |total, Goal { primary, end }| {
         let reached = streams.get(&primary.stream()).and_then(Option::as_ref);
         match reached.zip(end.as_ref()) {
+Some((reached, end)) if reached.id == end.id && reached.contradicts(end) => Err(format!("has writes that {} has lost, and lacks its newer ones", primary.address)),
             Some((reached, end)) if reached.id == end.id && streams.len() == goals.len() => {
                 Ok(total.saturating_add(end.offset.saturating_sub(reached.offset)))
             }

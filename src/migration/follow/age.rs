@@ -53,7 +53,11 @@ impl Age {
             // A source that is a copy itself passes its age on.
             source_age_ms =
                 source_age_ms.max(Info::of(&info).number("following_age_ms").unwrap_or(0));
-            let Ok(end) = end_of_stream(&mut remote, &info) else { return };
+            let end = match &primary.log_id {
+                Some(id) => Point::end_of_log(&mut remote, id).map(Some),
+                None => end_of_stream(&mut remote, &info),
+            };
+            let Ok(end) = end else { return };
             self.remotes.push(remote);
             let Some(end) = end else { return };
             ends.push((primary.stream(), end));
@@ -87,5 +91,9 @@ fn end_of_stream(remote: &mut Remote, info: &Value) -> Result<Option<Point>, too
     }
     let reply = remote.request(&["REPLCONF", "GETOFFSET"])?;
     let [id, Value::Integer(offset)] = elements(&reply) else { return Ok(None) };
-    Ok(u64::try_from(*offset).ok().map(|offset| Point { id: id.lossy_text().into_owned(), offset }))
+    Ok(u64::try_from(*offset).ok().map(|offset| Point {
+        id: id.lossy_text().into_owned(),
+        offset,
+        stamp: None,
+    }))
 }

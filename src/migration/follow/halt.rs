@@ -25,6 +25,14 @@ impl Halt {
         Self::Failed(Failure::Remote(text))
     }
 
+    /// Refuses a source whose data does not continue the target's copy.
+    pub(super) fn needs_consent(why: &str) -> Self {
+        Self::refused(format!(
+            "{why}. The source may have lost its data, and a new copy would delete that here too. To keep it and \
+             take writes, send FOLLOW STOP"
+        ))
+    }
+
     pub(super) const fn refused(text: String) -> Self {
         Self::Failed(Failure::Refused(text))
     }

@@ -14,13 +14,18 @@ use tool::{Failure, output::escape_controls, runtime};
 
 use super::{
     halt::Halt,
-    position::{self, Position},
+    position::{self, Position, Stamp},
+    source::Primary,
     spool::Spool,
 };
 
 /// A source that sends nothing for this long is lost. It is the default of `repl-timeout` in Redis, which sends a
 /// newline or a PING at least every 10 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The same for a member that serves its log, except during a copy. It sends something every second.
+const LOG_SILENCE_MAX: Duration = Duration::from_secs(4);
+/// Makes a connection that of a standby: PSYNC takes positions in the log, and FOLLOW acts on the node's own shard.
+pub(crate) const AS_STANDBY: [&str; 3] = ["REPLCONF", "capa", "quorate-log"];
 /// The longest time between a commit and its acknowledgement.
 const TICK: Duration = Duration::from_millis(10);
 /// An acknowledgement is repeated after this long, which keeps the source from timing out.
@@ -53,8 +58,10 @@ enum Product {
 pub(super) enum Answer {
     /// The stream continues at the requested offset, with this replication id.
     Continue(String),
-    /// A snapshot follows, and then the stream after this id and offset.
-    Snapshot(String, u64),
+    /// This member can't continue its log from that position, for this reason. Another one may.
+    NoLog(String),
+    /// A snapshot follows, and then the stream after this position, which has no settings yet.
+    Snapshot(Position),
 }
 
 pub(super) struct Link {
@@ -64,21 +71,25 @@ pub(super) struct Link {
     product: Product,
     /// The replication id in the request.
     id: String,
+    /// Whether the stream is the log of a quorate source.
+    is_log: bool,
 }
 
 impl Link {
     /// Connects, and asks for the stream after `from`, or else for a snapshot. It does not wait for the answer, which a
     /// source may delay by seconds.
     pub(super) fn request(
-        address: &Target,
+        primary: &Primary,
         options: &ConnectOptions,
         from: Option<&Position>,
     ) -> Result<Self, Halt> {
+        let (address, is_log) = (&primary.address, primary.log_id.is_some());
+        let timeout = if is_log { LOG_SILENCE_MAX } else { SILENCE_MAX };
         let lost = |error| Halt::Lost(address.unreachable(&error).to_string());
-        let mut connection =
-            Connection::open(address, options, false, SILENCE_MAX).map_err(lost)?;
+        let mut connection = Connection::open(address, options, false, timeout).map_err(lost)?;
+        let capability = if is_log { AS_STANDBY[2] } else { "psync2" };
         let reply =
-            connection.call(&["REPLCONF", "capa", "eof", "capa", "psync2"]).map_err(lost)?;
+            connection.call(&["REPLCONF", "capa", "eof", "capa", capability]).map_err(lost)?;
         if let Some(error) = reply.error() {
             return Err(refusal(address, error));
         }
@@ -87,7 +98,8 @@ impl Link {
             return Err(Halt::Lost(format!("{address} is shutting down")));
         }
         let mut product = Product::Quorate;
-        if connection.server.as_deref() != Some("quorate")
+        if !is_log
+            && connection.server.as_deref() != Some("quorate")
             && info.info_field("quorate_version").is_none()
         {
             // Valkey may call itself Redis, but only Redis refuses this option.
@@ -96,10 +108,19 @@ impl Link {
         }
         let (id, next) = match from {
             Some(from) => (from.id.clone(), (from.offset + 1).to_string()),
-            None => ("?".to_owned(), "-1".to_owned()),
+            None => (primary.log_id.as_deref().unwrap_or("?").to_owned(), "-1".to_owned()),
         };
-        send(&mut connection, &["PSYNC", &id, &next]).map_err(lost)?;
-        Ok(Self { address: address.clone(), connection, options: options.clone(), product, id })
+        let stamp = from.and_then(|from| from.stamp).map(|stamp| stamp.to_string());
+        let request = ["PSYNC", &id, &next].into_iter().chain(stamp.as_deref());
+        send(&mut connection, &Vec::from_iter(request)).map_err(lost)?;
+        Ok(Self {
+            address: address.clone(),
+            connection,
+            options: options.clone(),
+            product,
+            id,
+            is_log,
+        })
     }
 
     pub(super) fn answer(&mut self) -> Result<Answer, Halt> {
@@ -112,7 +133,9 @@ impl Link {
         };
         let lost = |error| Halt::Lost(self.address.unreachable(&error).to_string());
         let reply = read().map_err(lost)?;
-        if let Some(error) = reply.error() {
+        if let Some(why) = reply.error().and_then(|error| error.strip_prefix("NOLOG ")) {
+            return Ok(Answer::NoLog(escape_controls(why)));
+        } else if let Some(error) = reply.error() {
             return Err(refusal(&self.address, error));
         }
         if self.product == Product::Valkey {
@@ -156,9 +179,12 @@ impl Link {
         let (mut can_send, mut is_ack_requested) = (true, false);
         while spool.why_ended().is_none() {
             let offset = if self.product == Product::Quorate { committed.load(Relaxed) } else { 0 };
+            // Each acknowledgement costs the source a turn, and only a backlog's offset is worth that.
+            let is_new = |last| last != offset && !self.is_log;
+            let silence_max = if self.is_log && offset > 0 { LOG_SILENCE_MAX } else { SILENCE_MAX };
             if can_send
                 && acknowledged
-                    .is_none_or(|(last, at)| last != offset || runtime::since(at) >= ACK_INTERVAL)
+                    .is_none_or(|(last, at)| is_new(last) || runtime::since(at) >= ACK_INTERVAL)
             {
                 // After a failed write, the bytes that have arrived are still read.
                 can_send =
@@ -176,8 +202,8 @@ impl Link {
                     Ok(size) => held = size,
                     Err(error) if !is_quiet(&error) => return Err(error),
                     Err(_) if !can_send => return Err(io::Error::other("it does not read")),
-                    Err(_) if runtime::since(heard) >= SILENCE_MAX => {
-                        let seconds = SILENCE_MAX.as_secs();
+                    Err(_) if runtime::since(heard) >= silence_max => {
+                        let seconds = silence_max.as_secs();
                         return Err(io::Error::other(format!("it sent nothing for {seconds} s")));
                     }
                     Err(_) => continue,
@@ -203,7 +229,12 @@ pub(crate) fn await_acknowledged_writes(
     id: &str,
     offset: u64,
 ) -> Result<(), Failure> {
-    Link::request(node, options, Some(&Position::new(id.to_owned(), offset, 0)))?.answer()?;
+    Link::request(
+        &Primary::of_all_slots(node.clone()),
+        options,
+        Some(&Position::new(id.to_owned(), offset, 0)),
+    )?
+    .answer()?;
     Ok(())
 }
 
@@ -228,7 +259,11 @@ fn parse_answer(text: &str, requested: &str) -> Option<Answer> {
         ["CONTINUE"] => id(requested).map(Answer::Continue),
         ["CONTINUE", new] => id(requested).and_then(|_| id(new)).map(Answer::Continue),
         ["FULLRESYNC", new, offset] => {
-            Some(Answer::Snapshot(id(new)?, position::parse_offset(offset)?))
+            Some(Answer::Snapshot(Position::new(id(new)?, position::parse_offset(offset)?, 0)))
+        }
+        ["FULLRESYNC", new, offset, stamp] if *new == requested => {
+            let at = Position::new(id(new)?, position::parse_offset(offset)?, 0);
+            Some(Answer::Snapshot(Position { stamp: Some(Stamp::parse(stamp)?), ..at }))
         }
         _ => None,
     }
@@ -238,6 +273,11 @@ fn refusal(address: &Target, error: &str) -> Halt {
     let (code, error) = (error.split(' ').next().unwrap_or_default(), escape_controls(error));
     if TEMPORARY.contains(&code) {
         return Halt::Lost(format!("{address} can't be followed now: {error}"));
+    }
+    if code == "DIVERGED" {
+        return Halt::needs_consent(&format!(
+            "{address} has lost writes that the copy has, or has had a disaster recovery since"
+        ));
     }
     if error.contains("has several shards") {
         return Halt::refused(format!(
@@ -262,7 +302,11 @@ mod tests {
             ("CONTINUE".to_owned(), old.as_str(), Some(Answer::Continue(old.clone()))),
             (format!("CONTINUE {new}"), &old, Some(Answer::Continue(new.clone()))),
             (format!("CONTINUE {new}"), "?", None),
-            (format!("FULLRESYNC {new} 7"), "?", Some(Answer::Snapshot(new.clone(), 7))),
+            (
+                format!("FULLRESYNC {new} 7"),
+                "?",
+                Some(Answer::Snapshot(Position::new(new.clone(), 7, 0))),
+            ),
             (format!("FULLRESYNC {new} -1"), "?", None),
             ("FULLRESYNC a:b 7".to_owned(), "?", None),
         ] {

@@ -51,9 +51,12 @@ pub(super) fn check(
     for db in selection.databases.values() {
         here += target.count_keys(*db)?;
     }
-    let positions = shards.iter().flat_map(|shard| shard.positions.values());
-    let known = Vec::from_iter(positions.filter_map(|text| Some(Position::parse(text)?.id)));
-    let restarted = || sizes.iter().filter(|size| !size.ids.iter().any(|id| known.contains(id)));
+    let known = Vec::from_iter(Position::all(shards).map(|position| position.id));
+    let restarted = || {
+        sizes.iter().filter(|size| {
+            !size.ids.iter().chain(&size.primary.log_id).any(|id| known.contains(id))
+        })
+    };
     // Counting by slot reads every key, so two estimates come first: an even share, and all that the source lacks.
     let share =
         |size: &SourceSize<'_>| here * u64::from(size.primary.slot_count()) / u64::from(SLOTS);

@@ -1,15 +1,16 @@
-//! Starts the streams, watches them, and starts them again after a failure.
+//! Decides how the streams start, and starts them again after a failure.
 //!
 //! The streams run in [rounds](super::round). A round begins by reading the target's positions and finding the source's
 //! primaries, so resuming after a failover is the same as resuming after a crash of this program.
 
+mod watcher;
+
 use std::{
-    convert::Infallible,
-    mem, slice,
+    mem,
     time::{Duration, Instant},
 };
 
-use client::{BUSY_TIMEOUT, LeaderClient, Remote, Retry};
+use client::{BUSY_TIMEOUT, LeaderClient, Remote, Targets};
 use tool::{
     Failure,
     output::{duration, escape_controls},
@@ -17,27 +18,23 @@ use tool::{
 };
 
 use super::{
-    age::{self, Age},
     checks,
     copy::{self, Method, NewCopy},
     halt::Halt,
     link::Link,
     loss::{self, SourceSize},
-    plan::{self, Refusal},
+    plan::{self, Refusal, Resumed},
     position::Position,
     report::Report,
-    round::Round,
     selection::Selection,
-    source::{Kind, Primary, Source},
+    source::{Primary, Source},
     status::{self, ShardStatus},
 };
 use crate::users;
+use watcher::{Following, Outcome, RETRY_INTERVAL, Watcher};
 
-/// How often the target is asked whether it still follows, and the source for its primaries.
-const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// A round that lasts this long ends a series of failures, even if the source sent nothing.
-const HEALTHY_AFTER: Duration = Duration::from_secs(10);
+/// How long the backlog of a quorate node is waited for, before a copy is made that any member can continue.
+const BACKLOG_PATIENCE: Duration = Duration::from_secs(5);
 /// How often a run may find positions that it did not write. The last batches of a killed run can cause that once.
 const OVERTAKEN_MAX: u32 = 2;
 /// Each copy makes Redis fork. After this many in a row, each further one waits a second longer, up to the maximum.
@@ -56,6 +53,8 @@ pub(crate) struct Mode {
     pub(crate) copies_users: bool,
     /// Whether a user that can't be copied is a failure.
     pub(crate) is_strict: bool,
+    /// Whether the run feeds a standby. It then never starts or stops the following, and stages even its first copy.
+    pub(crate) is_standby: bool,
 }
 
 pub(super) struct Session<'a> {
@@ -64,9 +63,9 @@ pub(super) struct Session<'a> {
     selection: &'a Selection,
     report: &'a Report,
     mode: Mode,
-    /// The source's name in the target's status, once this run has begun to write. From then on the run never makes
-    /// the target follow again, because that would undo a cut-over.
-    following: Option<String>,
+    /// Set once this run has begun to write. From then on the run never makes the target follow again, because that
+    /// would undo a cut-over.
+    following: Option<Following>,
     /// Why the next round must copy anew, if it must.
     must_copy: Option<String>,
     /// Whether the target had no room to stage the last copy.
@@ -156,40 +155,85 @@ impl<'a> Session<'a> {
     /// Runs one round. `Err` is a halt before the streams have started.
     fn round(&mut self) -> Result<Halt, Halt> {
         let mut shards = status::fetch(&mut self.target)?;
-        if self.shows_end(&shards) {
+        let is_open = shards.iter().any(|shard| shard.source.is_none());
+        if self.following.as_ref().is_some_and(|it| it.is_ended_in(&shards))
+            || (is_open && self.mode.is_standby)
+        {
             return Err(Halt::Ended);
         }
         copy::finish_interrupted_switch(self.target.nodes, self.selection, &mut shards)?;
-        let primaries = match self.source.primaries() {
-            Ok(found) => found.map_err(Halt::Unstable)?,
-            Err(Failure::Remote(why)) => return Err(Halt::Lost(why)),
-            Err(failure) => return Err(failure.into()),
-        };
+        let is_first =
+            self.mode.replaces_all || shards.iter().all(|shard| shard.positions.is_empty());
+        self.source.choose_stream(if is_first { &[] } else { &shards }).map_err(lost)?;
+        let mut primaries = self.primaries()?;
         if self.following.is_none() {
             checks::warn_if_counted(&primaries, &self.source.options, self.report);
         }
-        let refusal =
-            if self.mode.replaces_all || shards.iter().all(|shard| shard.positions.is_empty()) {
-                None
-            } else {
-                match self.resume(&primaries, &shards)? {
-                    Ok(links) => {
-                        self.following.clone_from(&shards[0].source);
-                        copy::discard_staged(self.target.nodes, &mut shards)?;
-                        self.copy_users(&primaries)?;
-                        return Ok(self.run_streams(&primaries, links, &shards, None));
-                    }
-                    Err(refusal) => Some(refusal),
-                }
-            };
-        self.copy(&primaries, &shards, refusal)
+        if is_first {
+            return self.copy(&primaries, &shards, None);
+        }
+        self.check_target(&shards)?;
+        match self.resume(&mut primaries, &shards)? {
+            Ok(links) => {
+                self.following = Some(Following::of(&shards));
+                copy::discard_staged(self.target.nodes, &mut shards)?;
+                self.copy_users(&primaries)?;
+                Ok(self.run_streams(&primaries, links, &shards, None))
+            }
+            Err(refusal) => self.copy(&primaries, &shards, Some(refusal)),
+        }
     }
 
+    fn primaries(&mut self) -> Result<Vec<Primary>, Halt> {
+        self.source.primaries().map_err(lost)?.map_err(Halt::Unstable)
+    }
+
+    /// Tries to continue the streams. `primaries` may change to other members of a quorate source.
     fn resume(
-        &self,
-        primaries: &[Primary],
+        &mut self,
+        primaries: &mut Vec<Primary>,
         shards: &[ShardStatus],
-    ) -> Result<Result<Vec<(Link, Position)>, Refusal>, Halt> {
+    ) -> Result<Resumed, Halt> {
+        let resumed = match &self.must_copy {
+            Some(why) => Ok(Err(Refusal::new(why))),
+            None => self.resume_at_any_member(primaries, shards),
+        };
+        // A copy from the backlog of a quorate node is continued while that works, and then replaced by one from the log.
+        let is_overdue =
+            self.failing_since.is_some_and(|at| runtime::since(at) >= BACKLOG_PATIENCE);
+        let why = match &resumed {
+            _ if self.source.uses_log() => return resumed,
+            Ok(Err(Refusal { why, .. })) | Err(Halt::Failed(Failure::Refused(why))) => why,
+            Err(Halt::Lost(why)) if is_overdue => why,
+            Ok(Ok(_)) | Err(_) => return resumed,
+        };
+        if self.source.choose_stream(&[]).is_err() || !self.source.uses_log() {
+            return resumed;
+        }
+        *primaries = self.primaries()?;
+        Ok(Err(Refusal::new(why)))
+    }
+
+    fn resume_at_any_member(
+        &mut self,
+        primaries: &mut Vec<Primary>,
+        shards: &[ShardStatus],
+    ) -> Result<Resumed, Halt> {
+        let mut passed_over = Vec::new();
+        loop {
+            let resumed = plan::resume(primaries, &self.source.options, shards, self.report)?;
+            let Err(Refusal { lacking, .. }) = &resumed else { return Ok(resumed) };
+            if lacking.iter().all(|member| passed_over.contains(member)) {
+                return Ok(resumed);
+            }
+            lacking.iter().for_each(|member| self.source.pass_over(member));
+            passed_over.extend_from_slice(lacking);
+            *primaries = self.primaries()?;
+        }
+    }
+
+    /// Fails unless this run may continue or replace the target's copy.
+    fn check_target(&self, shards: &[ShardStatus]) -> Result<(), Halt> {
         if shards.iter().any(|shard| shard.source.is_none()) {
             let text =
                 format!("only some shards of {} still follow; repeat FOLLOW STOP", self.report.to);
@@ -205,16 +249,7 @@ impl<'a> Session<'a> {
                 self.report.to
             )));
         }
-        let stored = match (&self.must_copy, plan::stored_positions(primaries, shards)) {
-            (Some(why), _) => return Ok(Err(Refusal::new(why))),
-            (None, Err(why)) => return Ok(Err(Refusal::new(why))),
-            (None, Ok(stored)) => stored,
-        };
-        let links = plan::resume(primaries, &self.source.options, &stored)?;
-        for (primary, (_, at)) in primaries.iter().zip(links.iter().flatten()) {
-            self.report.say("resumed", format_args!("{} at offset {}", primary.address, at.offset));
-        }
-        Ok(links)
+        Ok(())
     }
 
     /// Copies everything, and then follows. `refusal` says why the target's positions are of no use, if it has any. The
@@ -226,15 +261,9 @@ impl<'a> Session<'a> {
         shards: &[ShardStatus],
         refusal: Option<Refusal>,
     ) -> Result<Halt, Halt> {
-        let (name, to) = (&self.report.source, &self.report.to);
-        let mut followed = shards.iter().filter_map(|shard| shard.source.as_ref());
-        // A target without positions has no copy of another source. It may be fenced under another name of this one.
-        let could_lose_copy = self.following.is_none() && refusal.is_some();
-        if let Some(other) = followed.clone().find(|other| could_lose_copy && *other != name) {
-            let other = escape_controls(other);
-            return Err(Halt::refused(format!(
-                "{to} follows {other}, and {name} does not continue that"
-            )));
+        let has_positions = refusal.is_some();
+        if has_positions && !plan::check_history(primaries, &self.source.options, shards)? {
+            self.check_name(shards)?;
         }
         let sizes = checks::check_source(
             primaries,
@@ -242,33 +271,31 @@ impl<'a> Session<'a> {
             self.selection,
             &mut self.target,
         )?;
-        let must_be_empty = refusal.is_none() && !self.mode.replaces_all;
-        if must_be_empty {
-            checks::check_empty(self.selection, &mut self.target)?;
-        }
+        let keeps_keys =
+            has_positions || self.mode.is_standby || self.check_first_copy(primaries, shards)?;
+        let must_be_empty = !keeps_keys && !self.mode.replaces_all;
         let mut method = Method::Fill;
-        if let Some(Refusal { why, .. }) = &refusal {
+        if keeps_keys {
             method = self.choose_method(shards)?;
             // A staged copy is checked again before the switch, when its size is known.
             if method != Method::Stage || sizes.iter().all(|size| size.keys.is_some()) {
                 loss::check(&sizes, shards, self.selection, &mut self.target)?;
             }
+        }
+        if let Some(why) = refusal.as_ref().map(|it| &it.why).or(self.must_copy.as_ref()) {
             self.report.warn(format_args!("copying everything anew, because {why}"));
         }
         self.report.begin_copy(loss::total_keys(&sizes));
         let (options, settings) = (&self.source.options, self.selection.fingerprint());
         let links = refusal.unwrap_or_default().request_snapshots(primaries, options, settings)?;
-        if self.following.is_none() && shards.iter().any(|shard| shard.source.is_none()) {
-            self.target.call(&["FOLLOW", "START", followed.next().unwrap_or(name)])?;
-            // A client may have written since the first check.
-            if must_be_empty
-                && let Err(failure) = checks::check_empty(self.selection, &mut self.target)
-            {
-                self.target.call(&["FOLLOW", "STOP"])?;
-                return Err(failure.into());
-            }
+        if has_positions {
+            // The source may have been recovered between the first check and the snapshots.
+            plan::check_history(primaries, options, shards)?;
         }
-        let mut shards = status::fetch(&mut self.target)?;
+        let mut shards = shards.to_vec();
+        if self.following.is_none() && shards.iter().any(|shard| shard.source.is_none()) {
+            shards = self.start_following(&shards, must_be_empty)?;
+        }
         let copy = NewCopy::new(self.target.nodes, self.selection, method);
         copy.begin(primaries, &mut shards, !must_be_empty)?;
         self.copy_users(primaries)?;
@@ -277,18 +304,83 @@ impl<'a> Session<'a> {
             copy.begin(&[], &mut shards, false)?;
             return Err(Halt::Ended);
         }
-        self.following.clone_from(&shards[0].source);
         Ok(self.run_streams(primaries, links, &shards, Some((copy, sizes))))
+    }
+
+    /// Fails if the target follows a source with another name.
+    fn check_name(&self, shards: &[ShardStatus]) -> Result<(), Halt> {
+        if self.following.is_some() || self.mode.is_standby {
+            return Ok(());
+        }
+        let (name, to) = (&self.report.source, &self.report.to);
+        let mut followed = shards.iter().filter_map(|shard| shard.source.as_ref());
+        match followed.find(|other| *other != name && !self.is_source(other)).map(escape_controls) {
+            Some(other) => Err(Halt::refused(format!(
+                "{to} follows {other}, and {name} does not continue that"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether `name`, from the target's status, is a node of this run's quorate source.
+    fn is_source(&self, name: &str) -> bool {
+        Targets::parse(name).is_ok_and(|nodes| nodes.iter().any(|node| self.source.includes(node)))
+    }
+
+    /// Fails if a target without positions has keys that it may not lose. Returns whether a cut-over has fenced it for
+    /// this source, so that its keys count as an old copy.
+    fn check_first_copy(
+        &mut self,
+        primaries: &[Primary],
+        shards: &[ShardStatus],
+    ) -> Result<bool, Halt> {
+        if self.mode.replaces_all {
+            return Ok(false);
+        }
+        let Err(failure) = checks::check_empty(self.selection, &mut self.target) else {
+            return Ok(false);
+        };
+        if !shards.iter().all(|shard| shard.source.as_ref().is_some_and(|it| self.is_source(it))) {
+            return Err(failure.into());
+        }
+        // A successor has all writes only once it is open.
+        let mut source = Remote::open(&primaries[0].address, &self.source.options).map_err(lost)?;
+        let status = status::parse(&source.call(&["FOLLOW", "STATUS"]).map_err(lost)?);
+        if status.is_none_or(|shards| shards.iter().any(|shard| shard.source.is_some())) {
+            let (name, to) = (&self.report.source, &self.report.to);
+            return Err(Halt::refused(format!(
+                "{name} is not open, and may lack writes that {to} has; finish the cut-over first"
+            )));
+        }
+        Ok(true)
+    }
+
+    /// Makes all shards follow, under the name that some may already have. Returns their new status.
+    fn start_following(
+        &mut self,
+        shards: &[ShardStatus],
+        must_be_empty: bool,
+    ) -> Result<Vec<ShardStatus>, Failure> {
+        let name = shards.iter().find_map(|shard| shard.source.as_ref());
+        self.target.call(&["FOLLOW", "START", name.unwrap_or(&self.report.source)])?;
+        // A client may have written since the first check.
+        if must_be_empty && let Err(failure) = checks::check_empty(self.selection, &mut self.target)
+        {
+            self.target.call(&["FOLLOW", "STOP"])?;
+            return Err(failure);
+        }
+        status::fetch(&mut self.target)
     }
 
     /// Decides how a new copy replaces what the target has.
     fn choose_method(&mut self, shards: &[ShardStatus]) -> Result<Method, Halt> {
-        let has_copy = shards.iter().any(ShardStatus::has_complete_copy);
+        let has_copy = shards.iter().any(ShardStatus::has_complete_copy)
+            || shards.iter().all(|shard| shard.positions.is_empty());
         match (checks::can_replace_copy(shards, &mut self.target)?, has_copy) {
             (true, true) if !self.lacks_memory => Ok(Method::Stage),
             (true, _) => Ok(Method::Overwrite),
-            (false, false) => Ok(Method::Fill),
-            (false, true) => Err(Halt::failed(format!(
+            (false, false) if !self.mode.is_standby => Ok(Method::Fill),
+            (false, _) => Err(Halt::failed(format!(
                 "{} needs a new copy, and can keep the old one meanwhile only once all its nodes are upgraded",
                 self.report.to
             ))),
@@ -321,151 +413,44 @@ impl<'a> Session<'a> {
         shards: &[ShardStatus],
         copy: Option<(NewCopy<'a>, Vec<SourceSize<'_>>)>,
     ) -> Halt {
-        let (nodes, selection, report) = (self.target.nodes, self.selection, self.report);
-        let begun = runtime::now();
-        let cluster = (self.source.kind == Kind::Cluster).then(|| self.source.options.clone());
-        let halt = runtime::scope(|scope| {
-            let mut round = Round::new(scope, nodes, selection, report, primaries, cluster);
-            for (index, (link, position)) in links.into_iter().enumerate() {
-                round.start(index, link, position, shards, copy.as_ref().map(|(copy, _)| *copy));
-            }
-            let copied = copy.map_or(Ok(()), |(copy, sizes)| {
-                let outcome = self.complete_copy(&mut round, copy, sizes, primaries, shards);
-                outcome.map_err(|halt| self.on_failed_copy(copy.method, halt))
-            });
-            let Err(halt) = copied.and_then(|()| self.watch(&mut round));
-            if round.stop(&halt) || runtime::since(begun) >= HEALTHY_AFTER {
-                self.failing_since = None;
-            }
-            halt
-        });
-        report.set_streams(Vec::new(), false);
+        let is_staged = copy.as_ref().is_some_and(|(copy, _)| copy.method == Method::Stage);
+        let watcher = Watcher {
+            source: &mut self.source,
+            target: &mut self.target,
+            selection: self.selection,
+            report: self.report,
+            following: self.following.insert(Following::of(shards)),
+        };
+        let Outcome { halt, has_copy, was_healthy } = watcher.run(primaries, links, shards, copy);
+        if was_healthy {
+            self.failing_since = None;
+        }
+        if has_copy {
+            (self.must_copy, self.lacks_memory) = (None, false);
+        } else if is_staged && matches!(halt, Halt::Full(_)) {
+            self.lacks_memory = true;
+            return Halt::CopyAnew(format!(
+                "the max-memory of {} does not hold two copies; its keys are overwritten in place, and are \
+                 inconsistent until that is done",
+                self.report.to
+            ));
+        }
         halt
     }
 
-    /// Waits for all snapshots, checks that together they have the source's keys, and makes them the target's copy.
-    fn complete_copy(
-        &mut self,
-        round: &mut Round<'_, '_, '_>,
-        copy: NewCopy<'_>,
-        mut sizes: Vec<SourceSize<'_>>,
-        primaries: &[Primary],
-        shards: &[ShardStatus],
-    ) -> Result<(), Halt> {
-        let loaded = loop {
-            match round.wait(WATCH_INTERVAL)? {
-                Some(loaded) => break loaded,
-                None => _ = self.check_servers(round)?,
-            }
-        };
-        // A key that has moved between two snapshots may be in neither.
-        let mut retry = Retry::within(self.target.nodes.patience, RETRY_INTERVAL);
-        while self.check_servers(round)?.is_none() {
-            if !retry.pause() {
-                return Err(Halt::Lost(format!(
-                    "can't find the primaries of {}",
-                    self.report.source
-                )));
-            }
-        }
-        if copy.method == Method::Stage {
-            sizes.iter_mut().zip(&loaded).for_each(|(size, loaded)| size.on_loaded(loaded));
-            loss::check(&sizes, shards, self.selection, &mut self.target)?;
-        }
-        copy.finish(primaries, &loaded, shards)?;
-        (self.must_copy, self.lacks_memory) = (None, false);
-        round.end_copy();
-        Ok(())
-    }
-
-    fn on_failed_copy(&mut self, method: Method, halt: Halt) -> Halt {
-        if method != Method::Stage || !matches!(halt, Halt::Full(_)) {
-            return halt;
-        }
-        self.lacks_memory = true;
-        Halt::CopyAnew(format!(
-            "the max-memory of {} does not hold two copies; its keys are overwritten in place, and are inconsistent \
-             until that is done",
-            self.report.to
-        ))
-    }
-
-    /// Restarts lost streams, and keeps the age of the copy up to date.
-    fn watch(&mut self, round: &mut Round<'_, '_, '_>) -> Result<Infallible, Halt> {
-        let (mut due, mut age) = (runtime::now(), Age::default());
-        loop {
-            round.wait(RETRY_INTERVAL)?;
-            if runtime::now() >= due || round.lost().next().is_some() {
-                due = runtime::now() + WATCH_INTERVAL;
-                let time = age::time_at(&mut self.target, self.report);
-                if let Some(primaries) = self.check_servers(round)? {
-                    self.resume_lost(round)?;
-                    if let Some(time) = time {
-                        age.sample(time, &primaries, &self.source.options);
-                    }
-                }
-                round.check_patience()?;
-            }
-            age.publish(&round.committed(), &mut self.target);
-        }
-    }
-
-    /// Looks for the changes at the source and the target that the streams would not notice themselves. Returns the
-    /// primaries, unless they are unknown for now.
-    fn check_servers(
-        &mut self,
-        round: &mut Round<'_, '_, '_>,
-    ) -> Result<Option<Vec<Primary>>, Halt> {
-        if self.has_ended() {
-            return Err(Halt::Ended);
-        }
-        match self.source.primaries() {
-            Ok(Ok(primaries)) => round.on_primaries(&primaries).map(|()| Some(primaries)),
-            Ok(Err(why)) => round.on_unstable(why).map(|()| None),
-            // The streams notice themselves if their primaries are unreachable.
-            Err(_) => Ok(None),
-        }
-    }
-
-    /// Tries to continue the streams that have lost their primaries.
-    fn resume_lost(&mut self, round: &mut Round<'_, '_, '_>) -> Result<(), Halt> {
-        for (index, primary) in Vec::from_iter(round.lost()) {
-            let shards = status::fetch(&mut self.target)?;
-            let links = match self.resume(slice::from_ref(&primary), &shards) {
-                Ok(Ok(links)) => links,
-                Ok(Err(refusal)) => return Err(Halt::CopyAnew(refusal.why)),
-                Err(Halt::Lost(_)) => continue,
-                Err(halt) => return Err(halt),
-            };
-            for (link, position) in links {
-                round.start(index, link, position, &shards, None);
-            }
-        }
-        Ok(())
-    }
-
     fn has_ended(&mut self) -> bool {
-        self.following.is_some()
-            && status::try_fetch(&mut self.target).is_some_and(|shards| self.shows_end(&shards))
-    }
-
-    /// Whether the following that this run took part in has been stopped, even if another has been started since.
-    fn shows_end(&self, shards: &[ShardStatus]) -> bool {
-        self.following.is_some()
-            && shards
-                .iter()
-                .any(|shard| shard.source != self.following || shard.positions.is_empty())
+        self.following.as_ref().is_some_and(|following| following.has_ended(&mut self.target))
     }
 
     /// Discards a staged copy, and adds to a failure what state the target is left in.
     fn explain(&mut self, failure: Failure) -> Failure {
         let mut shards = status::try_fetch(&mut self.target).unwrap_or_default();
-        if shards.iter().all(|shard| shard.positions.is_empty()) {
-            return failure;
-        }
-        if self.following.is_some() && !shards[0].staged.is_empty() {
+        if self.following.is_some() && shards.first().is_some_and(|it| !it.staged.is_empty()) {
             // If this fails, the next run or FOLLOW STOP frees the memory.
             let _ = copy::discard_staged(self.target.nodes, &mut shards);
+        }
+        if shards.iter().all(|shard| shard.positions.is_empty()) {
+            return failure;
         }
         let state = if shards.iter().all(ShardStatus::has_complete_copy) {
             "It keeps its last complete copy, with the source's writes up to the position in FOLLOW STATUS"
@@ -482,5 +467,13 @@ impl<'a> Session<'a> {
         } else {
             Failure::Remote(text)
         }
+    }
+}
+
+/// Makes a failure to reach the source a reason to try again.
+fn lost(failure: Failure) -> Halt {
+    match failure {
+        Failure::Remote(why) => Halt::Lost(why),
+        failure => failure.into(),
     }
 }

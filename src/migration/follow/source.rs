@@ -1,5 +1,7 @@
 //! Finds the primaries that an address stands for: a server, a Sentinel, or any node of a cluster.
 
+mod members;
+
 use std::{path::PathBuf, time::Duration};
 
 use base::slot::SLOTS;
@@ -7,11 +9,17 @@ use client::{ConnectOptions, Remote, Target, Value, elements, read_password, tex
 use tool::{Failure, output::escape_controls};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::status;
+use super::{
+    position::Position,
+    status::{self, ShardStatus},
+};
 use crate::{cluster::Cluster, scan::Server};
+use members::Members;
 
 /// How long a server may take to answer a question about the primaries.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a member of a quorate source may take to answer during a copy, which would start over at the next one.
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of Sentinels or cluster nodes that are remembered, to ask if the first one fails.
 const KNOWN_MAX: usize = 16;
 
@@ -36,6 +44,8 @@ pub(crate) struct Primary {
     pub(crate) address: Target,
     /// The first and the last slot of each of its ranges. A server that is not in a cluster has all slots.
     pub(crate) slots: Vec<(u32, u32)>,
+    /// The ID of its log, if it is a member of a quorate source that is followed by positions in the log.
+    pub(crate) log_id: Option<String>,
 }
 
 impl Primary {
@@ -54,8 +64,8 @@ impl Primary {
         self.slots.iter().map(|(first, last)| last - first + 1).sum()
     }
 
-    fn of_all_slots(address: Target) -> Self {
-        Self { address, slots: vec![(0, SLOTS - 1)] }
+    pub(crate) fn of_all_slots(address: Target) -> Self {
+        Self { address, slots: vec![(0, SLOTS - 1)], log_id: None }
     }
 }
 
@@ -75,6 +85,10 @@ pub(crate) struct Source {
     sentinel_options: ConnectOptions,
     /// The name under which the Sentinels know the primary, once that is known.
     name: Option<String>,
+    /// `None` unless the source is a whole quorate cluster.
+    members: Option<Members>,
+    /// Whether its log is followed, and not the backlog of one node.
+    uses_log: bool,
 }
 
 impl Source {
@@ -86,12 +100,13 @@ impl Source {
         one_node: bool,
     ) -> Result<Self, Failure> {
         let sentinel_options = sentinel.options(&options)?;
+        let mut members = None;
         let kind = if is_sentinel(address, &sentinel_options)? {
             Kind::Sentinel
-        } else if Server::connect(address, &options)?.state()?.is_in_cluster() && !one_node {
-            Kind::Cluster
         } else {
-            Kind::Server
+            let state = Server::connect(address, &options)?.state()?;
+            members = (state.is_quorate() && !one_node).then(|| Members::new(address, &options));
+            if state.is_in_cluster() && !one_node { Kind::Cluster } else { Kind::Server }
         };
         if kind != Kind::Sentinel && sentinel.primary.is_some() {
             return Err(Failure::Refused(format!(
@@ -99,11 +114,57 @@ impl Source {
             )));
         }
         let (known, name) = (vec![address.clone()], sentinel.primary.clone());
-        Ok(Self { options, kind, known, sentinel_options, name })
+        Ok(Self { options, kind, known, sentinel_options, name, members, uses_log: false })
+    }
+
+    /// Chooses the kind of stream that the positions of the target's `shards` belong to. Without any, that is the log
+    /// if the source can serve it.
+    pub(crate) fn choose_stream(&mut self, shards: &[ShardStatus]) -> Result<(), Failure> {
+        let Some(members) = &mut self.members else { return Ok(()) };
+        let serves_log = members.serves_log();
+        self.uses_log = match Position::all(shards).next() {
+            Some(position) => position.stamp.is_some() && serves_log?,
+            None if !serves_log? => false,
+            None => match members.primaries() {
+                Ok(_) => members.is_upgraded,
+                // The cluster ports may be the only ones in reach.
+                Err(_) if self.kind == Kind::Cluster => false,
+                Err(failure) => return Err(failure),
+            },
+        };
+        Ok(())
+    }
+
+    pub(super) const fn uses_log(&self) -> bool {
+        self.uses_log
+    }
+
+    /// Returns the known members of the first shard of a quorate source, beginning with the one that is followed.
+    pub(crate) fn members(&self) -> Vec<Target> {
+        self.members.as_ref().map(Members::of_first_shard).unwrap_or_default()
+    }
+
+    /// Whether `address` leads to a node of a source whose log is followed.
+    pub(super) fn includes(&self, address: &Target) -> bool {
+        self.uses_log && self.members.as_ref().is_some_and(|members| members.includes(address))
+    }
+
+    /// Makes [`Source::primaries`] prefer the next member of the same shard.
+    pub(super) fn pass_over(&mut self, member: &Target) {
+        self.members.iter_mut().for_each(|members| members.pass_over(member));
+    }
+
+    pub(super) const fn set_copying(&mut self, is_copying: bool) {
+        if let Some(members) = &mut self.members {
+            members.timeout = if is_copying { COPY_TIMEOUT } else { members::TIMEOUT };
+        }
     }
 
     /// Returns the current primaries, sorted by slot. The inner error says why a cluster has no stable set of them.
     pub(crate) fn primaries(&mut self) -> Result<Result<Vec<Primary>, String>, Failure> {
+        if let Some(members) = self.members.as_mut().filter(|_| self.uses_log) {
+            return members.primaries();
+        }
         let mut at = 0;
         loop {
             let asked = self.known[at].clone();
@@ -132,13 +193,16 @@ impl Source {
         if let Some(why) = cluster.why_unsettled() {
             return Ok(Err(format!("{node} {why}")));
         }
-        let mut primaries =
-            Vec::from_iter(cluster.primaries.iter().zip(cluster.slots()).map(
-                |(address, slots)| Primary { address: address.clone(), slots: slots.to_vec() },
-            ));
+        let mut primaries = Vec::from_iter(cluster.primaries.iter().zip(cluster.slots()).map(
+            |(address, slots)| Primary {
+                address: address.clone(),
+                slots: slots.to_vec(),
+                log_id: None,
+            },
+        ));
         primaries.sort_by(|one, other| one.slots.cmp(&other.slots));
         if server.state()?.is_quorate() {
-            for Primary { address, slots } in &primaries {
+            for Primary { address, slots, .. } in &primaries {
                 let mut remote = Remote::open_unchecked(address, &self.options, TIMEOUT)?;
                 if !status::stores_slots(&mut remote, slots)? {
                     return Ok(Err(format!(

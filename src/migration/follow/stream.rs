@@ -2,6 +2,9 @@
 //!
 //! Commands are gathered into a batch for as long as more have already arrived. So a quiet source has the lag of one
 //! commit, and a busy one gets large batches. Every shard gets every position, even with no command for it.
+//!
+//! An offset counts bytes, except in the log of a quorate source. There the stream names the position after each entry,
+//! and a unit is a whole entry.
 
 use std::{io::BufRead as _, sync::atomic::Ordering::Relaxed};
 
@@ -15,7 +18,7 @@ use super::{
     copy::{Loaded, NewCopy},
     deletions::DeletionCheck,
     halt::Halt,
-    position::Position,
+    position::{Position, Stamp, parse_offset},
     report::{Gauges, Report},
     selection::{Routes, Selection},
     snapshot::Snapshot,
@@ -84,6 +87,15 @@ impl Stream<'_> {
                 &mut workspace,
                 &mut progress,
             ) {
+                Step::Complete { args, consumed, .. } if self.position.stamp.is_some() => {
+                    start += consumed;
+                    if let Err(halt) =
+                        self.add_from_log(&mut translator, args, &rest[..consumed], ahead)?
+                    {
+                        return Ok(halt);
+                    }
+                    offset = self.position.offset;
+                }
                 Step::Complete { args, consumed, .. } => {
                     (start, offset) = (start + consumed, offset + consumed as u64);
                     if let Err(halt) = self.check_deletion(args, offset, ahead)? {
@@ -111,10 +123,37 @@ impl Stream<'_> {
                     if size == 0 {
                         return Ok(Halt::Lost(input.spool.why_ended().unwrap_or_default()));
                     }
-                    self.gauges.read.store(offset + buffer.len() as u64, Relaxed);
+                    // In a log, only the distance from the committed offset is a number of bytes.
+                    let base =
+                        self.position.stamp.map_or(offset, |_| self.gauges.committed.load(Relaxed));
+                    self.gauges.read.store(base + buffer.len() as u64, Relaxed);
                 }
                 _ => return Ok(self.damaged(offset)),
             }
+        }
+    }
+
+    /// Takes a command of a log, whose encoding is `raw`. The inner error says why the stream can't go on.
+    fn add_from_log(
+        &mut self,
+        translator: &mut Translator<'_>,
+        args: Args<'_>,
+        raw: &[u8],
+        ahead: &[u64],
+    ) -> Result<Result<(), Halt>, Halt> {
+        let is_complete = translator.add(args, raw);
+        if args.get(0) != Some(b"REPLCONF") || args.get(1) != Some(b"POSITION") {
+            return Ok(is_complete.map(drop));
+        }
+        let text = |at| args.get(at).and_then(|word| str::from_utf8(word).ok());
+        match (is_complete, text(2).and_then(parse_offset), text(3).and_then(Stamp::parse)) {
+            // The source repeats its position as a sign of life.
+            (Ok(true), Some(index), Some(_)) if index == self.position.offset => Ok(Ok(())),
+            (Ok(true), Some(index), stamp @ Some(_)) if index > self.position.offset => {
+                self.position.stamp = stamp;
+                self.end_unit(translator, index, ahead).map(Ok)
+            }
+            _ => Ok(Err(self.damaged(self.position.offset))),
         }
     }
 
@@ -170,6 +209,9 @@ impl Stream<'_> {
         self.send(ahead)?;
         self.writers.iter_mut().try_for_each(Writer::finish)?;
         self.publish_committed();
+        if self.position.stamp.is_some() {
+            self.gauges.read.store(self.position.offset, Relaxed);
+        }
         Ok(())
     }
 

@@ -290,6 +290,7 @@ impl Import<'_> {
             replaces_all: self.replace_all,
             copies_users: self.copy_users,
             is_strict: self.strict,
+            is_standby: false,
         };
         Follow { address, source, to: run.to, options, selection, mode, is_json: self.json }.run()
     }

@@ -362,11 +362,14 @@ fn replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
 /// Writes the stream that this node serves by PSYNC, if it has one. The fields have names of their own, because clients
 /// take Redis' fields to describe the members.
 fn redis_replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
-    let Some(backlog) = node.clients.replicas.backlog() else { return };
     let listed = node.clients.replicas.listed(&node.clients.table);
-    line(text, format_args!("psync_replid:{}", backlog.id));
-    line(text, format_args!("psync_offset:{}", backlog.end()));
-    line(text, format_args!("psync_backlog_bytes:{}", backlog.end() - backlog.start()));
+    if let Some(backlog) = node.clients.replicas.backlog() {
+        line(text, format_args!("psync_replid:{}", backlog.id));
+        line(text, format_args!("psync_offset:{}", backlog.end()));
+        line(text, format_args!("psync_backlog_bytes:{}", backlog.end() - backlog.start()));
+    } else if listed.clone().next().is_none() {
+        return;
+    }
     line(text, format_args!("psync_replicas:{}", listed.clone().count()));
     for (index, (replica, client)) in listed.enumerate() {
         let ((host, port), state) = (replica.address(client), replica.state_name());

@@ -21,13 +21,15 @@ use crate::{
     client::{Holding, wait::Wanted},
     conn::Role,
     connections::state::Caller,
+    peers::Service,
     ports::directory::Mode,
-    replicas::{NO_STREAM, Request},
+    replicas::{LogId, LogStream, NO_STREAM, Request, Stream, parse_position},
 };
 use base::{
     proto::{Args, integer},
     protocol::Feature,
     record::NodeId,
+    shards::{ShardId, ShardState, SlotSet},
     time::{Instant, Millis},
 };
 use data::command::{
@@ -39,6 +41,8 @@ use data::command::{
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";
 const HAS_SHARDS: &str = "ERR this cluster has several shards; follow each one on its cluster port";
+const NOT_SERVING: &str = "TRYAGAIN this node is joining or leaving its cluster, or lacks its data";
+const OTHER_LOG: &str = "TRYAGAIN this node belongs to another cluster or shard than that position";
 const INCOMPLETE: &str = "LOADING this node needs a snapshot from the leader; try again later";
 
 pub(super) fn wait<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
@@ -123,16 +127,27 @@ pub(super) fn replconf<'a>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
-    let (is_replica, replicas) = (call.connection().is_replica(), &mut call.node.clients.replicas);
-    if !is_replica && args.len() == 2 && word(args, 1).eq_ignore_ascii_case(b"getoffset") {
-        return request_offset(call);
-    } else if !is_replica {
-        return replicas.handshake(call.link).configure(args.from(1), reply);
+    let is = |name: &[u8]| word(args, 1).eq_ignore_ascii_case(name);
+    if call.connection().is_replica() {
+        if is(b"ack") {
+            let offset = u64::try_from(number(args, 2)?).unwrap_or(0);
+            call.node.clients.replicas.on_acknowledged(call.link, offset);
+        }
+        return Ok(());
     }
-    if word(args, 1).eq_ignore_ascii_case(b"ack") {
-        replicas.on_acknowledged(call.link, u64::try_from(number(args, 2)?).unwrap_or(0));
+    match args.len() {
+        2 if is(b"getoffset") => request_offset(call),
+        2 if is(b"getposition") => request_position(call),
+        2 if is(b"getshard") => describe_shard(call, reply),
+        _ => {
+            let handshake = call.node.clients.replicas.handshake(call.link);
+            handshake.configure(args.from(1), reply)?;
+            if handshake.is_standby {
+                call.connection().confine_to_shard();
+            }
+            Ok(())
+        }
     }
-    Ok(())
 }
 
 fn request_offset<'a>(call: &mut Call<'_>) -> Outcome<'a> {
@@ -144,8 +159,62 @@ fn request_offset<'a>(call: &mut Call<'_>) -> Outcome<'a> {
         return Err(Fixed(NO_STREAM));
     }
     let caller = call.defer_alone();
-    call.node.clients.replicas.request_offset(call.now.mono, caller, &mut call.node.strong);
+    call.node.clients.replicas.request_offset(
+        call.now.mono,
+        caller,
+        Stream::Backlog,
+        &mut call.node.strong,
+    );
     Ok(())
+}
+
+/// REPLCONF GETPOSITION.
+fn request_position<'a>(call: &mut Call<'_>) -> Outcome<'a> {
+    log_id(call.node)?;
+    let caller = call.defer_alone();
+    call.node.clients.replicas.request_offset(
+        call.now.mono,
+        caller,
+        Stream::Log,
+        &mut call.node.strong,
+    );
+    Ok(())
+}
+
+/// REPLCONF GETSHARD: the ID of the log, whether all members serve standbys, the ID that the shards of a cluster share,
+/// the slot ranges, and the number and the members of each shard, beginning with this node's.
+fn describe_shard<'a>(call: &Call<'_>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let (node, id) = (&*call.node, log_id(call.node)?);
+    let slots =
+        node.shard_state().map_or_else(|| SlotSet::of(0..node.setup.slots), ShardState::served);
+    let own = node.members.ids().map(|member| node.members.name(member).to_string());
+    let mut shards = vec![(id.1, Vec::from_iter(own))];
+    if let Some(report) = node.shards.as_deref().and_then(|shards| shards.overview(call.now.mono)) {
+        shards.extend(report.other_shards());
+    }
+    reply.array(5);
+    reply.bulk(id.to_string().as_bytes());
+    reply.integer(node.cluster.all_have(Feature::Staging).into());
+    reply.integer(node.shard_state().map_or(0, |state| state.assignment.cluster as i64));
+    reply.array(2 * slots.ranges().len());
+    for range in slots.ranges() {
+        reply.integer(range.start.into());
+        reply.integer(i64::from(range.end) - 1);
+    }
+    reply.array(shards.len());
+    for (shard, members) in shards {
+        reply.array(1 + members.len());
+        reply.integer(shard.0.into());
+        members.iter().for_each(|member| reply.bulk(member.as_bytes()));
+    }
+    Ok(())
+}
+
+/// Fails unless this node can serve a standby.
+fn log_id<'a>(node: &Node) -> Result<LogId, CommandError<'a>> {
+    let serves = node.peers.service == Service::Full && node.strong.is_whole();
+    let identity = node.cluster_identity().filter(|_| serves).ok_or(Fixed(NOT_SERVING))?;
+    Ok(LogId(identity, node.shard_state().map_or(ShardId::FIRST, |state| state.me)))
 }
 
 pub(super) fn psync<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
@@ -154,6 +223,15 @@ pub(super) fn psync<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -
     }
     // The replica names the first byte that it lacks, counting from 1.
     let offset = u64::try_from(number(args, 2)?).ok().and_then(|next| next.checked_sub(1));
+    if call.node.clients.replicas.handshake(call.link).is_standby {
+        let id = log_id(call.node)?;
+        if word(args, 1) != id.to_string().as_bytes() {
+            return Err(Fixed(OTHER_LOG));
+        }
+        let from =
+            offset.map(|index| parse_position(index, word(args, 3)).ok_or(CommandError::Syntax));
+        return attach(call, Request::Standby(Box::new(LogStream::new(id, from.transpose()?))));
+    }
     attach(call, Request::Psync(offset.map(|offset| (word(args, 1).into(), offset))))
 }
 
@@ -166,17 +244,18 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
     let is_monitor = call.node.monitoring.observer.monitors.is_monitor(call.link);
     let (speaks_cluster, has_pushes) =
         (call.connection().speaks_cluster(), call.connection().has_pushes());
-    let Node { clients, strong, .. } = &mut *call.node;
+    let Node { clients, cluster, strong, .. } = &mut *call.node;
     let handshake = clients.replicas.handshake(call.link);
     if is_monitor || has_pushes {
         return Err(Fixed("ERR SYNC and PSYNC are invalid with pending output"));
     } else if handshake.is_filtered && !handshake.takes_mark {
         return Err(Fixed("ERR Filtered replica requires EOF capability"));
-    } else if strong.is_sharded() && !speaks_cluster {
+    } else if strong.is_sharded() && !speaks_cluster && !matches!(request, Request::Standby(_)) {
         return Err(Fixed(HAS_SHARDS));
     } else if !strong.is_whole() {
         return Err(Fixed(INCOMPLETE));
     }
+    clients.replicas.registers_standbys = cluster.all_have(Feature::Staging);
     clients.replicas.attach(call.now.mono, call.link, request, strong);
     call.connection().become_replica();
     Ok(())

@@ -99,6 +99,11 @@ impl Connection {
         (self.replies.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
     }
 
+    /// Makes the commands on whole databases, such as FOLLOW, act on this node's shard alone.
+    pub(crate) fn confine_to_shard(&mut self) {
+        self.strong.context.extent = Extent::Shard;
+    }
+
     pub const fn speaks_cluster(&self) -> bool {
         self.replies.speaks_cluster
     }

@@ -457,6 +457,7 @@ impl Node {
 
     /// Passes what was committed in this turn to the Redis replicas.
     pub(crate) fn run_replicas(&mut self, now: Now) {
+        self.clients.replicas.registers_standbys = self.cluster.all_have(Feature::Staging);
         let mut source = Source {
             may_serve: self.peers.service == Service::Full,
             strong: &mut self.strong,

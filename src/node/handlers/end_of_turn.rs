@@ -10,6 +10,7 @@ use crate::{
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,
+    replicas::standby_limits,
     wire::Frame,
 };
 use base::{
@@ -393,6 +394,9 @@ impl Node {
             let in_reach = self.peers.iter().filter(|peer| peer.votes_in_reach());
             in_reach.for_each(|peer| self.strong.send_used_keys(peer.id, keys));
         });
+        if self.strong.serves_standbys() {
+            self.strong.set_standby_limits(standby_limits(self.settings()));
+        }
         self.run_strong(now);
         if self.clients.replicas.is_on() {
             self.run_replicas(now);

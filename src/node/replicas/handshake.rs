@@ -23,6 +23,8 @@ pub(crate) struct Handshake {
     pub(crate) takes_mark: bool,
     /// `capa psync2`: the replica expects the replication ID after `+CONTINUE`.
     pub(super) takes_id: bool,
+    /// `capa quorate-log`: the client is a standby, and counts in positions of the log.
+    pub(crate) is_standby: bool,
     /// `rdb-only`: the client wants a snapshot, and no stream.
     pub(super) is_snapshot_only: bool,
     /// `rdb-filter-only`: the snapshot has no keys. Unless the filter is `functions`, it has no libraries either.
@@ -50,6 +52,7 @@ impl Handshake {
                 b"capa" => {
                     self.takes_mark |= value.eq_ignore_ascii_case(b"eof");
                     self.takes_id |= value.eq_ignore_ascii_case(b"psync2");
+                    self.is_standby |= value.eq_ignore_ascii_case(b"quorate-log");
                 }
                 b"ip-address" if value.len() >= HOST_SIZE_MAX => {
                     reply.error(format_args!(

@@ -8,12 +8,14 @@
 //! |---|---|
 //! | `backlog` | the stream that all replicas of this node share |
 //! | `handshake` | the options of REPLCONF |
+//! | `log_stream` | the stream of one standby, which any member can continue |
 //! | `offsets` | the requests for the end of the stream |
 //! | `transfer` | the snapshot for one replica |
 //! | `replica` | the state of one replica |
 
 mod backlog;
 mod handshake;
+mod log_stream;
 mod offsets;
 mod replica;
 mod transfer;
@@ -31,16 +33,18 @@ use crate::{
 use backlog::Backlog;
 use base::{
     limits::OutputLimit,
+    probe::{Mutant, planted},
     rng::Rng,
     time::{Earliest, Instant, Millis, Now},
 };
 use data::{command::parameters::Settings, store::strong::Tables};
 use handshake::Handshake;
-pub(crate) use offsets::NO_STREAM;
+pub(crate) use log_stream::{LogId, LogStream, parse_position};
 use offsets::OffsetRequests;
+pub(crate) use offsets::{NO_STREAM, Stream};
 pub(crate) use replica::Request;
 use replica::{Replica, State};
-use strong::{CommittedEvent, Engine};
+use strong::{CommittedEvent, Engine, StandbyLimits};
 
 const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
 const TOO_LARGE: &str = "ERR the snapshot exceeds client-output-buffer-limit replica; raise that, or send \
@@ -64,8 +68,10 @@ pub(crate) struct Replicas {
     attached: Vec<Replica>,
     backlog: Option<Backlog>,
     offsets: OffsetRequests,
-    /// Whether there are replicas or a backlog, or were any at the last [`Replicas::run`].
+    /// Whether there are replicas, requests or a backlog, or were any at the last [`Replicas::run`].
     is_on: bool,
+    /// Whether all members understand that this node has a standby. Until then it counts as a Redis replica.
+    pub(crate) registers_standbys: bool,
     tick_at: Instant,
     ping_at: Instant,
     /// The last time at which a replica wanted the stream.
@@ -84,6 +90,17 @@ pub(crate) struct Source<'a> {
     pub(crate) stats: &'a mut Stats,
     /// False while the node is leaving or fenced.
     pub(crate) may_serve: bool,
+}
+
+/// Returns what the settings for replicas mean for standbys.
+pub(crate) fn standby_limits(settings: &Settings) -> StandbyLimits {
+    let (hard, seconds) =
+        (settings.output_limits.replica.hard, u64::from(settings.backlog_seconds));
+    StandbyLimits {
+        kept: settings.backlog_size as u64,
+        unread_max: if hard == 0 { u64::MAX } else { hard as u64 },
+        time_to_live: (seconds > 0).then_some(Millis(1000 * seconds)),
+    }
 }
 
 /// Requests and connections.
@@ -108,15 +125,26 @@ impl Replicas {
         let handshake = self.handshakes.remove(&link).unwrap_or_default();
         let number = strong.subscriptions_mut().number();
         self.attached.push(Replica::new(now, link, (request, handshake), number));
+        self.turn_on(now, strong);
+    }
+
+    fn turn_on(&mut self, now: Instant, strong: &mut Engine) {
         if !self.is_on {
             (self.tick_at, self.ping_at, self.led_at) = (now + TICK, now + PING_INTERVAL, now);
         }
         self.tell_engine(strong);
     }
 
-    /// Handles REPLCONF GETOFFSET. There must be a backlog.
-    pub(crate) fn request_offset(&mut self, now: Instant, caller: Caller, strong: &mut Engine) {
-        self.offsets.add(caller, strong.subscriptions_mut().number(), now + CUT_OFF_MAX);
+    /// Handles REPLCONF GETOFFSET and GETPOSITION.
+    pub(crate) fn request_offset(
+        &mut self,
+        now: Instant,
+        caller: Caller,
+        stream: Stream,
+        strong: &mut Engine,
+    ) {
+        self.offsets.add(caller, stream, strong.subscriptions_mut().number(), now + CUT_OFF_MAX);
+        self.turn_on(now, strong);
     }
 
     /// Handles REPLCONF ACK.
@@ -152,6 +180,7 @@ impl Replicas {
         if self.is_on {
             let can_send = |replica: &Replica| replica.can_send(self.backlog.as_ref(), table);
             due.now_if(self.attached.iter().any(can_send) || self.next_for_snapshot().is_some());
+            self.attached.iter().for_each(|replica| due.maybe(replica.log_due_at(table)));
             due.add(self.tick_at);
         }
     }
@@ -175,7 +204,7 @@ impl Replicas {
     /// Extends the stream by what was committed in this turn, and gives each replica what it has room for.
     pub(crate) fn run(&mut self, now: Now, source: &mut Source<'_>) {
         let end_before = self.backlog.as_ref().map_or(0, Backlog::end);
-        self.follow_log(source);
+        let committed = self.follow_log(source);
         let appended = self.backlog.as_ref().map_or(0, |backlog| backlog.end() - end_before);
         self.close_unserved(now.mono, source);
         // No entry may be committed between the end of the stream and the snapshot, so this follows at once.
@@ -187,6 +216,7 @@ impl Replicas {
             if replica.can_send(self.backlog.as_ref(), source.table) {
                 replica.send(self.backlog.as_ref(), appended as usize, source.tables, source.table);
             }
+            replica.send_log(now.mono, committed, source);
         }
         self.enforce_limits(now.mono, source);
         self.offsets.expire(now.mono, self.backlog.is_some(), source.table);
@@ -194,12 +224,14 @@ impl Replicas {
         self.tell_engine(source.strong);
     }
 
-    fn follow_log(&mut self, source: &mut Source<'_>) {
+    /// Returns the size of the entries that were committed in this turn.
+    fn follow_log(&mut self, source: &mut Source<'_>) -> usize {
         let Some((events, own)) = source.strong.poll_for_replicas().filter(|_| source.may_serve)
         else {
             self.backlog = None;
             let warning = "replica closed: this node can't continue its stream";
-            return self.close_if(|_| true, warning, source);
+            self.close_if(|_| true, warning, source);
+            return 0;
         };
         if let Some(backlog) = &mut self.backlog
             && let Err(why) = events.entries().try_for_each(|entry| backlog.add_entry(entry))
@@ -215,14 +247,19 @@ impl Replicas {
             });
             numbers.max().unwrap_or(0)
         });
-        if let Some(backlog) = &self.backlog {
-            self.offsets.answer(|number| number <= *logged, backlog, source.table);
-        }
+        let (backlog, end) = (self.backlog.as_ref(), source.strong.log_position());
+        self.offsets.answer(
+            |number| number <= *logged || planted(Mutant::LagPassesForCurrent),
+            backlog,
+            end,
+            source.table,
+        );
         for replica in &mut self.attached {
             if matches!(replica.state, State::Announced(number) if number <= *logged) {
-                replica.resume(self.backlog.as_ref(), source.table);
+                replica.resume(backlog, source.strong, source.table);
             }
         }
+        events.entries().map(<[u8]>::len).sum()
     }
 
     /// Ends the replicas that would wait for writes which this node does not get, or can't apply those that it has.
@@ -233,7 +270,9 @@ impl Replicas {
         for replica in &mut self.attached {
             let Some(client) = source.table.get(replica.link) else { continue };
             let is_announced = matches!(replica.state, State::Announced(_));
-            if source.strong.is_sharded() && !client.connection.speaks_cluster() {
+            let knows_shards = client.connection.speaks_cluster()
+                || matches!(replica.request, Request::Standby(_));
+            if source.strong.is_sharded() && !knows_shards {
                 let warning = "replica closed: the cluster has got several shards";
                 replica.close(warning, source.tables, source.table);
             } else if let (Some(backlog), Some(offset)) = (&self.backlog, replica.offset)
@@ -264,11 +303,10 @@ impl Replicas {
         else {
             return;
         };
-        let Source { strong, tables, table, rng, .. } = source;
-        let backlog =
-            replica.wants_stream().then(|| self.backlog.get_or_insert_with(|| Backlog::new(rng)));
-        let snapshot = strong.begin_committed_snapshot(tables);
-        replica.begin_snapshot((now, rng), (snapshot, tables), backlog, table);
+        let backlog = replica
+            .wants_backlog()
+            .then(|| self.backlog.get_or_insert_with(|| Backlog::new(source.rng)));
+        replica.begin_snapshot(now, backlog, source);
     }
 
     fn tick(&mut self, now: Instant, source: &mut Source<'_>) {
@@ -300,7 +338,7 @@ impl Replicas {
                 replica.refuse(TOO_LARGE, source.tables, source.table);
             }
         }
-        if self.attached.iter().any(Replica::wants_stream) {
+        if self.attached.iter().any(Replica::wants_backlog) {
             self.wanted_at = now;
         } else if backlog_seconds > 0
             && self.wanted_at + Millis(1000 * u64::from(backlog_seconds)) < now
@@ -325,8 +363,14 @@ impl Replicas {
 
     /// Tells the engine whether this node needs committed entries, and whether they must be translatable.
     fn tell_engine(&mut self, strong: &mut Engine) {
-        self.is_on = self.backlog.is_some() || !self.attached.is_empty();
-        let translates = self.backlog.is_some() || self.attached.iter().any(Replica::wants_stream);
-        strong.set_replicas(self.is_on, translates);
+        self.is_on =
+            self.backlog.is_some() || !self.attached.is_empty() || !self.offsets.is_empty();
+        let standbys = || self.attached.iter().filter(|replica| replica.wants_log());
+        let has_standby = standbys().next().is_some();
+        let translates = self.backlog.is_some()
+            || self.attached.iter().any(Replica::wants_backlog)
+            || (has_standby && !self.registers_standbys);
+        strong.set_replicas(self.is_on, translates, has_standby && self.registers_standbys);
+        strong.retain_tails(|link| standbys().any(|replica| replica.link == link));
     }
 }

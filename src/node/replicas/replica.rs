@@ -1,8 +1,10 @@
 //! One connection that has sent PSYNC or SYNC: how far it is, what it gets next, and when it is given up.
 
 use super::{
+    Source,
     backlog::{Backlog, random_id},
     handshake::Handshake,
+    log_stream::{LogStream, position_words},
     transfer::Transfer,
 };
 use crate::{
@@ -11,13 +13,13 @@ use crate::{
 };
 use base::{
     limits::{Limits, OutputLimit},
-    rng::Rng,
     time::{Instant, Millis, Now},
 };
 use data::{
     export::{FileOptions, RdbWriter},
-    store::strong::{SnapshotId, Tables},
+    store::strong::Tables,
 };
+use strong::Engine;
 
 /// How long a replica may read nothing of its snapshot, or send no acknowledgement: Redis' `repl-timeout`.
 const SILENCE_MAX: Millis = Millis(60_000);
@@ -27,6 +29,8 @@ const SILENCE_MAX: Millis = Millis(60_000);
 pub(crate) enum Request {
     /// PSYNC, with the ID and the offset of the stream that the replica has, if it has one.
     Psync(Option<(Box<[u8]>, u64)>),
+    /// PSYNC of a standby, which has its own stream and no use for the backlog.
+    Standby(Box<LogStream>),
     /// SYNC, whose client knows no offsets and need not acknowledge anything.
     Sync,
 }
@@ -36,6 +40,8 @@ pub(super) enum State {
     /// Waits for the log to record the change of this node's subscriptions with this number. The leader then knows of
     /// the replica, and this node has every write that was acknowledged before the request.
     Announced(u64),
+    /// A standby waits for this node to find the entry after its position.
+    Searching,
     /// Waits for its turn to get a snapshot.
     Queued,
     Receiving(Box<Transfer>),
@@ -89,6 +95,14 @@ impl Replica {
         !self.handshake.is_snapshot_only && !matches!(self.state, State::Finished)
     }
 
+    pub(super) const fn wants_backlog(&self) -> bool {
+        self.wants_stream() && !self.wants_log()
+    }
+
+    pub(super) const fn wants_log(&self) -> bool {
+        self.wants_stream() && matches!(self.request, Request::Standby(_))
+    }
+
     /// Whether the replica knows all commands of the stream from `offset` on. If it did not, it would discard whole
     /// transactions and stay connected.
     pub(super) const fn can_apply(&self, backlog: &Backlog, offset: u64) -> bool {
@@ -96,8 +110,20 @@ impl Replica {
     }
 
     /// Lets the replica continue where it has stopped, or else queues it for a snapshot.
-    pub(super) fn resume(&mut self, backlog: Option<&Backlog>, table: &mut Connections) {
+    pub(super) fn resume(
+        &mut self,
+        backlog: Option<&Backlog>,
+        strong: &mut Engine,
+        table: &mut Connections,
+    ) {
         self.state = State::Queued;
+        if let Request::Standby(stream) = &self.request
+            && let Some(from) = stream.at
+            && self.wants_stream()
+        {
+            strong.open_tail(self.link, from);
+            (self.state, self.acknowledged) = (State::Searching, from.entry.index.0);
+        }
         if let (Request::Psync(Some((id, offset))), Some(backlog)) = (&self.request, backlog)
             && self.wants_stream()
             && backlog.continues(id, *offset)
@@ -111,18 +137,24 @@ impl Replica {
         }
     }
 
-    /// Starts sending `snapshot`, which holds what `backlog` has led to. Without a backlog, no stream follows.
+    /// Starts sending a snapshot of the committed keys, which are what `backlog` has led to.
     pub(super) fn begin_snapshot(
         &mut self,
-        (now, rng): (Now, &mut Rng),
-        (snapshot, tables): (SnapshotId, &mut Tables),
+        now: Now,
         backlog: Option<&mut Backlog>,
-        table: &mut Connections,
+        source: &mut Source<'_>,
     ) {
+        let Source { strong, tables, table, rng, .. } = source;
+        let snapshot = strong.begin_committed_snapshot(tables);
         tracing::info!(link = self.link.0, "a replica gets a snapshot");
         let position = backlog.map(|backlog| (backlog.id.clone(), backlog.join()));
         self.offset = position.as_ref().map(|(_, offset)| *offset);
-        if matches!(self.request, Request::Psync(_)) {
+        if let Request::Standby(stream) = &mut self.request {
+            let (id, at) = (stream.id, strong.log_position());
+            stream.at = Some(at);
+            strong.open_tail(self.link, at);
+            self.say(&format!("+FULLRESYNC {id} {}\r\n", position_words(at).join(" ")), table);
+        } else if matches!(self.request, Request::Psync(_)) {
             let (id, offset) = position.clone().unwrap_or_else(|| (random_id(rng), 0));
             self.say(&format!("+FULLRESYNC {id} {offset}\r\n"), table);
         }
@@ -144,7 +176,7 @@ impl Replica {
     pub(super) fn can_send(&self, backlog: Option<&Backlog>, table: &Connections) -> bool {
         let has_more = match self.state {
             State::Receiving(_) => true,
-            State::Online => self.offset != backlog.map(Backlog::end),
+            State::Online => self.wants_backlog() && self.offset != backlog.map(Backlog::end),
             _ => false,
         };
         has_more && self.room(table) >= slice_size(table.limits())
@@ -160,15 +192,16 @@ impl Replica {
         table: &mut Connections,
     ) {
         let (mut room, extra) = (self.room(table), appended.min(extra_size_max(table.limits())));
+        let wants_stream = self.wants_stream();
         match (&mut self.state, &mut self.offset, backlog) {
-            (State::Receiving(transfer), offset, _) => {
+            (State::Receiving(transfer), ..) => {
                 transfer.write(tables, slice_size(table.limits()));
                 table.write(self.link, |client| transfer.send(&mut client.connection, room));
-                match offset {
+                match wants_stream {
                     _ if !transfer.is_done() => {}
-                    Some(_) if transfer.has_mark() => self.state = State::Loading,
-                    Some(_) => self.state = State::Online,
-                    None => self.finish(tables, table),
+                    true if transfer.has_mark() => self.state = State::Loading,
+                    true => self.state = State::Online,
+                    false => self.finish(tables, table),
                 }
             }
             (State::Online, Some(offset), Some(backlog)) => table.write(self.link, |client| {
@@ -183,9 +216,58 @@ impl Replica {
         }
     }
 
-    /// Sends a newline to a replica that waits for the start of its snapshot, so that it does not time out.
-    pub(super) fn keep_alive(&self, table: &mut Connections) {
-        let is_waiting = matches!(self.state, State::Announced(_) | State::Queued);
+    /// Returns when [`Replica::send_log`] has something to do.
+    pub(super) fn log_due_at(&self, table: &Connections) -> Option<Instant> {
+        let (Request::Standby(stream), State::Online | State::Searching) =
+            (&self.request, &self.state)
+        else {
+            return None;
+        };
+        stream.due_at().filter(|_| self.room(table) >= slice_size(table.limits()))
+    }
+
+    /// Passes the next entries to a standby. `committed` is the size of this turn's entries, which enlarge the slice.
+    pub(super) fn send_log(&mut self, now: Instant, committed: usize, source: &mut Source<'_>) {
+        let Source { strong, tables, table, .. } = source;
+        if let Request::Standby(stream) = &mut self.request {
+            stream.observe(self.link, strong);
+        }
+        let is_due = self.log_due_at(table).is_some_and(|due| due <= now);
+        let room = self.room(table) + committed.min(extra_size_max(table.limits()));
+        let (true, Request::Standby(stream)) = (is_due, &mut self.request) else { return };
+        stream.translate(now, self.link, room, strong);
+        stream.observe(self.link, strong);
+        if stream.has_output() {
+            table.write(self.link, |client| {
+                if matches!(self.state, State::Searching) {
+                    tracing::info!(link = self.link.0, "a standby continues from the log");
+                    client
+                        .connection
+                        .push_message(format!("+CONTINUE {}\r\n", stream.id).as_bytes());
+                }
+                stream.send(&mut client.connection, room);
+            });
+            self.state = State::Online;
+        }
+        match stream.end().map(str::to_owned) {
+            Some(error) if matches!(self.state, State::Searching) => {
+                self.refuse(&error, tables, table)
+            }
+            // The standby gets the error when it asks again.
+            Some(_) => self.finish(tables, table),
+            None => {}
+        }
+    }
+
+    /// Sends a newline to a replica that waits for its answer, and a standby its position, so that they don't time out.
+    pub(super) fn keep_alive(&mut self, table: &mut Connections) {
+        if let (Request::Standby(stream), State::Online) = (&mut self.request, &self.state)
+            && !stream.has_output()
+        {
+            stream.add_position();
+        }
+        let is_waiting =
+            matches!(self.state, State::Announced(_) | State::Queued | State::Searching);
         if (is_waiting || self.withheld().is_some()) && self.room(table) > 0 {
             self.say("\n", table);
         }
@@ -258,7 +340,7 @@ impl Replica {
         let alive_at = match (&self.state, &self.request) {
             (State::Announced(_), _) => return false,
             (State::Online, Request::Sync) => now,
-            (State::Online, Request::Psync(_)) => heard_at,
+            (State::Online, Request::Psync(_) | Request::Standby(_)) => heard_at,
             _ if has_read => now,
             (State::Loading, _) => heard_at,
             _ => self.alive_at,
@@ -284,7 +366,7 @@ impl Replica {
     /// Returns the state by its name in Redis.
     pub(crate) const fn state_name(&self) -> &'static str {
         match self.state {
-            State::Announced(_) | State::Queued => "wait_bgsave",
+            State::Announced(_) | State::Queued | State::Searching => "wait_bgsave",
             State::Receiving(_) | State::Loading | State::Finished => "send_bulk",
             State::Online => "online",
         }

@@ -131,6 +131,13 @@ impl Report<'_> {
         self.addresses(shard).iter().map(ToString::to_string).collect()
     }
 
+    /// Returns the shards that have joined, except this node's, each with its members.
+    pub(crate) fn other_shards(&self) -> Vec<(ShardId, Vec<String>)> {
+        let is_other = |shard: &&Shard| shard.id != self.me && shard.phase != Phase::Joining;
+        let others = self.assignment.shards.iter().filter(is_other);
+        others.map(|shard| (shard.id, self.members(shard))).collect()
+    }
+
     /// Returns the members of all shards except this node's.
     pub(crate) fn members_of_others(&self) -> impl Iterator<Item = &MemberAddress> {
         let others = self.assignment.shards.iter().filter(|shard| shard.id != self.me);

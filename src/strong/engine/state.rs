@@ -1,5 +1,7 @@
 //! The parts of the engine, the order in which a turn runs them, and what the node asks about them.
 
+use std::sync::Arc;
+
 use crate::{
     client::sessions::Sessions,
     count::Count,
@@ -17,6 +19,10 @@ use crate::{
         snapshots::{Content, SnapshotSends},
     },
     shard::state::Shard,
+    standbys::{
+        StandbyLimits, Standbys,
+        tail::{Gap, LogPosition},
+    },
     turn::{Hooks, Turn},
     upgrade::{Import, Importer},
 };
@@ -36,6 +42,7 @@ use data::{
         strong::{SnapshotId, Tables},
     },
 };
+use net::LinkId;
 use raft::{Body, Campaign, DataLoss, Index, Position, Question, Raft, Round, Term, Vote};
 
 /// An election counts as stuck after this many failure-detection timeouts.
@@ -61,6 +68,7 @@ pub struct Engine {
     pub(super) events: CommittedEvents,
     /// The committed entries for the Redis replicas of this node, while it has any.
     for_replicas: Option<Box<CommittedEvents>>,
+    standbys: Standbys,
     pub(super) hooks: Hooks,
     pub slow_commands: SlowCommands,
 
@@ -115,6 +123,7 @@ impl Engine {
             subscriptions: Subscriptions::default(),
             events: CommittedEvents::default(),
             for_replicas: None,
+            standbys: Standbys::default(),
             hooks: Hooks::default(),
             slow_commands: SlowCommands::NONE,
             all_are_strong: false,
@@ -251,7 +260,9 @@ impl Engine {
             let last = if is_hasty { self.log.raft.last().index } else { committed };
             events.follow(&self.log.raft, last);
         }
-        self.log.raft.compact(committed);
+        let unneeded =
+            if self.serves_standbys() { self.standbys.unneeded(&self.log) } else { committed };
+        self.log.raft.compact(unneeded);
         self.log_reader.plan(&self.log.raft, self.log.limits.log_read_size);
     }
 
@@ -320,6 +331,12 @@ impl Engine {
         if self.subscriptions.has_unlogged() && self.log.writing_mode().is_some() {
             let waiting = self.subscriptions.log(self.log.me, &mut self.log.entry);
             self.log.awaiting = self.log.awaiting.with(waiting);
+            if self.subscriptions.has_standby() {
+                self.log.note_standby(true);
+            }
+        }
+        if self.log.has_standby() {
+            self.standbys.maybe_unregister(self.subscriptions.has_standby(), &mut self.log);
         }
     }
 
@@ -519,14 +536,23 @@ impl Engine {
         self.disk.on_written(now, &mut self.log, rng);
     }
 
-    /// Returns the chunk of the log that the disk should read for a follower that is far behind.
+    /// Returns the chunk of the log that the disk should read for a follower or a standby that is far behind.
     #[inline]
-    pub const fn poll_log_read(&mut self) -> Option<LogRead> {
-        self.log_reader.poll_read()
+    pub fn poll_log_read(&mut self) -> Option<LogRead> {
+        if self.log_reader.is_reading() || self.standbys.is_reading() {
+            return None;
+        }
+        self.log_reader
+            .poll_read()
+            .or_else(|| self.standbys.poll_read(self.log.limits.log_read_size))
     }
 
     pub fn handle_log_read(&mut self, chunk: &log::Chunk) {
-        self.log_reader.on_read(&mut self.log.raft, chunk);
+        if self.standbys.is_reading() {
+            self.standbys.on_read(&self.log, chunk);
+        } else {
+            self.log_reader.on_read(&mut self.log.raft, chunk);
+        }
         self.wants_turn = true;
     }
 
@@ -756,7 +782,8 @@ impl Engine {
 impl Engine {
     /// Sets whether this node collects the entries that are committed from now on, and whether it translates them into
     /// commands. Every entry after the next [number](Subscriptions::number) in the log is then made for that.
-    pub fn set_replicas(&mut self, collects: bool, translates: bool) {
+    /// `has_standby` has the same effect, and also registers a standby.
+    pub fn set_replicas(&mut self, collects: bool, translates: bool, has_standby: bool) {
         if collects != self.for_replicas.is_some() {
             self.for_replicas = collects.then(|| {
                 let mut events = Box::<CommittedEvents>::default();
@@ -765,7 +792,7 @@ impl Engine {
                 events
             });
         }
-        if self.subscriptions.set_replicas(translates) {
+        if self.subscriptions.set_replicas(translates, has_standby) {
             self.on_subscriptions_changed();
             self.wants_turn = true;
         }
@@ -784,6 +811,50 @@ impl Engine {
     pub fn begin_committed_snapshot(&mut self, tables: &mut Tables) -> SnapshotId {
         debug_assert!(self.log.entry.is_empty(), "changes outside an entry can't be redone");
         self.log.with_committed(tables, Tables::begin_visible_snapshot)
+    }
+}
+
+/// The standbys that read this node's log, each through a connection.
+impl Engine {
+    /// Whether a standby is registered or reads here. [`Engine::set_standby_limits`] must then be called in each turn.
+    #[inline]
+    pub fn serves_standbys(&self) -> bool {
+        self.log.has_standby() || !self.standbys.is_empty()
+    }
+
+    pub const fn set_standby_limits(&mut self, limits: StandbyLimits) {
+        self.standbys.limits = limits;
+    }
+
+    /// Returns the position after the last committed entry.
+    pub fn log_position(&self) -> LogPosition {
+        LogPosition {
+            entry: self.log.committed(),
+            time_ms: self.log.committed_time_ms().unwrap_or(0),
+        }
+    }
+
+    /// Starts reading the entries after `from`. This node must have all entries that were committed when it was asked.
+    pub fn open_tail(&mut self, link: LinkId, from: LogPosition) {
+        self.standbys.open(link, from, &self.log);
+    }
+
+    /// Ends the reading for the connections that `is_open` rejects.
+    pub fn retain_tails(&mut self, is_open: impl Fn(LinkId) -> bool) {
+        self.standbys.retain(is_open);
+    }
+
+    /// Whether [`Engine::poll_tail`] has something to do.
+    pub fn is_tail_ready(&self, link: LinkId) -> bool {
+        self.standbys.tail(link).is_some_and(|tail| tail.is_ready(&self.log))
+    }
+
+    /// Returns the changes of the next committed entry and the position after it, unless that must be waited for.
+    ///
+    /// # Errors
+    /// If this node will never have that entry.
+    pub fn poll_tail(&mut self, link: LinkId) -> Result<Option<(Arc<Vec<u8>>, LogPosition)>, Gap> {
+        self.standbys.tail_mut(link).ok_or(Gap::Dropped)?.poll(&self.log)
     }
 }
 

@@ -12,6 +12,7 @@
 //!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
 //!   time    Unix milliseconds u64: when the entry ran. It is the last note of each entry
+//!   standby whether one is registered from here on, u8: see [`crate::standbys`]
 //!   message, listening  see [`data::messages`]
 //!   flush   who has sent it: see [`data::audit`]
 //!   subscriptions  member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
@@ -40,6 +41,7 @@ const DIGEST: u8 = NoteKind::Digest as u8;
 const SUBSCRIPTIONS: u8 = NoteKind::Subscriptions as u8;
 const FAILED: u8 = NoteKind::Failed as u8;
 const SERVED: u8 = NoteKind::Served as u8;
+const STANDBY: u8 = NoteKind::Standby as u8;
 const TIMING: u8 = NoteKind::Timing as u8;
 const TIME: u8 = NoteKind::Time as u8;
 
@@ -54,6 +56,7 @@ pub(crate) enum Note<'a> {
     Reads(u32),
     Reply(&'a [u8]),
     Served,
+    Standby { is_registered: bool },
     Timing(&'a [u8]),
     Time { ms: u64 },
 }
@@ -100,6 +103,9 @@ impl<'a> Note<'a> {
             Self::Timing(times) => Change::encode_note(TIMING, &[times], changes),
             Self::Reads(1) => Change::encode_note(READS, &[], changes),
             Self::Reads(count) => Change::encode_note(READS, &[&count.to_le_bytes()], changes),
+            Self::Standby { is_registered } => {
+                Change::encode_note(STANDBY, &[&[u8::from(is_registered)]], changes)
+            }
             Self::Served => Change::encode_note(SERVED, &[], changes),
             Self::Time { ms } => Change::encode_note(TIME, &[&ms.to_le_bytes()], changes),
             Self::End(Lookups { hits, misses }) => {
@@ -125,6 +131,7 @@ impl<'a> Note<'a> {
             READS => Self::Reads(fields.u32().unwrap_or(1)),
             TIMING => Self::Timing(fields.rest()?),
             SERVED => Self::Served,
+            STANDBY => Self::Standby { is_registered: fields.flag()? },
             TIME => Self::Time { ms: fields.u64()? },
             DIGEST => Self::Digest(Digest::decode(&mut fields)?),
             FAILED => Self::Failed(FailedCall::decode(&mut fields)?),

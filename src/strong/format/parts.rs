@@ -14,7 +14,7 @@
 //! The log contains Raft records and `numbers`. A checkpoint contains a snapshot, from `begin` to `end`, followed by
 //! the term and vote (the promise) and the entries after the snapshot. A follower that is far behind is sent a snapshot
 //! in the same parts. If the time of the snapshot's last entry is known, the first `keys` part has only a note with
-//! that time.
+//! that time, followed by another if a standby is registered.
 //!
 //! The snapshot in a backup starts with `backup` instead. In a restored directory that snapshot takes effect only if
 //! `adopted` follows before any Raft record, because the node may instead be replacing a lost disk in a running
@@ -67,6 +67,8 @@ pub(crate) struct Head {
     pub(crate) snapshot: Snapshot,
     /// The time of the last entry with data. It is not in the part `begin`, whose format the last release must read.
     pub(crate) time_ms: Option<u64>,
+    /// Whether a standby is registered. It is stored beside the time.
+    pub(crate) has_standby: bool,
 }
 
 impl<'a> Part<'a> {
@@ -98,6 +100,13 @@ impl<'a> Part<'a> {
         time_in(Change::all(changes).next()??)
     }
 
+    /// Whether this is the part that says that a standby is registered.
+    pub(crate) fn has_standby(&self) -> bool {
+        let Self::Keys(changes) = self else { return false };
+        let Some(Some(Change::Note(note))) = Change::all(changes).nth(1) else { return false };
+        Note::decode(note) == Some(Note::Standby { is_registered: true })
+    }
+
     pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         let part = match fields.u8()? {
@@ -107,7 +116,7 @@ impl<'a> Part<'a> {
                 let Record::Snapshot(snapshot) = Record::decode(fields.rest()?)? else {
                     return None;
                 };
-                Self::Begin(Head { version, import, snapshot, time_ms: None })
+                Self::Begin(Head { version, import, snapshot, time_ms: None, has_standby: false })
             }
             ADOPTED => Self::Adopted,
             BACKUP => Self::Backup(fields.version()?),
@@ -135,6 +144,7 @@ pub(crate) struct SnapshotWriter {
     first: Vec<u8>,
     /// The time for the second part, until it is written.
     time_ms: Option<u64>,
+    has_standby: bool,
     slices: Slices,
     parts: u64,
     is_done: bool,
@@ -142,15 +152,15 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn new(head: Head, slices: Slices) -> Self {
-        let (mut first, time_ms) = (Vec::new(), head.time_ms);
+        let (mut first, time_ms, has_standby) = (Vec::new(), head.time_ms, head.has_standby);
         Part::encode_begin(head, &mut first);
-        Self { first, time_ms, slices, parts: 0, is_done: false }
+        Self { first, time_ms, has_standby, slices, parts: 0, is_done: false }
     }
 
     pub(crate) fn for_backup(version: Version, slices: Slices) -> Self {
         let mut first = Vec::new();
         Part::encode_backup(version, &mut first);
-        Self { first, time_ms: None, slices, parts: 0, is_done: false }
+        Self { first, time_ms: None, has_standby: false, slices, parts: 0, is_done: false }
     }
 
     pub(crate) const fn is_done(&self) -> bool {
@@ -165,6 +175,9 @@ impl SnapshotWriter {
             out.push(KEYS);
             self.parts += 1;
             Note::Time { ms }.encode(out);
+            if self.has_standby {
+                Note::Standby { is_registered: true }.encode(out);
+            }
         } else if !self.slices.is_done() {
             out.push(match self.slices.next_kind() {
                 SliceKind::Changes => KEYS,
@@ -205,6 +218,7 @@ impl SnapshotReader {
         let is_read = load_keys(part, &mut self.joiner, tables);
         self.parts += u64::from(is_read);
         self.head.time_ms = self.head.time_ms.or_else(|| part.time_ms());
+        self.head.has_standby |= part.has_standby();
         is_read
     }
 

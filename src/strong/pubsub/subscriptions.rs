@@ -30,6 +30,8 @@ use data::messages::{Audience, Topic};
 
 /// The first byte of a message from a member that has replicas. No topic has this number.
 const HAS_REPLICAS: u8 = u8::MAX;
+/// The next byte from a member that has a standby. It needs protocol 20.
+const HAS_STANDBY: u8 = u8::MAX - 1;
 /// Bytes of overhead per name in a member's tables.
 const NAME_COST: usize = 64;
 /// Maximum bytes of the distinct names that the clients of one node can subscribe to: a million short ones.
@@ -67,6 +69,7 @@ struct Member {
     logged: u64,
     counts: Audience,
     has_replicas: bool,
+    has_standby: bool,
 }
 
 /// For this node's clients.
@@ -107,10 +110,11 @@ impl Subscriptions {
         self.has_unsent = true;
     }
 
-    /// Sets whether replicas follow this node. Returns whether that is a change.
-    pub(crate) const fn set_replicas(&mut self, has_replicas: bool) -> bool {
-        let has_changed = self.own.has_replicas != has_replicas;
-        self.own.has_replicas = has_replicas;
+    /// Sets whether replicas and standbys follow this node. Returns whether that is a change.
+    pub(crate) const fn set_replicas(&mut self, has_replicas: bool, has_standby: bool) -> bool {
+        let has_changed =
+            self.own.has_replicas != has_replicas || self.own.has_standby != has_standby;
+        (self.own.has_replicas, self.own.has_standby) = (has_replicas, has_standby);
         self.has_unsent |= has_changed;
         has_changed
     }
@@ -144,6 +148,11 @@ impl Subscriptions {
         all.filter(|(_, of)| of.has_replicas).map(|(id, _)| *id).collect()
     }
 
+    /// Whether a standby follows any member.
+    pub(crate) fn has_standby(&self) -> bool {
+        self.others.values().chain([&self.own]).any(|member| member.has_standby)
+    }
+
     /// Schedules all counts to be sent to a member, because this node's link to it is new.
     pub(crate) fn on_connected(&mut self, member: NodeId) {
         if self.own.number > 0 && !planted(Mutant::CountsNotResent) {
@@ -175,8 +184,13 @@ impl Subscriptions {
 
     /// Sends the changed counts to these members, or all counts to those that need them.
     pub(crate) fn send(&mut self, members: impl Iterator<Item = NodeId>, post: &mut Post) {
-        let Member { incarnation, number, counts: all, has_replicas, .. } = &self.own;
-        let counts: &[u8] = if *has_replicas { &[HAS_REPLICAS] } else { &[] };
+        let Member { incarnation, number, counts: all, has_replicas, has_standby, .. } = &self.own;
+        let counts: &[u8] = match (has_replicas, has_standby) {
+            (false, false) => &[],
+            (false, true) => &[HAS_STANDBY],
+            (true, false) => &[HAS_REPLICAS],
+            (true, true) => &[HAS_REPLICAS, HAS_STANDBY],
+        };
         let (unsent, lacking) =
             (std::mem::take(&mut self.unsent), std::mem::take(&mut self.lacking));
         for member in members {
@@ -206,6 +220,9 @@ impl Subscriptions {
         let member = self.others.entry(from).or_default();
         let rest = counts.strip_prefix(&[HAS_REPLICAS]);
         member.has_replicas = rest.is_some();
+        let counts = rest.unwrap_or(counts);
+        let rest = counts.strip_prefix(&[HAS_STANDBY]);
+        member.has_standby = rest.is_some();
         if member.take(&mut self.audience, rest.unwrap_or(counts), |_, _| {}).is_none() {
             return false;
         }

@@ -31,6 +31,8 @@ pub(super) struct Applied {
     /// The term in which this node applies entries as a leader, without waiting for their commit.
     leads: Option<Term>,
     pub(super) import: Import,
+    /// Whether a standby is registered. An undo leaves it as it is, because each leader logs it again for a standby.
+    pub(super) has_standby: bool,
     /// Number of committed changes that are not in a checkpoint yet.
     pub(super) unsaved: u64,
 }
@@ -84,6 +86,7 @@ impl Applied {
                 self.last_time_ms().filter(|_| !matches!(entry.payload, Payload::Data(_)));
             let on_note = |tables: &mut Tables, note: &[u8]| match Note::decode(note) {
                 Some(Note::Import(import)) => self.import = import,
+                Some(Note::Standby { is_registered }) => self.has_standby = is_registered,
                 Some(Note::Time { ms }) => time_ms = Some(ms),
                 Some(note) => on_note(tables, at, note),
                 None if Flush::decode(note).is_some() => {

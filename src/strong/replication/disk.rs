@@ -58,6 +58,7 @@ impl Disk {
         let part = Part::decode(part);
         if let Some(time_ms) = part.as_ref().and_then(Part::time_ms) {
             log.applied.time_ms = Some(time_ms);
+            log.applied.has_standby = part.as_ref().is_some_and(Part::has_standby);
         }
         match (part, &mut log.content) {
             (Some(Part::Raft(record)), _) => {
@@ -72,7 +73,13 @@ impl Disk {
             (Some(Part::Adopted), _) => self.restore_backup(log, tables),
             (Some(Part::Backup(version)), _) => {
                 let snapshot = snapshot_at(Position::default(), log);
-                let head = Head { version, import: Import::default(), snapshot, time_ms: None };
+                let head = Head {
+                    version,
+                    import: Import::default(),
+                    snapshot,
+                    time_ms: None,
+                    has_standby: false,
+                };
                 begin_loading(head, log, tables);
                 self.backup = Some(version);
             }
@@ -250,6 +257,7 @@ impl Disk {
             reached(Hook::SnapshotInstalled);
             log.applied = Applied::at(head.snapshot.last, tables, head.import);
             log.applied.time_ms = head.time_ms;
+            log.applied.has_standby = head.has_standby;
             log.raft.install(head.snapshot.clone());
             log.raft.set_fitness(Fitness::Fit);
             log.content = Content::Whole;

@@ -73,6 +73,11 @@ impl LogReader {
         Some(read)
     }
 
+    #[inline]
+    pub(crate) const fn is_reading(&self) -> bool {
+        matches!(self.state, State::Reading(_))
+    }
+
     /// Drops the bookmarks and the current search if this node's role has changed. Bookmarks depend on which entries on
     /// disk are part of the log, and that can change with the leader.
     fn follow_term(&mut self, raft: &Raft) {

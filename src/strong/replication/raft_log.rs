@@ -45,7 +45,7 @@ const TERMS_KEPT: usize = 1024;
 const SLOW_DISK: Millis = Millis(2000);
 /// How long a leader goes on logging for replicas after it last knew of one. A member whose link to the leader breaks
 /// has reported its replicas again by then.
-const PROPAGATION_GRACE: Millis = Millis(10_000);
+pub(crate) const PROPAGATION_GRACE: Millis = Millis(10_000);
 /// The time of an entry is not below that of the entry before, unless it would then be more than this many milliseconds
 /// ahead of the leader's clock. Without this limit, a clock that once was a year ahead would stop the time for a year.
 pub const TIME_AHEAD_MAX_MS: u64 = 10 * 60 * 1000;
@@ -154,6 +154,17 @@ impl RaftLog {
     /// Returns the last committed entry that has been applied to the tables.
     pub(crate) const fn committed(&self) -> Position {
         self.applied.committed()
+    }
+
+    /// Returns the time of the last committed entry with data, in Unix milliseconds.
+    pub(crate) const fn committed_time_ms(&self) -> Option<u64> {
+        self.applied.time_ms
+    }
+
+    /// Whether the log says that a standby is registered.
+    #[inline]
+    pub(crate) const fn has_standby(&self) -> bool {
+        self.applied.has_standby
     }
 
     /// Returns the version up to which all changes are committed.
@@ -303,7 +314,13 @@ impl RaftLog {
         let snapshot =
             self.raft.snapshot(self.committed().index).expect("an entry stays until it is applied");
         let (version, time_ms) = (self.committed_version(), self.applied.time_ms);
-        let head = Head { version, import: self.import(), snapshot, time_ms };
+        let head = Head {
+            version,
+            import: self.import(),
+            snapshot,
+            time_ms,
+            has_standby: self.has_standby(),
+        };
         let id = self.with_committed(tables, Tables::begin_snapshot);
         SnapshotWriter::new(head, self.slices_of(id, tables))
     }
@@ -370,7 +387,13 @@ impl RaftLog {
     /// Returns the value for [`Options::propagates`].
     #[inline]
     pub(crate) const fn propagates(&self) -> bool {
-        self.propagates_until.is_some()
+        self.propagates_until.is_some() || self.has_standby()
+    }
+
+    /// Logs whether a standby is registered.
+    pub(crate) fn note_standby(&mut self, is_registered: bool) {
+        Note::Standby { is_registered }.encode(&mut self.entry);
+        self.applied.has_standby = is_registered;
     }
 
     /// Returns the position that the entry which is being built will have.

@@ -30,4 +30,5 @@ pub enum NoteKind {
     /// Precedes the keys that arrive in a slot move, if the cluster has a Redis replica. It has no fields.
     Arriving = 44,
     LargeLoss = 45,
+    Standby = 46,
 }

@@ -99,7 +99,13 @@ impl Directory {
         let (start, mut out) = (self.append(&promise, true), Vec::new());
         let snapshot =
             Snapshot { last, configuration: self.members.configuration().clone().into() };
-        let head = Head { version: Version::from_bits(1), import: IMPORT, snapshot, time_ms: None };
+        let head = Head {
+            version: Version::from_bits(1),
+            import: IMPORT,
+            snapshot,
+            time_ms: None,
+            has_standby: false,
+        };
         Entry::encode_strong(&mut out, |out| Part::encode_begin(head, out));
         for (kind, rest) in
             [(KEYS, puts("", ms)), (KEYS, puts(keys, 0)), (END, 2_u64.to_le_bytes().to_vec())]
