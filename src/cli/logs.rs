@@ -206,7 +206,11 @@ impl Logs {
             Format::Json => lines.json().flatten_event(true).boxed(),
         };
         let (layer, filter) = reload::Layer::new(EnvFilter::default());
-        tracing_subscriber::registry().with(layer).with(lines).init();
+        // Unlike `init`, this drops what libraries write through the crate `log`. The HTTP client's lines have credentials.
+        tracing::subscriber::set_global_default(
+            tracing_subscriber::registry().with(layer).with(lines),
+        )
+        .expect("logging is set up only once");
         let mut logs =
             Self { filter, level: "", file: flags.log_file.clone().map(|path| (path, sink)) };
         logs.set_filter(&flags.log);

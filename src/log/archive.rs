@@ -18,13 +18,15 @@ use super::{
     frame::{FRAME_HEAD_SIZE, Seq},
     frame_reader::{FrameReader, Step},
     header::{HEADER_SIZE, Header, Kind, UNFINISHED},
-    identity::{IDENTITY, Identity},
+    identity::{IDENTITY, Identity, Loss},
     kept::{self, File},
 };
 use base::probe::{Mutant, planted};
 
 /// The empty file that marks a directory as an archive.
-const MARKER: &str = "is-archive";
+pub const MARKER: &str = "is-archive";
+/// The name of the identity file.
+pub const IDENTITY_FILE: &str = IDENTITY;
 
 /// Whether a directory with these files is an archive.
 pub fn is_archive(names: &[String]) -> bool {
@@ -37,6 +39,11 @@ pub fn folder_name<D: Disk>(source: &mut D) -> Result<String, DiskError> {
     let Identity { home, directory_id, .. } = identity_of(source)?;
     let name = home.name().replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
     Ok(format!("{}-{directory_id}", name.trim_start_matches(['-', '.'])))
+}
+
+/// Returns the identity file for an archive that has the log of a leader, which lacks no committed entry.
+pub fn leader_identity<D: Disk>(source: &mut D) -> Result<String, DiskError> {
+    Ok(Identity { ended: None, loss: Loss::None, ..identity_of(source)? }.text())
 }
 
 /// The progress of the copy from one data directory to one archive.

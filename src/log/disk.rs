@@ -75,6 +75,11 @@ pub struct DiskError {
     pub full: bool,
 }
 
+impl DiskError {
+    /// The action with which a disk reports that it works, but that this one file is missing or damaged.
+    pub const DAMAGE: &str = "use";
+}
+
 impl fmt::Display for DiskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "can't {} {}: {}", self.action, self.file, self.reason)?;

@@ -23,7 +23,7 @@ pub const PAYLOAD_SIZE_MAX: usize = 128 * 1024 * 1024;
 
 pub const FRAME_HEAD_SIZE: usize = 28;
 /// The mark of a checkpoint's last frame.
-pub(super) const LAST: u64 = u64::MAX;
+pub const LAST: u64 = u64::MAX;
 const CHECKSUM_SIZE: usize = 8;
 
 /// The number of a frame in the log. The first is 1.
@@ -80,7 +80,7 @@ impl FrameHead {
 }
 
 /// Returns the encoded frame header for `payload`.
-pub(super) fn encode_head(seed: u64, seq: Seq, mark: Seq, payload: &[u8]) -> Vec<u8> {
+pub fn encode_head(seed: u64, seq: Seq, mark: Seq, payload: &[u8]) -> Vec<u8> {
     assert!(payload.len() <= PAYLOAD_SIZE_MAX, "batches have a limit");
     let mut head = Vec::with_capacity(FRAME_HEAD_SIZE);
     Body::of(&mut head).u64(0).u32(payload.len() as u32).u64(seq.0).u64(mark.0);

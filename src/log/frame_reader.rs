@@ -83,6 +83,10 @@ impl<F> FrameReader<F> {
         &self.file
     }
 
+    pub(super) fn into_file(self) -> F {
+        self.file
+    }
+
     /// Moves to a position where frame `next` should be.
     pub(super) const fn go(&mut self, at: u64, next: Seq) {
         self.at = at;

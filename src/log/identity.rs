@@ -359,7 +359,7 @@ impl Identity {
         (found != ours).then_some(Fault::Slots { found, ours })
     }
 
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let Home { cluster, node, slots, members, configuration } = &self.home;
         let format = match (self.format, configuration) {
             (Some(format), _) => format.number(),

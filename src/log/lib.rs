@@ -47,6 +47,7 @@ mod loss;
 mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.
 pub mod scan;
+mod tail;
 mod verify;
 
 /// The number of a batch of entries, which becomes durable as a whole. Each incarnation counts from
@@ -70,4 +71,5 @@ pub use listing::{Listing, Origin, ReadError};
 pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};
+pub use tail::Tail;
 pub use verify::{Verified, verify};

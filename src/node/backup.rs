@@ -36,8 +36,8 @@ use data::store::{PageCursor, Store};
 use log::Entry;
 pub use strong::{
     BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, CommittedEntry, HistoryError, Keys,
-    MalformedPart, Piece, Point, Recovered, Replay, Span, Stamp, TIME_AHEAD_MAX_MS, Timeline,
-    Walked,
+    MalformedPart, Outline, Piece, Point, Recovered, Replay, Span, Stamp, TIME_AHEAD_MAX_MS,
+    Timeline, Walked,
 };
 
 /// A range ends with the slot in which the first node has returned this many bytes. Each node may send up to one page

@@ -116,6 +116,13 @@ impl Checkpoint {
         }
     }
 
+    /// Like [`Checkpoint::want`], unless routine checkpoints are delayed.
+    pub(crate) fn suggest(&mut self) {
+        if !self.is_delayed {
+            self.want();
+        }
+    }
+
     /// Starts a checkpoint if the last one is old. The log alone would be enough, but monitoring expects recent
     /// checkpoints.
     pub(crate) fn keep_fresh(&mut self, now: Now, rest: Millis) {

@@ -423,6 +423,16 @@ impl Node {
         self.peers.get(peer).map(|_| self.peers.logs.of(peer))
     }
 
+    /// See [`Raft::confirm`].
+    pub fn confirm_leadership(&mut self) -> raft::Round {
+        self.strong.confirm_leadership()
+    }
+
+    /// Begins a checkpoint, unless checkpoints are delayed to keep deleted data.
+    pub fn suggest_checkpoint(&mut self) {
+        self.checkpoint.suggest();
+    }
+
     /// The Raft state of the strong databases.
     pub const fn raft(&self) -> &Raft {
         self.strong.raft()

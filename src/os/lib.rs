@@ -11,6 +11,7 @@ pub mod config;
 pub mod text_file;
 pub mod tls;
 
+mod bucket;
 mod disk;
 mod feeder;
 mod inbox;
@@ -20,6 +21,7 @@ mod reactor;
 mod startup;
 mod tokens;
 
+pub use bucket::{Bucket, S3Archive, S3Files};
 pub use disk::directory::{Directory, PRIVATE_DIR_MODE, PRIVATE_FILE_MODE};
 pub use feeder::{Feed, OwnNode};
 pub use network::{

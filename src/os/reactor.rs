@@ -167,7 +167,10 @@ impl Reactor {
         early.hand_over(&mut node, clock.now());
         let mut disk =
             DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
-        options.archive.iter().try_for_each(|root| disk.start_archive(&options.path, root))?;
+        options
+            .archive
+            .iter()
+            .try_for_each(|root| disk.start_archive(&options.path, root, clock))?;
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
         sockets.set_keepalive(keepalive.commands());
         Ok(Self {
@@ -419,6 +422,9 @@ impl Reactor {
             self.freezes.on_measured(measured.processor_us);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
+            if let Some(upload) = &mut self.disk.upload {
+                upload.watch(&mut self.node, now);
+            }
             if let Some(service) = &mut self.service {
                 service.tick(now.mono, self.node.settings());
             }
@@ -575,7 +581,8 @@ impl Reactor {
         let accept_at = self.listeners.as_ref().and_then(Listeners::due_at);
         let due =
             [self.node.poll_timeout(), accept_at, self.sockets.due_at()].into_iter().flatten();
-        let due = due.fold(self.measure_at + MEASURE_DELAY, Instant::min);
+        let delay = if self.disk.upload.is_some() { Millis(0) } else { MEASURE_DELAY };
+        let due = due.fold(self.measure_at + delay, Instant::min);
         let left = due.as_micros().saturating_sub(self.clock.mono().as_micros());
         // The system sleeps in whole milliseconds. Round up, or the loop would spin through the last one.
         Duration::from_millis(left.div_ceil(1000))

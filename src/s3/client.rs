@@ -138,7 +138,7 @@ impl Client {
         }
     }
 
-    /// Returns a whole object. One above `size_max` is an error of the kind `InvalidData`.
+    /// Returns a whole object. One above `size_max` is an error of the kind `FileTooLarge`.
     pub fn get(&self, key: &str, size_max: u64) -> io::Result<Vec<u8>> {
         Ok(self.send(&Request { reply_size_max: size_max, ..Request::new(Method::Get, key) })?.body)
     }

@@ -126,7 +126,7 @@ impl Reply {
         }
         if read.map_err(|error| unreachable(service, error.into()))? as u64 > size_max {
             return Err(io::Error::new(
-                ErrorKind::InvalidData,
+                ErrorKind::FileTooLarge,
                 format!("{service} sent more bytes than expected"),
             ));
         }

@@ -68,6 +68,7 @@ pub use crate::{
     },
     format::{
         backup::{BackupReader, BackupWriter, Keys, MalformedPart, Piece},
+        outline::Outline,
         pieces::CHANGE_SIZE_MAX,
         replay::{ChangeCounts, Replay, Stamp},
         timeline::{CommittedEntry, HistoryError, Point, Recovered, Span, Timeline, Walked},

@@ -1,21 +1,23 @@
-//! The files of one node's history as a read-only [`Disk`], in a folder or behind a connection to the node.
+//! The files of one node's history as a read-only [`Disk`], in a folder, in S3 or behind a connection to the node.
 
 use std::io;
 
 use client::{Connection, Value};
 use log::{Disk, DiskError, FETCH_SIZE_MAX, Fetch, Fetched, Stat};
-use os::Directory;
+use os::{Directory, S3Files};
 
 pub(crate) enum HistoryFiles {
     Folder(Directory),
     /// The node reads its files, for HISTORY FILES and HISTORY READ.
     Node(Box<Connection>),
+    S3(Box<S3Files>),
 }
 
 impl HistoryFiles {
     fn fetch(&mut self, fetch: &Fetch) -> Result<Fetched, DiskError> {
         match self {
             Self::Folder(directory) => fetch.run(directory),
+            Self::S3(files) => fetch.run(&mut **files),
             Self::Node(connection) => ask(connection, fetch).map_err(|error| match fetch {
                 Fetch::Names => failed("list", "the files", &error),
                 Fetch::Part { name, .. } => failed("read", name, &error),
@@ -83,6 +85,9 @@ impl Disk for HistoryFiles {
     }
 
     fn read(&mut self, file: &String, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
+        if let Self::S3(files) = self {
+            return files.read(file, offset, into);
+        }
         let mut filled = 0;
         for chunk in into.chunks_mut(FETCH_SIZE_MAX) {
             let (_, bytes) = self.part(file, offset + filled as u64, chunk.len())?;

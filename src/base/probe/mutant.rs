@@ -316,6 +316,14 @@ named! {
         NamesFirstMember => "names_first_member",
         /// An archive uses a checkpoint before it has the log that was written during that checkpoint.
         ArchivesCheckpointEarly => "archives_checkpoint_early",
+        /// A new leader continues the archive in S3 although its log does not continue the archived one.
+        UploadsAcrossGap => "uploads_across_gap",
+        /// An uploader takes over the archive in S3, and deletes objects, without confirming that it still leads.
+        UploadsUnconfirmed => "uploads_unconfirmed",
+        /// An uploader counts an object as stored although S3 has failed.
+        SkipsFailedUpload => "skips_failed_upload",
+        /// The archive in S3 claims to be complete up to now although it lacks committed entries.
+        ArchiveOverstatesTime => "archive_overstates_time",
         /// A new copy of a followed source empties the target first.
         CopyEmptiesTarget => "copy_empties_target",
         /// The deletions of a slot move at a followed source are applied.

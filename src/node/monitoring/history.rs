@@ -76,6 +76,15 @@ pub enum ArchiveFailure {
     Full,
     Missing,
     Other,
+    /// An object that a restore needs is missing or damaged.
+    S3Damaged,
+    S3Full,
+    /// The bucket does not exist, or the server or region is wrong.
+    S3Invalid,
+    S3Refused,
+    S3Slow,
+    S3Unreachable,
+    Unmounted,
 }
 
 impl ArchiveState {
@@ -86,6 +95,25 @@ impl ArchiveState {
             Some(ArchiveFailure::Other) => {
                 "it can't be written; remove the cause that the log names"
             }
+            Some(ArchiveFailure::S3Damaged) => {
+                "an object in S3 is missing or damaged; the log names it"
+            }
+            Some(ArchiveFailure::S3Full) => {
+                "S3 is full; raise the quota of the bucket or add space"
+            }
+            Some(ArchiveFailure::S3Invalid) => {
+                "S3 has no such bucket or rejects the requests; check the bucket, AWS_REGION and AWS_ENDPOINT_URL"
+            }
+            Some(ArchiveFailure::S3Refused) => {
+                "S3 refuses the login or denies access; check the AWS_* variables and the bucket's policy"
+            }
+            Some(ArchiveFailure::S3Slow) => {
+                "the upload to S3 is slow or has stopped; check S3 and the leader's log"
+            }
+            Some(ArchiveFailure::S3Unreachable) => {
+                "S3 is unreachable or failing; remove the cause that the log names"
+            }
+            Some(ArchiveFailure::Unmounted) => "its disk is not mounted; mount it",
             None if self.lag >= LAG_MAX => "its disk hangs or is slow; check that disk",
             None => return None,
         };

@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use super::{
     directory::{Directory, unix_ms},
     log_thread::lock,
+    mount,
     retention::{Retention, Trimmed},
 };
 use base::time::Millis;
@@ -114,6 +115,7 @@ impl Copier {
         let failure = stepped.as_ref().err().map(|error| match error {
             _ if error.full => ArchiveFailure::Full,
             _ if !self.has_root() => ArchiveFailure::Missing,
+            _ if self.check_mount().is_err() => ArchiveFailure::Unmounted,
             _ => ArchiveFailure::Other,
         });
         let before = std::mem::replace(&mut lock(&self.progress).failure, failure);
@@ -155,6 +157,10 @@ impl Copier {
         self.folder.parent().is_some_and(Path::is_dir)
     }
 
+    fn check_mount(&self) -> Result<(), String> {
+        self.folder.parent().map_or(Ok(()), |root| mount::check(self.source.path(), root))
+    }
+
     /// Opens the node's subfolder. If it has the log of another past, it is renamed, and a new one is begun.
     fn attach(&mut self) -> Result<(Directory, Archiver), DiskError> {
         let file = self.folder.display().to_string();
@@ -162,6 +168,7 @@ impl Copier {
         if !self.has_root() {
             return Err(failed("open", "its parent is not an existing directory".to_owned()));
         }
+        self.check_mount().map_err(|why| failed("open", why))?;
         for _ in 0..2 {
             let mut archive = Directory::own(&self.folder)?;
             if let Some(archiver) = Archiver::attach(&mut self.source, &mut archive)? {

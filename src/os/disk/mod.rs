@@ -16,18 +16,20 @@
 //! not count as a failure ([`free_space`]).
 //!
 //! The checkpoint thread also removes old files ([`retention`]). With `--archive` there is a third thread
-//! ([`archive`]).
+//! ([`archive`] or [`upload`]).
 
 mod archive;
 pub(crate) mod directory;
 mod free_space;
 pub(crate) mod log_end;
 mod log_thread;
+mod mount;
 mod pacing;
 mod page_cache;
 pub(crate) mod reports;
 mod retention;
 mod unmerged;
+mod upload;
 
 use std::{
     io,
@@ -43,8 +45,11 @@ use std::{
 
 use tracing::{debug, info};
 
-use super::{config::Fsync, process::stop::Stopper};
-use archive::ArchiveThread;
+use self::{archive::ArchiveThread, upload::UploadThread};
+use super::{
+    config::Fsync,
+    process::{clock::Clock, stop::Stopper},
+};
 use base::{members::Configuration, time::Millis};
 use data::command::parameters::HistorySize;
 use directory::Directory;
@@ -83,6 +88,7 @@ pub(super) struct DiskThreads {
     pub(super) free_space: Arc<FreeSpace>,
     retention: Arc<Retention>,
     archive: Option<ArchiveThread>,
+    pub(super) upload: Option<UploadThread>,
     unmerged: UnmergedFile,
     /// Whether saving unmerged writes has failed. The log must then not record their removal.
     has_failed: bool,
@@ -171,13 +177,24 @@ impl DiskThreads {
             free_space,
             retention,
             archive: None,
+            upload: None,
             unmerged: UnmergedFile::new(directory.path()),
             has_failed: false,
         })
     }
 
-    /// Starts to copy the data directory `data` into a subfolder of `root`.
-    pub(super) fn start_archive(&mut self, data: &Path, root: &Path) -> io::Result<()> {
+    /// Starts to copy the data directory `data` to `root`, which is a directory or an S3 address.
+    pub(super) fn start_archive(
+        &mut self,
+        data: &Path,
+        root: &Path,
+        clock: Clock,
+    ) -> io::Result<()> {
+        if s3::Address::is_s3(root) {
+            let root = s3::Address::parse(root).map_err(io::Error::other)?;
+            self.upload = Some(UploadThread::start(data, root, clock)?);
+            return Ok(());
+        }
         self.archive = Some(ArchiveThread::start(data, root, Arc::clone(&self.retention))?);
         Ok(())
     }
@@ -192,7 +209,8 @@ impl DiskThreads {
         let syncs = *log_thread::lock(&self.syncs);
         measured.log_syncs = syncs.durations;
         measured.running_sync = syncs.running;
-        measured.archive = self.archive.as_ref().map(ArchiveThread::state);
+        let uploaded = self.upload.as_ref().map(UploadThread::state);
+        measured.archive = self.archive.as_ref().map(ArchiveThread::state).or(uploaded);
         measured.history = self.retention.history();
         let history = measured.history.map_or(0, |history| history.bytes);
         measured.space = self.free_space.measure(history);
@@ -240,6 +258,9 @@ impl DiskThreads {
         log_thread::lock(&self.writer).end();
         if let Some(archive) = self.archive {
             archive.close();
+        }
+        if let Some(upload) = self.upload {
+            upload.close();
         }
         Ok(())
     }

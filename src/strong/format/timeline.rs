@@ -183,6 +183,9 @@ impl Timeline {
                 Ok(()) => head.ok_or_else(|| incomplete(origin)),
                 Err(ReadError::Found(finding, _)) => Err(finding.to_string()),
                 Err(ReadError::Gone(_)) => continue,
+                Err(ReadError::Disk(error)) if error.action == DiskError::DAMAGE => {
+                    Err(error.to_string())
+                }
                 Err(ReadError::Disk(error)) => return Err(HistoryError::Disk(error)),
             };
             starts.push(Start { origin, head });

@@ -39,10 +39,10 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Copy the history to another disk [default: none]
+    /// Copy the history to another disk, or to s3://BUCKET/PREFIX [default: none]
     ///
     /// The directory must exist. The node keeps a copy of its log and checkpoints in a subfolder, about a second behind
-    /// and for as long as --keep-history says. `quorate backup` reads that subfolder like a data directory.
+    /// and for as long as --keep-history says. S3 needs the usual AWS_* variables.
     #[arg(long, value_name = "DIR")]
     archive: Option<PathBuf>,
 

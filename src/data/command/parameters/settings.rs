@@ -165,6 +165,12 @@ settings! {
         details "Give a size like 20gb, or a share of the disk. Less is kept if the disk gets short.",
         parse HistorySize::parse(text);
 
+    keep_archive: Millis = Millis(7 * 24 * HOUR_MS),
+        config "keep-archive", flag "keep-archive" "DURATION",
+        help "Keep old data this long in S3",
+        details "The newest complete generation always stays.",
+        parse keep_history(text), format with_unit;
+
     clients_max: usize = limits.clients_max,
         config "maxclients", flag "max-clients" "N",
         help "Limit the client connections",
@@ -363,9 +369,12 @@ fn keep_history(text: &[u8]) -> Result<Millis, Reason> {
 
 /// Logs a warning if the valid value of a setting may have been meant otherwise. To other programs `1M` is a month.
 pub fn warn_if_ambiguous(name: &[u8], value: &[u8]) {
-    if name.eq_ignore_ascii_case(b"keep-history") && value.trim_ascii_end().ends_with(b"M") {
+    let is_retention =
+        [b"keep-archive", b"keep-history"].iter().any(|it| name.eq_ignore_ascii_case(*it));
+    if is_retention && value.trim_ascii_end().ends_with(b"M") {
         tracing::warn!(
-            "keep-history {} is in minutes, not months; write 30d for a month, or m for minutes",
+            "{} {} is in minutes, not months; write 30d for a month, or m for minutes",
+            name.escape_ascii(),
             value.escape_ascii()
         );
     }

@@ -1,0 +1,429 @@
+//! The uploads of one leader: the log, some of its checkpoints, and the manifests.
+//!
+//! A run either continues the archived log, or begins with the node's newest checkpoint. It is *joined* once it has
+//! stored its log up to the end, including a committed entry of its own term. It then has all that any earlier leader
+//! has committed, and only then does it publish a manifest.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use base::{
+    probe::{Mutant, planted},
+    time::{Instant, Millis, Now},
+};
+use log::{Disk, Seq, kept};
+
+use crate::{
+    chain::Chain,
+    leadership::{Proof, View},
+    manifest::{Checkpoint, Extent, Manifest, RunId, SPARE, Segment, Start, log_of},
+    source::{Reached, Source, newest_checkpoint, overlap},
+    store::{Cause, Error, Store},
+    sweep::Sweep,
+};
+
+/// The size of a checkpoint's first object, which readers fetch of every checkpoint. They read this much at once.
+const FIRST_PART_SIZE: usize = 256 * 1024;
+/// A restore spends about as long on a request as on this many bytes.
+const REQUEST_BYTES: u64 = 64 * 1024;
+/// The most proofs that wait for their entries to be stored.
+const PROOFS_MAX: usize = 16;
+/// The node's next checkpoint is uploaded if the last one is this old. A node writes one at least every 20 hours.
+const CHECKPOINT_AGE_MAX: Millis = Millis(12 * 60 * 60 * 1000);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The size at which an object is ended.
+    pub object_size: usize,
+    /// How often new entries are uploaded.
+    pub upload_every: Millis,
+    /// How often an idle leader records that the archive is complete.
+    pub idle_every: Millis,
+    /// How often each member checks the archive.
+    pub check_every: Millis,
+    /// A log below this size is not worth a checkpoint.
+    pub log_size_min: u64,
+    /// More checkpoints are thinned out, because readers fetch the start of each.
+    pub checkpoints_max: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Run<F> {
+    pub(crate) id: RunId,
+    limits: Limits,
+    /// What is stored. The last segment is this run's.
+    manifest: Manifest,
+    log: Source<F>,
+    /// Where the last slice of the log has ended.
+    reached: Reached,
+    read_at: Instant,
+    is_joined: bool,
+    /// How much was stored before each of the node's newer segments, at which a checkpoint may start.
+    boundaries: BTreeMap<Seq, Extent>,
+    checkpoint: Option<Source<F>>,
+    proofs: VecDeque<Proof>,
+    /// The newest proof whose entries are stored.
+    proven: Option<Instant>,
+    published: Published,
+    /// Whether objects have become unused since the last sweep began.
+    has_garbage: bool,
+    sweep: Option<Sweep>,
+    /// When the run began, in Unix milliseconds.
+    begun_ms: u64,
+}
+
+/// The state of a run's manifests.
+#[derive(Debug, Default)]
+struct Published {
+    attempts: u64,
+    /// The number of the newest manifest that is known to be stored, and its segments.
+    number: u64,
+    segments: Vec<Segment>,
+    at: Instant,
+    /// The manifest before it, until that is deleted.
+    replaced: Option<u64>,
+    /// When a manifest was last copied to [`SPARE`].
+    copied_at: Option<Instant>,
+    /// Readers can get everything that was committed before this time.
+    current_at: Option<Instant>,
+}
+
+impl Limits {
+    pub const DEFAULT: Self = Self {
+        object_size: 8 * 1024 * 1024,
+        upload_every: Millis(1000),
+        idle_every: Millis(3000),
+        check_every: Millis(10_000),
+        log_size_min: 128 * 1024 * 1024,
+        checkpoints_max: 48,
+    };
+}
+
+impl<F> Run<F> {
+    /// Begins a run that extends `manifest`, in the way that `start` says.
+    pub(crate) fn begin(
+        id: RunId,
+        limits: Limits,
+        mut manifest: Manifest,
+        start: Start,
+        disk: &mut impl Disk<File = F>,
+        now: Now,
+    ) -> Result<Self, Error> {
+        let files = kept::list(disk)?;
+        let (log, checkpoint) = if start == Start::Continues {
+            (
+                Source::log(
+                    &files,
+                    overlap(disk, &files, &manifest)?,
+                    Chain::after(manifest.committed),
+                ),
+                None,
+            )
+        } else {
+            let first = newest_checkpoint(&files).map(|file| file.first);
+            (manifest.complete_ms, manifest.complete_index) = (0, 0);
+            (
+                Source::log(&files, first.unwrap_or(Seq(1)), Chain::default()),
+                first.map(Source::checkpoint),
+            )
+        };
+        manifest.segments.push(Segment {
+            run: id,
+            start,
+            first: 0,
+            log: Extent::default(),
+            checkpoint: None,
+        });
+        Ok(Self {
+            id,
+            limits,
+            manifest,
+            log,
+            reached: Reached::Middle,
+            read_at: now.mono,
+            is_joined: false,
+            boundaries: BTreeMap::new(),
+            checkpoint,
+            proofs: VecDeque::new(),
+            proven: None,
+            published: Published::default(),
+            has_garbage: true,
+            sweep: None,
+            begun_ms: now.wall_ms,
+        })
+    }
+
+    pub(crate) const fn current_at(&self) -> Option<Instant> {
+        self.published.current_at
+    }
+
+    /// Whether readers can get all that the log had when it was last read.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.reached == Reached::End
+            && self.log.is_stored()
+            && self.published.segments == self.manifest.segments
+    }
+
+    /// Whether the node should write a checkpoint although its own log does not need one.
+    pub(crate) fn wants_checkpoint(&self, view: &View) -> bool {
+        let generation = self.manifest.generation();
+        let size = generation[0].checkpoint.map_or(0, |checkpoint| checkpoint.parts.bytes);
+        // The last leader may have lacked records of databases 1 and 2 that this one got long ago.
+        let is_needed = view.has_weak_records && generation[0].run != self.id
+            || log_of(generation).objects * REQUEST_BYTES >= self.log_size_max(size);
+        is_needed && self.is_joined && self.checkpoint.is_none()
+    }
+
+    /// Uploads a slice of the log, a manifest and a slice of a checkpoint, as far as they are due. With `is_urgent`,
+    /// new entries are due at once. Returns whether there is more to do.
+    pub(crate) fn upload(
+        &mut self,
+        now: Now,
+        view: &View,
+        is_urgent: bool,
+        disk: &mut impl Disk<File = F>,
+        store: &mut impl Store,
+    ) -> Result<bool, Error> {
+        if !self.is_joined && self.checkpoint.is_some() {
+            return self.upload_first_checkpoint(now, disk, store).map(|()| true);
+        }
+        let is_eager = is_urgent || self.proven.is_none();
+        if is_eager || !self.is_flushed() || now.mono >= self.read_at + self.limits.upload_every {
+            let uploaded = self.upload_log(now, view, disk, store);
+            // A full store may still take a manifest, after which expired objects can be deleted.
+            if self.is_joined
+                && uploaded.as_ref().err().is_none_or(|error| error.cause == Cause::Full)
+            {
+                self.maybe_publish(now, view, is_eager, disk, store)?;
+            }
+            uploaded?;
+        }
+        if !is_urgent {
+            self.maybe_begin_checkpoint(now, view, disk)?;
+            match self.upload_checkpoint(disk, store) {
+                // The node has removed the checkpoint. A later one will do.
+                Err(error) if error.cause == Cause::Source => self.checkpoint = None,
+                Ok(false) => return Ok(true),
+                uploaded => _ = uploaded?,
+            }
+        }
+        Ok(self.reached != Reached::End)
+    }
+
+    /// Deletes an unused object, or looks for some. Returns whether there is more to do.
+    pub(crate) fn clean(&mut self, view: &View, store: &mut impl Store) -> Result<bool, Error> {
+        if let Some(number) = self.published.replaced {
+            store.delete(&self.id.manifest(number))?;
+            self.published.replaced = None;
+        }
+        self.sweep.take_if(|sweep| sweep.is_done());
+        self.sweep.as_mut().map_or(Ok(false), |sweep| sweep.step(view, store))
+    }
+
+    /// Checks for the oldest object that a restore needs, which is the first that a lifecycle rule would remove.
+    pub(crate) fn check(&self, store: &mut impl Store) -> Result<(), Error> {
+        let Segment { run, first, checkpoint, .. } = self.manifest.generation()[0];
+        let name =
+            checkpoint.map_or_else(|| run.log_object(first), |it| run.checkpoint_part(it.id, 0));
+        if !self.is_joined || store.has(&name)? {
+            Ok(())
+        } else {
+            Err(Error::missing(store, &name))
+        }
+    }
+
+    fn own_segment(&mut self) -> &mut Segment {
+        self.manifest.segments.last_mut().expect("a run begins with a segment")
+    }
+
+    fn upload_log(
+        &mut self,
+        now: Now,
+        view: &View,
+        disk: &mut impl Disk<File = F>,
+        store: &mut impl Store,
+    ) -> Result<(), Error> {
+        let is_fresh = self.log.is_stored();
+        if is_fresh {
+            if view.proof.as_ref() != self.proofs.back() {
+                self.proofs.truncate(PROOFS_MAX - 1);
+                self.proofs.extend(view.proof);
+            }
+            (self.reached, self.read_at) =
+                (self.log.read_log(disk, self.limits.object_size)?, now.mono);
+        }
+        let before = self.log.stored;
+        let stored = self.log.store(store, |number| self.id.log_object(number));
+        self.own_segment().log = self.own_segment().log.plus(self.log.stored.minus(before));
+        stored?;
+        self.manifest.committed = self.log.chain.committed();
+        let committed = self.manifest.committed.at;
+        let may_join = committed.term >= self.id.term && committed.index >= view.first_commit;
+        match self.reached {
+            Reached::Segment(first) if self.is_joined => {
+                _ = self.boundaries.insert(first, self.log.stored)
+            }
+            Reached::End if !is_fresh => self.reached = Reached::Middle,
+            Reached::End if self.is_joined || may_join => self.on_end_stored(now),
+            Reached::End | Reached::Middle | Reached::Segment(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Called when the log is stored up to its end.
+    fn on_end_stored(&mut self, now: Now) {
+        // Readers accept a backup or an empty directory only as the oldest start.
+        if !self.is_joined
+            && self.own_segment().start == Start::AfterGap
+            && !self.log.chain.has_snapshot()
+        {
+            self.own_segment().start = Start::Anew;
+        }
+        self.is_joined = true;
+        while let Some(proof) =
+            self.proofs.pop_front_if(|it| it.index <= self.manifest.committed.at.index)
+        {
+            (self.manifest.complete_ms, self.manifest.complete_index) =
+                (proof.time.wall_ms, proof.index.0);
+            self.proven = Some(proof.time.mono);
+        }
+        if planted(Mutant::ArchiveOverstatesTime) {
+            self.manifest.complete_ms = now.wall_ms;
+        }
+        // A checkpoint is exact only with the log that was written meanwhile.
+        let Some(source) = self.checkpoint.take_if(|it| is_uploaded(it)) else { return };
+        let Some(before) = self.boundaries.remove(&source.tail.first()) else { return };
+        let (log, checkpoint) = (self.log.stored.minus(before), Some(describe(&source, now)));
+        self.own_segment().log = self.own_segment().log.minus(log);
+        let (run, start, first) = (self.id, Start::Continues, before.objects);
+        self.manifest.segments.push(Segment { run, start, first, log, checkpoint });
+        self.has_garbage = true;
+    }
+
+    fn maybe_publish(
+        &mut self,
+        now: Now,
+        view: &View,
+        is_eager: bool,
+        disk: &mut impl Disk<File = F>,
+        store: &mut impl Store,
+    ) -> Result<(), Error> {
+        let Self { id, limits, manifest, published, .. } = self;
+        self.has_garbage |=
+            manifest.trim(now.wall_ms.saturating_sub(view.keep.0), limits.checkpoints_max);
+        let (age, has_changed) =
+            (now.mono.since(published.at), published.segments != manifest.segments);
+        if has_changed && self.reached != Reached::End && age < limits.upload_every {
+            return Ok(());
+        }
+        if !has_changed
+            && (published.current_at == self.proven || !is_eager && age < limits.idle_every)
+        {
+            published.current_at = self.proven;
+            return Ok(());
+        }
+        manifest.identity_file = log::archive::leader_identity(disk)?.into_bytes();
+        published.attempts += 1;
+        manifest.write(store, &id.manifest(published.attempts))?;
+        self.has_garbage |=
+            published.replaced.is_some() || published.attempts > published.number + 1;
+        (published.replaced, published.number) = (Some(published.number), published.attempts);
+        (published.at, published.current_at) = (now.mono, self.proven);
+        published.segments.clone_from(&manifest.segments);
+        let begins_sweep = self.has_garbage && self.sweep.is_none();
+        if begins_sweep || published.copied_at.is_none_or(|at| now.mono >= at + limits.check_every)
+        {
+            manifest.write(store, &id.name(SPARE))?;
+            published.copied_at = Some(now.mono);
+        }
+        if begins_sweep {
+            self.sweep = Some(Sweep::new(*id, published.number, manifest.segments.clone()));
+            self.has_garbage = false;
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the log from which a checkpoint of `size` bytes is worth its upload.
+    fn log_size_max(&self, size: u64) -> u64 {
+        (size + size / 2).max(self.limits.log_size_min)
+    }
+
+    /// Decides once about each checkpoint that the node completes.
+    fn maybe_begin_checkpoint(
+        &mut self,
+        now: Now,
+        view: &View,
+        disk: &mut impl Disk,
+    ) -> Result<(), Error> {
+        if self.checkpoint.is_some() || self.boundaries.is_empty() {
+            return Ok(());
+        }
+        let files = kept::list(disk)?;
+        let Some(file) = newest_checkpoint(&files) else { return Ok(()) };
+        let Ok(stat) = disk.stat(&file.name) else { return Ok(()) };
+        self.boundaries.retain(|first, _| *first >= file.first);
+        let generation = self.manifest.generation();
+        let last = generation[0].checkpoint;
+        let age = Millis(now.wall_ms.abs_diff(last.map_or(self.begun_ms, |last| last.time_ms)));
+        let size = last.map_or(stat.size, |last| last.parts.bytes.min(stat.size));
+        let is_wanted = generation[0].run != self.id
+            || self.wants_checkpoint(view)
+            || age >= view.keep.min(CHECKPOINT_AGE_MAX)
+            || log_of(generation).bytes >= self.log_size_max(size);
+        if is_wanted && self.boundaries.contains_key(&file.first) {
+            self.checkpoint = Some(Source::checkpoint(file.first));
+        } else {
+            self.boundaries.remove(&file.first);
+        }
+        Ok(())
+    }
+
+    /// Uploads a slice of the checkpoint, if there is one. Returns whether nothing is left.
+    fn upload_checkpoint(
+        &mut self,
+        disk: &mut impl Disk<File = F>,
+        store: &mut impl Store,
+    ) -> Result<bool, Error> {
+        let Some(source) = self.checkpoint.as_mut().filter(|it| !is_uploaded(it)) else {
+            return Ok(true);
+        };
+        let (first, size) = (source.tail.first(), self.limits.object_size);
+        let size = if source.stored.objects == 0 { size.min(FIRST_PART_SIZE) } else { size };
+        if source.is_stored()
+            && let Err(error) = source.read_checkpoint(disk, size)
+        {
+            self.boundaries.remove(&first);
+            return Err(error);
+        }
+        source.store(store, |number| self.id.checkpoint_part(first.0, number))?;
+        Ok(is_uploaded(source))
+    }
+
+    /// Uploads a slice of the checkpoint with which the run begins. The log can be checked only after all of it.
+    fn upload_first_checkpoint(
+        &mut self,
+        now: Now,
+        disk: &mut impl Disk<File = F>,
+        store: &mut impl Store,
+    ) -> Result<(), Error> {
+        if self.upload_checkpoint(disk, store)?
+            && let Some(source) = self.checkpoint.take()
+        {
+            self.own_segment().checkpoint = Some(describe(&source, now));
+            self.log.chain = source.chain;
+        }
+        Ok(())
+    }
+}
+
+const fn is_uploaded<F>(checkpoint: &Source<F>) -> bool {
+    checkpoint.tail.is_complete() && checkpoint.is_stored()
+}
+
+const fn describe<F>(source: &Source<F>, now: Now) -> Checkpoint {
+    Checkpoint {
+        id: source.tail.first().0,
+        parts: source.stored,
+        entries: source.entries,
+        time_ms: now.wall_ms,
+    }
+}
