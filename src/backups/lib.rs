@@ -5,9 +5,9 @@
 //! | type | does |
 //! |---|---|
 //! | [`Backup`] | copies a cluster or a data directory into a file, as it is now or as it was [`Before`] some point |
-//! | [`Verify`] | checks a backup or a data directory |
+//! | [`Verify`] | checks a backup, a data directory or an archive |
 //! | [`History`] | lists flushes, mass deletions or the changes of keys |
-//! | [`Restore`] | writes a [`Selection`] of a backup to a data directory, a cluster or an RDB file |
+//! | [`Restore`] | writes a [`Selection`] of a backup or an archive to a data directory, a cluster or an RDB file |
 //!
 //! The folder `backup` also reads backups, directories and histories for the other two. The formats belong to
 //! [`log::backup`] and [`node::backup`]. `docs/internals/backups.md` and `history.md` have the rules.
@@ -17,7 +17,11 @@ mod history;
 mod points;
 mod restore;
 
-pub use backup::{Backup, Before, verify::Verify};
+pub use backup::{
+    Backup, Before,
+    archive::{Founder, NodeArchive},
+    verify::Verify,
+};
 pub use history::History;
 pub use points::parse_point;
 pub use restore::{Restore, Selection};

@@ -19,7 +19,8 @@ Examples:
 
 With --from, any node of the cluster will do: it lists the others. The file has every write that was
 acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15,
-are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all.
+are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all,
+unless it is empty at a majority: then it is left out, and the output says so.
 If too many are down, no file is written and the exit code is 1. With several shards the file has
 all of them, even while slots move, and each slot is consistent in itself. The user needs the ACL
 rules %R~* alldbs +info +status +select +snapshot +records.
@@ -49,7 +50,7 @@ pub(crate) struct BackupFlags {
     /// Copy this data directory of a node
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     dir: Option<PathBuf>,
-    /// Write the backup to this new file, or with - to standard output
+    /// Write the backup to this new file or s3:// address, or with - to standard output
     ///
     /// An existing file is never overwritten.
     #[arg(required = true)]

@@ -2,7 +2,8 @@
 
 use std::{ffi::OsString, path::PathBuf};
 
-use backups::{Restore, Selection};
+use backups::{Before, Restore, Selection};
+use base::{members::ClusterIdentity, shards::ShardId};
 use clap::Args;
 use client::loader::{Destination, Resume};
 use tool::Failure;
@@ -22,8 +23,11 @@ Examples:
   quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
   quorate restore monday.backup --rdb dump.rdb         convert it into a file for Redis or Valkey
+  quorate restore s3://bucket/prod --data ./new-9000   recover from what --archive has written
+  quorate restore /mnt/archive --to localhost:9000 --before '10m ago'
 
-The whole backup is checked before anything is written.
+The whole backup is checked before anything is written. An archive gives the keys of all shards, and
+also the users unless flags select keys.
 
 With --data, one restored directory is enough for a new cluster: it serves once all nodes have
 connected. If several nodes start from backups, the strong databases are those of the newest backup,
@@ -46,8 +50,21 @@ files of about the size of the backup are kept beside it, or in TMPDIR for stand
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct RestoreFlags {
-    /// Restore this backup, which `quorate backup` wrote; - is standard input
+    /// Restore this backup or archive: a path, an s3:// address, or - for standard input
+    #[arg(value_name = "FILE|ARCHIVE")]
     file: PathBuf,
+
+    /// Restore an archive as it was before this time [default: its end]
+    #[arg(long, value_name = "TIME", value_parser = Before::parse)]
+    before: Option<Before>,
+
+    /// Choose one of several clusters in an archive
+    #[arg(long, value_name = "ID", value_parser = cluster)]
+    cluster: Option<ClusterIdentity>,
+
+    /// Restore one shard of an archive, for its old addresses
+    #[arg(long, value_name = "N", requires = "data", conflicts_with_all = ["to", "rdb", "skip_users"])]
+    shard: Option<u16>,
 
     /// Create this data directory; it must be empty or not exist
     #[arg(long, value_name = "DIR", required_unless_present_any = ["to", "rdb"])]
@@ -116,6 +133,9 @@ impl RestoreFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
         Restore {
             file: self.file,
+            before: self.before,
+            cluster: self.cluster,
+            shard: self.shard.map(ShardId),
             data: self.data,
             to: self.to,
             rdb: self.rdb,
@@ -210,6 +230,11 @@ impl ResumeFlags {
     pub(super) fn options(self) -> Resume {
         Resume { resume: self.resume, resume_file: self.resume_file }
     }
+}
+
+pub(super) fn cluster(text: &str) -> Result<ClusterIdentity, &'static str> {
+    node::lineage::parse_identity(text)
+        .ok_or("it must be 16 hexadecimal digits, as `quorate verify` lists them")
 }
 
 fn database(word: &str) -> Result<Destination, &'static str> {

@@ -29,7 +29,7 @@ fn shards(at: &Nodes) -> Json {
 }
 
 /// Waits until there are `count` shards, and each has its slots.
-fn wait_for_shards(at: &Nodes, count: usize) {
+pub(super) fn wait_for_shards(at: &Nodes, count: usize) {
     wait_until(&format!("{count} shards at rest"), || {
         let told = shards(at);
         let all = told["shards"].as_array().expect("a list");

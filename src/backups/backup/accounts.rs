@@ -7,13 +7,16 @@
 use std::{collections::BTreeMap, io};
 
 use base::{
-    record::{Db, NodeId, Record, Version, fields::Fields},
-    shards::{Catalog, USERS_KEY},
+    record::{
+        Db, NodeId, Record, Version,
+        fields::{Body, Fields},
+    },
+    shards::{Catalog, ShardId, USERS_KEY},
 };
 use client::{Connection, Value};
 use data::acl::DEFAULT_USER;
 use log::Entry;
-use node::backup::{EVENTS_KEY, RESET_KEY, is_user};
+use node::backup::{EVENTS_KEY, RESET_KEY, Replay, is_user};
 
 /// The name of the setting in CONFIG.
 pub(crate) const EVENTS: &str = "notify-keyspace-events";
@@ -47,8 +50,21 @@ impl Accounts {
         Ok(accounts)
     }
 
+    /// Returns the users and settings of a directory with these records, whose Raft log was replayed into `strong`.
+    pub(super) fn of_replay(&self, strong: &Replay) -> Self {
+        match strong.sharded().filter(|state| state.me != ShardId::FIRST) {
+            Some(state) => Self::of_catalog(&state.assignment.catalog),
+            None => self.with_logged(&strong.users().catalog),
+        }
+    }
+
+    /// Returns the encoded users of the Raft log with their stamp, if these accounts come from there.
+    pub(super) fn logged(&self) -> Option<&[u8]> {
+        self.records.get(USERS_KEY)?.value.as_deref()
+    }
+
     /// Returns what a shard has received from the first shard.
-    pub(super) fn of_catalog(catalog: &Catalog) -> Self {
+    fn of_catalog(catalog: &Catalog) -> Self {
         let mut accounts = Self::default();
         for (key, entry) in &catalog.entries {
             accounts.merge(key, entry.version, entry.value.as_deref());
@@ -58,19 +74,25 @@ impl Accounts {
 
     /// Returns the users and settings of a directory with these records, whose Raft log has the users `logged`. The
     /// copy of those in a record may be newer.
-    pub(super) fn with_logged(&self, logged: &Catalog) -> Self {
+    fn with_logged(&self, logged: &Catalog) -> Self {
         let fields = |key| self.records.get(key)?.value.as_deref().map(Fields::of);
         let copy = fields(USERS_KEY).and_then(|mut fields| Catalog::decode(&mut fields));
         let newest = copy.as_ref().filter(|copy| copy.number > logged.number).unwrap_or(logged);
         if newest.number == 0 {
             return self.clone();
         }
-        let mut accounts = Self::of_catalog(newest);
+        let (mut newest, mut encoded) = (newest.clone(), Vec::new());
         if fields(RESET_KEY).and_then(|mut fields| fields.version())
             == Some(newest.version(DEFAULT_USER))
         {
-            accounts.records.remove(DEFAULT_USER);
+            newest.entries.remove(DEFAULT_USER);
         }
+        let mut accounts = Self::of_catalog(&newest);
+        newest.encode(Body::of(&mut encoded));
+        accounts.records.insert(
+            USERS_KEY.into(),
+            Stored { version: Version::NONE, value: Some(encoded.into()) },
+        );
         accounts.merge(EVENTS_KEY, Version::NONE, self.events());
         accounts
     }
@@ -146,7 +168,6 @@ pub(crate) fn listed_users(reply: &Value) -> impl Iterator<Item = (&[u8], &[u8])
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::record::fields::Body;
 
     #[test]
     fn a_directory_omits_only_the_default_user_that_was_reset() {

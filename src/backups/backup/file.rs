@@ -185,6 +185,8 @@ pub(crate) struct BackupFile {
     pub(crate) input: InputFile,
     pub(crate) contents: Contents,
     pub(crate) header: Header,
+    /// For the report on a backup that was made from an archive: the last entry of each shard.
+    pub(crate) last_entries: Option<serde_json::Value>,
 }
 
 #[derive(Debug)]
@@ -193,7 +195,7 @@ pub(crate) struct Header {
     /// When the backup began, in Unix milliseconds. `None` in format 1.
     pub(crate) begun_ms: Option<u64>,
     /// The shard's state, if this is the backup of one of several shards.
-    shard_state: Option<ShardState>,
+    pub(crate) shard_state: Option<ShardState>,
 }
 
 impl BackupFile {
@@ -227,7 +229,7 @@ impl BackupFile {
                 "damaged: its content does not match the format in its header",
             )));
         }
-        Ok(Self { input, contents, header })
+        Ok(Self { input, contents, header, last_entries: None })
     }
 
     /// Returns the part of a sharded cluster that the backup covers. `None` if it covers a whole cluster, or if its

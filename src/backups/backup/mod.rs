@@ -6,6 +6,7 @@
 //! included as tombstones. With `--before` the strong databases are recovered from the history instead ([`past`]).
 
 mod accounts;
+pub(crate) mod archive;
 mod cluster;
 mod directory;
 mod file;
@@ -13,7 +14,7 @@ mod history_files;
 mod key_groups;
 mod mismatches;
 mod past;
-mod recovery;
+pub(crate) mod recovery;
 mod replay;
 mod replayed;
 mod shard_part;
@@ -30,10 +31,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use base::{
-    record::{Db, hlc_ms},
-    shards::ShardId,
-};
+use base::record::{Db, hlc_ms};
 use client::{LazyOptions, Targets};
 use log::{
     Entry,
@@ -47,21 +45,21 @@ use tool::{
     strict,
 };
 
-use accounts::Accounts;
-pub(crate) use accounts::{EVENTS, account_entry, listed_users};
+pub(crate) use accounts::{Accounts, EVENTS, account_entry, listed_users};
+use archive::Archive;
 use directory::{DirectoryScan, Item, read_directory};
 use file::Visit;
 pub(crate) use file::{BackupFile, Contents};
 use past::Past;
-pub(crate) use past::recover_unnamed;
 pub use recovery::Before;
 pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
 use replayed::write_replayed;
 pub(crate) use shard_part::ShardPart;
-use sources::Source;
+use sources::{Group, Source};
 
 /// The ACL rules that allow all requests that `--from` sends.
 const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
+const WITHOUT_USERS: &str = "users and settings are not in the file; --with-users adds them\n";
 
 /// The options of `quorate backup`. Each field has the meaning of the flag or argument of that name.
 pub struct Backup<'a> {
@@ -103,9 +101,7 @@ impl Backup<'_> {
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
         let (begun_ms, mut skipped) = (now_ms(), Vec::new());
-        let find =
-            |_| sources::find(self.dir.as_deref(), self.from.as_deref(), self.login, &mut skipped);
-        let groups = self.before.as_ref().map(find).transpose()?.unwrap_or_default();
+        let groups = self.find_history(&mut skipped)?;
         let origin = match (&self.before, &self.dir) {
             (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
             (None, Some(dir)) => Origin::Directory(dir, Box::new(replay_directory(dir, &output)?)),
@@ -123,7 +119,7 @@ impl Backup<'_> {
             contents.record_entry(entry)?;
             writer.push(entry)
         };
-        self.accounts(&origin, &output)?
+        self.accounts(&origin)?
             .iter()
             .flat_map(|all| all.entries(begun_ms))
             .try_for_each(&mut push)
@@ -147,9 +143,10 @@ impl Backup<'_> {
             });
             format!("{report}\n")
         } else {
+            let users = if self.with_users { "" } else { WITHOUT_USERS };
             format!(
                 "{}: {records} records, {tombstones} of them tombstones, {written} bytes; {origin}\n\
-                 compressed {} to {} in {}\n",
+                 compressed {} to {} in {}\n{users}",
                 output.name,
                 size(uncompressed),
                 size(written),
@@ -165,26 +162,31 @@ impl Backup<'_> {
         strict::check(self.strict, skipped)
     }
 
+    /// Returns the copies of the history if `--before` needs them.
+    fn find_history(&self, skipped: &mut Vec<String>) -> Result<Vec<Group>, Failure> {
+        match (&self.before, &self.dir) {
+            (Some(before), Some(dir)) => sources::find_in(dir, before.time_ms(), skipped),
+            (Some(_), None) => sources::find(None, self.from.as_deref(), self.login, skipped),
+            (None, Some(dir)) if Archive::has_root_at(dir)? => Err(Failure::Refused(format!(
+                "{} is an archive: recover it with `quorate restore`, or add --before end or --before TIME",
+                dir.display()
+            ))),
+            (None, _) => Ok(Vec::new()),
+        }
+    }
+
     /// Returns the users and settings if `--with-users` asks for them, from the directory that was read or else from
     /// the cluster.
-    fn accounts(
-        &self,
-        origin: &Origin<'_>,
-        output: &OutputFile,
-    ) -> Result<Option<Accounts>, Failure> {
+    fn accounts(&self, origin: &Origin<'_>) -> Result<Option<Accounts>, Failure> {
         if !self.with_users {
             return Ok(None);
         }
-        let of_directory = |(replayer, read): &(Replayer<'_>, DirectoryScan)| {
-            Some(match read.strong.sharded().filter(|state| state.me != ShardId::FIRST) {
-                Some(state) => Accounts::of_catalog(&state.assignment.catalog),
-                None => replayer.accounts.with_logged(&read.strong.users().catalog),
-            })
-        };
         match origin {
-            Origin::Directory(_, copied) => return Ok(of_directory(copied)),
-            Origin::Past(Past { source: Source::Folder(dir), .. }) => {
-                return Ok(of_directory(&replay_directory(dir, output)?));
+            Origin::Directory(_, copied) => {
+                return Ok(Some(copied.0.accounts.of_replay(&copied.1.strong)));
+            }
+            Origin::Past(Past { source, .. }) if !matches!(source, Source::Node(_)) => {
+                return archive::newest_accounts(source).map(Some);
             }
             Origin::Cluster | Origin::Past(_) => {}
         }
@@ -207,7 +209,7 @@ impl Backup<'_> {
         match origin {
             Origin::Cluster => {
                 let mut push = |entry: Entry<'_>| push(entry).map_err(|e| output.failure(&e));
-                Ok((self.copy_cluster(&mut push)?, true))
+                self.copy_cluster(&mut push)
             }
             Origin::Directory(dir, copied) => {
                 let (replayer, read) = *copied;
@@ -225,8 +227,8 @@ impl Backup<'_> {
     }
 
     /// Passes the entries of the `--from` cluster to `push`. Returns a text for the report that says how complete they
-    /// are.
-    fn copy_cluster(&self, push: &mut Visit<'_>) -> Result<String, Failure> {
+    /// are, and whether they are.
+    fn copy_cluster(&self, push: &mut Visit<'_>) -> Result<(String, bool), Failure> {
         let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
         // Only a warning: an error would break the nightly backups of users who pass their application's URL.
         if let Some(db) = from.database().filter(|db| *db != 0) {
@@ -236,7 +238,7 @@ impl Backup<'_> {
             ));
         }
         match cluster::copy_cluster(&from, &(self.login)()?, &self.db, push) {
-            Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
+            Ok(copied) => Ok((copied.describe(&from), copied.unasked.is_empty())),
             // A node reports only the first missing permission, so list them all.
             Err(Failure::Remote(why)) if why.contains("NOPERM") => {
                 Err(Failure::Remote(format!("{why}\nA backup needs these ACL rules: {USER_RULES}")))
@@ -244,16 +246,6 @@ impl Backup<'_> {
             Err(failure) => Err(failure),
         }
     }
-}
-
-fn completeness_of_cluster(from: &Targets, shards: usize) -> String {
-    let shards_note = match shards {
-        1 => String::new(),
-        _ => format!("; of {shards} shards, each slot as of its own moment"),
-    };
-    format!(
-        "complete: all writes that the cluster of {from} had acknowledged at the start{shards_note}"
-    )
 }
 
 fn replay_directory<'a>(

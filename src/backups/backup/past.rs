@@ -1,7 +1,7 @@
 //! `quorate backup --before`: the strong databases as they were at an earlier time
 //! (`docs/internals/history.md#listing-and-backing-up`).
 
-use std::{env, fmt::Write as _, io};
+use std::{fmt::Write as _, io};
 
 use base::shards::{ShardId, SlotSet};
 use log::Entry;
@@ -14,7 +14,6 @@ use tool::{
 };
 
 use super::{
-    file::BackupFile,
     recovery::{Before, Miss, MissKind, Recovery, recover},
     replayed::write_replayed,
     shard_part::ShardPart,
@@ -57,7 +56,15 @@ impl<'a> Past<'a> {
         check_positions(groups, before)?;
         if let [group] = groups {
             let recovery = recover(group, before, &output.folder)?;
-            return recovery.map(one).map_err(|misses| refusal(before, "", &misses));
+            let recovery = recovery.map_err(|misses| refusal(before, "", &misses))?;
+            // A part is enough only for whoever has named the directory of one of several shards.
+            if let Some(state) = recovery.recovered.strong.sharded()
+                && let Err(missing) = shares::divide(&[state], recovery.slots)
+                && (group.is_first || !recovery.is_still_sharded())
+            {
+                return Err(refusal(before, &describe_missing(missing, recovery.slots), &[]));
+            }
+            return Ok(one(recovery));
         }
         let (mut shares, mut misses, mut used) = (Vec::new(), Vec::new(), None);
         for group in groups {
@@ -77,14 +84,14 @@ impl<'a> Past<'a> {
             let Some(recovery) = recovery else { continue };
             if let Some(state) = recovery.recovered.strong.sharded().cloned() {
                 used = used.or(Some(recovery.source));
-                shares.push(Share::new(recovery, state, is_cut_short, output)?);
-            } else if !is_cut_short {
-                match group.shard.or_else(|| recovery.later_shard()) {
-                    // The first shard had all slots then.
-                    Some(ShardId::FIRST) => return Ok(one(recovery)),
-                    Some(_) => {}
-                    None => return Err(Failure::refused(SEVERAL_CLUSTERS)),
-                }
+                let Recovery { source, replayer, recovered, .. } = recovery;
+                let mut share =
+                    Share::new(&source.name(), replayer, &recovered.strong, state, output)?;
+                share.is_cut_short = is_cut_short;
+                shares.push(share);
+            } else if group.is_first && !is_cut_short {
+                // The first shard had all slots then.
+                return Ok(one(recovery));
             }
         }
         let source = used.filter(|_| shares.iter().any(|share| !share.is_cut_short));
@@ -192,16 +199,6 @@ impl<'a> Past<'a> {
     }
 }
 
-/// Recovers the strong databases into a temporary file in `$TMPDIR`.
-pub(crate) fn recover_unnamed(groups: &[Group], before: &Before) -> Result<BackupFile, Failure> {
-    let output = OutputFile::temporary(&env::temp_dir())?;
-    let past = Past::recover(groups, before, &output)?;
-    if let Some(part) = past.part() {
-        return Err(refusal(before, &format!(": the history is only that of {part}"), &[]));
-    }
-    BackupFile::temporary(&output, format!("the state {before}"), |push| past.write(&output, push))
-}
-
 /// Refuses positions that don't fit the shards.
 fn check_positions(groups: &[Group], before: &Before) -> Result<(), Failure> {
     let is_unknown = |shard: &&ShardId| groups.iter().all(|group| group.shard != Some(**shard));
@@ -239,16 +236,19 @@ fn divide(
     });
     let first = states.first().filter(|_| are_of_one);
     let all = first.ok_or_else(|| Failure::refused(SEVERAL_CLUSTERS))?.holding.owners.slots();
-    let slots = shares::divide(&states, all).map_err(|missing| {
-        let why = format!(
-            ": no shard provides {missing} of the {all} slots. The history of their owner is missing, or they were \
-             moving at that moment and a slightly different time will work"
-        );
-        refusal(before, &why, misses)
-    })?;
+    let slots = shares::divide(&states, all)
+        .map_err(|missing| refusal(before, &describe_missing(missing, all), misses))?;
     let damaged = misses.iter().filter(|miss| miss.kind == MissKind::Damaged);
     damaged.for_each(|miss| warn(format_args!("{}", miss.text)));
     Ok(shares.into_iter().zip(slots).filter(|(_, slots)| !slots.is_empty()).collect())
+}
+
+fn describe_missing(missing: u32, all: u32) -> String {
+    format!(
+        ": no shard provides {missing} of the {all} slots. The history of their owner is missing; that of a removed \
+         shard is only in the archive and in its old directories. Or they were moving at that moment, and a slightly \
+         different time will work"
+    )
 }
 
 fn describe_last(last: Stamp) -> String {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, ops::ControlFlow, path::Path};
 
-use base::shards::{ShardId, ShardState};
+use base::shards::ShardId;
 use client::Retry;
 use data::store::strong::Change;
 use node::backup::{CommittedEntry, HistoryError, Point, Recovered, Span, Stamp, Walked};
@@ -28,18 +28,18 @@ pub enum Before {
 }
 
 /// The state of one shard.
-pub(super) struct Recovery<'a> {
-    pub(super) replayer: Replayer<'a>,
-    pub(super) recovered: Recovered,
-    pub(super) slots: u32,
-    pub(super) source: &'a Source,
+pub(crate) struct Recovery<'a> {
+    pub(crate) replayer: Replayer<'a>,
+    pub(crate) recovered: Recovered,
+    pub(crate) slots: u32,
+    pub(crate) source: &'a Source,
 }
 
 /// Why one member can't provide the state.
 #[derive(Debug)]
-pub(super) struct Miss {
+pub(crate) struct Miss {
     /// The name of the member and the reason.
-    pub(super) text: String,
+    pub(crate) text: String,
     pub(super) kind: MissKind,
 }
 
@@ -70,6 +70,10 @@ impl Before {
             None if text == "end" => Ok(Self::End),
             None => points::parse_point(text).map(Self::Point),
         }
+    }
+
+    pub(super) const fn time_ms(&self) -> Option<u64> {
+        if let Self::Point(Point::Time(time_ms)) = self { Some(*time_ms) } else { None }
     }
 
     /// Whether this is a time, and an entry is known to be earlier.
@@ -113,7 +117,7 @@ impl Miss {
 }
 
 /// Tries the members in turn. Temporary files go into `folder`.
-pub(super) fn recover<'a>(
+pub(crate) fn recover<'a>(
     group: &'a Group,
     before: &Before,
     folder: &'a Path,
@@ -237,18 +241,12 @@ fn end_of(source: &Source) -> Result<u64, Miss> {
 }
 
 impl Recovery<'_> {
-    /// Returns which shard this cluster became after the recovered state, if it became one.
-    pub(super) fn later_shard(&self) -> Option<ShardId> {
-        let (last, mut found) = (self.recovered.last.index, None);
-        let mut search = |entry: CommittedEntry<'_>| {
-            let mut changes = entry.changes().filter(|_| entry.stamp.index > last);
-            found = changes.find_map(|change| match change {
-                Change::ShardState { bytes, .. } => Some(ShardState::decode(bytes)?.me),
-                _ => None,
-            });
-            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        };
-        walk(self.source, Point::Position(last + 1), &mut search).ok()?;
-        found
+    /// Whether the cluster may still have several shards at the end of this history.
+    pub(super) fn is_still_sharded(&self) -> bool {
+        let Ok((mut files, timeline)) = self.source.open() else { return true };
+        let Ok(end) = end_of(self.source) else { return true };
+        let newest =
+            timeline.recover(&mut files, Point::Position(end), 0, &mut |_| {}, &mut |_| {});
+        newest.ok().is_none_or(|newest| newest.strong.sharded().is_some())
     }
 }

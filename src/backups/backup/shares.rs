@@ -9,19 +9,18 @@ use std::{
 };
 
 use base::{
-    record::Version,
+    record::{Record, Version},
     shards::{ShardState, SlotSet},
     slot::Slot,
 };
-use data::store::strong::Change;
 use log::{
     Entry,
     backup::{Reader, Writer},
 };
-use node::backup::{BackupReader, BackupWriter, Piece, Stamp};
+use node::backup::{BackupReader, BackupWriter, Piece, Replay, Stamp};
 use tool::{Failure, files::OutputFile};
 
-use super::{recovery::Recovery, replayed::write_replayed, shards::version_above};
+use super::{directory::Item, replay::Replayer, replayed::write_replayed, shards::version_above};
 
 /// The recovered state of one shard.
 pub(super) struct Share {
@@ -38,16 +37,17 @@ pub(super) struct Share {
 
 impl Share {
     pub(super) fn new(
-        recovery: Recovery<'_>,
+        shown: &str,
+        replayer: Replayer<'_>,
+        strong: &Replay,
         state: ShardState,
-        is_cut_short: bool,
         output: &OutputFile,
     ) -> Result<Self, Failure> {
-        let Recovery { replayer, recovered, slots, source } = recovery;
         let failed = |e| Failure::disk("write temporary files in", output.folder.display(), &e);
         let file = tempfile::tempfile_in(&output.folder).map_err(failed)?;
-        let (mut writer, strong) = (Writer::new(file, 0).map_err(failed)?, &recovered.strong);
-        write_replayed(&source.name(), replayer, (strong, slots, false), output, |entry| {
+        let (mut writer, slots) =
+            (Writer::new(file, 0).map_err(failed)?, state.holding.owners.slots());
+        write_replayed(shown, replayer, (strong, slots, false), output, |entry| {
             writer.push(entry)
         })?;
         Ok(Self {
@@ -55,21 +55,23 @@ impl Share {
             version: strong.version(slots).unwrap_or(Version::NONE),
             all_are_strong: strong.all_are_strong(),
             state,
-            last: recovered.last,
-            is_cut_short,
+            last: strong.stamp(),
+            is_cut_short: false,
         })
     }
 
-    /// Calls `visit` with each change of the snapshot.
-    fn each_change(&self, mut visit: impl FnMut(Change<'_>) -> io::Result<()>) -> io::Result<()> {
+    /// Calls `visit` with each change of the snapshot, and with the other entries.
+    fn each_item(&self, mut visit: impl FnMut(Item<'_>) -> io::Result<()>) -> io::Result<()> {
         (&self.file).rewind()?;
         let (mut blocks, mut parts) = (Reader::new(&self.file)?, BackupReader::default());
         while let Some(block) = blocks.next_block()? {
             for entry in block {
-                if let Entry::Strong(part) = entry
-                    && let Piece::Keys(keys) = parts.take(part).map_err(io::Error::other)?
-                {
-                    keys.changes().try_for_each(&mut visit)?;
+                let Entry::Strong(part) = entry else {
+                    visit(Item::Entry(entry))?;
+                    continue;
+                };
+                if let Piece::Keys(keys) = parts.take(part).map_err(io::Error::other)? {
+                    keys.changes().map(Item::Change).try_for_each(&mut visit)?;
                 }
             }
         }
@@ -106,17 +108,21 @@ pub(super) fn combine(
     shares: &[(Share, SlotSet)],
     mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut write = |part: &[u8]| push(Entry::Strong(part));
     let highest = shares.iter().map(|(share, _)| share.version).fold(Version::NONE, Version::max);
-    let mut writer = BackupWriter::begin(version_above(highest), &mut write)?;
+    let mut writer = BackupWriter::begin(version_above(highest), |part| push(Entry::Strong(part)))?;
     for (at, (share, slots)) in shares.iter().enumerate() {
         let all = share.state.holding.owners.slots();
-        share.each_change(|change| {
-            let is_taken =
-                change.key().map_or(at == 0, |(_, key)| slots.contains(Slot::of(key, all).0));
-            if is_taken { writer.push(change, &mut write) } else { Ok(()) }
+        let is_taken = |(_, key): (_, &[u8])| slots.contains(Slot::of(key, all).0);
+        share.each_item(|item| match item {
+            Item::Change(change) if change.key().map_or(at == 0, is_taken) => {
+                writer.push(change, |part| push(Entry::Strong(part)))
+            }
+            // In databases 1 and 2, one shard's tombstones and flushes must not delete the keys of another.
+            Item::Entry(entry @ Entry::Record(Record { value: Some(_), .. })) => push(entry),
+            Item::Change(_) | Item::Entry(_) => Ok(()),
         })?;
     }
+    let mut write = |part: &[u8]| push(Entry::Strong(part));
     writer.finish(&mut write)?;
     if are_all_strong(shares) { write(&BackupWriter::all_are_strong()) } else { Ok(()) }
 }

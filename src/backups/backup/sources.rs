@@ -1,8 +1,7 @@
 //! Finds the copies of each shard's history, for `quorate history` and `quorate backup --before`.
 
 use std::{
-    collections::BTreeMap,
-    fs, io,
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -14,13 +13,16 @@ use client::{
 };
 use log::Disk as _;
 use node::backup::Timeline;
-use os::Directory;
+use os::{Directory, S3Archive};
 use tool::{
     Failure,
     output::{escape_controls, now_ms, warn},
 };
 
-use super::history_files::HistoryFiles;
+use super::{
+    archive::{Archive, Wanted},
+    history_files::HistoryFiles,
+};
 
 /// The ACL rules that allow all requests for the history of a cluster.
 const USER_RULES: &str = "%R~* &* alldbs +info +status +shards|json +snapshot +history";
@@ -33,14 +35,18 @@ pub(crate) const READ_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Group {
     /// `None` without shards, and for folders, whose shard only their log can tell.
     pub(crate) shard: Option<ShardId>,
+    /// Whether this is the first or only shard of a whole cluster, as opposed to one folder that was named.
+    pub(crate) is_first: bool,
     /// Never empty.
     pub(crate) sources: Vec<Source>,
 }
 
 /// One node's copy of a history.
+#[derive(Clone)]
 pub(crate) enum Source {
     Folder(PathBuf),
     Node(Box<(Target, ConnectOptions)>),
+    S3(Box<S3Archive>),
 }
 
 /// Evidence that a copy lacks nothing: once it reaches `position`, it has all that was committed before `time_ms`.
@@ -59,7 +65,7 @@ pub(crate) fn find(
     skipped: &mut Vec<String>,
 ) -> Result<Vec<Group>, Failure> {
     if let Some(dir) = dir {
-        return find_in(dir, skipped);
+        return find_in(dir, None, skipped);
     }
     let from = Targets::parse(from.unwrap_or_default())?;
     let options = login()?.for_targets(&from)?.required(true);
@@ -73,44 +79,33 @@ pub(crate) fn find(
             let node = if is_given { target.clone() } else { Target::parse(name)? };
             Ok(Source::Node(Box::new((node, options.required(is_given || names.len() == 1)))))
         };
-        Ok(Group { shard, sources: names.iter().map(source).collect::<Result<_, Failure>>()? })
+        let is_first = shard.is_none_or(|shard| shard == ShardId::FIRST);
+        Ok(Group {
+            shard,
+            is_first,
+            sources: names.iter().map(source).collect::<Result<_, Failure>>()?,
+        })
     };
     shards.into_iter().filter(|(_, names)| !names.is_empty()).map(group).collect()
 }
 
-/// `dir` is the folder of one node, or has such folders.
-fn find_in(dir: &Path, skipped: &mut Vec<String>) -> Result<Vec<Group>, Failure> {
+/// `dir` is the folder of one node, or an archive. `time_ms` is the time of the wanted state, which decides between a
+/// restored cluster and its predecessor.
+pub(super) fn find_in(
+    dir: &Path,
+    time_ms: Option<u64>,
+    skipped: &mut Vec<String>,
+) -> Result<Vec<Group>, Failure> {
     let own = Source::Folder(dir.to_owned());
-    if !own.open().map_err(Failure::Refused)?.1.is_empty() {
-        return Ok(vec![Group { shard: None, sources: vec![own] }]);
+    if !s3::Address::is_s3(dir) && !own.open().map_err(Failure::Refused)?.1.is_empty() {
+        return Ok(vec![Group { shard: None, is_first: false, sources: vec![own] }]);
     }
-    let entries = fs::read_dir(dir).map_err(|e| Failure::disk("read", dir.display(), &e))?;
-    let mut folders = Vec::from_iter(entries.filter_map(|entry| Some(entry.ok()?.path())));
-    folders.retain(|folder| folder.is_dir() && !folder.ends_with("lost+found"));
-    folders.sort();
-    let mut clusters: BTreeMap<u64, Vec<Source>> = BTreeMap::new();
-    let mut skip = |source: &Source, why: &str| {
-        let text = format!("{} is left out: {why}", source.name());
+    let archive = Archive::open(dir)?;
+    for text in archive.unreadable.iter().map(|why| format!("a copy is left out: {why}")) {
         warn(format_args!("{text}"));
         skipped.push(text);
-    };
-    for source in folders.into_iter().map(Source::Folder) {
-        match source.open() {
-            Ok((_, timeline)) if timeline.is_empty() => {}
-            Ok((_, timeline)) => match timeline.home() {
-                Some(home) => clusters.entry(home.cluster).or_default().push(source),
-                None => skip(&source, "it has no identity"),
-            },
-            Err(why) => skip(&source, &why),
-        }
     }
-    if clusters.is_empty() {
-        return Err(Failure::Refused(format!(
-            "{} is neither a data directory nor an archive: it has no checkpoint or log",
-            own.name()
-        )));
-    }
-    Ok(clusters.into_values().map(|sources| Group { shard: None, sources }).collect())
+    archive.groups(Wanted { time_ms, ..Wanted::default() })
 }
 
 /// Adds to an error what to do about a node's refusal, if it has one.
@@ -137,6 +132,7 @@ impl Source {
         match self {
             Self::Folder(path) => escape_controls(path.display()),
             Self::Node(node) => escape_controls(&node.0),
+            Self::S3(archive) => archive.address().to_string(),
         }
     }
 
@@ -145,16 +141,36 @@ impl Source {
         matches!(self, Self::Node(node) if node.1.is_protected())
     }
 
-    /// Lists the files as they are now.
-    pub(crate) fn open(&self) -> Result<(HistoryFiles, Timeline), String> {
-        let mut files = match self {
+    /// Whether this is a folder that its node has given up, because it was set back to older data.
+    pub(super) fn is_set_aside(&self) -> bool {
+        let Self::Folder(path) = self else { return false };
+        path.extension().is_some_and(|end| end.as_encoded_bytes().starts_with(b"until-"))
+    }
+
+    /// Returns how far an archive in S3 is complete.
+    pub(super) fn uploaded(&self) -> Option<Proof> {
+        let Self::S3(archive) = self else { return None };
+        let (time_ms, position) = archive.complete_until();
+        Some(Proof { time_ms, position })
+    }
+
+    pub(super) fn files(&self) -> Result<HistoryFiles, String> {
+        Ok(match self {
             Self::Folder(path) => {
                 HistoryFiles::Folder(Directory::open_read_only(path).map_err(escape_controls)?)
+            }
+            Self::S3(archive) => {
+                HistoryFiles::S3(Box::new(archive.open().map_err(escape_controls)?))
             }
             Self::Node(node) => HistoryFiles::Node(Box::new(
                 Connection::connect(&node.0, &node.1, BUSY_TIMEOUT).map_err(escape_controls)?,
             )),
-        };
+        })
+    }
+
+    /// Lists the files as they are now.
+    pub(crate) fn open(&self) -> Result<(HistoryFiles, Timeline), String> {
+        let mut files = self.files()?;
         let timeline = Timeline::open(&mut files).map_err(escape_controls)?;
         Ok((files, timeline))
     }
@@ -168,6 +184,7 @@ impl Source {
             }
             Self::Folder(_) if self.open()?.1.is_only_copy() => 0,
             Self::Folder(_) => return Err("other members may have later writes".to_owned()),
+            Self::S3(_) => return Ok(self.uploaded().expect("it is in S3")),
             Self::Node(node) => commit_index(&node.0, &node.1).map_err(escape_controls)?,
         };
         Ok(Proof { time_ms, position })

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use base::record::{Db, Version};
+use base::{
+    members::ClusterIdentity,
+    record::{Db, Version},
+};
 use log::{Entry, Verified};
 use node::backup::{ChangeCounts, MalformedPart, Replay};
 use serde_json::{Value as Json, json};
@@ -21,6 +24,7 @@ use tool::{
 
 use super::{
     accounts::EVENTS,
+    archive::{Archive, Wanted},
     directory::{DirectoryScan, Item, read_directory},
     file::{BackupFile, Contents, Header},
     mismatches::MismatchCounter,
@@ -30,12 +34,23 @@ use super::{
 /// The options of `quorate verify`. Each field has the meaning of the flag or argument of that name.
 pub struct Verify {
     pub path: PathBuf,
+    pub cluster: Option<ClusterIdentity>,
     pub json: bool,
 }
 
 impl Verify {
     pub fn run(self) -> Result<(), Failure> {
-        if self.path == Path::new(STDIO) || (self.path.exists() && !self.path.is_dir()) {
+        if Archive::has_root_at(&self.path)? {
+            let wanted = Wanted { cluster: self.cluster, ..Wanted::default() };
+            return Archive::open(&self.path)?.verify(wanted, self.json);
+        }
+        if self.cluster.is_some() {
+            return Err(Failure::refused("--cluster needs a whole archive"));
+        }
+        if self.path == Path::new(STDIO)
+            || s3::Address::is_s3(&self.path)
+            || (self.path.exists() && !self.path.is_dir())
+        {
             print(format_args!(
                 "{}\n",
                 describe_backup(&BackupFile::check(&self.path)?, self.json)
@@ -206,7 +221,7 @@ fn settings_of(contents: &Contents) -> [(&'static str, String); 2] {
 }
 
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
-    let BackupFile { input, contents, header: Header { format, begun_ms, .. } } = backup;
+    let BackupFile { input, contents, header: Header { format, begun_ms, .. }, .. } = backup;
     let (strong, libraries) = (contents.strong_keys(), contents.libraries.iter().len());
     let users = Vec::from_iter(contents.accounts.users().map(|(name, _)| display_key(name)));
     let settings = settings_of(contents);

@@ -1,4 +1,4 @@
-//! `quorate restore FILE`: restores a backup.
+//! `quorate restore FILE`: restores a backup, or an [`archive`].
 //!
 //! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
 //! other nodes may start empty or from a backup too: a new cluster takes the newest snapshot of the strong databases,
@@ -7,6 +7,7 @@
 //!
 //! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
 
+mod archive;
 mod collections;
 mod dry_run;
 mod rdb;
@@ -20,7 +21,11 @@ use std::{
     time::Instant,
 };
 
-use base::record::{Db, Record};
+use base::{
+    members::ClusterIdentity,
+    record::{Db, Record},
+    shards::ShardId,
+};
 use client::{
     ConnectOptions, LazyOptions, Targets,
     loader::{Destination, Loader, Resume},
@@ -37,7 +42,8 @@ use tool::{
     strict,
 };
 
-use crate::backup::{BackupFile, Contents, ShardPart, account_entry};
+use crate::backup::{BackupFile, Before, Contents, ShardPart, account_entry, archive::Archive};
+use archive::Successor;
 use dry_run::Forecast;
 use rdb::{Conversion, Converted, numbered};
 pub use selection::Selection;
@@ -54,6 +60,9 @@ const VOLUME_ENTRIES: [&str; 5] =
 /// The options of `quorate restore`. Each field has the meaning of the flag or argument of that name.
 pub struct Restore<'a> {
     pub file: PathBuf,
+    pub before: Option<Before>,
+    pub cluster: Option<ClusterIdentity>,
+    pub shard: Option<ShardId>,
     pub data: Option<PathBuf>,
     pub to: Option<String>,
     pub rdb: Option<PathBuf>,
@@ -78,37 +87,20 @@ struct Counts {
     libraries: usize,
 }
 
-impl<'a> Restore<'a> {
-    /// Returns the options that write all keys to a running cluster, for [`Self::run_with`].
-    pub(crate) fn to_cluster(to: String, login: LazyOptions<'a>) -> Self {
-        Self {
-            file: PathBuf::new(),
-            data: None,
-            to: Some(to),
-            rdb: None,
-            valkey: false,
-            selection: Selection::all(),
-            missing_only: false,
-            dry_run: false,
-            with_users: false,
-            only_users: false,
-            skip_users: false,
-            resume: Resume { resume: false, resume_file: None },
-            strict: false,
-            json: false,
-            login,
-        }
-    }
-
+impl Restore<'_> {
     pub fn run(self) -> Result<(), Failure> {
         self.check_destination()?;
         let begun = Instant::now();
-        self.write(&BackupFile::check(&self.file).map_err(nothing_restored)?, begun)
-    }
-
-    /// Restores this backup instead of `file`.
-    pub(crate) fn run_with(&self, backup: &BackupFile) -> Result<(), Failure> {
-        self.write(backup, Instant::now())
+        if Archive::may_be_at(&self.file)? {
+            return self.restore_archive(begun);
+        }
+        if self.before.is_some() || self.cluster.is_some() || self.shard.is_some() {
+            let name = escape_controls(self.file.display());
+            return Err(Failure::Refused(format!(
+                "{name} is not an archive, which --before, --cluster and --shard need"
+            )));
+        }
+        self.write(&BackupFile::check(&self.file).map_err(nothing_restored)?, None, begun)
     }
 
     /// Finds mistakes in the flags before the input is read, which may take long.
@@ -125,17 +117,18 @@ impl<'a> Restore<'a> {
         }
     }
 
-    fn write(&self, backup: &BackupFile, begun: Instant) -> Result<(), Failure> {
+    fn write(
+        &self,
+        backup: &BackupFile,
+        successor: Option<&Successor>,
+        begun: Instant,
+    ) -> Result<(), Failure> {
         self.check(backup)?;
         match (&self.data, &self.rdb) {
             (Some(_), _) | (_, Some(_)) if self.dry_run => self.forecast_new(backup),
             (Some(data), _) => self.fill_directory(backup, data, begun),
             (_, Some(rdb)) => self.write_rdb(backup, rdb, begun),
-            _ => self.fill_cluster(
-                backup,
-                &Targets::parse(self.to.as_deref().unwrap_or_default())?,
-                begun,
-            ),
+            _ => self.fill_cluster(backup, successor, begun),
         }
     }
 
@@ -203,26 +196,23 @@ impl<'a> Restore<'a> {
         let saved = checkpoint.finish(&mut directory)?;
         drop(progress);
         let (records, tombstones) = (backup.contents.records(), backup.contents.tombstones);
-        let users = if has_users { UserPlan::of_new_cluster(backup) } else { UserPlan::default() };
+        let users = if has_users {
+            UserPlan::of_new_cluster(&backup.contents.accounts)
+        } else {
+            UserPlan::default()
+        };
         if self.json {
             let report = json!({
                 "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": saved.bytes, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
-                "shard": backup.part().map(ShardPart::json),
+                "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
             print(format_args!("{report}\n"));
         } else {
             print(format_args!(
-                "{shown}: {records} records, {tombstones} of them tombstones\n{users}\
-                 Now start one node of a new cluster with --data {shown}, and the others without data.\n\
-                 Give all nodes the same --peers, which lists the nodes that you have now, and no --join.\n"
+                "{shown}: {records} records, {tombstones} of them tombstones\n{users}"
             ));
-            if backup.contents.are_all_strong() && !has_users {
-                print(format_args!(
-                    "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
-                     strong databases in this backup.\n"
-                ));
-            }
+            print_next_steps(&shown, backup.contents.are_all_strong() && !has_users);
         }
         strict::check(self.strict, self.skipped(backup))
     }
@@ -244,7 +234,7 @@ impl<'a> Restore<'a> {
             let report = json!({
                 "file": path.to_string_lossy(), "written": written, "libraries": libraries,
                 "rdb_version": version, "bytes": bytes, "seconds": begun.elapsed().as_secs_f64(),
-                "shard": backup.part().map(ShardPart::json),
+                "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
             format!("{report}\n")
         } else {
@@ -281,7 +271,11 @@ impl<'a> Restore<'a> {
             check_empty(path, &Vec::from_iter(names))?;
         }
         let has_users = self.data.is_some() && !self.skip_users;
-        let users = if has_users { UserPlan::of_new_cluster(backup) } else { UserPlan::default() };
+        let users = if has_users {
+            UserPlan::of_new_cluster(&backup.contents.accounts)
+        } else {
+            UserPlan::default()
+        };
         let forecast = Forecast::make(backup, (&self.selection, &routes), None)?;
         self.print_forecast(backup, &forecast, &users);
         strict::check(self.strict, self.skipped(backup))
@@ -292,7 +286,7 @@ impl<'a> Restore<'a> {
         if self.json {
             let report = json!({
                 "dry_run": true, "databases": forecast.json(), "libraries": libraries,
-                "users": users.json(), "shard": backup.part().map(ShardPart::json),
+                "users": users.json(), "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
             return print(format_args!("{report}\n"));
         }
@@ -311,9 +305,10 @@ impl<'a> Restore<'a> {
     fn fill_cluster(
         &self,
         backup: &BackupFile,
-        to: &Targets,
+        successor: Option<&Successor>,
         begun: Instant,
     ) -> Result<(), Failure> {
+        let to = &Targets::parse(self.to.as_deref().unwrap_or_default())?;
         let (options, url_database) =
             ((self.login)()?.for_targets(to)?, Destination::from_url(to)?);
         let routes = if self.only_users {
@@ -335,13 +330,16 @@ impl<'a> Restore<'a> {
         let mut counts = Counts::default();
         let mut outcome = Ok(());
         if !self.only_users {
+            successor.iter().try_for_each(|it| it.record(&mut loader, false))?;
             counts.libraries = self.prepare(backup, &routes, &mut loader)?;
             let read = self.write_keys(backup, &routes, &mut loader, &mut counts);
             outcome = loader.finish(read);
         }
         // A run that has failed is to be repeated, so its login must stay valid.
         if outcome.is_ok() {
-            outcome = users.apply(&mut loader);
+            outcome = users.apply(&mut loader, &mut |loader| {
+                successor.iter().try_for_each(|it| it.record(loader, true))
+            });
         } else {
             users = UserPlan::default();
         }
@@ -353,7 +351,7 @@ impl<'a> Restore<'a> {
                 "written_before": loader.written_before, "skipped": pipeline.kept,
                 "refused": pipeline.refused, "evicted": loader.evicted, "deleted": deleted, "expired": expired,
                 "libraries": libraries, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
-                "shard": backup.part().map(ShardPart::json),
+                "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
             print(format_args!("{report}\n"));
         } else {
@@ -457,6 +455,20 @@ impl<'a> Restore<'a> {
                 "the users of the backup were left out; --only-users restores them\n"
             ));
         }
+    }
+}
+
+/// `needs_numbering` is whether databases 1 and 2 are strong, and the directory lacks that setting.
+fn print_next_steps(directory: &str, needs_numbering: bool) {
+    print(format_args!(
+        "Now start one node of a new cluster with --data {directory}, and the others without data.\n\
+         Give all nodes the same --peers, which lists the nodes that you have now, and no --join.\n"
+    ));
+    if needs_numbering {
+        print(format_args!(
+            "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
+             strong databases in this backup.\n"
+        ));
     }
 }
 

@@ -13,7 +13,7 @@ use tool::{
     output::{display_key, escape_controls, warn},
 };
 
-use crate::backup::{BackupFile, EVENTS, listed_users};
+use crate::backup::{Accounts, BackupFile, EVENTS, listed_users};
 
 /// What happens to one user or setting.
 struct Step {
@@ -34,12 +34,12 @@ pub(super) struct UserPlan {
 
 impl UserPlan {
     /// Returns the users that a cluster gets by starting from the backup, for a report.
-    pub(super) fn of_new_cluster(backup: &BackupFile) -> Self {
+    pub(super) fn of_new_cluster(accounts: &Accounts) -> Self {
         let step = |(name, _)| {
             let subject = format!("user {}", display_key(name));
             Step { subject, outcome: "created", request: Vec::new() }
         };
-        Self { steps: backup.contents.accounts.users().map(step).collect(), replaces_own: false }
+        Self { steps: accounts.users().map(step).collect(), replaces_own: false }
     }
 
     /// Compares the backup with the cluster. Fails if the cluster would not allow the changes.
@@ -87,8 +87,27 @@ impl UserPlan {
     }
 
     /// Makes the changes. After a failure the plan has only the steps that were carried out.
-    pub(super) fn apply(&mut self, loader: &mut Loader) -> Result<(), Failure> {
-        for step in std::mem::take(&mut self.steps) {
+    /// `finish` is called as late as this program is sure to have its permissions.
+    pub(super) fn apply(
+        &mut self,
+        loader: &mut Loader,
+        finish: &mut dyn FnMut(&mut Loader) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut steps = std::mem::take(&mut self.steps);
+        let own = steps.pop_if(|_| self.replaces_own);
+        self.carry_out(steps, loader)?;
+        finish(loader)?;
+        self.carry_out(Vec::from_iter(own), loader)?;
+        if let Some(Step { subject, .. }) = self.steps.last().filter(|_| self.replaces_own) {
+            warn(format_args!(
+                "the {subject}, which this command logged in as, now has the passwords and rules of the backup"
+            ));
+        }
+        Ok(())
+    }
+
+    fn carry_out(&mut self, steps: Vec<Step>, loader: &mut Loader) -> Result<(), Failure> {
+        for step in steps {
             if !step.request.is_empty() {
                 ask(loader, &Vec::from_iter(step.request.iter().map(Vec::as_slice))).map_err(
                     |failure| {
@@ -100,11 +119,6 @@ impl UserPlan {
                 )?;
             }
             self.steps.push(step);
-        }
-        if let Some(Step { subject, .. }) = self.steps.last().filter(|_| self.replaces_own) {
-            warn(format_args!(
-                "the {subject}, which this command logged in as, now has the passwords and rules of the backup"
-            ));
         }
         Ok(())
     }

@@ -7,13 +7,14 @@ pub(crate) mod demo;
 mod membership;
 mod standby;
 
-use std::{ffi::OsString, net::SocketAddr, path::Path};
+use std::{ffi::OsString, net::SocketAddr, path::Path, sync::Arc};
 
+use backups::{Founder, NodeArchive};
 use base::members::Members;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
-    AccessOptions, Listeners, Reactor, Recovered, Recovering, config::Fsync, links_max,
-    tls::TlsFiles,
+    AccessOptions, ArchiveReader, DataOptions, Listeners, Reactor, Recovered, Recovering,
+    config::Fsync, links_max, tls::TlsFiles,
 };
 use tool::{
     Failure,
@@ -49,7 +50,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     let mut listeners = Listeners::bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
     loaded.flags.add_client_ports(&config, port, &mut access)?;
-    let (from_flags, options, advertises) =
+    let (from_flags, mut options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     let membership = MembershipOptions {
         from_flags,
@@ -59,6 +60,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
         tls: access.tls.as_ref(),
     };
     let members = listed.map_or_else(|| membership.members(), Ok)?;
+    options.archive_reader = archive_reader(&loaded.flags, &options, &members, &access)?;
     let cluster = cluster_lines(&listeners, &members);
     let mut ports = String::new();
     if let Some(SentinelOptions { port, name, .. }) = &mut access.sentinel {
@@ -97,6 +99,27 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
     print(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
     Ok(reactor.run()?)
+}
+
+fn archive_reader(
+    Flags { node, .. }: &Flags,
+    options: &DataOptions,
+    members: &Members,
+    access: &AccessOptions,
+) -> Result<Option<Arc<dyn ArchiveReader>>, Failure> {
+    let may_restore = node.restore_if_empty && node.join.is_empty() && !options.disaster_start;
+    let founder = may_restore.then(|| Founder {
+        data: options.path.clone(),
+        members: members.clone(),
+        tls: access.tls.clone(),
+    });
+    match &options.archive {
+        Some(path) => Ok(Some(Arc::new(NodeArchive::new(path.clone(), founder)))),
+        None if node.restore_if_empty => {
+            Err(Failure::refused("--restore-if-empty needs --archive"))
+        }
+        None => Ok(None),
+    }
 }
 
 fn print_progress(Recovering { progress, took }: Recovering) {

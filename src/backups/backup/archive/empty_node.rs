@@ -1,0 +1,195 @@
+//! What a starting node does about its archive (`docs/internals/restore.md#empty-nodes`).
+//!
+//! Only the first of the initial members can bootstrap a cluster, so only that one restores. The others wait for it as
+//! they always do, and get its data. It restores only when every other member has said that it has no data: a member
+//! that does not answer may have all of it.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    thread,
+    time::Duration,
+};
+
+use base::{
+    members::{ClusterIdentity, MemberAddress, Members},
+    record::NodeId,
+    shards::Phase,
+};
+use log::{Disk as _, header::Kind};
+use node::lineage::HAS_NO_DATA;
+use os::{
+    ArchiveReader, Directory, JoinResponse, NodeError, send_join_request,
+    tls::{Tls, TlsOptions},
+};
+use tool::Failure;
+use tracing::{info, warn};
+
+use super::{Archive, Plan, Wanted, cluster::Cluster};
+
+/// The pause before the peers are asked again.
+const PEERS_PAUSE: Duration = Duration::from_millis(200);
+/// The pause before an archive that could not be listed is tried again.
+const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct NodeArchive {
+    path: PathBuf,
+    /// `None` without `--restore-if-empty`.
+    founder: Option<Founder>,
+    oldest: Arc<OnceLock<ClusterIdentity>>,
+}
+
+/// A node that may be about to form a cluster.
+#[derive(Debug)]
+pub struct Founder {
+    pub data: PathBuf,
+    pub members: Members,
+    pub tls: Option<TlsOptions>,
+}
+
+impl NodeArchive {
+    pub fn new(path: PathBuf, founder: Option<Founder>) -> Self {
+        Self { path, founder, oldest: Arc::default() }
+    }
+}
+
+impl ArchiveReader for NodeArchive {
+    fn prepare_directory(&self) -> Result<(), String> {
+        if let Some(founder) = &self.founder {
+            founder.restore_if_empty(&self.path).map_err(|failure| failure.to_string())?;
+        }
+        let (path, oldest) = (self.path.clone(), Arc::clone(&self.oldest));
+        let look = move || {
+            // The archive thread reports an archive that can't be reached.
+            let archive = loop {
+                match Archive::open(&path) {
+                    Ok(archive) => break archive,
+                    Err(_) => thread::sleep(ARCHIVE_PAUSE),
+                }
+            };
+            archive
+                .unreadable
+                .iter()
+                .for_each(|why| warn!("a part of the archive can't be read: {why}"));
+            if let Some(cluster) = archive.clusters.iter().find(|cluster| !cluster.is_blank()) {
+                oldest.get_or_init(|| cluster.identity);
+            }
+        };
+        thread::Builder::new()
+            .name("archived".to_owned())
+            .spawn(look)
+            .map(drop)
+            .map_err(|e| e.to_string())
+    }
+
+    fn oldest_cluster(&self) -> Option<ClusterIdentity> {
+        self.oldest.get().copied()
+    }
+}
+
+impl Founder {
+    fn restore_if_empty(&self, path: &Path) -> Result<(), Failure> {
+        if self.members.me() != NodeId(0) || !self.members.configuration().is_first() {
+            return Ok(());
+        }
+        let names = Directory::own(&self.data)?.names()?;
+        if names.iter().any(|name| name == "identity" || Kind::of(name).is_some()) {
+            return Ok(());
+        }
+        let tls = self.tls.as_ref().map(|tls| Tls::read(tls, &self.members));
+        let mut tls = tls.transpose().map_err(NodeError::Tls)?;
+        let Some(archive) = self.wait(path, &mut tls) else { return Ok(()) };
+        archive.check_readable()?;
+        if archive.clusters.iter().all(Cluster::is_blank) {
+            info!("the archive has no data, so this is a new cluster");
+            return Ok(());
+        }
+        let shards = archive.choose(Wanted::default())?;
+        let own = shards.iter().rfind(|shard| self.is_among(&shard.members()));
+        // The other shards may be back already. Nodes at other addresses may be meant as a further shard.
+        let mut asked =
+            own.map_or(&shards[..], std::slice::from_ref).iter().flat_map(|shard| shard.members());
+        let mut listed =
+            shards[0].shard_state().into_iter().flat_map(|state| &state.assignment.shards);
+        let listed =
+            listed.find(|shard| shard.phase != Phase::Joining && self.is_among(&shard.members));
+        let is_needed = own.is_none() && listed.is_some();
+        let is_other = |member: &MemberAddress| !self.is_among(std::slice::from_ref(member));
+        if !is_needed
+            && let Some(member) =
+                asked.find(|it| is_other(it) && self.has_data(it, &mut tls) == Ok(true))
+        {
+            warn!("nothing is restored, because {member} of the archive's cluster still runs");
+            return Ok(());
+        }
+        let mut plan = Plan::new(&archive, Wanted::default(), None, true)?;
+        match (listed, own) {
+            (Some(listed), _) => plan.keep_shard(listed.id)?,
+            (None, Some(own)) if own.identity == shards[0].identity => {
+                plan.keep_shard(own.shard())?
+            }
+            (None, Some(_)) => {
+                info!("nothing is restored, because this shard was removed or had not joined yet");
+                return Ok(());
+            }
+            (None, None) if plan.is_merged() => {
+                return Err(Failure::refused(
+                    "the archive has several shards, and none had the address of one of these members; use the old \
+                     addresses, or `quorate restore`",
+                ));
+            }
+            (None, None) => {}
+        }
+        info!("all members are empty: restoring from {}", archive.name);
+        plan.fill_directory(&self.data)?;
+        warn!("restored from the archive: {}", plan.to_string().trim_end().replace("\n ", ","));
+        Ok(())
+    }
+
+    /// Waits until all peers have said that they are empty, and the archive is listed. Returns `None` as soon as a peer
+    /// has data.
+    fn wait(&self, path: &Path, tls: &mut Option<Tls>) -> Option<Archive> {
+        let mut logged = String::new();
+        loop {
+            let mut silent = None;
+            for peer in self.members.peers().map(|peer| self.members.address(peer)) {
+                match self.has_data(peer, tls) {
+                    Ok(true) => {
+                        info!("nothing is restored from the archive, because {peer} has data");
+                        return None;
+                    }
+                    Ok(false) => {}
+                    Err(why) => {
+                        silent = Some(format!("{peer} may have data, and does not answer: {why}"))
+                    }
+                }
+            }
+            let (why, pause) = match silent {
+                Some(why) => (why, PEERS_PAUSE),
+                None => match Archive::open(path) {
+                    Ok(archive) => return Some(archive),
+                    Err(failure) => (failure.to_string(), ARCHIVE_PAUSE),
+                },
+            };
+            if why != logged {
+                warn!("this node is empty, and waits before it restores from the archive: {why}");
+                logged = why;
+            }
+            thread::sleep(pause);
+        }
+    }
+
+    fn has_data(&self, member: &MemberAddress, tls: &mut Option<Tls>) -> Result<bool, String> {
+        match send_join_request(member, &self.members.own().address, false, tls.as_mut()) {
+            Ok(JoinResponse::Configuration { delay, .. }) => Ok(delay != HAS_NO_DATA),
+            Ok(JoinResponse::Refused(why)) => Err(why),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Whether this node or one of its peers has one of these addresses.
+    fn is_among(&self, addresses: &[MemberAddress]) -> bool {
+        self.members.addresses().any(|own| addresses.contains(own))
+    }
+}

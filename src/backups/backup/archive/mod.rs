@@ -1,0 +1,142 @@
+//! Reads the archive of a whole cluster, in a directory or in S3 (`docs/internals/restore.md`).
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `copy` | one node's folder, or one history in S3 |
+//! | `cluster` | the copies of one cluster or shard, and which of them is read |
+//! | `choice` | which of several clusters is meant |
+//! | `plan` | the point at which each shard is taken |
+//! | `merged`, `directory` | the recovered data as the entries of a backup, and as a data directory |
+//! | `verify` | the check of all files |
+//! | `empty_node` | what a starting node does about its archive |
+//!
+//! Nothing here writes to an archive.
+
+mod choice;
+mod cluster;
+mod copy;
+mod directory;
+mod empty_node;
+mod merged;
+mod plan;
+mod verify;
+
+use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
+
+use base::shards::ShardId;
+use log::{Disk as _, header::Kind};
+use os::{Directory, S3Archive};
+use tool::{Failure, files::S3Object, output::escape_controls};
+
+use super::{Accounts, directory::Item, sources::Source};
+pub(crate) use choice::Wanted;
+use cluster::Cluster;
+use copy::LogCopy;
+pub use empty_node::{Founder, NodeArchive};
+pub(crate) use plan::Plan;
+
+pub(crate) struct Archive {
+    /// The name to show in messages.
+    pub(crate) name: String,
+    /// The oldest first. Each shard counts as a cluster.
+    clusters: Vec<Cluster>,
+    /// What is wrong with each copy whose cluster is unknown.
+    pub(super) unreadable: Vec<String>,
+}
+
+impl Archive {
+    /// Whether an argument names a directory, or an S3 address that is not that of an object.
+    pub(crate) fn may_be_at(path: &Path) -> Result<bool, Failure> {
+        match S3Object::at(path)? {
+            Some(object) => Ok(!object.exists()?),
+            None => Ok(path.is_dir()),
+        }
+    }
+
+    /// Whether an argument names an archive in S3, or a directory whose subfolders are the archives of nodes.
+    pub(crate) fn has_root_at(path: &Path) -> Result<bool, Failure> {
+        if s3::Address::is_s3(path) {
+            return Self::may_be_at(path);
+        }
+        let mut folders = fs::read_dir(path).into_iter().flatten().flatten();
+        Ok(!has_log(path)
+            && folders.any(|folder| log::archive::is_archive(&names_in(&folder.path()))))
+    }
+
+    /// Lists the copies, and reads the beginning of each. `path` may also be a single copy.
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        let (mut copies, mut unreadable) = (BTreeMap::<u64, Vec<LogCopy>>::new(), Vec::new());
+        for source in list(path)? {
+            match LogCopy::open(source) {
+                Ok(Some(copy)) => copies.entry(copy.identity.to_bits()).or_default().push(copy),
+                Ok(None) => {}
+                Err(why) => unreadable.push(why),
+            }
+        }
+        let clusters = copies.into_values().map(Cluster::new).collect();
+        Ok(Self { name: escape_controls(path.display()), clusters, unreadable })
+    }
+
+    /// Returns the shard whose folder was named, if that is one of several.
+    pub(crate) fn named_shard(&self) -> Option<ShardId> {
+        let named =
+            self.clusters.iter().find(|cluster| cluster.copies[0].source.name() == self.name)?;
+        named.shard_state().filter(|state| state.is_sharded()).map(|state| state.me)
+    }
+
+    /// Fails if a copy can't be read, since it may have the newest data.
+    fn check_readable(&self) -> Result<(), Failure> {
+        if self.unreadable.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Refused(format!(
+            "{}\nThat may be the newest data. To do without it, move it out of the archive",
+            self.unreadable.join("\n")
+        )))
+    }
+}
+
+/// Returns the users and settings at the end of one copy.
+pub(super) fn newest_accounts(source: &Source) -> Result<Accounts, Failure> {
+    let copy = LogCopy::open(source.clone()).map_err(Failure::Refused)?;
+    let copy =
+        copy.ok_or_else(|| Failure::Refused(format!("{} belongs to no cluster", source.name())))?;
+    let mut accounts = Accounts::default();
+    let replayed = copy.replay(&mut |item| {
+        if let Item::Entry(entry) = item {
+            accounts.take(entry);
+        }
+    });
+    match replayed.error {
+        Some(why) => Err(Failure::Refused(why)),
+        None => Ok(accounts.of_replay(&replayed.strong)),
+    }
+}
+
+fn list(path: &Path) -> Result<Vec<Source>, Failure> {
+    if let Some(object) = S3Object::at(path)? {
+        let found = S3Archive::find(&object.address).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => Failure::refused(error),
+            _ => Failure::Remote(format!("can't read the archive: {error}")),
+        })?;
+        return Ok(found.into_iter().map(|archive| Source::S3(Box::new(archive))).collect());
+    }
+    if has_log(path) {
+        return Ok(vec![Source::Folder(path.to_owned())]);
+    }
+    let failed =
+        |e| Failure::Refused(format!("can't read {}: {e}", escape_controls(path.display())));
+    let entries = fs::read_dir(path).map_err(failed)?.map(|entry| Ok(entry?.path()));
+    let mut folders = entries.collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    folders.retain(|folder| folder.is_dir() && !folder.ends_with("lost+found"));
+    folders.sort();
+    Ok(folders.into_iter().map(Source::Folder).collect())
+}
+
+fn names_in(folder: &Path) -> Vec<String> {
+    Directory::open_read_only(folder).and_then(|mut folder| folder.names()).unwrap_or_default()
+}
+
+fn has_log(folder: &Path) -> bool {
+    names_in(folder).iter().any(|name| Kind::of(name).is_some())
+}

@@ -1,0 +1,128 @@
+//! `quorate restore ARCHIVE`. A data directory is written directly, and anything else from a temporary backup.
+
+use std::{path::Path, time::Instant};
+
+use base::members::ClusterIdentity;
+use client::{BUSY_TIMEOUT, Remote, Targets, Value, loader::Loader};
+use node::lineage;
+use serde_json::json;
+use tool::{
+    Failure,
+    files::STDIO,
+    output::{duration, escape_controls, print, size, warn},
+};
+
+use super::{Restore, Selection, nothing_restored, print_next_steps, users::UserPlan};
+use crate::backup::{
+    Before,
+    archive::{Archive, Plan, Wanted},
+};
+
+/// A running cluster with an archive, which has to record what it is restored from.
+pub(super) struct Successor {
+    identity: ClusterIdentity,
+    parents: Vec<ClusterIdentity>,
+}
+
+impl Restore<'_> {
+    pub(super) fn restore_archive(mut self, begun: Instant) -> Result<(), Failure> {
+        if self.resume.resume || self.resume.resume_file.is_some() {
+            return Err(Failure::refused(
+                "a restore from an archive can't be resumed; repeat it without that flag",
+            ));
+        }
+        let before = match self.before {
+            None | Some(Before::End) => None,
+            Some(Before::Point(point)) => Some(point),
+            Some(Before::Positions(_)) => {
+                return Err(Failure::refused("give a time instead of a position for each shard"));
+            }
+        };
+        // An archive always has the users, so they go with all keys, but not with a few.
+        let is_whole = self.selection == Selection::all() && !self.only_users;
+        self.with_users |= self.to.is_some() && is_whole && !self.missing_only && !self.skip_users;
+        let archive = Archive::open(&self.file).map_err(nothing_restored)?;
+        let wanted =
+            Wanted { cluster: self.cluster, time_ms: None, target: self.archiving_target()? };
+        let mut plan =
+            Plan::new(&archive, wanted, before, !self.skip_users).map_err(nothing_restored)?;
+        let part = archive.named_shard().filter(|_| self.data.is_none());
+        self.shard.or(part).into_iter().try_for_each(|shard| plan.keep_shard(shard))?;
+        if let Some(data) = self.data.as_deref().filter(|_| !self.dry_run) {
+            return self.fill_from_archive(&mut plan, data, begun).map_err(nothing_restored);
+        }
+        let mut backup = plan.write_backup().map_err(nothing_restored)?;
+        backup.header.shard_state = plan.kept_shard().filter(|_| part.is_some()).cloned();
+        backup.last_entries = Some(plan.json());
+        if !self.json && self.rdb.as_deref() != Some(Path::new(STDIO)) {
+            print(format_args!("{plan}"));
+        }
+        let parents = plan.parents();
+        let target =
+            wanted.target.filter(|target| is_whole && part.is_none() && !parents.contains(target));
+        self.write(&backup, target.map(|identity| Successor { identity, parents }).as_ref(), begun)
+    }
+
+    /// Returns the identity of the cluster at `--to`, if that has an archive.
+    fn archiving_target(&self) -> Result<Option<ClusterIdentity>, Failure> {
+        let Some(to) = self.to.as_deref().map(Targets::parse).transpose()? else { return Ok(None) };
+        let mut node = Remote::connect_any(&to, &(self.login)()?.for_targets(&to)?, BUSY_TIMEOUT)?;
+        let info = node.request(&["INFO", "all"])?;
+        let identity = info.info_field("cluster_identity").and_then(lineage::parse_identity);
+        Ok(identity.filter(|_| info.info_field("archive_status").is_some()))
+    }
+
+    fn fill_from_archive(
+        &self,
+        plan: &mut Plan<'_>,
+        data: &Path,
+        begun: Instant,
+    ) -> Result<(), Failure> {
+        let filled = plan.fill_directory(data)?;
+        let (users, shown) =
+            (UserPlan::of_new_cluster(&filled.accounts), escape_controls(data.display()));
+        if self.json {
+            let report = json!({
+                "directory": data.to_string_lossy(), "bytes": filled.bytes, "users": users.json(),
+                "last_entries": plan.json(), "seconds": begun.elapsed().as_secs_f64(),
+            });
+            print(format_args!("{report}\n"));
+            return Ok(());
+        }
+        print(format_args!(
+            "{plan}{shown}: {} in {}\n{users}",
+            size(filled.bytes),
+            duration(begun.elapsed())
+        ));
+        print_next_steps(&shown, filled.all_are_strong && self.skip_users);
+        if plan.is_merged() {
+            print(format_args!(
+                "That cluster has the keys of all shards. To keep the shards, restore each with --shard.\n"
+            ));
+        } else if plan.kept_shard().is_some() {
+            print(format_args!(
+                "Use the old addresses. The shard serves once it has reached all other shards.\n"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Successor {
+    /// Records in the cluster that the restore has begun, or that it has written all keys.
+    pub(super) fn record(&self, loader: &mut Loader, is_done: bool) -> Result<(), Failure> {
+        let mut clusters = self.parents.clone();
+        clusters.extend((!is_done).then_some(self.identity));
+        let clusters = lineage::encode(&clusters);
+        let reply =
+            loader.pipeline.call(&[b"HISTORY".as_slice(), b"RESTORED", clusters.as_bytes()])?;
+        if is_done && let Value::Error(why) = reply {
+            warn(format_args!(
+                "the cluster has not recorded this restore, so the next one may need --cluster {}: {}",
+                self.identity,
+                escape_controls(why)
+            ));
+        }
+        Ok(())
+    }
+}
