@@ -455,3 +455,21 @@ fn check_prints_json() {
     let told = json_of(&["check", &address(&nodes), "--seconds", "1", "--clients", "1"]);
     assert!(told["passed"] == true && told["answers"].as_u64() > Some(0), "{told}");
 }
+
+#[test]
+fn an_unused_database_does_not_stop_a_backup_while_a_node_is_down() {
+    let mut nodes = Nodes::start_with(3, &["--strong-databases", "auto"]);
+    let (mut client, from) = (nodes.client(0), address(&nodes));
+    assert_eq!(client.ask("SET k v"), "OK");
+    nodes.kill(if nodes.leader() == 1 { 2 } else { 1 });
+    let backup = |name| quorate(&["backup", "--from", &from, &path(&nodes, name)]);
+    let unused = backup("unused");
+    assert!(
+        unused.code == Some(0) && unused.stdout.contains("empty at a majority"),
+        "{}",
+        unused.stderr
+    );
+    assert_eq!(super::history::keys_of(&path(&nodes, "unused")).len(), 1);
+    assert_eq!([client.ask("SELECT eventual"), client.ask("SET e v")], ["OK", "OK"]);
+    assert_eq!(backup("used").code, Some(1));
+}

@@ -3,7 +3,7 @@
 //! several shards, their snapshots are combined into one ([`super::shards`]).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher as _, RandomState},
     io,
 };
@@ -58,6 +58,8 @@ struct Nodes {
     /// Number of members, including the missing ones.
     all: usize,
     quorum: usize,
+    /// Number of nodes that a copy of database 2 takes.
+    eventual_needs: usize,
     slots: u32,
     /// Number of keys by database number, as reported by the first node.
     keys: BTreeMap<u64, u64>,
@@ -66,35 +68,62 @@ struct Nodes {
     is_shard: bool,
 }
 
+/// How complete the copy of a cluster is.
+pub(super) struct Copied {
+    shards: usize,
+    /// The nodes that were not asked for database 2, because they are missing and it is empty at all others.
+    pub(super) unasked: BTreeSet<String>,
+}
+
+impl Copied {
+    pub(super) fn describe(&self, from: &Targets) -> String {
+        let but = if self.unasked.is_empty() { "" } else { " but for the eventual database" };
+        let mut text = format!(
+            "complete{but}: all writes that the cluster of {from} had acknowledged at the start"
+        );
+        if self.shards > 1 {
+            text += &format!("; of {} shards, each slot as of its own moment", self.shards);
+        }
+        if !self.unasked.is_empty() {
+            let of = if self.shards > 1 { " of their shard" } else { "" };
+            let missing = Vec::from_iter(self.unasked.iter().cloned()).join("; ");
+            text += &format!(
+                "\nnodes are missing ({missing}), so the eventual database{of} is left out: it is empty at a majority"
+            );
+        }
+        text
+    }
+}
+
 /// Copies the databases in `wanted` from the cluster at `from`, and passes each entry to `visit`. [`Db::STRONG`] stands
-/// for all strong databases. Returns the number of shards in the cluster.
+/// for all strong databases.
 pub(super) fn copy_cluster(
     from: &Targets,
     options: &ConnectOptions,
     wanted: &[Db],
     visit: &mut Visit<'_>,
-) -> Result<usize, Failure> {
+) -> Result<Copied, Failure> {
     let options = options.for_targets(from)?.required(true);
     // Use the same credentials for the other nodes.
     let Remote { address: target, options, .. } =
         Remote::connect_any(from, &options, BUSY_TIMEOUT)?;
-    let needs_all = wanted.contains(&Db::EVENTUAL);
-    let mut nodes = Nodes::find(&target, &options, needs_all)?;
+    let has_eventual = wanted.contains(&Db::EVENTUAL);
+    let mut nodes = Nodes::find_for(&target, &options, has_eventual)?;
     let mut shards = nodes.is_shard.then(|| Shards::find(&target, &options)).transpose()?;
     if let Some(shards) = &mut shards {
-        nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &options, needs_all)?;
+        nodes = Nodes::find_for(&shards.member_of(ShardId::FIRST)?, &options, has_eventual)?;
     }
     let levels: Vec<Db> = wanted.iter().copied().filter(|db| *db != Db::STRONG).collect();
     // Fail early if there are too few nodes, rather than after the other databases have been copied.
     for db in &levels {
-        let needed = if *db == Db::EVENTUAL { nodes.all } else { nodes.quorum };
+        let needed = if *db == Db::EVENTUAL { nodes.eventual_needs } else { nodes.quorum };
         if nodes.sources.len() < needed {
             return Err(nodes.too_few(*db, needed));
         }
     }
     let count = shards.as_ref().map_or(1, Shards::count);
     let total = nodes.keys_of(wanted).saturating_mul(count as u64);
-    let mut sink = Sink::new(visit, total);
+    let (mut sink, mut unasked) = (Sink::new(visit, total), BTreeSet::new());
     match &mut shards {
         _ if !wanted.contains(&Db::STRONG) => {}
         Some(shards) => shards.copy_strong(&mut sink)?,
@@ -104,18 +133,19 @@ pub(super) fn copy_cluster(
         (sink.visit)(Entry::Strong(&BackupWriter::all_are_strong()))?;
     }
     match &mut shards {
-        Some(shards) => {
-            levels.iter().try_for_each(|db| copy_level(shards, *db, &options, &mut sink))?
-        }
+        Some(shards) => levels
+            .iter()
+            .try_for_each(|db| copy_level(shards, *db, &options, &mut sink, &mut unasked))?,
         None if levels.is_empty() => {}
         None => {
+            unasked.extend(nodes.unasked());
             nodes.merge(nodes.left(), &levels, &mut sink)?;
             if nodes.have_become_shard() {
                 return Err(no_backup("a second shard was added meanwhile; try again".to_owned()));
             }
         }
     }
-    Ok(count)
+    Ok(Copied { shards: count, unasked })
 }
 
 /// Returns the users and settings of the cluster at `from`, as a voting node has them. Any other may have been away
@@ -144,6 +174,7 @@ fn copy_level(
     db: Db,
     options: &ConnectOptions,
     sink: &mut Sink<'_>,
+    unasked: &mut BTreeSet<String>,
 ) -> Result<(), Failure> {
     let (mut missing, mut retry) = (SlotSet::of(0..shards.slots()), shards.retry());
     while !missing.is_empty() {
@@ -155,7 +186,8 @@ fn copy_level(
             if before.slots_of(shard).among(&missing).is_empty() {
                 continue;
             }
-            let mut nodes = Nodes::find(&target, options, db == Db::EVENTUAL)?;
+            let mut nodes = Nodes::find_for(&target, options, db == Db::EVENTUAL)?;
+            unasked.extend(nodes.unasked());
             nodes.copy(nodes.left(), &[db], |copy| {
                 let Some(range) = copy.completed() else { return Ok(()) };
                 let (_, after) = shards.owners_of_levels(shard).map_err(no_backup)?;
@@ -191,6 +223,31 @@ fn copy_level(
 }
 
 impl Nodes {
+    /// Connects to the nodes that a copy needs. With database 2 these are all, unless it is empty at a majority.
+    fn find_for(
+        target: &Target,
+        options: &ConnectOptions,
+        has_eventual: bool,
+    ) -> Result<Self, Failure> {
+        let mut nodes = Self::find(target, options, false)?;
+        if !has_eventual || nodes.missing.is_empty() || nodes.sources.len() < nodes.quorum {
+            return Ok(nodes);
+        }
+        nodes.eventual_needs = nodes.sources.len();
+        let found_empty = nodes.copy(nodes.left(), &[Db::EVENTUAL], |copy| {
+            copy.drain(|entry| match entry {
+                Entry::Record(one) if one.value.is_some() => Err(Failure::refused("it has a key")),
+                _ => Ok(()),
+            })
+        });
+        if found_empty.is_ok() { Ok(nodes) } else { Self::find(target, options, true) }
+    }
+
+    /// Returns the missing nodes, if the copy of database 2 does without them.
+    fn unasked(&self) -> Vec<String> {
+        if self.eventual_needs < self.all { self.missing.clone() } else { Vec::new() }
+    }
+
     /// Connects to all members that `target` knows. Waits for a busy node if the backup needs all nodes, or if there
     /// would be no majority without that node.
     fn find(target: &Target, options: &ConnectOptions, needs_all: bool) -> Result<Self, Failure> {
@@ -212,8 +269,17 @@ impl Nodes {
         let all_are_strong = info.field("strong_databases") == Some("all");
         let is_shard = info.field("shard_id").is_some();
         let (sources, missing) = (Vec::new(), Vec::new());
-        let mut nodes =
-            Self { sources, missing, all, quorum, slots, keys, all_are_strong, is_shard };
+        let mut nodes = Self {
+            sources,
+            missing,
+            all,
+            quorum,
+            eventual_needs: all,
+            slots,
+            keys,
+            all_are_strong,
+            is_shard,
+        };
         for member in info.members() {
             let name = member.to_owned();
             let connected =
@@ -315,7 +381,8 @@ impl Nodes {
     ) -> Result<(), Failure> {
         let seed = RandomState::new().hash_one(self.slots);
         let empty = Store::new(self.slots, 0, seed);
-        let mut copy = ClusterCopy::new(empty, seed, (self.all, self.quorum), sources, wanted);
+        let mut copy =
+            ClusterCopy::new(empty, seed, (self.eventual_needs, self.quorum), sources, wanted);
         loop {
             match copy.next() {
                 Next::Answer { node, db, at } => {
