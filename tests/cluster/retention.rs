@@ -57,6 +57,19 @@ fn deleted_data_stays_until_it_is_purged() {
 }
 
 #[test]
+fn history_is_limited_by_its_size() {
+    let nodes = Nodes::start_with(1, &["--max-history-size", "1mb"]);
+    let mut client = nodes.client(0);
+    ask_all(&mut client, &[&format!("SET k {}", SECRET.repeat(100)), "FLUSHALL", "SAVE"]);
+    assert!(has_secret(&nodes.directory(0)));
+    for size in ["0", "10", "0%", "101%", "much"] {
+        assert!(client.ask(&format!("CONFIG SET max-history-size {size}")).contains("like 20gb"));
+    }
+    ask_all(&mut client, &["CONFIG SET max-history-size 1kb"]);
+    wait_until("a smaller history", || !has_secret(&nodes.directory(0)));
+}
+
+#[test]
 fn history_expires_while_the_node_is_idle() {
     let nodes = Nodes::start_with(1, &["--keep-history", "1s"]);
     let mut client = nodes.client(0);
