@@ -7,9 +7,10 @@
 //! | [`Backup`] | copies a cluster or a data directory into a file, as it is now or as it was [`Before`] some point |
 //! | [`Verify`] | checks a backup, a data directory or an archive |
 //! | [`History`] | lists flushes, mass deletions or the changes of keys |
+//! | [`Undo`] | takes back one of these in a running cluster |
 //! | [`Restore`] | writes a [`Selection`] of a backup or an archive to a data directory, a cluster or an RDB file |
 //!
-//! The folder `backup` also reads backups, directories and histories for the other two. The formats belong to
+//! The folder `backup` also reads backups, directories and histories for the others. The formats belong to
 //! [`log::backup`] and [`node::backup`]. `docs/internals/backups.md` and `history.md` have the rules.
 
 mod backup;
@@ -22,6 +23,6 @@ pub use backup::{
     archive::{Founder, NodeArchive},
     verify::Verify,
 };
-pub use history::History;
+pub use history::{History, undo::Undo};
 pub use points::parse_point;
 pub use restore::{Restore, Selection};

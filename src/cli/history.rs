@@ -11,7 +11,7 @@ use tool::Failure;
 use super::login::Login;
 
 /// The highest value of `--limit`, because the listed events are held in memory.
-const LIMIT_MAX: i64 = 1_000_000;
+pub(super) const LIMIT_MAX: i64 = 1_000_000;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -20,12 +20,13 @@ Examples:
   quorate history ./quorate-9000 --match 'user:17*'         all changes to these keys
   quorate history /mnt/archive                              read what --archive has written
 
-It lists FLUSHALL, FLUSHDB and SWAPDB with their user and address, and mass deletions: at least 100
-keys of a database within a second. Expiry, eviction and slot moves don't count. It ends with the
-commands that undo the last event. Only the strong databases have a history.
+It lists FLUSHALL, FLUSHDB and SWAPDB with their user and address, deleted collections of 1,000
+elements or more, and mass deletions: at least 100 keys of a database within a second. Expiry,
+eviction and slot moves don't count. It ends with the command that undoes the last event that is not
+routine. Only the strong databases have a history.
 
-A TIME has a zone, like 2026-03-01T14:30:00Z, or is an age, like '10m ago'. A bare number is a
-position in the log. Times are printed in UTC.
+A TIME has a zone, like 2026-03-01T14:30:00Z, or is an age, like '10m ago', or a Unix time. Any
+other number, or position:N, is a position in the log. Times are printed in UTC.
 
 With --from, the user needs the ACL rules
 %R~* &* alldbs +info +status +shards|json +snapshot +history.
@@ -94,6 +95,6 @@ impl HistoryFlags {
     }
 }
 
-fn database(text: &str) -> Result<StrongDb, &'static str> {
+pub(super) fn database(text: &str) -> Result<StrongDb, &'static str> {
     text.parse().ok().and_then(StrongDb::new).ok_or("it must be a number from 0 to 15")
 }

@@ -7,7 +7,7 @@
 //! | [`server`] | `quorate PORT` and `demo`: starting a node |
 //! | [`settings`] | a node's flags, variables and configuration file; `config` |
 //! | [`compare`], [`import`], [`standby`] | the flags for the crate [`migration`] |
-//! | [`restore`], [`backup`], [`history`], [`verify`] | the flags for the crate [`backups`] |
+//! | [`restore`], [`backup`], [`history`], [`undo`], [`verify`] | the flags for the crate [`backups`] |
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
 //! | [`login`] | the flags and variables for the crate [`client`]: login, TLS and timeout |
@@ -38,6 +38,7 @@ mod server;
 mod settings;
 mod shell;
 mod standby;
+mod undo;
 mod verify;
 
 use std::ffi::OsString;
@@ -132,6 +133,8 @@ enum Command {
     StrongDatabases(admin::strong_databases::StrongDatabases),
     /// Shows load, latency, lag and memory of all nodes, until you press q
     Top(admin::top::Top),
+    /// Brings back the keys that a flush, a deletion or a wrong write has destroyed
+    Undo(undo::UndoFlags),
     /// Checks a data directory or a backup for damage, without changing it
     Verify(verify::VerifyFlags),
 }
@@ -217,6 +220,7 @@ fn run_subcommand(command: Command) -> Result<(), Failure> {
         Command::Status(status) => status.run(),
         Command::StrongDatabases(switch) => switch.run(),
         Command::Top(top) => top.run(),
+        Command::Undo(undo) => undo.run(),
         Command::Verify(verify) => verify.run(),
     }
 }

@@ -1,6 +1,6 @@
 //! `quorate history` and `quorate backup --before`: from a directory, an archive and a running cluster.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use serde_json::{Value as Json, json};
 
@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Sends a request for each number below `count`, with that number in place of `#`.
-fn repeat(client: &mut Client, request: &str, count: usize, reply: &str) {
+pub(crate) fn repeat(client: &mut Client, request: &str, count: usize, reply: &str) {
     let requests = (0..count).map(|number| request.replace('#', &number.to_string()) + "\n");
     let replies = client.pipeline(&Vec::from_iter(requests));
     assert!(replies.iter().all(|got| got == reply), "{request}: {replies:?}");
@@ -51,11 +51,29 @@ fn mark(nodes: &Nodes, name: &str) -> String {
     report["events"][0]["time"].as_str().expect("a time").to_owned()
 }
 
-/// Runs the commands that `quorate history` has printed.
-fn undo(nodes: &Nodes, report: &Json, file: &str) {
-    for command in report["undo"].as_array().expect("a list") {
-        let command = command.as_str().expect("text").replace("undo.backup", &path(nodes, file));
-        run(&Vec::from_iter(command.split(' ').skip(1).map(|word| word.trim_matches('\''))));
+/// Pastes the command that `quorate history` has printed into a shell.
+fn undo(report: &Json) {
+    let command = report["undo"][0].as_str().expect("a command").replacen("quorate", "\"$0\"", 1);
+    let output = Command::new("sh").args(["-c", &command, env!("CARGO_BIN_EXE_quorate")]).output();
+    let output = output.expect("a shell");
+    assert!(output.status.success(), "{command}: {output:?}");
+}
+
+/// The printed commands used to share a file name, so the second undo restored the file of the first.
+#[test]
+fn the_printed_command_can_be_pasted_for_one_mistake_after_another() {
+    let nodes = Nodes::start(1);
+    let (mut client, node, key) = (nodes.client(0), address(&nodes), r#""-it's $x\x00\n""#);
+    let dir = nodes.directory(0).display().to_string();
+    for (at, place) in [&["--from", &node][..], &["--from", &node], &[&dir]].into_iter().enumerate()
+    {
+        assert_eq!(
+            [client.ask(&format!("SET {key} {at}")), client.ask(&format!("SET {key} wrong"))],
+            ["OK"; 2]
+        );
+        let report = listed(&[place, &["--match=-it's $x*"]].concat(), 3 * at + 2).to_string();
+        undo(&serde_json::from_str(&report.replace("HOST:PORT", &node)).unwrap());
+        assert_eq!(client.ask(&format!("GET {key}")), at.to_string());
     }
 }
 
@@ -71,7 +89,7 @@ fn the_printed_commands_undo_a_mass_deletion_and_a_flush() {
     let report = listed(&["--from", &from], 1);
     let event = &report["events"][0];
     assert_eq!([&event["keys"], &event["prefix"]], [&json!(300), &json!("user:")]);
-    undo(&nodes, &report, "deleted");
+    undo(&report);
     assert_eq!(client.ask("DBSIZE"), "300");
 
     assert_eq!(client.ask("FLUSHALL"), "OK");
@@ -80,7 +98,7 @@ fn the_printed_commands_undo_a_mass_deletion_and_a_flush() {
     let report = listed(&["--from", &from], 3);
     let event = &report["events"][1];
     assert_eq!([&event["command"], &event["user"]], ["FLUSHALL", "default"]);
-    undo(&nodes, &report, "flushed");
+    undo(&report);
     assert_eq!([client.ask("DBSIZE"), client.ask("GET user:0")], ["300", "newer"]);
 }
 
@@ -174,8 +192,13 @@ fn shards_are_recovered_in_one_step_from_the_cluster_and_from_their_archive() {
     assert_eq!(client.ask("FLUSHALL"), "OK");
     // The keys that have moved are not listed as deleted.
     let report = listed(&["--from", &from], 2);
-    assert!(report["undo"][0].as_str().unwrap().contains("--before 0:"), "{report}");
-    undo(&first, &report, "flushed");
+    let events = report["events"].as_array().unwrap().iter();
+    let positions =
+        events.map(|one| format!("{}:{}", &one["log"].as_str().unwrap()[6..], one["position"]));
+    let flushed = path(&first, "flushed");
+    run(&["backup", "--from", &from, &flushed, "--before", &Vec::from_iter(positions).join(",")]);
+    assert_eq!(keys_of(&flushed).len(), 602);
+    undo(&report);
     assert_eq!(client.ask("DBSIZE"), "602");
     let refused = quorate(&["backup", "--from", &from, &path(&first, "none"), "--before", "5"]);
     expect_refusal(&refused, 2, &["each shard has its own log"]);

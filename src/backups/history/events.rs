@@ -1,21 +1,19 @@
 //! Turns the committed entries of one shard into the events that `quorate history` lists.
 
-use std::collections::VecDeque;
-
+use base::record::Version;
+use client::loader::is_incomplete_name;
 use data::{
     audit::{self, FlushKind},
-    command::glob,
     messages::Listening,
     store::strong::{Change, StrongDb},
-    tx::Removal,
+    tx::{LargeLoss, Removal},
 };
 use node::backup::Stamp;
 
-/// Deletions in one database are a mass deletion while each `MASS_KEYS` of them take at most `MASS_MS`.
-pub(super) const MASS_KEYS: usize = 100;
-const MASS_MS: u64 = 1000;
-/// Maximum bytes of the common prefix of deleted keys that are kept.
-const PREFIX_SIZE_MAX: usize = 100;
+use super::{
+    bursts::{Bursts, Run},
+    filter::Filter,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {
@@ -28,18 +26,18 @@ pub(super) struct Event {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum What {
-    /// A change of a key that matches the pattern.
+    /// A change of a selected key.
     Change {
         db: StrongDb,
         key: Vec<u8>,
-        action: &'static str,
+        action: Action,
+        /// The key's version after the change, unless that has removed it.
+        version: Option<Version>,
+        loss: Option<LargeLoss>,
     },
-    /// `prefix` is what all of the keys begin with.
     Deletions {
         db: StrongDb,
-        count: u64,
-        prefix: Vec<u8>,
-        last: Stamp,
+        run: Run,
     },
     /// `emptied` has the databases that had keys. The log of an earlier release has no `kind` and no `author`.
     Flush {
@@ -64,24 +62,38 @@ pub(super) struct Author {
     pub(super) name: Vec<u8>,
 }
 
-/// Finds events. With a pattern it reports each change of a matching key instead of mass deletions.
-pub(super) struct Detector<'a> {
-    pattern: Option<&'a [u8]>,
-    bursts: [Burst; StrongDb::COUNT],
+/// The effect of a change on its key. The log does not have the command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Changed,
+    Deleted,
+    Evicted,
+    Expired,
+    ExpiryChanged,
+    Moved,
+    /// A tool has renamed its temporary key to this one.
+    Restored,
+    Written,
 }
 
-/// The recent deletions in one database.
-#[derive(Default)]
-struct Burst {
-    /// The latest deletions, at most `MASS_KEYS`, each as an event of its own. Empty while `open` is set.
-    recent: VecDeque<Event>,
-    /// The times of the latest deletions, at most `MASS_KEYS`.
-    times_ms: VecDeque<u64>,
-    /// The mass deletion that is going on.
-    open: Option<Event>,
+/// Finds events.
+pub(super) struct Detector<'a> {
+    filter: &'a Filter<'a>,
+    bursts: [Bursts; StrongDb::COUNT],
 }
 
 type Emit<'e> = &'e mut dyn FnMut(Event);
+
+impl Event {
+    /// Returns the last entry of the event.
+    pub(super) const fn last(&self) -> Stamp {
+        if let What::Deletions { run, .. } = &self.what { run.last } else { self.stamp }
+    }
+
+    const fn of_run(db: StrongDb, run: Run) -> Self {
+        Self { stamp: run.first, place: run.place, what: What::Deletions { db, run } }
+    }
+}
 
 impl What {
     /// Whether the event concerns a database.
@@ -99,45 +111,62 @@ impl What {
 }
 
 impl<'a> Detector<'a> {
-    pub(super) fn new(pattern: Option<&'a [u8]>) -> Self {
-        Self { pattern, bursts: Default::default() }
+    pub(super) fn new(filter: &'a Filter<'a>) -> Self {
+        Self { filter, bursts: Default::default() }
     }
 
     /// Takes the changes of the next entry.
     pub(super) fn take<'c>(
         &mut self,
         stamp: Stamp,
-        changes: impl Iterator<Item = Change<'c>>,
+        changes: impl Iterator<Item = Change<'c>> + Clone,
         emit: Emit<'_>,
     ) {
         // The notes that describe the next change.
-        let (mut request, mut removal) = (None::<audit::Flush<'c>>, None);
-        let mut changes = changes.enumerate().filter(|(_, change)| !change.is_staged());
+        let (mut request, mut removal, mut loss) = (None::<audit::Flush<'c>>, None, None);
+        let mut changes = changes.enumerate();
         while let Some((place, change)) = changes.next() {
-            let event = |what| Event { stamp, place, what };
-            match change {
+            let what = match change {
                 Change::Note(note) if Listening::decode(note) == Some(Listening::Flushes(true)) => {
-                    let emptied = emptied_by(changes.by_ref().map(|(_, change)| change));
+                    let rest = changes.by_ref().map(|(_, change)| change);
+                    let emptied = emptied_by(rest.filter(|change| !change.is_staged()));
                     let (kind, author) =
                         request.take().map(|of| (of.kind, Author::of(&of))).unzip();
-                    emit(event(What::Flush { kind, emptied, author }));
+                    What::Flush { kind, emptied, author }
                 }
                 Change::Note(note) => {
                     request = audit::Flush::decode(note).or(request);
                     removal = Removal::decode(note).or(removal);
+                    loss = LargeLoss::decode(note).or(loss);
+                    continue;
+                }
+                _ if change.is_staged() => {
+                    (removal, loss) = (None, None);
+                    continue;
                 }
                 Change::Flush { db, .. } => {
-                    emit(event(What::Flush { kind: None, emptied: vec![db], author: None }));
+                    What::Flush { kind: None, emptied: vec![db], author: None }
                 }
-                Change::Swap { db, other, .. } if other.is_staging() => {
-                    emit(event(What::Switch { db }))
-                }
+                Change::Swap { db, other, .. } if other.is_staging() => What::Switch { db },
                 Change::Swap { db, other, .. } => {
-                    let author = request.take().as_ref().map(Author::of);
-                    emit(event(What::Swap { dbs: [db, other], author }));
+                    What::Swap { dbs: [db, other], author: request.take().as_ref().map(Author::of) }
                 }
-                _ => self.take_change((stamp, place), change, removal.take(), emit),
-            }
+                _ => {
+                    let mut action = Action::of(change, removal.take());
+                    if self.filter.lists_changes && action == Action::Written {
+                        let next = changes.clone().find(|(_, next)| next.key().is_some());
+                        if matches!(next, Some((_, Change::Delete { key, .. })) if is_incomplete_name(key))
+                        {
+                            action = Action::Restored;
+                        }
+                    }
+                    self.take_change((stamp, place), change, action, loss.take(), emit);
+                    continue;
+                }
+            };
+            // No mass deletion spans a change of its whole database.
+            StrongDb::all().filter(|db| what.concerns(*db)).for_each(|db| self.finish_in(db, emit));
+            emit(Event { stamp, place, what });
         }
     }
 
@@ -145,27 +174,41 @@ impl<'a> Detector<'a> {
         &mut self,
         (stamp, place): (Stamp, usize),
         change: Change<'_>,
-        removal: Option<Removal>,
+        action: Action,
+        loss: Option<LargeLoss>,
         emit: Emit<'_>,
     ) {
-        let Some((db, key)) = change.key() else { return };
-        match self.pattern {
-            Some(pattern) if glob::matches(pattern, key) => {
-                let what = What::Change { db, key: key.to_vec(), action: action(change, removal) };
-                emit(Event { stamp, place, what });
-            }
-            None if matches!(change, Change::Delete { .. }) && removal.is_none() => {
-                let prefix = key[..key.len().min(PREFIX_SIZE_MAX)].to_vec();
-                let what = What::Deletions { db, count: 1, prefix, last: stamp };
-                self.bursts[usize::from(db.number())].add(Event { stamp, place, what }, emit);
-            }
-            _ => {}
+        let Some((db, key)) = change.key().filter(|(_, key)| !is_incomplete_name(key)) else {
+            return;
+        };
+        let removes = matches!(change, Change::Delete { .. });
+        if (self.filter.lists_changes || loss.is_some()) && self.filter.has(db, key) {
+            let version = change.version().filter(|_| !removes);
+            emit(Event {
+                stamp,
+                place,
+                what: What::Change { db, key: key.to_vec(), action, version, loss },
+            });
+        }
+        if self.filter.lists_changes {
+            return;
+        }
+        let (bursts, emit) =
+            (&mut self.bursts[usize::from(db.number())], &mut |run| emit(Event::of_run(db, run)));
+        if action == Action::Deleted {
+            bursts.on_deletion(key, Run::of(key, stamp, place, self.filter.has(db, key)), emit);
+        } else if !removes {
+            bursts.on_write(key, stamp, emit);
         }
     }
 
     /// Reports the mass deletions that are still going on.
-    pub(super) fn finish(self, emit: Emit<'_>) {
-        self.bursts.into_iter().filter_map(|burst| burst.open).for_each(emit);
+    pub(super) fn finish(mut self, emit: Emit<'_>) {
+        StrongDb::all().for_each(|db| self.finish_in(db, emit));
+    }
+
+    fn finish_in(&mut self, db: StrongDb, emit: Emit<'_>) {
+        self.bursts[usize::from(db.number())].finish(&mut |run| emit(Event::of_run(db, run)));
     }
 }
 
@@ -176,35 +219,31 @@ impl Author {
     }
 }
 
-impl Burst {
-    fn add(&mut self, deletion: Event, emit: Emit<'_>) {
-        // Entries of an earlier release have no time. Each counts as a second, so only those of one entry add up.
-        let stamp = deletion.stamp;
-        let time_ms = stamp.time_ms.unwrap_or_else(|| stamp.index.wrapping_mul(MASS_MS + 1));
-        self.times_ms.push_back(time_ms);
-        while self.times_ms.len() > MASS_KEYS || self.times_ms[0].abs_diff(time_ms) > MASS_MS {
-            self.times_ms.pop_front();
-        }
-        let is_mass = self.times_ms.len() == MASS_KEYS;
-        self.open.take_if(|_| !is_mass).into_iter().for_each(emit);
-        self.recent.push_back(deletion);
-        self.recent.drain(..self.recent.len().saturating_sub(self.times_ms.len()));
-        if is_mass {
-            self.open = self.open.take().into_iter().chain(self.recent.drain(..)).reduce(join);
+impl Action {
+    const fn of(change: Change<'_>, removal: Option<Removal>) -> Self {
+        match (change, removal) {
+            (Change::Delete { .. }, Some(Removal::Evicted)) => Self::Evicted,
+            (Change::Delete { .. }, Some(Removal::Expired)) => Self::Expired,
+            (Change::Delete { .. }, Some(Removal::Moved)) => Self::Moved,
+            (Change::Delete { .. }, None) => Self::Deleted,
+            (Change::Copy { .. } | Change::Put { .. }, _) => Self::Written,
+            (Change::Deadline { .. } | Change::Expire { .. }, _) => Self::ExpiryChanged,
+            _ => Self::Changed,
         }
     }
-}
 
-/// Joins two consecutive runs of deletions.
-fn join(mut first: Event, second: Event) -> Event {
-    if let What::Deletions { count, prefix, last, .. } = &mut first.what
-        && let What::Deletions { count: more, prefix: other, last: end, .. } = second.what
-    {
-        let common = prefix.iter().zip(other).take_while(|(own, other)| *own == other).count();
-        prefix.truncate(common);
-        (*count, *last) = (*count + more, end);
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Changed => "changed",
+            Self::Deleted => "deleted",
+            Self::Evicted => "evicted",
+            Self::Expired => "expired",
+            Self::ExpiryChanged => "expiry changed",
+            Self::Moved => "moved",
+            Self::Restored => "restored",
+            Self::Written => "written",
+        }
     }
-    first
 }
 
 /// Consumes the changes of a FLUSHDB or FLUSHALL, and returns the databases in which it has deleted something.
@@ -224,31 +263,17 @@ fn emptied_by<'c>(changes: impl Iterator<Item = Change<'c>>) -> Vec<StrongDb> {
     emptied
 }
 
-/// Names the effect on a key. The log does not have the command.
-const fn action(change: Change<'_>, removal: Option<Removal>) -> &'static str {
-    match (change, removal) {
-        (Change::Delete { .. }, Some(Removal::Evicted)) => "evicted",
-        (Change::Delete { .. }, Some(Removal::Expired)) => "expired",
-        (Change::Delete { .. }, Some(Removal::Moved)) => "moved",
-        (Change::Delete { .. }, None) => "deleted",
-        (Change::Copy { .. } | Change::Put { .. }, _) => "written",
-        (Change::Deadline { .. } | Change::Expire { .. }, _) => "expiry changed",
-        _ => "changed",
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use base::record::Version;
-
     use super::*;
 
     /// Returns the first position, the count and the prefix of each mass deletion. Each run is an entry with a time, a
     /// prefix for its keys, their number, and the reason for their deletion.
     fn masses(runs: &[(u64, &str, usize, Option<Removal>)]) -> Vec<(u64, u64, String)> {
-        let (mut detector, mut found) = (Detector::new(None), Vec::new());
+        let filter = Filter::default();
+        let (mut detector, mut found) = (Detector::new(&filter), Vec::new());
         let mut emit = |event: Event| {
-            if let What::Deletions { count, prefix, .. } = event.what {
+            if let What::Deletions { run: Run { count, prefix, .. }, .. } = event.what {
                 found.push((event.stamp.index, count, prefix.escape_ascii().to_string()));
             }
         };

@@ -1,9 +1,13 @@
 //! `quorate history`: lists flushes, mass deletions or the changes of some keys, and says how to undo them
 //! (`docs/internals/history.md#listing-and-backing-up`).
 
+mod bursts;
+mod commands;
 mod events;
+mod filter;
+mod incidents;
 mod report;
-mod undo;
+pub(crate) mod undo;
 mod walk;
 
 use std::{collections::BTreeMap, ffi::OsString, path::PathBuf};
@@ -18,10 +22,15 @@ use tool::{
 };
 
 use crate::backup::sources::{self, Group, with_advice};
+use commands::Place;
 use events::{Detector, Event};
+use filter::Filter;
+use incidents::Incident;
 use report::Report;
-use undo::Place;
 use walk::Coverage;
+
+/// A number from here on that is no position of the log was probably meant as a Unix time.
+const UNIX_SECONDS_MIN: u64 = 1_000_000_000;
 
 /// The options of `quorate history`. Each field has the meaning of the flag or argument of that name.
 pub struct History<'a> {
@@ -37,6 +46,20 @@ pub struct History<'a> {
     pub login: LazyOptions<'a>,
 }
 
+/// Which events to find.
+#[derive(Clone, Copy)]
+struct Query<'a> {
+    filter: &'a Filter<'a>,
+    since: Option<Point>,
+    until: Option<Point>,
+    limit: u32,
+}
+
+/// Whether an entry is not after `until`.
+fn is_until(stamp: Stamp, until: Option<Point>) -> bool {
+    until.map(|until| coordinates(stamp, until)).is_none_or(|(own, until)| own <= until)
+}
+
 /// Returns a stamp's coordinate of the same kind as a point, and the point's. An entry without a time counts as old.
 fn coordinates(stamp: Stamp, point: Point) -> (u64, u64) {
     match point {
@@ -47,20 +70,19 @@ fn coordinates(stamp: Stamp, point: Point) -> (u64, u64) {
 
 impl History<'_> {
     pub fn run(self) -> Result<(), Failure> {
-        if let (Some(Point::Position(since)), Some(Point::Position(until)))
-        | (Some(Point::Time(since)), Some(Point::Time(until))) = (self.since, self.until)
-            && since > until
-        {
-            return Err(Failure::refused("--since is later than --until; swap them"));
-        }
         let mut skipped = Vec::new();
         let groups =
             sources::find(self.dir.as_deref(), self.from.as_deref(), self.login, &mut skipped)?;
-        let is_position = |point: &Option<Point>| matches!(point, Some(Point::Position(_)));
-        if groups.len() > 1 && [self.since, self.until].iter().any(is_position) {
-            return Err(Failure::refused("each shard has its own log and positions; give a time"));
-        }
-        let report = self.read(&groups);
+        let filter = Filter {
+            patterns: self.pattern.as_slice(),
+            excluded: &[],
+            only_db: Vec::from_iter(self.only_db),
+            lists_changes: self.pattern.is_some(),
+        };
+        let query =
+            Query { filter: &filter, since: self.since, until: self.until, limit: self.limit };
+        query.check(&groups)?;
+        let report = query.read(&groups);
         let coverages = || report.shards.iter().map(|(_, coverage)| coverage);
         let failures = Vec::from_iter(coverages().flat_map(|of| of.failures.iter().cloned()));
         let is_unread = |of: &Coverage| of.spans.is_empty() && !of.failures.is_empty();
@@ -69,21 +91,20 @@ impl History<'_> {
         }
         failures.iter().for_each(|failure| warn(format_args!("{failure}")));
         let damage = Vec::from_iter(coverages().flat_map(|of| of.damage.iter().cloned()));
-        if damage.is_empty() && coverages().all(|coverage| self.misses(coverage)) {
-            return Err(Failure::Refused(format!(
-                "that is outside the history\n{}",
-                report.ranges()
-            )));
-        }
+        query.check_range(&report)?;
         let shards = groups.iter().map(|group| group.shard).collect();
         let place = Place::new(self.dir.as_deref(), self.from.as_deref(), shards);
-        let undo = undo::commands(&report.events, &place, self.only_db);
+        let incidents = Incident::all(&report.events, groups.len(), &filter);
+        let last = incidents.iter().rfind(|incident| !incident.is_routine());
+        let undo = Vec::from_iter(last.and_then(|last| place.command(last, &query)));
         if self.json {
             print(format_args!("{}\n", report.json(&undo)));
         } else {
             print(format_args!("{}", report.text(&undo, self.pattern.is_some())));
             if !undo.is_empty() && groups.iter().any(|group| group.sources[0].is_protected()) {
-                print(format_args!("These commands lack your login and TLS settings; add them.\n"));
+                print(format_args!(
+                    "Printed commands lack your login and TLS settings; add them.\n"
+                ));
             }
         }
         if !damage.is_empty() {
@@ -100,6 +121,36 @@ impl History<'_> {
             strict::check(self.strict, skipped.into_iter().chain(failures))
         }
     }
+}
+
+impl Query<'_> {
+    fn check(&self, groups: &[Group]) -> Result<(), Failure> {
+        if let (Some(Point::Position(since)), Some(Point::Position(until)))
+        | (Some(Point::Time(since)), Some(Point::Time(until))) = (self.since, self.until)
+            && since > until
+        {
+            return Err(Failure::refused("--since is later than --until; swap them"));
+        }
+        let is_position = |point: &Option<Point>| matches!(point, Some(Point::Position(_)));
+        if groups.len() > 1 && [self.since, self.until].iter().any(is_position) {
+            return Err(Failure::refused("each shard has its own log and positions; give a time"));
+        }
+        Ok(())
+    }
+
+    fn check_range(&self, report: &Report) -> Result<(), Failure> {
+        if report
+            .shards
+            .iter()
+            .all(|(_, coverage)| coverage.damage.is_empty() && self.misses(coverage))
+        {
+            return Err(Failure::Refused(format!(
+                "that is outside the history\n{}",
+                report.ranges()
+            )));
+        }
+        Ok(())
+    }
 
     fn read(&self, groups: &[Group]) -> Report {
         let (mut latest, mut left_out, mut shards) = (BTreeMap::new(), 0, Vec::new());
@@ -108,14 +159,19 @@ impl History<'_> {
                 if self.wants(&event) {
                     // With one log the positions give the order, also where entries have no time.
                     let time_ms = event.stamp.time_ms.filter(|_| groups.len() > 1);
-                    latest.insert((time_ms, at, event.stamp.index, event.place), (at, event));
+                    // A mass deletion may begin with a large collection, which is an event too.
+                    let is_of_key = matches!(event.what, events::What::Change { .. });
+                    latest.insert(
+                        (time_ms, at, event.stamp.index, event.place, is_of_key),
+                        (at, event),
+                    );
                     if latest.len() > self.limit as usize {
                         latest.pop_first();
                         left_out += 1;
                     }
                 }
             };
-            let mut detector = Detector::new(self.pattern.as_ref().map(|of| of.as_encoded_bytes()));
+            let mut detector = Detector::new(self.filter);
             let coverage = Coverage::walk(group, self.since, &mut |entry| {
                 detector.take(entry.stamp, entry.changes(), &mut keep);
             });
@@ -127,13 +183,12 @@ impl History<'_> {
 
     /// Whether an event passes the filters. A mass deletion does if any part of it is in the period.
     fn wants(&self, event: &Event) -> bool {
-        let last = match event.what {
-            events::What::Deletions { last, .. } => last,
-            _ => event.stamp,
-        };
-        self.since.map(|since| coordinates(last, since)).is_none_or(|(own, since)| own >= since)
-            && self.until.map(|to| coordinates(event.stamp, to)).is_none_or(|(own, to)| own <= to)
-            && self.only_db.is_none_or(|db| event.what.concerns(db))
+        self.since
+            .map(|since| coordinates(event.last(), since))
+            .is_none_or(|(own, since)| own >= since)
+            && is_until(event.stamp, self.until)
+            && (self.filter.only_db.is_empty()
+                || self.filter.only_db.iter().any(|db| event.what.concerns(*db)))
     }
 
     /// Whether `--until` is before a shard's history, or `--since` is after what is known of it.
@@ -144,7 +199,15 @@ impl History<'_> {
         };
         let first = coverage.spans.first().zip(self.until).and_then(|(span, to)| range(span, to));
         let last = coverage.spans.last().zip(self.since).and_then(|(span, from)| range(span, from));
-        first.is_some_and(|(range, until)| until.saturating_add(1) < *range.start())
+        let is_unix_time = |point| match (point, coverage.spans.last()) {
+            (Some(Point::Position(number)), Some(span)) => {
+                number > UNIX_SECONDS_MIN.max(*span.positions.end())
+            }
+            _ => false,
+        };
+        is_unix_time(self.since)
+            || is_unix_time(self.until)
+            || first.is_some_and(|(range, until)| until.saturating_add(1) < *range.start())
             || last.is_some_and(|(range, since)| since > *range.end() && !coverage.is_current)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use base::shards::ShardId;
 use data::{audit::FlushKind, store::strong::StrongDb};
 use node::backup::{Span, Stamp};
 use serde_json::{Value as Json, json};
@@ -11,7 +12,9 @@ use tool::{
 };
 
 use super::{
-    events::{Author, Event, MASS_KEYS, What},
+    bursts::{MASS_KEYS, Run},
+    events::{Action, Author, Event, What},
+    incidents::{Incident, name_of},
     walk::Coverage,
 };
 use crate::points;
@@ -45,19 +48,15 @@ impl Report {
             return text + "No flush, and no change to a matching key.\n";
         } else if self.events.is_empty() {
             return format!(
-                "{text}No flush, and no deletion of {MASS_KEYS} keys within a second.\n"
+                "{text}No flush, no deleted large collection, and no deletion of {MASS_KEYS} keys within a second.\n"
             );
         }
         let mut rows =
             vec![Vec::from(["time", "log", "position", "db", "event"].map(str::to_owned))];
         for (shard, Event { stamp, what, .. }) in &self.events {
             let time = stamp.time_ms.map_or_else(|| "unknown".to_owned(), points::time);
-            let db = match what {
-                What::Flush { kind: Some(FlushKind::All), .. } => "all".to_owned(),
-                _ => Vec::from_iter(databases(what).iter().map(u8::to_string)).join(","),
-            };
             let (log, position) = (self.shards[*shard].0.clone(), stamp.index.to_string());
-            rows.push(vec![time, log, position, db, describe(*stamp, what)]);
+            rows.push(vec![time, log, position, db_column(what), describe(*stamp, what)]);
         }
         let width = self.shards.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
         let (left, right) = (Column::LEFT, Column::RIGHT);
@@ -85,12 +84,8 @@ impl Report {
         if !undo.is_empty() {
             let _ =
                 writeln!(text, "\nTo undo the last change in this list:\n  {}", undo.join("\n  "));
-        }
-        if undo.len() > 1 {
-            text += "For an earlier one, end the list there with --until. To preview, add --dry-run to restore.\n";
-        }
-        if undo.last().is_some_and(|restore| restore.ends_with("--missing-only")) {
-            text += "A job queue needs other flags: see \"Recover a job queue\" in docs/operate/undo.md.\n";
+            text += "For an earlier one, end the list there with --until. To preview, add --dry-run.\n\
+                     A job queue needs other flags: see `quorate undo --help`.\n";
         }
         text
     }
@@ -124,6 +119,52 @@ impl Report {
     }
 }
 
+/// Returns the list of `quorate undo`.
+pub(super) fn incidents(all: &[Incident<'_>], shards: &[Option<ShardId>]) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let mut rows = vec![Vec::from(["time", "event", "db", "change"].map(str::to_owned))];
+    for incident in all {
+        let Event { stamp, what, .. } = incident.first();
+        let time = stamp.time_ms.map_or_else(|| "unknown".to_owned(), points::time);
+        rows.push(vec![
+            time,
+            name_of(incident.parts[0], shards),
+            db_column(what),
+            describe_incident(incident),
+        ]);
+    }
+    let columns = [Column::LEFT, Column::RIGHT, Column::LEFT, Column::LEFT];
+    table::lines(&columns, &rows, "  ").join("\n") + "\n\n"
+}
+
+pub(super) fn describe_incident(incident: &Incident<'_>) -> String {
+    let what = incident.summary();
+    let rest = match (&what, incident.parts.len() as u64 - 1) {
+        (What::Change { .. }, more @ 1..) => format!(", and {} more", count(more)),
+        _ if incident.is_swapped_back => " (undone)".to_owned(),
+        _ => String::new(),
+    };
+    describe(incident.first().stamp, &what) + &rest
+}
+
+pub(super) fn incident_json(incident: &Incident<'_>, shards: &[Option<ShardId>]) -> Json {
+    let what = incident.summary();
+    let mut event = details(&what);
+    event["name"] = json!(name_of(incident.parts[0], shards));
+    event["time"] = json!(incident.first().stamp.time_ms.map(points::time));
+    event["databases"] = json!(databases(&what));
+    event
+}
+
+fn db_column(what: &What) -> String {
+    match what {
+        What::Flush { kind: Some(FlushKind::All), .. } => "all".to_owned(),
+        _ => Vec::from_iter(databases(what).iter().map(u8::to_string)).join(","),
+    }
+}
+
 fn databases(what: &What) -> Vec<u8> {
     let all: &[StrongDb] = match what {
         What::Change { db, .. }
@@ -144,13 +185,23 @@ fn describe(first: Stamp, what: &What) -> String {
         format!(" by \"{user}\" from {address}{}", client.unwrap_or_default())
     };
     match what {
-        What::Change { key, action, .. } => format!("\"{}\" {action}", display_key(key)),
-        What::Deletions { count, prefix, last, .. } => {
+        What::Change { key, action, loss, .. } => {
+            let how = if *action == Action::Deleted { "with" } else { "losing most of its" };
+            let loss = loss.map(|loss| format!(", {how} {} elements", count(loss.elements)));
+            format!("\"{}\" {}{}", display_key(key), action.name(), loss.unwrap_or_default())
+        }
+        What::Deletions { run: run @ Run { count, prefix, last, .. }, .. } => {
+            let routine = if run.is_routine() { " (routine)" } else { "" };
             let times = first.time_ms.zip(last.time_ms);
             let took = Duration::from_millis(times.map_or(0, |(first, last)| last.abs_diff(first)));
             let common = (!prefix.is_empty())
                 .then(|| format!(", all beginning with \"{}\"", display_key(prefix)));
-            format!("{} deleted in {}{}", keys(*count), duration(took), common.unwrap_or_default())
+            format!(
+                "{} deleted in {}{}{routine}",
+                keys(*count),
+                duration(took),
+                common.unwrap_or_default()
+            )
         }
         What::Flush { kind, emptied, author } => {
             let command = kind.map_or_else(|| "flush".to_owned(), |kind| kind.to_string());
@@ -171,9 +222,11 @@ fn details(what: &What) -> Json {
         })
     };
     match what {
-        What::Change { key, action, .. } => json!({ "event": *action, "key": text(key) }),
-        What::Deletions { count, prefix, last, .. } => json!({
-            "event": "mass deletion", "keys": count, "prefix": text(prefix),
+        What::Change { key, action, loss, .. } => json!({
+            "event": action.name(), "key": text(key), "elements": loss.map(|loss| loss.elements),
+        }),
+        What::Deletions { run: run @ Run { count, prefix, last, .. }, .. } => json!({
+            "event": "mass deletion", "keys": count, "prefix": text(prefix), "routine": run.is_routine(),
             "last_position": last.index, "last_time": last.time_ms.map(points::time),
         }),
         What::Flush { kind, author, .. } => {

@@ -1,12 +1,15 @@
 //! Reads the history of one shard from as many of its members as it takes, because each may lack another part.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{
+    collections::BTreeSet,
+    ops::{ControlFlow, RangeInclusive},
+};
 
 use client::Retry;
 use node::backup::{CommittedEntry, Point, Span, Stamp, Walked};
-use tool::{Progress, output::escape_controls};
+use tool::{Failure, Progress, output::escape_controls};
 
-use crate::backup::sources::{Group, READ_PAUSE, REREADS_MAX, Source};
+use crate::backup::sources::{Group, READ_PAUSE, REREADS_MAX, Source, with_advice};
 
 type Visit<'a> = &'a mut dyn FnMut(CommittedEntry<'_>);
 
@@ -18,6 +21,8 @@ pub(super) struct Coverage {
     pub(super) damage: Vec<String>,
     /// The members that could not be read, each with the reason.
     pub(super) failures: Vec<String>,
+    /// Why a member could not prove that it lacks nothing.
+    unproven: Option<String>,
     /// Whether the spans are known to reach up to the present.
     pub(super) is_current: bool,
 }
@@ -46,13 +51,55 @@ impl Coverage {
         coverage
     }
 
+    /// Like [`Self::walk`], but fails if an entry between `since` and the present may be missing.
+    pub(super) fn walk_to_present(
+        group: &Group,
+        since: Point,
+        visit: Visit<'_>,
+    ) -> Result<(), Failure> {
+        let coverage = Self::walk(group, Some(since), visit);
+        coverage.check_current(&group.name())?;
+        let is_whole = match since {
+            Point::Position(position) => {
+                coverage.spans.last().is_some_and(|last| last.positions.contains(&position))
+            }
+            // The shard may have been added later.
+            Point::Time(time_ms) => coverage.spans.len() == 1 || coverage.reaches_back_to(time_ms),
+        };
+        if is_whole { Ok(()) } else { Err(gap(&group.name())) }
+    }
+
+    /// Fails unless the history of the shard `name` was read up to the present, and no damage has left a gap.
+    pub(super) fn check_current(&self, name: &str) -> Result<(), Failure> {
+        if self.is_current && (self.damage.is_empty() || self.spans.len() == 1) {
+            return Ok(());
+        }
+        let reasons =
+            Vec::from_iter(self.damage.iter().chain(&self.failures).chain(&self.unproven).cloned());
+        let text = format!(
+            "can't read the history of {name} up to the present\n  {}",
+            reasons.join("\n  ")
+        );
+        let text = with_advice(text.trim_end().to_owned());
+        Err(if self.damage.is_empty() { Failure::Remote(text) } else { Failure::Refused(text) })
+    }
+
+    /// Whether the last span has all entries from this time on.
+    pub(super) fn reaches_back_to(&self, time_ms: u64) -> bool {
+        self.spans.last().is_some_and(|last| {
+            last.times_ms.as_ref().is_some_and(|times| *times.start() <= time_ms)
+        })
+    }
+
     fn add_source(
         &mut self,
         source: &Source,
         since: Option<Point>,
         visit: Visit<'_>,
     ) -> Result<(), String> {
-        let proof = source.prove().ok();
+        let proof = source.prove();
+        self.unproven = proof.as_ref().err().map(|why| format!("{}: {why}", source.name()));
+        let proof = proof.ok();
         let mut retry = Retry::times(REREADS_MAX, READ_PAUSE);
         loop {
             let since =
@@ -91,6 +138,41 @@ impl Coverage {
             *times_ms = times_ms.take().map(|times| time_ms..=*times.end());
         }
     }
+}
+
+/// Passes the entries with these positions to `visit`, in order. Fails if `source` lacks one of them.
+pub(super) fn walk_range(
+    source: &Source,
+    range: RangeInclusive<u64>,
+    visit: Visit<'_>,
+) -> Result<(), Failure> {
+    let (mut next, last) = range.into_inner();
+    let mut retry = Retry::times(REREADS_MAX, READ_PAUSE);
+    loop {
+        let first = next;
+        let walked = walk(source, Some(Point::Position(first)), &mut |entry| {
+            let position = entry.stamp.index;
+            if (first..=last).contains(&position) {
+                visit(entry);
+                next = position + 1;
+            }
+            if position < last { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        let Walked { spans, .. } =
+            walked.map_err(|why| Failure::Remote(format!("{}: {why}", source.name())))?;
+        let has_gap = spans.last().is_none_or(|span| *span.positions.start() > first);
+        if next > last && !has_gap {
+            return Ok(());
+        } else if has_gap || !retry.pause() {
+            return Err(gap(&source.name()));
+        }
+    }
+}
+
+fn gap(name: &str) -> Failure {
+    Failure::Refused(format!(
+        "the history of {name} has a gap since the event; use `quorate backup --before` and `quorate restore`"
+    ))
 }
 
 /// Returns the first position and the first time of a history whose oldest checkpoint has no time.

@@ -29,7 +29,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{ConnectOptions, Targets, Value};
 pub use destination::Destination;
 use evictions::{Evicted, EvictionCheck};
-pub use pipeline::{CHECKED_KEYS_MAX, Content, Pipeline};
+pub use pipeline::{CHECKED_KEYS_MAX, Content, Pipeline, is_incomplete_name};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// What a resume file begins with.

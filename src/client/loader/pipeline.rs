@@ -54,6 +54,11 @@ pub enum Content<'a> {
 }
 
 impl Content<'_> {
+    /// Whether the content is written in pieces, under a temporary name.
+    pub fn is_large(self) -> bool {
+        matches!(self, Self::Collection(value) if value.size() > RESTORED_SIZE_MAX)
+    }
+
     /// Returns when a key with this content and the expiry time `of_key` ceases to exist.
     pub(crate) fn ends_at_ms(self, of_key: Option<u64>) -> Option<u64> {
         match self {
@@ -107,6 +112,8 @@ pub struct Pipeline {
     pub written: u64,
     /// Number of keys that were not written because they exist.
     pub kept: u64,
+    /// If set, collects the starts of these keys. Whoever sets it must drain it.
+    pub kept_keys: Option<Vec<(Destination, Vec<u8>)>>,
     /// Number of keys that were answered with an error.
     pub refused: u64,
     /// Messages for the user about the first refused keys.
@@ -145,6 +152,7 @@ impl Pipeline {
             acknowledged: 0,
             written: 0,
             kept: 0,
+            kept_keys: None,
             refused: 0,
             refusals: Vec::new(),
         })
@@ -183,6 +191,66 @@ impl Pipeline {
                 self.set_large(key, expires_at, value, pending)
             }
         }
+    }
+
+    /// Gives a key of a strong database a value, provided that VERSION still replies with `version`. Returns whether it
+    /// did. A value of any size goes through the temporary name, by which the history knows the write of a tool.
+    pub fn replace(
+        &mut self,
+        db: Destination,
+        key: &[u8],
+        version: &Value,
+        value: &rdb::Value,
+        expires_at_ms: Option<u64>,
+    ) -> Result<bool, Failure> {
+        let name = name_in_slot_of(key);
+        self.with_key(db, key, |pipeline| {
+            pipeline.fill(&name, value)?;
+            if let Some(at_ms) = expires_at_ms {
+                pipeline.call_checked(&[b"PEXPIREAT", &name, at_ms.to_string().as_bytes()])?;
+            }
+            pipeline.call_checked(&[b"WATCH", key])?;
+            if pipeline.call_checked(&[b"VERSION", key])? == *version {
+                pipeline.call_checked(&[b"MULTI"])?;
+                pipeline.call_checked(&[b"RENAME", &name, key])?;
+                if let Value::Array(replies) = pipeline.call_checked(&[b"EXEC"])? {
+                    return replies
+                        .into_iter()
+                        .try_fold(true, |_, reply| accepted(reply).map(|_| true));
+                }
+            }
+            pipeline.call_checked(&[b"UNWATCH"])?;
+            pipeline.call_checked(&[b"DEL", &name])?;
+            // A failover can abort the transaction too.
+            if pipeline.call_checked(&[b"VERSION", key])? == *version {
+                return Err(WriteError::Refused(
+                    "the transaction was aborted; try again".to_owned(),
+                ));
+            }
+            Ok(false)
+        })
+    }
+
+    /// Removes the temporary key that an interrupted run may have left.
+    pub fn remove_incomplete(&mut self, db: Destination, key: &[u8]) -> Result<(), Failure> {
+        self.with_key(db, key, |pipeline| pipeline.delete_incomplete(key))
+    }
+
+    /// Waits for all replies, and then does `work` in a database. A refusal names the key.
+    fn with_key<T>(
+        &mut self,
+        db: Destination,
+        key: &[u8],
+        work: impl FnOnce(&mut Self) -> Result<T, WriteError>,
+    ) -> Result<T, Failure> {
+        let idle = self.select(db).and_then(|()| self.finish());
+        idle.map_err(WriteError::from).and_then(|()| work(self)).map_err(|error| match error {
+            WriteError::Connection(error) => self.node.unreachable(&error),
+            WriteError::Refused(error) => {
+                let (node, db, key) = (&self.node, db.number(), display_key(key));
+                Failure::Remote(format!("{node} refused key {key} in database {db}: {error}"))
+            }
+        })
     }
 
     /// Asks the node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
@@ -312,14 +380,19 @@ impl Pipeline {
     ) -> Result<Outcome, WriteError> {
         // This check only saves work. RENAMENX is what protects the key.
         if self.keeps_existing && self.call_checked(&[b"EXISTS", key])? != Value::Integer(0) {
-            // An interrupted run may have left a temporary key, under either name.
-            for name in [incomplete_name(key), name_in_slot_of(key)] {
-                self.call_checked(&[b"DEL", &name])?;
-            }
+            self.delete_incomplete(key)?;
             return Ok(Outcome::Kept);
         }
         self.fill(name, value)?;
         self.rename(name, key, expires_at, value)
+    }
+
+    /// An interrupted run may have left a temporary key, under either name.
+    fn delete_incomplete(&mut self, key: &[u8]) -> Result<(), WriteError> {
+        for name in [incomplete_name(key), name_in_slot_of(key)] {
+            self.call_checked(&[b"DEL", &name])?;
+        }
+        Ok(())
     }
 
     fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), WriteError> {
@@ -493,7 +566,12 @@ impl Pipeline {
 
     fn on_reply(&mut self, pending: &PendingKey, outcome: Outcome) -> io::Result<()> {
         match outcome {
-            Outcome::Kept => self.kept += 1,
+            Outcome::Kept => {
+                self.kept += 1;
+                if let Some(keys) = &mut self.kept_keys {
+                    keys.push((self.db, pending.key.clone()));
+                }
+            }
             Outcome::Refused(error) => return self.refuse(&pending.key, error),
             Outcome::Written => self.written += 1,
         }
@@ -521,6 +599,13 @@ fn accepted(reply: Value) -> Result<Value, WriteError> {
         Value::Error(error) => Err(WriteError::Refused(error.escape_debug().to_string())),
         reply => Ok(reply),
     }
+}
+
+/// Whether a key has the temporary name of another one.
+pub fn is_incomplete_name(key: &[u8]) -> bool {
+    let number =
+        key.iter().rev().take_while(|byte| byte.is_ascii_digit() || **byte == b'-').count();
+    key[..key.len() - number].ends_with(INCOMPLETE)
 }
 
 /// Returns the temporary name for a large collection. It begins with the key, so that an ACL prefix pattern that allows

@@ -1,0 +1,379 @@
+//! `quorate undo`: lists the destructive changes in a running cluster, and takes one back
+//! (`docs/internals/history.md#undo`).
+//!
+//! The tool keeps no state. A repeated run learns from the log and from the keys what is left to do. It never deletes a
+//! client's key, and without `--overwrite` it never changes one that a client has written or deleted since.
+
+mod lost;
+mod outcome;
+mod window;
+mod writer;
+
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal as _},
+};
+
+use base::shards::ShardId;
+use client::{
+    BUSY_TIMEOUT, ConnectOptions, LazyOptions, Remote, Targets,
+    loader::{Destination, Loader},
+};
+use data::{audit::FlushKind, store::strong::StrongDb};
+use node::backup::Point;
+use serde_json::json;
+use tool::{
+    Failure,
+    output::{escape_controls, keys, print},
+    strict,
+};
+
+use super::{
+    Query,
+    bursts::time_of,
+    events::What,
+    filter::Filter,
+    incidents::{CLIENT_NAME, Incident, name_of},
+    is_until,
+    report::{self, Report},
+};
+use crate::backup::sources::{self, Group};
+use lost::Lost;
+use outcome::{Outcome, Tallies};
+use window::Window;
+use writer::Writer;
+
+/// Number of the latest events that are held in memory.
+const EVENTS_MAX: u32 = 200_000;
+const UNCHANGED: &str = "nothing was changed";
+const SINGLE_KEYS: &str =
+    "For an overwritten key, or a few deleted ones, use --changes --match KEY";
+
+/// The options of `quorate undo`. Each field has the meaning of the flag or argument of that name.
+pub struct Undo<'a> {
+    pub node: String,
+    pub event: Option<String>,
+    pub since: Option<Point>,
+    pub until: Option<Point>,
+    pub changes: bool,
+    pub patterns: Vec<OsString>,
+    pub excluded: Vec<OsString>,
+    pub only_db: Vec<StrongDb>,
+    pub into_db: Option<StrongDb>,
+    pub overwrite: bool,
+    pub yes: bool,
+    pub dry_run: bool,
+    pub limit: u32,
+    pub strict: bool,
+    pub json: bool,
+    pub login: LazyOptions<'a>,
+}
+
+/// A cluster whose history has been read.
+struct Session<'a> {
+    flags: &'a Undo<'a>,
+    targets: Targets,
+    options: ConnectOptions,
+    groups: Vec<Group>,
+    /// The shard of each group.
+    shards: Vec<Option<ShardId>>,
+    filter: Filter<'a>,
+    report: Report,
+}
+
+/// What undoing an incident takes. A SWAPDB has no keys.
+struct Plan<'a> {
+    incident: &'a Incident<'a>,
+    windows: Vec<Window>,
+    lost: Lost,
+    tallies: Tallies,
+    /// What the user must know besides the numbers.
+    notes: Vec<String>,
+}
+
+impl Undo<'_> {
+    pub fn run(self) -> Result<(), Failure> {
+        let session = self.read()?;
+        let mut incidents =
+            Incident::all(&session.report.events, session.groups.len(), &session.filter);
+        if session.report.left_out > 0 && !incidents.is_empty() {
+            // The first one may lack some of its parts.
+            incidents.remove(0);
+        }
+        // An incident that begins before `--until` keeps its later parts.
+        incidents.retain(|one| is_until(one.first().stamp, self.until));
+        let listed = &incidents[incidents.len().saturating_sub(self.limit as usize)..];
+        if !self.json {
+            let table = report::incidents(listed, &session.shards);
+            print(format_args!("{}\n\n{table}", session.report.ranges()));
+        }
+        let mut name = self.event.clone();
+        loop {
+            let chosen = session.choose(&incidents, name.as_deref())?;
+            let mut plan = session.plan(chosen).map_err(|failure| failure.and(UNCHANGED))?;
+            if self.yes || self.dry_run {
+                let left = session.carry_out(&mut plan, self.dry_run, listed)?;
+                return strict::check(self.strict, left);
+            }
+            session.carry_out(&mut plan, true, listed)?;
+            match self.ask()? {
+                Some(other) => name = Some(other),
+                None => {
+                    return strict::check(self.strict, session.carry_out(&mut plan, false, listed)?);
+                }
+            }
+        }
+    }
+
+    fn read(&self) -> Result<Session<'_>, Failure> {
+        let (targets, login) = (Targets::parse(&self.node)?, (self.login)()?);
+        let options = login.for_targets(&targets)?.required(true);
+        let groups = sources::find(None, Some(&self.node), &|| Ok(login.clone()), &mut Vec::new())?;
+        let of_url = Destination::from_url(&targets)?
+            .and_then(|db| StrongDb::new(db.number().parse().ok()?));
+        let only_db = match (of_url, self.into_db) {
+            _ if !self.only_db.is_empty() => self.only_db.clone(),
+            (Some(db), _) => vec![db],
+            // What happens in the destination is the result of an undo, not a mistake.
+            (None, Some(into)) => StrongDb::all().filter(|db| *db != into).collect(),
+            (None, None) => Vec::new(),
+        };
+        let (patterns, excluded) = (&self.patterns, &self.excluded);
+        let filter = Filter { patterns, excluded, only_db, lists_changes: self.changes };
+        let query = Query { filter: &filter, since: self.since, until: None, limit: EVENTS_MAX };
+        Query { until: self.until, ..query }.check(&groups)?;
+        let report = query.read(&groups);
+        Query { until: self.until, ..query }.check_range(&report)?;
+        for (name, coverage) in &report.shards {
+            coverage.check_current(name)?;
+        }
+        let shards = groups.iter().map(|group| group.shard).collect();
+        Ok(Session { flags: self, targets, options, groups, shards, filter, report })
+    }
+
+    /// Returns `None` if the user agrees, or else the event that they want instead.
+    fn ask(&self) -> Result<Option<String>, Failure> {
+        if self.json || !io::stdin().is_terminal() {
+            return Err(Failure::Refused(format!(
+                "{UNCHANGED}, because there is no terminal to ask; add --yes, and --event for another change than this one"
+            )));
+        }
+        print(format_args!("Undo it? Type yes, no, or another event: "));
+        let mut answer = String::new();
+        io::stdin()
+            .read_line(&mut answer)
+            .map_err(|e| Failure::disk("read", "standard input", &e))?;
+        match answer.trim().to_ascii_lowercase().as_str() {
+            "y" | "yes" => Ok(None),
+            name if name.starts_with(|first: char| first.is_ascii_digit()) => {
+                Ok(Some(name.to_owned()))
+            }
+            _ => Err(Failure::refused(UNCHANGED)),
+        }
+    }
+}
+
+impl Session<'_> {
+    /// Returns the incident with this name, or else the latest one that is not routine.
+    fn choose<'i>(
+        &self,
+        all: &'i [Incident<'i>],
+        name: Option<&str>,
+    ) -> Result<&'i Incident<'i>, Failure> {
+        let Some(name) = name else {
+            return all.iter().rfind(|one| !one.is_routine()).ok_or_else(|| {
+                Failure::Refused(match all {
+                    [] if self.flags.changes => "the history has no change of a selected key".to_owned(),
+                    [] => format!("the history has no flush or large deletion of the selected keys. {SINGLE_KEYS}"),
+                    _ => "these deletions look like routine work; choose one with --event".to_owned(),
+                })
+            });
+        };
+        let named = all
+            .iter()
+            .filter(|one| one.parts.iter().any(|part| name_of(part, &self.shards) == name));
+        named.max_by_key(|one| !one.is_routine()).ok_or_else(|| {
+            let form = if self.shards.len() > 1 { ", like SHARD:POSITION" } else { "" };
+            let name = escape_controls(name);
+            Failure::Refused(format!(
+                "there is no event {name} to undo; name one from the list{form}"
+            ))
+        })
+    }
+
+    fn plan<'i>(&self, incident: &'i Incident<'i>) -> Result<Plan<'i>, Failure> {
+        let (flags, mut tallies) = (self.flags, Tallies::new(self.flags.limit as usize));
+        let windows = Window::all(incident, &self.groups, &self.filter, &mut tallies)?;
+        let mut plan =
+            Plan { incident, windows, lost: Lost::new(flags.into_db)?, tallies, notes: Vec::new() };
+        if let What::Swap { .. } = incident.first().what {
+            if !flags.patterns.is_empty() || !flags.excluded.is_empty() || flags.into_db.is_some() {
+                return Err(Failure::refused(
+                    "a SWAPDB is undone as a whole; select no keys, or another --event",
+                ));
+            }
+            return Ok(plan);
+        }
+        for window in &plan.windows {
+            plan.lost.add(window, &self.groups[window.log], &self.filter)?;
+        }
+        if plan.lost.count() == 0 {
+            let name = name_of(incident.parts[0], &self.shards);
+            return Err(Failure::Refused(format!(
+                "event {name} has destroyed no selected key, and an undo deletes none; choose another with --event"
+            )));
+        } else if flags.into_db.is_some() && plan.lost.databases.len() > 1 {
+            return Err(Failure::refused(
+                "--into-db takes the keys of one database; choose it with --only-db",
+            ));
+        }
+        let changed: u64 = plan.windows.iter().map(|window| window.cuts.len() as u64).sum();
+        if flags.changes && changed > plan.lost.count() {
+            plan.notes.push(format!(
+                "It has also created {}. An undo deletes none.",
+                keys(changed - plan.lost.count())
+            ));
+        }
+        self.check_shards(&mut plan)?;
+        self.check_databases(&mut plan)?;
+        Ok(plan)
+    }
+
+    /// Fails if a shard may have lost keys that its history can't show.
+    fn check_shards(&self, plan: &mut Plan<'_>) -> Result<(), Failure> {
+        let first = plan.incident.first();
+        if matches!(first.what, What::Change { .. }) {
+            return Ok(());
+        }
+        for shard in &plan.lost.owners {
+            let is_it = |own: &Option<ShardId>| own.unwrap_or(ShardId::FIRST) == *shard;
+            let log = self.shards.iter().position(is_it);
+            if plan.incident.parts.iter().any(|(own, _)| Some(*own) == log) {
+                continue;
+            } else if !log
+                .is_some_and(|log| self.report.shards[log].1.reaches_back_to(time_of(first.stamp)))
+            {
+                return Err(Failure::Refused(format!(
+                    "shard {shard} had keys at that time, but its history of it is gone; use `quorate restore` with an \
+                     archive or a backup"
+                )));
+            } else if matches!(first.what, What::Flush { .. }) {
+                plan.notes.push(format!(
+                    "Shard {shard} was not flushed then. If the list has its flush, undo that too."
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_databases(&self, plan: &mut Plan<'_>) -> Result<(), Failure> {
+        if self.connect()?.run(client::Connection::all_databases_strong)? == Some(true) {
+            return Ok(());
+        }
+        let is_weak = |db: &StrongDb| Destination::Numbered(db.number()).is_strong() != Some(true);
+        let into = self.flags.into_db;
+        if let Some(db) = plan.lost.databases.iter().map(|db| into.unwrap_or(*db)).find(is_weak) {
+            return Err(Failure::Refused(format!(
+                "database {} is not strong; choose another with --into-db",
+                db.number()
+            )));
+        }
+        if matches!(plan.incident.first().what, What::Flush { kind: Some(FlushKind::All), .. }) {
+            plan.notes.push(
+                "Databases 1 and 2 have no history. If they had keys, restore a backup.".to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Undoes an incident or previews that, and prints the result. Returns what `--strict` fails for.
+    fn carry_out(
+        &self,
+        plan: &mut Plan<'_>,
+        is_preview: bool,
+        listed: &[Incident<'_>],
+    ) -> Result<Option<String>, Failure> {
+        let (incident, mut notes) = (plan.incident, plan.notes.clone());
+        let name = name_of(incident.parts[0], &self.shards);
+        if !self.flags.json {
+            let verb = if is_preview { "Preview of undoing" } else { "Undoing" };
+            print(format_args!("{verb} event {name}: {}\n", report::describe_incident(incident)));
+        }
+        let tallies = if let What::Swap { dbs, .. } = incident.first().what {
+            notes.push(self.swap_back(dbs, incident.is_swapped_back, is_preview)?);
+            plan.tallies.clone()
+        } else {
+            self.write_back(plan, is_preview)?
+        };
+        let left = tallies.of(Outcome::WrittenSince) + tallies.of(Outcome::DeletedSince);
+        if left > 0 {
+            notes.push(
+                "To get the old values of the keys that are left, use --into-db or --overwrite."
+                    .to_owned(),
+            );
+        }
+        if tallies.of(Outcome::Unrelated) > 0 {
+            notes.push(
+                "To include other keys that were deleted at the same time, name them with --match."
+                    .to_owned(),
+            );
+        }
+        if self.flags.json {
+            let mut report = tallies.json();
+            report["event"] = report::incident_json(incident, &self.shards);
+            report["events"] =
+                listed.iter().map(|one| report::incident_json(one, &self.shards)).collect();
+            (report["dry_run"], report["notes"]) = (json!(is_preview), json!(notes));
+            print(format_args!("{report}\n"));
+        } else {
+            if plan.lost.count() > 0 {
+                print(format_args!("{tallies}"));
+            }
+            notes.extend(self.flags.dry_run.then(|| format!("dry run: {UNCHANGED}")));
+            notes.iter().for_each(|note| print(format_args!("{note}\n")));
+        }
+        Ok((left > 0).then(|| format!("clients have written or deleted {} since", keys(left))))
+    }
+
+    fn swap_back(
+        &self,
+        dbs: [StrongDb; 2],
+        is_done: bool,
+        is_preview: bool,
+    ) -> Result<String, Failure> {
+        let [db, other] = dbs.map(|db| db.number().to_string());
+        if is_done {
+            return Ok(format!("Databases {db} and {other} were already swapped back."));
+        }
+        if !is_preview {
+            let mut remote = self.connect()?;
+            remote.call(&["CLIENT", "SETNAME", CLIENT_NAME])?;
+            remote.call(&["SWAPDB", &db, &other])?;
+        }
+        Ok(format!(
+            "Databases {db} and {other} are swapped back, with what clients have written to them since."
+        ))
+    }
+
+    fn write_back(&self, plan: &mut Plan<'_>, is_preview: bool) -> Result<Tallies, Failure> {
+        if !self.flags.overwrite {
+            plan.lost.trace(&self.groups, &plan.windows, time_of(plan.incident.first().stamp))?;
+        }
+        let mut loader = None;
+        if !is_preview {
+            let loader =
+                loader.insert(Loader::connect(&self.targets, &self.options, plan.lost.count())?);
+            (loader.pipeline.keeps_existing, loader.pipeline.kept_keys) = (true, Some(Vec::new()));
+            loader.pipeline.all_databases_strong()?;
+            loader.watch_evictions()?;
+        }
+        let (overwrites, marks_all, tallies) =
+            (self.flags.overwrite, self.flags.changes, plan.tallies.clone());
+        Writer { remote: self.connect()?, loader, overwrites, marks_all, tallies }
+            .run(&mut plan.lost)
+    }
+
+    fn connect(&self) -> Result<Remote, Failure> {
+        Remote::connect_any(&self.targets, &self.options, BUSY_TIMEOUT)
+    }
+}

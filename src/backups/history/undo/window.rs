@@ -1,0 +1,231 @@
+//! Finds the changes that an incident consists of, in each shard's log.
+//!
+//! A mass deletion takes time, and clients write meanwhile. So no single moment has the right value of all its keys.
+//! Each key has its own *cut* instead: the change before which its value is taken.
+
+use std::collections::{HashMap, HashSet};
+
+use base::record::Version;
+use data::{
+    messages::Listening,
+    store::strong::{Change, StrongDb},
+    tx::Removal,
+};
+use node::backup::{CommittedEntry, Point, Stamp};
+use tool::Failure;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use super::outcome::{Outcome, Tallies};
+use crate::{
+    backup::sources::Group,
+    history::{
+        bursts::{CALM_MS, MASS_MS, REMEMBERED_MAX, Run, family, time_of},
+        events::{Event, What},
+        filter::Filter,
+        incidents::Incident,
+        walk::Coverage,
+    },
+};
+
+/// The position of an entry, and the number of a change in it.
+pub(super) type Place = (u64, usize);
+
+/// A hash of a database and a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct KeyId(u128);
+
+/// The entries of one log in which an incident has destroyed keys.
+pub(super) struct Window {
+    pub(super) log: usize,
+    /// The positions of the first and of the last entry.
+    pub(super) first: u64,
+    pub(super) last: u64,
+    /// The cut of all keys of some databases.
+    flush: Option<(Place, Vec<StrongDb>)>,
+    pub(super) cuts: HashMap<KeyId, Place>,
+    /// The versions of the keys that the incident has changed and not deleted.
+    pub(super) versions: HashMap<KeyId, Version>,
+}
+
+impl KeyId {
+    pub(super) fn of(db: StrongDb, key: &[u8]) -> Self {
+        Self(xxh3_128_with_seed(key, db.number().into()))
+    }
+}
+
+impl Window {
+    /// Returns the windows of an incident. Other keys that were deleted at the same time are counted in `tallies`.
+    pub(super) fn all(
+        incident: &Incident<'_>,
+        groups: &[Group],
+        filter: &Filter<'_>,
+        tallies: &mut Tallies,
+    ) -> Result<Vec<Self>, Failure> {
+        let mut all = Vec::from_iter((0..groups.len()).map(Self::new));
+        let mut runs = Vec::new();
+        for (log, Event { stamp, place, what }) in &incident.parts {
+            let place = (stamp.index, *place);
+            match what {
+                What::Change { db, key, version, .. } => {
+                    let (window, id) = (&mut all[*log], KeyId::of(*db, key));
+                    window.include(place);
+                    window.cuts.entry(id).or_insert(place);
+                    match version {
+                        Some(version) => window.versions.insert(id, *version),
+                        None => window.versions.remove(&id),
+                    };
+                }
+                What::Deletions { db, run } => runs.push((*log, *db, run)),
+                What::Flush { emptied, .. } if !emptied.is_empty() => {
+                    let mut window =
+                        Self { flush: Some((place, emptied.clone())), ..Self::new(*log) };
+                    window.include(place);
+                    all.push(window);
+                }
+                What::Flush { .. } | What::Swap { .. } | What::Switch { .. } => {}
+            }
+        }
+        for (window, group) in all.iter_mut().zip(groups) {
+            if !runs.is_empty() {
+                window.add_deletions(group, &runs, filter, tallies)?;
+            } else if !window.cuts.is_empty() && !filter.lists_changes {
+                window.add_neighbours(group, filter)?;
+            }
+        }
+        all.retain(|window| window.first <= window.last);
+        Ok(all)
+    }
+
+    fn new(log: usize) -> Self {
+        Self {
+            log,
+            first: u64::MAX,
+            last: 0,
+            flush: None,
+            cuts: HashMap::new(),
+            versions: HashMap::new(),
+        }
+    }
+
+    /// Returns `None` for a key that the incident has not destroyed.
+    pub(super) fn cut_of(&self, db: StrongDb, key: &[u8]) -> Option<Place> {
+        match &self.flush {
+            Some((place, emptied)) => emptied.contains(&db).then_some(*place),
+            None => self.cuts.get(&KeyId::of(db, key)).copied(),
+        }
+    }
+
+    /// Returns the last cut.
+    pub(super) fn end(&self) -> Place {
+        let flush = self.flush.iter().map(|(place, _)| place);
+        self.cuts.values().chain(flush).max().copied().unwrap_or_default()
+    }
+
+    fn include(&mut self, (position, _): Place) {
+        (self.first, self.last) = (self.first.min(position), self.last.max(position));
+    }
+
+    /// Adds the deletions directly before and after that of a large collection, since one DEL can name several keys.
+    fn add_neighbours(&mut self, group: &Group, filter: &Filter<'_>) -> Result<(), Failure> {
+        Coverage::walk_to_present(group, Point::Position(self.first), &mut |entry| {
+            if entry.stamp.index != self.first {
+                return;
+            }
+            let changes = Vec::from_iter(key_changes(&entry));
+            for row in changes.split(|change| !change.is_deletion()) {
+                if row.iter().any(|change| self.cut_of(change.db, change.key) == Some(change.place))
+                {
+                    for change in row.iter().filter(|change| filter.has(change.db, change.key)) {
+                        self.cuts.entry(KeyId::of(change.db, change.key)).or_insert(change.place);
+                    }
+                }
+            }
+        })
+    }
+
+    /// Adds the deletions of `runs`, each of which comes with its log and its database. A shard that has lost too few
+    /// keys to have a run of its own is searched by time.
+    fn add_deletions(
+        &mut self,
+        group: &Group,
+        runs: &[(usize, StrongDb, &Run)],
+        filter: &Filter<'_>,
+        tallies: &mut Tallies,
+    ) -> Result<(), Failure> {
+        let own =
+            Vec::from_iter(runs.iter().filter(|(log, ..)| *log == self.log).map(|(.., run)| *run));
+        let first_ms = time_of(own.first().unwrap_or(&runs[0].2).first);
+        let last_ms = runs.iter().map(|(.., run)| time_of(run.last)).max().unwrap_or(first_ms);
+        let is_within = |stamp: Stamp| match own.as_slice() {
+            [] => (first_ms.saturating_sub(MASS_MS)..=last_ms + MASS_MS).contains(&time_of(stamp)),
+            own => own.iter().any(|run| (run.first.index..=run.last.index).contains(&stamp.index)),
+        };
+        // The families that were being deleted before the incident.
+        let (mut busy, busy_ms) = (HashSet::new(), first_ms.saturating_sub(CALM_MS)..=first_ms);
+        Coverage::walk_to_present(group, Point::Time(*busy_ms.start()), &mut |entry| {
+            let is_within = is_within(entry.stamp);
+            if !is_within && !busy_ms.contains(&time_of(entry.stamp)) {
+                return;
+            }
+            for KeyChange { place, db, key, .. } in
+                key_changes(&entry).filter(KeyChange::is_deletion)
+            {
+                if db != runs[0].1 || !filter.has(db, key) {
+                    continue;
+                }
+                let family = family(key);
+                let has_key = |(.., run): &(usize, StrongDb, &Run)| {
+                    run.families.contains(&family)
+                        || key.starts_with(&run.prefix) && !busy.contains(&family)
+                };
+                if !is_within {
+                    if busy.len() < REMEMBERED_MAX {
+                        busy.insert(family);
+                    }
+                } else if !filter.patterns.is_empty() || runs.iter().any(has_key) {
+                    self.include(place);
+                    let cut = self.cuts.entry(KeyId::of(db, key)).or_insert(place);
+                    *cut = place.max(*cut);
+                } else {
+                    tallies.count(Outcome::Unrelated, db, key);
+                }
+            }
+        })
+    }
+}
+
+/// A change of one key.
+pub(super) struct KeyChange<'e> {
+    pub(super) place: Place,
+    pub(super) db: StrongDb,
+    pub(super) key: &'e [u8],
+    pub(super) removes: bool,
+    /// Why the leader has removed the key of its own accord.
+    pub(super) removal: Option<Removal>,
+}
+
+impl KeyChange<'_> {
+    /// Whether a client has deleted the key.
+    pub(super) const fn is_deletion(&self) -> bool {
+        self.removes && self.removal.is_none()
+    }
+}
+
+/// Returns the changes of single keys in an entry. The deletions by which a small database is flushed are left out.
+pub(super) fn key_changes<'e>(
+    entry: &CommittedEntry<'e>,
+) -> impl Iterator<Item = KeyChange<'e>> + use<'e> {
+    let position = entry.stamp.index;
+    let (mut removal, mut is_flushing) = (None, false);
+    entry.changes().enumerate().filter_map(move |(number, change)| {
+        if let Change::Note(note) = change {
+            removal = Removal::decode(note).or(removal);
+            if let Some(Listening::Flushes(begins)) = Listening::decode(note) {
+                is_flushing = begins;
+            }
+        }
+        let (db, key) = change.key().filter(|_| !is_flushing)?;
+        let (place, removes) = ((position, number), matches!(change, Change::Delete { .. }));
+        Some(KeyChange { place, db, key, removes, removal: removal.take() })
+    })
+}

@@ -1,0 +1,131 @@
+//! The flags of `quorate undo`.
+
+use std::ffi::OsString;
+
+use backups::{Undo, parse_point};
+use clap::Args;
+use data::store::strong::StrongDb;
+use node::backup::Point;
+use tool::Failure;
+
+use super::{
+    history::{LIMIT_MAX, database},
+    login::Login,
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate undo localhost:9000                               list, preview the latest, and ask
+  quorate undo localhost:9000 --event 1523 --yes            undo this one without asking
+  quorate undo localhost:9000 --exclude 'bull:*'            bring back all but a job queue
+  quorate undo localhost:9000 --match 'bull:*' --into-db 9  put the queue into an unused database
+  quorate undo localhost:9000 --changes --match user:17     take back the last change of a key
+
+It lists flushes, SWAPDB, mass deletions and deleted large collections. If a program is still
+deleting keys, stop it first. Keys that clients have written or deleted since are left as they are,
+and named. Nothing is merged. After an interruption, run the same command again.
+
+The user needs the ACL rules of `quorate history`, and must be allowed to read and write the keys.
+Temporary files of about twice the size of the data are kept in TMPDIR.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct UndoFlags {
+    /// Reach the cluster through one of these nodes
+    #[arg(value_name = "HOST:PORT,...")]
+    node: String,
+
+    /// Undo this event of the list [default: the latest]
+    ///
+    /// With shards, write SHARD:POSITION. The default passes over deletions that are listed as routine.
+    #[arg(long, value_name = "POSITION")]
+    event: Option<String>,
+
+    /// List nothing before this time, which is faster
+    #[arg(long, value_name = "TIME", value_parser = parse_point)]
+    since: Option<Point>,
+
+    /// List nothing after this time
+    #[arg(long, value_name = "TIME", value_parser = parse_point)]
+    until: Option<Point>,
+
+    /// List every change of the keys that --match selects
+    #[arg(long, requires = "patterns")]
+    changes: bool,
+
+    /// Restore only the keys that match this pattern
+    ///
+    /// If the flag is repeated, a key must match one of the patterns.
+    #[arg(long = "match", value_name = "PATTERN")]
+    patterns: Vec<OsString>,
+
+    /// Leave out the keys that match this pattern
+    ///
+    /// The flag can be repeated, and wins over --match.
+    #[arg(long = "exclude", value_name = "PATTERN")]
+    excluded: Vec<OsString>,
+
+    /// Restore only the keys of these databases
+    ///
+    /// The default is the database of the URL if that is not 0, or else all but that of --into-db.
+    #[arg(long, value_name = "DB,...", value_delimiter = ',', value_parser = database)]
+    only_db: Vec<StrongDb>,
+
+    /// Write the keys into this database instead of their own
+    #[arg(long, value_name = "DB", value_parser = database)]
+    into_db: Option<StrongDb>,
+
+    /// Also restore keys that were written or deleted since
+    #[arg(long)]
+    overwrite: bool,
+
+    /// Don't ask
+    #[arg(long)]
+    yes: bool,
+
+    /// Only list and preview
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Show at most N events, and N keys that are left
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
+    limit: u32,
+
+    /// Fail if keys were written or deleted since
+    ///
+    /// The other keys are still restored.
+    #[arg(long)]
+    strict: bool,
+
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+impl UndoFlags {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        Undo {
+            node: self.node,
+            event: self.event,
+            since: self.since,
+            until: self.until,
+            changes: self.changes,
+            patterns: self.patterns,
+            excluded: self.excluded,
+            only_db: self.only_db,
+            into_db: self.into_db,
+            overwrite: self.overwrite,
+            yes: self.yes,
+            dry_run: self.dry_run,
+            limit: self.limit,
+            strict: self.strict,
+            json: self.json,
+            login: &|| self.login.options(),
+        }
+        .run()
+    }
+}
