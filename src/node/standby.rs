@@ -5,7 +5,7 @@
 
 use crate::monitoring::problems::Kind;
 use base::time::Millis;
-use data::store::strong::Following;
+use data::{acl::Edit, store::strong::Following};
 
 /// A copy that is older than this is a problem. A failover at either side takes less.
 const AGE_MAX: Millis = Millis(15_000);
@@ -27,6 +27,8 @@ pub(crate) struct Standby {
     pub(crate) is_configured: bool,
     /// Why this node's feeder does not get on.
     pub(crate) failure: Option<String>,
+    /// The change of users that the feeder has requested, until it is passed to the log.
+    pub(crate) copied_edit: Option<Edit>,
 }
 
 impl Standby {

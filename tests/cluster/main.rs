@@ -7,6 +7,7 @@
 mod absences;
 mod addresses;
 mod admission;
+mod archive_restores;
 mod audit;
 mod backups;
 mod certificates;
@@ -65,6 +66,7 @@ mod program;
 mod rdb_files;
 mod redis_crate;
 mod replicas;
+mod resuming;
 mod retention;
 mod script;
 mod sentinel;
@@ -76,6 +78,7 @@ mod shorter;
 #[path = "../support/skip.rs"]
 mod skip;
 mod staging;
+mod standby;
 mod starts;
 mod stop;
 mod strong;

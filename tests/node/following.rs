@@ -109,3 +109,55 @@ fn following_does_not_start_before_the_slots_have_moved() {
     stage.run(1000);
     assert_eq!(stage.ask(0, "FOLLOW START old"), "+OK");
 }
+
+#[test]
+fn an_epoch_that_has_ended_never_begins_again() {
+    let mut stage = Stage::balanced(2, 3);
+    assert_eq!(stage.ask(4, "FOLLOW START quorate://a:1 1"), "-ERR", "the cluster has keys");
+    assert_eq!(stage.ask(4, "FOLLOW START quorate://a:1 2"), "+OK");
+    assert_eq!(stage.ask(0, &apply(0, 0, "SET K0 new")), "+OK");
+    assert_eq!(stage.ask(1, "FOLLOW START quorate://b:1 2"), "+OK");
+    let status = ":0 quorate://b:1 :0 :1 s 1 :2 :1 quorate://b:1 :2 :3 :2";
+    assert_eq!(stage.ask(3, "FOLLOW STATUS"), status);
+    assert_eq!(stage.ask(3, "ACL SETUSER joe"), "-READONLY");
+    let feeds =
+        |node: &usize| stage.cluster.node(*node).is_some_and(|it| it.feeder_task().is_some());
+    assert_eq!(Vec::from_iter((0..6).filter(feeds)), [stage.leader(0)]);
+
+    assert_eq!(stage.ask(2, "FOLLOW STOP IFEPOCH 1"), "-CONFLICT");
+    assert_eq!(stage.ask(2, "FOLLOW STOP IFEPOCH 2"), "+OK");
+    assert_eq!(stage.ask(2, "FLUSHALL"), "+OK");
+    for epoch in 0..3 {
+        assert_eq!(stage.ask(5, &format!("FOLLOW START quorate://a:1 {epoch}")), "-CONFLICT");
+    }
+    assert_eq!(stage.ask(5, "FOLLOW START fence IFEPOCH 0"), "-CONFLICT");
+    assert_eq!(stage.ask(2, "MSET K0 a K3 b"), "+OK");
+}
+
+#[test]
+fn raised_versions_go_on_rising_through_failovers_and_a_new_shard() {
+    let (mut stage, mut last) = (Stage::new(2, 3), String::new());
+    for (slot, of_source) in [(0, 1_u128 << 110), (3, 1 << 120)] {
+        last = last.max(format!("{of_source:032x}"));
+        assert_eq!(stage.ask(0, "FOLLOW START old"), "+OK");
+        assert_eq!(stage.ask(0, &apply(slot, 0, &format!("FOLLOW RAISE {last}"))), "+OK");
+        assert_eq!(stage.ask(0, "FOLLOW STOP"), "+OK");
+        for step in 0..3 {
+            match (slot, step) {
+                (_, 0) => {}
+                (0, 2) => stage.add(1),
+                _ => {
+                    let leader = stage.leader(usize::from(slot > 0));
+                    stage.kill(leader);
+                    stage.cluster.restart(leader);
+                }
+            }
+            stage.run(3000);
+            assert_eq!(stage.ask(0, "MSET K0 x K3 x"), "+OK");
+            // Each leader needs a high half of its own, or it could repeat a version that was never committed.
+            let version = stage.ask(0, "VERSION K3");
+            assert!(version[..16] > last[..16], "{version} after {last}");
+            last = version;
+        }
+    }
+}

@@ -27,6 +27,7 @@ use base::{
 pub const OLD_MEMBER: &str =
     "ERR a member runs an earlier release that lacks this command; upgrade all members";
 pub(crate) const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
+const OTHER_EPOCH: &str = "CONFLICT this cluster has been promoted or demoted meanwhile";
 const BAD_SOURCE: &str = "ERR a source is described by one line of 1 to 512 bytes in UTF-8, without a user, a \
     password or @";
 const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have yet to move; wait until SHARDS shows \
@@ -47,13 +48,13 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "follow|scripts" -2 Server [] "admin noscript" ""
         "FOLLOW SCRIPTS [sha1]" "List the cached scripts, or show one";
     "follow|start" -3 Server [] "admin noscript" ""
-        "FOLLOW START source [epoch]" "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
+        "FOLLOW START source [epoch|IFEPOCH epoch]" "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
         => Function(start);
     "follow|status" 2 Server [] "admin noscript" ""
         "FOLLOW STATUS" "Show each shard's number, source, slots and positions"
         => Function(status);
     "follow|stop" -2 Server [] "admin noscript" ""
-        "FOLLOW STOP [stream id offset ...]" "Stop following and accept writes, if the streams have reached the offsets"
+        "FOLLOW STOP [IFEPOCH epoch] [stream id offset ...]" "Stop following and accept writes, if the streams have reached the offsets"
         => Function(stop);
     "follow|synced" -6 Server [] "admin noscript" ""
         "FOLLOW SYNCED unix-ms stream id offset [stream id offset ...]"
@@ -81,8 +82,10 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
     if !tx.tables().shard_state().is_none_or(is_settled) {
         return Err(Fixed(SLOTS_MOVE));
     }
+    if check_epoch(tx, args, 3)?.max(4) < args.len() {
+        return Err(arity(Spec::of(args)?));
+    }
     match tx.following().source() {
-        _ if args.len() > 4 => return Err(arity(Spec::of(args)?)),
         _ if args.len() == 4 => become_standby(tx, source, unsigned(word(args, 3))?)?,
         Some(other) if other != source => {
             reply.error(format_args!(
@@ -110,7 +113,7 @@ fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
     if epoch != current || tx.following().standby_source().is_none() {
         let has_keys = StrongDb::all().any(|db| tx.tables().counts(db).keys > 0);
         if epoch <= current && !planted(Mutant::RepeatsStandbyEpoch) {
-            return Err(Fixed("ERR this cluster has been promoted or demoted meanwhile"));
+            return Err(Fixed(OTHER_EPOCH));
         } else if (current, epoch) == (0, 1) && (has_keys || tx.following().is_on()) {
             return Err(Fixed("ERR this cluster is in use; quorate demote makes it a standby"));
         }
@@ -132,7 +135,8 @@ fn is_settled(shard_state: &ShardState) -> bool {
 }
 
 fn stop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    match unmet_condition(tx, args, 2)? {
+    let first = check_epoch(tx, args, 2)?;
+    match unmet_condition(tx, args, first)? {
         Some(error) if tx.following().is_on() => reply.error(error),
         _ => {
             tx.stop_following();
@@ -155,6 +159,15 @@ fn synced<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> D
     tx.set_following_field(Following::SYNCED, &latest_ms.to_le_bytes());
     reply.ok();
     Ok(())
+}
+
+/// Checks the condition `IFEPOCH epoch`, if argument `at` begins one. Returns the index of the next argument.
+fn check_epoch(tx: &mut Tx<'_>, args: Args<'_>, at: usize) -> Result<usize, CommandError<'static>> {
+    if args.len() < at + 2 || !word(args, at).eq_ignore_ascii_case(b"ifepoch") {
+        return Ok(at);
+    }
+    let is_current = unsigned(word(args, at + 1))? == tx.following().epoch();
+    is_current.then_some(at + 2).ok_or(Fixed(OTHER_EPOCH))
 }
 
 /// Parses the triples `stream id offset` from argument `first` on. Returns the error for the first stream that is

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{access::Tx, requests::Requests};
 use crate::{
     acl::{Credentials, Denied, Edit, EditTarget, Review, User},
-    command::{Selected, Spec},
+    command::{Selected, Spec, follow::NOT_FOLLOWING},
 };
 use base::{
     probe::{Mutant, planted},
@@ -20,6 +20,7 @@ use base::{
 };
 
 const REVOKED: &str = "NOPERM the user was deleted, or no longer accepts this login";
+const IS_STANDBY: &str = "READONLY a standby has the users of its source; change them there";
 const LOG_IS_BEHIND: &str =
     "NOREPLICAS the leader is still recovering the users; nothing changed, try again";
 const HAS_OLD_MEMBER: &str = "NOREPLICAS a member that this node has not met runs the last release; \
@@ -29,6 +30,8 @@ const HAS_OLD_MEMBER: &str = "NOREPLICAS a member that this node has not met run
 #[derive(Clone, Debug)]
 pub struct UserRequest {
     pub edit: Edit,
+    /// Whether it comes from the feeder of a standby.
+    pub is_copied: bool,
     /// When and at which node the client has asked.
     pub requested: Version,
     /// Whether clients can log in with a certificate.
@@ -43,7 +46,8 @@ impl UserRequest {
     #[must_use]
     pub fn encode(&self) -> Stored {
         let mut header = Vec::new();
-        self.known.encode(Body::of(&mut header).version(self.requested).flag(self.by_certificate));
+        let body = Body::of(&mut header).version(self.requested);
+        self.known.encode(body.flag(self.by_certificate).flag(self.is_copied));
         let (subcommand, name, rest) = match &self.edit {
             Edit::Delete(names) => (b"DELUSER", None, names),
             Edit::Set { name, rules } => (b"SETUSER", Some(name), rules),
@@ -57,13 +61,14 @@ impl UserRequest {
 
     fn decode(args: Args<'_>) -> Option<Self> {
         let header = &mut Fields::of(args.get(2)?);
-        let (requested, by_certificate) = (header.version()?, header.flag()?);
+        let (requested, by_certificate, is_copied) =
+            (header.version()?, header.flag()?, header.flag()?);
         let words_from = |first| args.from(first).iter().map(Box::from).collect();
         let edit = match args.get(1)? {
             b"DELUSER" => Edit::Delete(words_from(3)),
             _ => Edit::Set { name: args.get(3)?.into(), rules: words_from(4) },
         };
-        Some(Self { edit, requested, by_certificate, known: Catalog::decode(header)? })
+        Some(Self { edit, is_copied, requested, by_certificate, known: Catalog::decode(header)? })
     }
 
     /// Logs the change. Returns the new stamp, and the number of users that have changed.
@@ -72,6 +77,11 @@ impl UserRequest {
     /// The error reply, if nothing has changed.
     pub fn run(&self, tx: &mut Tx<'_>) -> Result<(u64, usize), String> {
         tx.see_users();
+        match (tx.following().standby_source().is_some(), self.is_copied) {
+            (false, true) => return Err(NOT_FOLLOWING.into()),
+            (true, false) => return Err(IS_STANDBY.into()),
+            (false, false) | (true, true) => {}
+        }
         let logged = Arc::clone(tx.users());
         if logged.number < self.known.number {
             return Err(LOG_IS_BEHIND.into());

@@ -71,11 +71,12 @@ impl CutOver {
         options: ConnectOptions,
         limits: &CutOverOptions,
     ) -> Result<Self, Failure> {
+        let mut target = Successor::connect(to, options.clone())?;
+        target.choose_stream(&mut source)?;
         let topology = source.primaries()?.map_err(Failure::Remote)?;
-        let open = |primary: &Primary| Server::open(&primary.address, &source.options);
+        let open = |primary: &Primary| Server::of_primary(primary, &source.options);
         let primaries = topology.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let (max_pause, patience) = (limits.max_pause, options.timeout().unwrap_or(PATIENCE));
-        let target = Successor::connect(to, options.clone())?;
         if !target.is_quorate() && !primaries.iter().all(Server::is_quorate) {
             return Err(Failure::refused("neither the source nor --to is a quorate cluster"));
         }
@@ -232,11 +233,11 @@ impl CutOver {
     }
 
     fn too_slow(&self, lag: u64) -> Failure {
+        let lag = if self.source.uses_log() { format!("{lag} log entries") } else { size(lag) };
         Failure::Remote(format!(
-            "{} is {} behind, and does not catch up within the pause; check that it is still receiving the source's \
+            "{} is {lag} behind, and does not catch up within the pause; check that it is still receiving the source's \
              writes, or raise --max-pause",
-            self.target.nodes,
-            size(lag)
+            self.target.nodes
         ))
     }
 

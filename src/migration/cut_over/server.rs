@@ -30,7 +30,7 @@ enum Fence {
 }
 
 enum Kind {
-    Quorate { has_weak_databases: bool },
+    Quorate { has_weak_databases: bool, epoch: u64 },
     Redis(Redis),
 }
 
@@ -71,7 +71,9 @@ impl Server {
         let info = remote.call(&["INFO"])?;
         let (kind, is_fenced) = if info.info_field("quorate_version").is_some() {
             let has_weak_databases = info.info_field("strong_databases") != Some("all");
-            (Kind::Quorate { has_weak_databases }, is_quorate_fenced(&mut remote)?)
+            let shards = status::parse(&remote.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
+            let epoch = shards.first().map_or(0, |shard| shard.epoch);
+            (Kind::Quorate { has_weak_databases, epoch }, is_quorate_fenced(&remote, &shards)?)
         } else {
             let mut number = |name| {
                 remote.setting(name)?.map(|value| value.parse().unwrap_or(0)).map_err(|why| {
@@ -156,7 +158,7 @@ impl Server {
     pub(super) fn databases_in_use(&mut self) -> Result<Vec<u64>, Failure> {
         let info = self.remote.call(&["INFO", "keyspace"])?;
         let mut databases = Vec::from_iter(Info::of(&info).keyspace().into_keys());
-        if matches!(self.kind, Kind::Quorate { has_weak_databases: true }) {
+        if matches!(self.kind, Kind::Quorate { has_weak_databases: true, .. }) {
             databases.retain(|db| !matches!(db, 1 | 2));
         }
         Ok(databases)
@@ -192,8 +194,11 @@ impl Server {
         match &self.kind {
             // FOLLOW START fails if an earlier run has named another node.
             Kind::Quorate { .. } if self.was_fenced() => {}
-            Kind::Quorate { .. } => {
-                self.change(&["FOLLOW", "START", &format!("redis://{successor}")])?;
+            Kind::Quorate { epoch, .. } => {
+                let (name, epoch) = (format!("redis://{successor}"), epoch.to_string());
+                let request = ["FOLLOW", "START", &name, "IFEPOCH", &epoch];
+                // A release that does not serve its log has no epochs either.
+                self.change(if self.log_id.is_some() { &request } else { &request[..3] })?;
             }
             Kind::Redis(Redis { min_replicas, ignores_min_replicas, .. }) => {
                 let (value, needs_max_lag) = (FENCE + min_replicas, *ignores_min_replicas);
@@ -301,7 +306,7 @@ impl Server {
     /// Returns the ways in which this server could still take a write.
     pub(super) fn warnings(&self) -> Option<String> {
         match (&self.kind, &self.unsaved) {
-            (Kind::Quorate { has_weak_databases: true }, _) => Some(format!(
+            (Kind::Quorate { has_weak_databases: true, .. }, _) => Some(format!(
                 "databases 1 and 2 of {} are not strong, so they were not copied and still take writes",
                 self.address()
             )),
@@ -314,8 +319,7 @@ impl Server {
 }
 
 /// Whether all shards follow a source without having any position in it. Fails if the cluster really follows one.
-fn is_quorate_fenced(remote: &mut Remote) -> Result<bool, Failure> {
-    let shards = status::parse(&remote.call(&["FOLLOW", "STATUS"])?).unwrap_or_default();
+fn is_quorate_fenced(remote: &Remote, shards: &[status::ShardStatus]) -> Result<bool, Failure> {
     if shards.iter().any(|shard| !shard.positions.is_empty()) {
         let text =
             format!("{} follows another server itself, so it can't be the source", remote.address);

@@ -38,6 +38,8 @@ pub(super) struct Successor {
     kind: Kind,
     /// Whether a shard was seen open, or may have carried out a request to open.
     may_be_open: bool,
+    /// The epoch in which a quorate target was first seen.
+    epoch: Option<u64>,
     /// Whether a shard was last seen with a part of a new copy.
     pub(super) is_staging: bool,
 }
@@ -51,7 +53,7 @@ impl Successor {
         } else {
             Kind::Quorate(remote)
         };
-        Ok(Self { nodes, options, kind, may_be_open: false, is_staging: false })
+        Ok(Self { nodes, options, kind, may_be_open: false, epoch: None, is_staging: false })
     }
 
     pub(super) const fn is_quorate(&self) -> bool {
@@ -117,6 +119,7 @@ impl Successor {
         match &mut self.kind {
             Kind::Quorate(remote) => {
                 let shards = status::of_target(&remote.call(&["FOLLOW", "STATUS"])?, &self.nodes)?;
+                self.epoch.get_or_insert(shards[0].epoch);
                 self.is_staging = shards.iter().any(|shard| !shard.staged.is_empty());
                 let stream = |(name, text): (String, String)| {
                     (
@@ -163,7 +166,9 @@ impl Successor {
 
     fn try_to_open(&mut self, goals: &[Goal]) -> Result<(), Failure> {
         let (reply, remote, request): (_, _, &[&str]) = match &mut self.kind {
-            Kind::Quorate(remote) => (stop_following(remote, goals), remote, &FOLLOW_STOP),
+            Kind::Quorate(remote) => {
+                (stop_following(remote, self.epoch, goals), remote, &FOLLOW_STOP)
+            }
             Kind::Redis(server) => {
                 server.lift()?;
                 (server.remote.ask(&PROMOTE), &mut server.remote, &PROMOTE)
@@ -202,8 +207,13 @@ impl Successor {
 }
 
 /// Opens the shards that have reached the goals (C3). The inner error is the cluster's.
-fn stop_following(remote: &mut Remote, goals: &[Goal]) -> Result<Result<Value, String>, Failure> {
+fn stop_following(
+    remote: &mut Remote,
+    epoch: Option<u64>,
+    goals: &[Goal],
+) -> Result<Result<Value, String>, Failure> {
     let mut request = FOLLOW_STOP.map(str::to_owned).to_vec();
+    request.extend(["IFEPOCH".to_owned(), epoch.unwrap_or(0).to_string()]);
     for Goal { primary, end } in goals {
         request.extend(end.iter().flat_map(|end| end.condition(&primary.stream())));
     }

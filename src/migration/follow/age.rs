@@ -8,7 +8,12 @@ use std::{collections::VecDeque, mem, time::Duration};
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, Info, LeaderClient, Remote, Value, elements};
 
-use super::{position::Point, report::Report, source::Primary};
+use super::{
+    position::{Point, Position},
+    report::Report,
+    source::Primary,
+    status::ShardStatus,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of samples that the target has yet to reach.
@@ -17,15 +22,25 @@ const SAMPLES_MAX: usize = 256;
 #[derive(Default)]
 pub(super) struct Age {
     /// The connections of the last sample.
-    remotes: Vec<Remote>,
+    pub(super) remotes: Vec<Remote>,
     /// The samples that the target has not reached, oldest first.
     samples: VecDeque<Sample>,
 }
 
-struct Sample {
+pub(super) struct Sample {
     unix_ms: u64,
     /// The name and the end of each stream.
     ends: Vec<(String, Point)>,
+}
+
+impl Sample {
+    /// Whether the sample comes from the streams that `shard` followed before it was taken.
+    pub(super) fn continues(&self, shard: &ShardStatus) -> bool {
+        self.ends.iter().all(|(stream, end)| {
+            let position = Position::parse(shard.position(stream));
+            position.is_some_and(|at| at.id == end.id && at.offset <= end.offset)
+        })
+    }
 }
 
 /// Returns the target's time in Unix milliseconds.
@@ -42,14 +57,18 @@ pub(super) fn time_at(target: &mut LeaderClient<'_>, report: &Report) -> Option<
 
 impl Age {
     /// Takes a sample. `primaries` must have been looked up after the time `unix_ms` was read.
-    pub(super) fn sample(&mut self, unix_ms: u64, primaries: &[Primary], options: &ConnectOptions) {
+    pub(super) fn sample(
+        &mut self,
+        unix_ms: u64,
+        primaries: &[Primary],
+        options: &ConnectOptions,
+    ) -> Option<Sample> {
         let (mut open, mut ends) = (mem::take(&mut self.remotes).into_iter(), Vec::new());
         let mut source_age_ms = 0;
         for primary @ Primary { address, .. } in primaries {
             let remote = open.next().filter(|remote| remote.address == *address);
-            let connect = || Remote::open_unchecked(address, options, TIMEOUT).ok();
-            let Some(mut remote) = remote.or_else(connect) else { return };
-            let Ok(info) = remote.request(&["INFO", "replication"]) else { return };
+            let mut remote = remote.or_else(|| connect(primary, options))?;
+            let info = remote.request(&["INFO", "replication"]).ok()?;
             // A source that is a copy itself passes its age on.
             source_age_ms =
                 source_age_ms.max(Info::of(&info).number("following_age_ms").unwrap_or(0));
@@ -57,13 +76,17 @@ impl Age {
                 Some(id) => Point::end_of_log(&mut remote, id).map(Some),
                 None => end_of_stream(&mut remote, &info),
             };
-            let Ok(end) = end else { return };
+            let end = end.ok()?;
             self.remotes.push(remote);
-            let Some(end) = end else { return };
-            ends.push((primary.stream(), end));
+            ends.push((primary.stream(), end?));
         }
+        Some(Sample { unix_ms: unix_ms.saturating_sub(source_age_ms), ends })
+    }
+
+    /// Keeps a sample until the target has reached it.
+    pub(super) fn keep(&mut self, sample: Sample) {
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_back(Sample { unix_ms: unix_ms.saturating_sub(source_age_ms), ends });
+        self.samples.push_back(sample);
     }
 
     /// Sends the newest sample that the `committed` offsets have reached. The target checks the replication ids.
@@ -78,6 +101,14 @@ impl Age {
         let _ = target.try_call(&Vec::from_iter(words.iter().map(String::as_str)));
         self.samples.drain(..=newest);
     }
+}
+
+/// Connects to a primary, unless a node with another log has taken its address.
+fn connect(primary: &Primary, options: &ConnectOptions) -> Option<Remote> {
+    let mut remote = Remote::open_unchecked(&primary.address, options, TIMEOUT).ok()?;
+    let Some(id) = &primary.log_id else { return Some(remote) };
+    let shard = remote.call(&["REPLCONF", "GETSHARD"]).ok()?;
+    (elements(&shard).first()?.text()? == id.as_bytes()).then_some(remote)
 }
 
 /// Returns a point behind all acknowledged writes. A replica of Redis does not know one.

@@ -29,7 +29,8 @@ impl Halt {
     pub(super) fn needs_consent(why: &str) -> Self {
         Self::refused(format!(
             "{why}. The source may have lost its data, and a new copy would delete that here too. To keep it and \
-             take writes, send FOLLOW STOP"
+             take writes, send FOLLOW STOP. For a standby, `quorate promote --force` does that, and \
+             `quorate demote` accepts the new copy"
         ))
     }
 

@@ -47,6 +47,11 @@ pub(super) fn check(
     selection: &Selection,
     target: &mut LeaderClient<'_>,
 ) -> Result<(), Failure> {
+    // A standby without positions has been told to copy this source, and one with them has checked its history.
+    let has_logs = sizes.iter().all(|size| size.primary.log_id.is_some());
+    if shards[0].standby_source().is_some() && (has_logs || shards[0].positions.is_empty()) {
+        return Ok(());
+    }
     let (mut here, there) = (0, total_keys(sizes));
     for db in selection.databases.values() {
         here += target.count_keys(*db)?;

@@ -101,7 +101,8 @@ pub(crate) fn feed(
 ) -> Result<(), Failure> {
     let mut report = Report::new(address.to_string(), "this cluster".to_owned(), false);
     report.observer = Some(observer);
-    let mode = Mode { replaces_all: false, copies_users: false, is_strict: false };
+    let mode =
+        Mode { replaces_all: false, copies_users: false, is_strict: false, is_standby: true };
     Session::new(source, LeaderClient::new(standby), selection, &report, mode).run()
 }
 

@@ -30,7 +30,10 @@ use super::{
     source::{Primary, Source},
     status::{self, ShardStatus},
 };
-use crate::users;
+use crate::{
+    mirror::{Mirror, Scope, accounts::Accounts},
+    users,
+};
 use watcher::{Following, Outcome, RETRY_INTERVAL, Watcher};
 
 /// How long the backlog of a quorate node is waited for, before a copy is made that any member can continue.
@@ -63,6 +66,7 @@ pub(super) struct Session<'a> {
     selection: &'a Selection,
     report: &'a Report,
     mode: Mode,
+    mirror: Mirror,
     /// Set once this run has begun to write. From then on the run never makes the target follow again, because that
     /// would undo a cut-over.
     following: Option<Following>,
@@ -75,7 +79,7 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(super) const fn new(
+    pub(super) fn new(
         source: Source,
         target: LeaderClient<'a>,
         selection: &'a Selection,
@@ -88,6 +92,7 @@ impl<'a> Session<'a> {
             selection,
             report,
             mode,
+            mirror: Mirror::new(if mode.is_standby { Scope::Everything } else { Scope::Keys }),
             following: None,
             must_copy: None,
             lacks_memory: false,
@@ -398,7 +403,14 @@ impl<'a> Session<'a> {
             &self.target.nodes.options,
             BUSY_TIMEOUT,
         )?;
+        let before = Accounts::of_source(&mut Remote::open(&addresses[0], &self.source.options)?);
         let copied = users::copy(&addresses, &self.source.options, &mut target)?;
+        match before {
+            Ok(before) => self.mirror = Mirror::new(Scope::Users(before)),
+            Err(why) => {
+                self.report.warn(format_args!("later changes of users are not copied: {why}"))
+            }
+        }
         for (what, outcome) in &copied {
             self.report.say(outcome, format_args!("{what}"));
         }
@@ -419,6 +431,7 @@ impl<'a> Session<'a> {
             target: &mut self.target,
             selection: self.selection,
             report: self.report,
+            mirror: &mut self.mirror,
             following: self.following.insert(Following::of(shards)),
         };
         let Outcome { halt, has_copy, was_healthy } = watcher.run(primaries, links, shards, copy);

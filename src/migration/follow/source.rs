@@ -135,13 +135,8 @@ impl Source {
         Ok(())
     }
 
-    pub(super) const fn uses_log(&self) -> bool {
+    pub(crate) const fn uses_log(&self) -> bool {
         self.uses_log
-    }
-
-    /// Returns the known members of the first shard of a quorate source, beginning with the one that is followed.
-    pub(crate) fn members(&self) -> Vec<Target> {
-        self.members.as_ref().map(Members::of_first_shard).unwrap_or_default()
     }
 
     /// Whether `address` leads to a node of a source whose log is followed.

@@ -17,8 +17,8 @@ pub(crate) enum Scope {
     /// For a standby.
     Everything,
     Keys,
-    /// For `--copy-users`: the changes of users since this state of the source, once there is one.
-    Users(Option<Accounts>),
+    /// For `--copy-users`: the changes of users since this state of the source.
+    Users(Accounts),
 }
 
 pub(crate) struct Mirror {
@@ -49,10 +49,8 @@ impl Mirror {
             Scope::Keys => Ok(()),
             Scope::Users(earlier) => {
                 let current = Accounts::of_source(source)?;
-                if let Some(earlier) = earlier {
-                    current.repeat_changes(earlier, target)?;
-                }
-                *earlier = Some(current);
+                current.repeat_changes(earlier, target)?;
+                *earlier = current;
                 Ok(())
             }
         }

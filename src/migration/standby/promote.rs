@@ -114,7 +114,14 @@ impl Promote {
             await_feeder(standby, has_settled)?;
         }
         let limits = CutOverOptions { max_pause: self.max_pause, stop_all_databases: false };
-        let source = open_source(&node.address, &options)?;
+        let mut source = open_source(&node.address, &options)?;
+        source.choose_stream(&[])?;
+        if !source.uses_log() {
+            return Err(Failure::Refused(format!(
+                "{} can become a standby only once all its nodes are upgraded; until then, use `quorate import --cut-over`",
+                node.address
+            )));
+        }
         let mut cut_over =
             CutOver::new(source, own.addresses.clone(), own.options.clone(), &limits)?;
         if is_closed {
@@ -126,7 +133,8 @@ impl Promote {
         }
         let paused = cut_over.switch(&mut |primary| {
             begin_epoch(&mut LeaderClient::new(&old), &at_source, &name)?;
-            // As a standby, the source refuses further changes of users.
+            // As a standby, the source refuses further changes of users. This member must have the earlier ones.
+            Point::end_of_log(primary, "")?;
             await_accounts(primary, standby)
         })?;
         Ok((paused, old))
@@ -183,6 +191,7 @@ impl Promote {
     fn open_alone(&self, standby: &mut LeaderClient<'_>) -> Result<Option<Duration>, Failure> {
         let mut shards = status::fetch(standby)?;
         follow::finish_switch(standby.nodes, &everything(), &mut shards)?;
+        let epoch = shards[0].epoch.to_string();
         shards.retain(|shard| shard.source.is_some());
         // A demoted cluster has its own keys until its first copy is complete.
         let has_own_keys = shards.iter().all(|it| it.positions.is_empty() && it.epoch > 1);
@@ -193,9 +202,10 @@ impl Promote {
             )));
         }
         // The condition fails if the feeder has meanwhile begun to overwrite the copy.
-        let mut request = vec!["FOLLOW".to_owned(), "STOP".to_owned()];
+        let mut request = ["FOLLOW", "STOP", "IFEPOCH", &epoch].map(str::to_owned).to_vec();
         for (stream, position) in shards.iter().take(1).flat_map(|shard| &shard.positions) {
-            let point = Position::parse(position).map(|at| Point { id: at.id, offset: 0 });
+            let point =
+                Position::parse(position).map(|at| Point { id: at.id, offset: 0, stamp: None });
             request.extend(point.iter().flat_map(|point| point.condition(stream)));
         }
         let (asked, age) = (runtime::now(), age(standby)?);

@@ -23,7 +23,6 @@ use data::{
 };
 use std::sync::Arc;
 
-const IS_STANDBY: &str = "READONLY a standby has the users of its source; change them there";
 const NO_MAJORITY: &str = "NOREPLICAS a change of users needs a majority; nothing changed";
 
 macro_rules! catalog_writer {
@@ -58,10 +57,8 @@ impl Node {
         edit: Edit,
         config_set: Option<Stored>,
     ) {
-        let is_feeder =
-            self.clients.table.get(caller.0).is_some_and(|it| it.proof == Some(Proof::Feeder));
-        if self.store().strong.following().standby_source().is_some() && !is_feeder {
-            return self.answer_when_replicated(now, caller, Answer::Error(IS_STANDBY.into()));
+        if self.clients.table.get(caller.0).is_some_and(|it| it.proof == Some(Proof::Feeder)) {
+            self.standby.copied_edit = Some(edit.clone());
         }
         if self.has_several_shards() {
             return self.send_change(now, caller, Change::Users(edit));
@@ -160,9 +157,10 @@ impl Node {
         clients.user_changes.run(time, spread, log, &mut clients.table);
     }
 
-    fn user_request(&self, now: Now, edit: Edit) -> UserRequest {
+    fn user_request(&mut self, now: Now, edit: Edit) -> UserRequest {
         let accounts = &self.clients.accounts;
         UserRequest {
+            is_copied: self.standby.copied_edit.take_if(|copied| *copied == edit).is_some(),
             edit,
             requested: Version::at_unix_ms(now.wall_ms, self.members.me()),
             by_certificate: accounts.access.asks_certificates,

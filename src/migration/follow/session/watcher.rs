@@ -19,6 +19,7 @@ use crate::follow::{
     source::{Kind, Primary, Source},
     status::{self, ShardStatus},
 };
+use crate::mirror::Mirror;
 
 /// How often the target is asked whether it still follows, and the source for its primaries.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ pub(super) struct Watcher<'s, 'a> {
     pub(super) selection: &'a Selection,
     pub(super) report: &'a Report,
     pub(super) following: &'s mut Following,
+    pub(super) mirror: &'s mut Mirror,
 }
 
 /// How a round has ended.
@@ -148,15 +150,32 @@ impl<'a> Watcher<'_, 'a> {
                 if let Some(primaries) = self.check_servers(round)? {
                     self.resume_lost(round)?;
                     // The offsets of a lost stream may belong to another history than the source has now.
-                    if let Some(time) = time
-                        && round.lost().next().is_none()
-                    {
-                        age.sample(time, &primaries, &self.source.options);
+                    if round.lost().next().is_none() {
+                        self.sample(&mut age, time, &primaries);
                     }
                 }
                 round.check_patience()?;
             }
             age.publish(&round.committed(), self.target);
+        }
+    }
+
+    /// Takes a sample for the age, and meanwhile brings over what is not in the streams.
+    fn sample(&mut self, age: &mut Age, time: Option<u64>, primaries: &[Primary]) {
+        let Some(shards) = status::try_fetch(self.target) else { return };
+        let sample = age.sample(time.unwrap_or(0), primaries, &self.source.options);
+        let Some(sample) = sample.filter(|sample| sample.continues(&shards[0])) else { return };
+        if let Err(failure) = self.mirror.update(&mut age.remotes, self.target) {
+            age.remotes.clear();
+            let text = format!("only the keys are up to date: {failure}");
+            // The age of a standby covers its users.
+            if shards[0].standby_source().is_some() {
+                return self.report.warn(format_args!("{text}"));
+            }
+            self.report.warn_once(&text);
+        }
+        if time.is_some() {
+            age.keep(sample);
         }
     }
 

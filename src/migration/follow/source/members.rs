@@ -76,11 +76,6 @@ impl Members {
         Ok(!self.shards.is_empty())
     }
 
-    /// Returns the members of the first shard, beginning with the current one.
-    pub(super) fn of_first_shard(&self) -> Vec<Target> {
-        self.shards.get(&0).map(|shard| shard.members.clone()).unwrap_or_default()
-    }
-
     /// Whether `address` leads to a node of the source.
     pub(super) fn includes(&self, address: &Target) -> bool {
         let mut known = self.shards.values().flat_map(|shard| &shard.members);

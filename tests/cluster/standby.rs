@@ -1,0 +1,197 @@
+//! `--standby-of`, `quorate promote` and `quorate demote`.
+
+use std::fs;
+
+use super::{
+    common::{Client, Nodes, Outcome, Process, private_file, quorate, wait_for, wait_until},
+    cut_over::{text, url},
+    import_follow::follow,
+    shard_backups::sharded,
+};
+
+fn address(nodes: &Nodes, node: usize) -> String {
+    format!("localhost:{}", nodes.ports[node])
+}
+
+fn standby_of(source: &Nodes, count: u16) -> Nodes {
+    let standby = Nodes::start_with(count, &["--standby-of", &address(source, 0)]);
+    wait_for_status(&standby, "copy       at most");
+    standby
+}
+
+fn wait_for_status(nodes: &Nodes, words: &str) {
+    wait_until(words, || text(nodes.ports[0], "STATUS").contains(words));
+}
+
+#[track_caller]
+fn run(args: &[&str], code: i32, words: &str) {
+    let Outcome { code: actual, stdout, stderr } = quorate(args);
+    let output = stdout + &stderr;
+    assert!(actual == Some(code) && output.contains(words), "{actual:?}: {output}");
+}
+
+#[track_caller]
+fn send(nodes: &Nodes, requests: &str) {
+    let mut client = nodes.client(0);
+    for request in requests.split("; ") {
+        assert_eq!(client.ask(request), "OK", "{request}");
+    }
+}
+
+#[test]
+fn a_standby_outlasts_its_leader_and_the_one_node_that_it_was_given() {
+    let mut source = Nodes::start(3);
+    send(&source, "SET k 1");
+    let mut standby = standby_of(&source, 3);
+    assert!(standby.client(1).ask("SET k 0").contains("quorate promote"));
+    source.kill(0);
+    let leader = standby.leader();
+    standby.kill(leader);
+    source.client(1).wait_for("SET k 2", "OK");
+    standby.wait_for_value("k", "2");
+    let leader = standby.leader();
+    assert!(!standby.process(leader).logged().contains("anew"));
+    run(&["promote", &address(&standby, leader)], 0, "none was lost");
+}
+
+#[test]
+fn a_promotion_brings_over_users_settings_scripts_and_versions() {
+    let source = Nodes::start(1);
+    send(&source, "SET lock 1; ACL SETUSER shop on >old +@all ~*; ACL SETUSER gone on >old");
+    let standby = standby_of(&source, 1);
+    send(&standby, "AUTH gone old");
+    send(&source, "ACL SETUSER shop >new <old; CONFIG SET notify-keyspace-events Ex");
+    send(&source, "STRONGDATABASES all; SELECT 1; SET one 1");
+    assert_eq!(source.client(0).ask("ACL DELUSER gone"), "1");
+    let hash = source.client(0).ask("SCRIPT LOAD return(7)");
+    run(&["promote", &address(&standby, 0)], 0, "none was lost");
+
+    let mut client = standby.client(0);
+    for login in ["gone old", "shop old"] {
+        assert!(client.ask(&format!("AUTH {login}")).starts_with("WRONGPASS"));
+    }
+    send(&standby, "AUTH shop new; SELECT 1; SET one 2 XX");
+    assert_eq!(client.ask(&format!("EVALSHA {hash} 0")), "7");
+    client.ask("CONFIG GET notify-keyspace-events");
+    assert_eq!(client.line().expect("a value").as_deref(), Some("xE"));
+
+    // One of the two directions would lower the version, whichever cluster began with the higher one.
+    for (old, new) in [(&standby, &source), (&source, &standby)] {
+        send(old, "SET lock 2");
+        let token = old.client(0).ask("VERSION lock");
+        run(&["promote", &address(new, 0)], 0, "is its standby");
+        send(new, "SET lock 3");
+        assert!(new.client(0).ask("VERSION lock") > token);
+        old.wait_for_value("lock", "3");
+    }
+}
+
+#[test]
+fn copied_users_do_not_lock_the_feeder_out() {
+    let source = Nodes::start(1);
+    send(&source, "ACL SETUSER admin on >a +@all ~*");
+    let page = include_str!("../../docs/internals/standby.md");
+    send(&source, page.lines().find(|line| line.starts_with("ACL SETUSER")).expect("the rules"));
+    send(&source, "ACL SETUSER default off -@all resetkeys");
+    let folder = source.data.path();
+    private_file(folder, "password", "secret");
+    let login = "user = \"standby\"\npassword-file = \"password\"\n";
+    let config = private_file(folder, "source.toml", login);
+    let mut standby = Nodes::start(1);
+    standby.kill(0);
+    for flag in ["--standby-of", &address(&source, 0), "--standby-config", &config] {
+        standby.add_flag(flag);
+    }
+    for value in ["1", "2"] {
+        let _process = Process::start(&standby.args(0));
+        let port = standby.ports[0];
+        let mut client = wait_for("a node", || Client::try_connect(port));
+        client.wait_for("AUTH admin a", "OK");
+        wait_until("the default user", || standby.client(0).ask("PING").starts_with("NOAUTH"));
+        send(&source, &format!("AUTH admin a; SET k {value}"));
+        client.wait_for("GET k", value);
+    }
+}
+
+#[test]
+fn a_lost_source_needs_force_and_returns_as_the_standby() {
+    let mut source = Nodes::start(1);
+    send(&source, "SET k old");
+    let mut standby = standby_of(&source, 1);
+    let (near, far) = (&address(&source, 0), &address(&standby, 0));
+    source.kill(0);
+    run(&["promote", far], 1, "The copy is at most");
+    assert!(standby.client(0).ask("SET k new").starts_with("READONLY"));
+    run(&["promote", far, "--force"], 0, "its copy was at most");
+
+    // Even without keys, the promoted cluster ignores its old setting.
+    send(&standby, "FLUSHALL");
+    source.restart(0);
+    standby.kill(0);
+    standby.start_all();
+    run(&["promote", far], 0, "promoted before");
+    send(&standby, "SET other new");
+
+    run(&["demote", near, "--standby-of", near, "--yes"], 2, "the same cluster");
+    run(&["demote", near, "--standby-of", far], 2, "--yes");
+    run(&["demote", near, "--standby-of", far, "--yes"], 0, "complete copy");
+    run(&["demote", far, "--standby-of", near, "--yes"], 2, "is a standby");
+    run(&["promote", near], 0, "none was lost");
+    assert_eq!(["GET k", "GET other"].map(|it| source.client(0).ask(it)), ["Not Found", "new"]);
+}
+
+#[test]
+fn a_source_that_returns_without_its_data_replaces_neither_keys_nor_users() {
+    let mut source = Nodes::start(1);
+    send(&source, "SET k old; ACL SETUSER shop on >s");
+    let mut standby = standby_of(&source, 1);
+    source.kill(0);
+    fs::remove_dir_all(source.directory(0)).expect("it exists");
+    source.start_all();
+    send(&source, "SET k new");
+    wait_until("the refusal", || standby.process(0).logged().contains("quorate demote"));
+    run(&["promote", &address(&standby, 0)], 1, "--force");
+    assert_eq!(standby.client(0).ask("GET k"), "old");
+    send(&standby, "AUTH shop s");
+    send(&source, "SET k newer");
+}
+
+#[test]
+fn the_setting_leaves_a_cluster_with_keys_alone_and_says_so() {
+    let (source, mut used) = (Nodes::start(1), Nodes::start(1));
+    send(&used, "SELECT 7; SET own 1");
+    used.kill(0);
+    used.add_flag(&format!("--standby-of={}", address(&source, 0)));
+    used.start_all();
+    wait_for_status(&used, "quorate demote");
+    send(&used, "SELECT 7; SET own 2 XX");
+    run(&["promote", &address(&used, 0)], 2, "no standby");
+}
+
+#[test]
+fn clusters_with_different_shards_swap_their_roles() {
+    let (source, standby) = (sharded::<3>(&[]), sharded::<2>(&[]));
+    send(&source[0], "MSET a 1 b 1 c 1 d 1; ACL SETUSER shop on >s");
+    let (near, far) = (&address(&source[2], 0), &address(&standby[1], 0));
+    run(&["demote", &address(&source[0], 0), "--standby-of", near, "--yes"], 2, "the same cluster");
+    run(&["demote", far, "--standby-of", near], 0, "complete copy");
+    run(&["promote", far], 0, "none was lost");
+    send(&standby[1], "MSET e 1 f 1; AUTH shop s");
+    run(&["promote", near], 0, "none was lost");
+    assert_eq!(source[1].client(0).ask("DBSIZE"), "6");
+}
+
+#[test]
+fn import_repeats_changes_of_users_and_keeps_those_of_the_target() {
+    let (source, target) = (Nodes::start(1), Nodes::start(1));
+    send(&source, "ACL SETUSER shop on >old +@all ~*; ACL SETUSER gone on >old");
+    send(&target, "ACL SETUSER own on >own");
+    let from = &url(source.ports[0]);
+    let _tool = follow(from, &target, &["--copy-users"]);
+    target.client(0).wait_for("AUTH shop old", "OK");
+    assert_eq!(source.client(0).ask("ACL DELUSER gone"), "1");
+    send(&source, "ACL SETUSER shop >new <old");
+    target.client(0).wait_for("AUTH shop new", "OK");
+    target.client(0).wait_for("ACL GETUSER gone", "Not Found");
+    run(&["import", from, "--to", &address(&target, 0), "--cut-over"], 0, ": own\n");
+}
