@@ -449,7 +449,7 @@ fn a_redis_that_has_dropped_a_command_or_would_evict_is_not_opened() {
 }
 
 #[test]
-fn a_standby_of_a_member_that_lags_is_not_opened_until_it_has_all_writes() {
+fn a_standby_of_a_member_that_lags_is_opened_with_all_writes_from_another() {
     let (old, new) = (nodes_with_slow_disks(), Nodes::start(1));
     let (source, to, mark) = (old.ports[1], new.ports[0], slow_disk_mark(&old, 1));
     let _follower = follow(source, &new);
@@ -457,8 +457,7 @@ fn a_standby_of_a_member_that_lags_is_not_opened_until_it_has_all_writes() {
     for number in 0..300 {
         ask(old.ports[0], &format!("SET k{number} {}", "x".repeat(50_000))).unwrap();
     }
-    expect_refusal(&cut_over(source, to), 1, &["is as it was before"]);
-    fs::remove_file(mark).unwrap();
     wait_until("a cut-over", || cut_over(source, to).code == Some(0));
     assert_eq!(ask(to, "DBSIZE").unwrap(), Value::Int(300));
+    fs::remove_file(mark).unwrap();
 }
