@@ -57,6 +57,7 @@ mod shared_users;
 mod slow_disks;
 mod stage;
 mod staging;
+mod standby_stream;
 mod stuck_disk;
 mod three;
 mod tracking;

@@ -22,6 +22,7 @@ fn the_oracles_find_planted_bugs() {
         (Mutant::FollowsMovedKeys, "copy"),
         (Mutant::LagPassesForCurrent, "age"),
         (Mutant::OpensBeforeFence, "cut-over"),
+        (Mutant::ResumesAfterGap, "copy"),
     ] {
         let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
         let reshards = |case: &Case| case.following.iter().any(|it| it.reshards_at_ms.is_some());

@@ -52,18 +52,25 @@ pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
     while of_source.contains(&of_target[0]) {
         of_target.iter_mut().for_each(|offset_ms| *offset_ms += 1);
     }
+    // With the smallest backlog, a tool that resumes is served from disk. If the nodes read none, it copies anew.
+    let (backlog_size, reads_disk) =
+        Chance::new(seed, "following backlog", 0).pick(&[(1, false), (1, true), (16 << 20, true)]);
+    if !reads_disk {
+        config.limits.log_read_size = 0;
+    }
     let mut following = Following {
         source_nodes: sources * size,
         begins_sharded,
         reshards_at_ms: (sources > 1 && (!begins_sharded || chance.percent(60)))
             .then(|| moment_ms(chance, &config, &faults)),
         followed: chance.below(size as u64) as usize,
-        backlog_size: if overflows { 1 } else { 16 << 20 },
+        backlog_size: if overflows { 1 } else { backlog_size },
         value_size: if is_large { LARGE_SIZE / workload.workers } else { chance.pick(&[10, 1000]) },
         pause_ms: if is_large { 1500 } else { chance.pick(&[300, 800]) },
         timeout_ms: chance.pick(&[None, Some(2000), Some(3000), Some(5000)]),
         cut_overs_ms: Vec::new(),
         faults: Vec::new(),
+        standby: None,
     };
     // A cut-over gets far only if the copy is complete and current, which needs calm.
     let cut_overs = if chance.percent(25) {
@@ -177,7 +184,7 @@ fn add_tool_faults(
 fn draw_tool_fault(chance: &mut Chance, config: &Config, tool: Tool, at_ms: u64) -> ToolFault {
     use ToolFaultKind::{CutOff, Freeze, Kill, KillWithLateRequests, Reset};
     let words: &[&str] = match tool {
-        Tool::CutOver => &["START", "STOP"],
+        Tool::CutOver | Tool::Demote => &["START", "STOP"],
         Tool::Follow => &["APPLY", "DISCARD", "PSYNC", "STAGE", "SWEEP", "SWITCH", "SYNCED"],
     };
     let node = chance.below(config.nodes as u64) as usize;
