@@ -45,6 +45,8 @@ use writer::Writer;
 
 /// Number of the latest events that are held in memory.
 const EVENTS_MAX: u32 = 200_000;
+/// An event this long before the latest one may be a part of the same mistake.
+const NEAR_MS: u64 = 60_000;
 const UNCHANGED: &str = "nothing was changed";
 const SINGLE_KEYS: &str =
     "For an overwritten key, or a few deleted ones, use --changes --match KEY";
@@ -111,6 +113,9 @@ impl Undo<'_> {
         loop {
             let chosen = session.choose(&incidents, name.as_deref())?;
             let mut plan = session.plan(chosen).map_err(|failure| failure.and(UNCHANGED))?;
+            if name.is_none() && !self.changes {
+                plan.notes.extend(session.note_on_neighbours(&incidents, chosen));
+            }
             if self.yes || self.dry_run {
                 let left = session.carry_out(&mut plan, self.dry_run, listed)?;
                 return strict::check(self.strict, left);
@@ -119,7 +124,10 @@ impl Undo<'_> {
             match self.ask()? {
                 Some(other) => name = Some(other),
                 None => {
-                    return strict::check(self.strict, session.carry_out(&mut plan, false, listed)?);
+                    return strict::check(
+                        self.strict,
+                        session.carry_out(&mut plan, false, listed)?,
+                    );
                 }
             }
         }
@@ -198,6 +206,21 @@ impl Session<'_> {
             Failure::Refused(format!(
                 "there is no event {name} to undo; name one from the list{form}"
             ))
+        })
+    }
+
+    /// Names other incidents that the user may have meant too, such as the first half of a deletion that has paused.
+    fn note_on_neighbours(&self, all: &[Incident<'_>], chosen: &Incident<'_>) -> Option<String> {
+        let since_ms = time_of(chosen.first().stamp).saturating_sub(NEAR_MS);
+        let near = all
+            .iter()
+            .rev()
+            .filter(|one| !std::ptr::eq(*one, chosen) && time_of(one.first().last()) >= since_ms);
+        let names = Vec::from_iter(
+            near.take(self.flags.limit as usize).map(|one| name_of(one.parts[0], &self.shards)),
+        );
+        (!names.is_empty()).then(|| {
+            format!("Other events at about that time or later need --event: {}", names.join(", "))
         })
     }
 
