@@ -173,6 +173,16 @@ fn a_time_is_found_also_in_the_cluster_before_a_restore() {
     }
     restore(&mut nodes, &archive, &[]);
     check(&nodes, 0, &["DBSIZE = 21"]);
+    for round in 1..=2 {
+        check(&nodes, 0, &[&format!("INCR round = {round}")]);
+        lose_disks(&mut nodes);
+        let file = path(&nodes, &format!("backup-{round}"));
+        assert!(
+            run(&["backup", &archive, &file, "--before", "end"]).stdout.contains("--with-users")
+        );
+        restore(&mut nodes, &file, &[]);
+    }
+    check(&nodes, 0, &["GET round = 2"]);
 }
 
 #[test]
@@ -271,7 +281,9 @@ fn a_damaged_or_missing_file_is_named_and_nothing_is_restored() {
         let expect = || {
             expect_refusal(&quorate(&["verify", &archive]), 2, &[name]);
             expect_refusal(&quorate(&["restore", &archive, "--data", &data(&nodes)]), 2, &[name]);
-            assert_eq!(fs::read_dir(nodes.directory(0)).into_iter().flatten().count(), 0);
+            assert!(
+                !nodes.directory(0).exists() || files(&nodes.directory(0), "checkpoint").is_empty()
+            );
         };
         let mut damaged = intact.clone();
         damaged[intact.len() / 2] ^= 1;

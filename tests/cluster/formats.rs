@@ -132,6 +132,7 @@ pub(super) fn records_of(file: &str) -> Vec<((u8, String), Option<String>)> {
     let told = |db: u8, record: Record<'_>| ((db, text(record.key)), record.value.map(text));
     let (mut all, mut reader) = (Vec::new(), BackupReader::default());
     let read = read_backup(&fs::read(file).expect("a backup"), |entry| match entry {
+        Entry::Record(Record { db: Db::USERS, key: node::lineage::KEY, .. }) => {}
         Entry::Record(record) => all.push(told(record.db.number(), record)),
         Entry::Strong(part) => match reader.take(part).expect("a part of an image") {
             Piece::Begin(_) => all.clear(),

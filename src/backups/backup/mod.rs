@@ -37,6 +37,7 @@ use log::{
     Entry,
     backup::{self, Sizes, Writer},
 };
+use node::lineage;
 use serde_json::json;
 use tool::{
     Failure,
@@ -55,7 +56,7 @@ pub use recovery::Before;
 pub(crate) use replay::{FinalState, MEMORY_MAX, Replayer};
 use replayed::write_replayed;
 pub(crate) use shard_part::ShardPart;
-use sources::{Group, Source};
+use sources::{Histories, Source};
 
 /// The ACL rules that allow all requests that `--from` sends.
 const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
@@ -101,7 +102,7 @@ impl Backup<'_> {
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
         let (begun_ms, mut skipped) = (now_ms(), Vec::new());
-        let groups = self.find_history(&mut skipped)?;
+        let Histories { groups, replaced } = self.find_history(&mut skipped)?;
         let origin = match (&self.before, &self.dir) {
             (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
             (None, Some(dir)) => Origin::Directory(dir, Box::new(replay_directory(dir, &output)?)),
@@ -119,11 +120,11 @@ impl Backup<'_> {
             contents.record_entry(entry)?;
             writer.push(entry)
         };
-        self.accounts(&origin)?
-            .iter()
-            .flat_map(|all| all.entries(begun_ms))
-            .try_for_each(&mut push)
-            .map_err(failed)?;
+        let (parents, accounts) = (lineage::encode(&replaced), self.accounts(&origin)?);
+        let first = (!replaced.is_empty())
+            .then(|| account_entry(lineage::KEY, parents.as_bytes(), begun_ms));
+        let users = accounts.iter().flat_map(|all| all.entries(begun_ms));
+        first.into_iter().chain(users).try_for_each(&mut push).map_err(failed)?;
         let (origin, complete) = self.write(origin, &output, push)?;
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
@@ -163,15 +164,18 @@ impl Backup<'_> {
     }
 
     /// Returns the copies of the history if `--before` needs them.
-    fn find_history(&self, skipped: &mut Vec<String>) -> Result<Vec<Group>, Failure> {
+    fn find_history(&self, skipped: &mut Vec<String>) -> Result<Histories, Failure> {
         match (&self.before, &self.dir) {
             (Some(before), Some(dir)) => sources::find_in(dir, before.time_ms(), skipped),
-            (Some(_), None) => sources::find(None, self.from.as_deref(), self.login, skipped),
+            (Some(_), None) => {
+                let groups = sources::find(None, self.from.as_deref(), self.login, skipped)?;
+                Ok(Histories { groups, replaced: Vec::new() })
+            }
             (None, Some(dir)) if Archive::has_root_at(dir)? => Err(Failure::Refused(format!(
                 "{} is an archive: recover it with `quorate restore`, or add --before end or --before TIME",
                 dir.display()
             ))),
-            (None, _) => Ok(Vec::new()),
+            (None, _) => Ok(Histories::default()),
         }
     }
 

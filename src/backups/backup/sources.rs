@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use base::shards::ShardId;
+use base::{members::ClusterIdentity, shards::ShardId};
 use client::{
     BUSY_TIMEOUT, ConnectOptions, Connection, LazyOptions, Remote, Target, Targets,
     members_by_shard,
@@ -30,6 +30,13 @@ const USER_RULES: &str = "%R~* &* alldbs +info +status +shards|json +snapshot +h
 pub(crate) const REREADS_MAX: usize = 5;
 /// The pause before the files are read again. A node logs its commit index within a heartbeat.
 pub(crate) const READ_PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(crate) struct Histories {
+    pub(crate) groups: Vec<Group>,
+    /// For a whole archive, the clusters that a restore of these histories replaces.
+    pub(crate) replaced: Vec<ClusterIdentity>,
+}
 
 /// The members of one shard, or of a cluster without shards. Each has a copy of the same log.
 pub(crate) struct Group {
@@ -65,7 +72,7 @@ pub(crate) fn find(
     skipped: &mut Vec<String>,
 ) -> Result<Vec<Group>, Failure> {
     if let Some(dir) = dir {
-        return find_in(dir, None, skipped);
+        return Ok(find_in(dir, None, skipped)?.groups);
     }
     let from = Targets::parse(from.unwrap_or_default())?;
     let options = login()?.for_targets(&from)?.required(true);
@@ -95,10 +102,11 @@ pub(super) fn find_in(
     dir: &Path,
     time_ms: Option<u64>,
     skipped: &mut Vec<String>,
-) -> Result<Vec<Group>, Failure> {
+) -> Result<Histories, Failure> {
     let own = Source::Folder(dir.to_owned());
     if !s3::Address::is_s3(dir) && !own.open().map_err(Failure::Refused)?.1.is_empty() {
-        return Ok(vec![Group { shard: None, is_first: false, sources: vec![own] }]);
+        let groups = vec![Group { shard: None, is_first: false, sources: vec![own] }];
+        return Ok(Histories { groups, replaced: Vec::new() });
     }
     let archive = Archive::open(dir)?;
     for text in archive.unreadable.iter().map(|why| format!("a copy is left out: {why}")) {

@@ -32,7 +32,7 @@ use client::{
 };
 use data::export::Dialect;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError};
-use node::backup::STRONG_DATABASES_KEY;
+use node::{backup::STRONG_DATABASES_KEY, lineage};
 use os::{Directory, NodeError};
 use serde_json::json;
 use tool::{
@@ -181,7 +181,11 @@ impl Restore<'_> {
             CheckpointWriter::begin_restored(&mut directory, backup.contents.extension())?;
         let mut progress = Progress::new("writing");
         let mut write = |entry: Entry<'_>| match entry {
-            Entry::Record(Record { db: Db::USERS, .. }) if !has_users => Ok(()),
+            Entry::Record(Record { db: Db::USERS, key, .. })
+                if !has_users && key != lineage::KEY =>
+            {
+                Ok(())
+            }
             _ => Ok(checkpoint.push(&mut directory, entry)?),
         };
         backup.walk(&mut write, &mut |offset| progress.bytes(offset, backup.input.size))?;

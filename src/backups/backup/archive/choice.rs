@@ -7,7 +7,10 @@ use base::{members::ClusterIdentity, shards::ShardId};
 use tool::{Failure, output::warn};
 
 use super::{Archive, cluster::Cluster};
-use crate::{backup::sources::Group, points};
+use crate::{
+    backup::sources::{Group, Histories},
+    points,
+};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wanted {
@@ -21,17 +24,25 @@ pub(crate) struct Wanted {
 
 impl Archive {
     /// Returns the copies of each shard of the wanted cluster.
-    pub(crate) fn groups(&self, wanted: Wanted) -> Result<Vec<Group>, Failure> {
+    pub(crate) fn groups(&self, wanted: Wanted) -> Result<Histories, Failure> {
+        let chosen = self.choose(wanted)?;
+        let replaced =
+            Vec::from_iter(self.relatives(&chosen).iter().map(|cluster| cluster.identity));
         let group = |cluster: &Cluster| Group {
             shard: None,
             is_first: cluster.shard() == ShardId::FIRST,
             sources: cluster.ranked().iter().map(|copy| copy.source.clone()).collect(),
         };
-        Ok(self.choose(wanted)?.into_iter().map(group).collect())
+        Ok(Histories { groups: chosen.into_iter().map(group).collect(), replaced })
     }
 
     /// Returns the shards of the wanted cluster in the order of their ids, including removed ones. There is at least one.
     pub(super) fn choose(&self, wanted: Wanted) -> Result<Vec<&Cluster>, Failure> {
+        for name in &self.unformed {
+            warn(format_args!(
+                "{name} is left out: its log is missing, or ends before a cluster has formed"
+            ));
+        }
         let all = self.candidates(wanted);
         let mut current = all.clone();
         current.retain(|old| !all.iter().any(|new| replaces(new, old)));

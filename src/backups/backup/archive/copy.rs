@@ -2,7 +2,11 @@
 //!
 //! Errors are texts that begin with the name of the copy.
 
-use std::{cell::OnceCell, fmt::Display, ops::ControlFlow};
+use std::{
+    cell::{Cell, OnceCell},
+    fmt::Display,
+    ops::ControlFlow,
+};
 
 use base::{
     members::ClusterIdentity,
@@ -64,22 +68,22 @@ impl LogCopy {
         }
         let home = listing.home().cloned();
         let home = home.ok_or_else(|| named(&source, "its identity file is missing or damaged"))?;
-        let (mut parents, mut error) = (Parents::default(), None);
+        let (mut parents, mut found) = (Parents::default(), Err(no_origin(&source, &listing)));
         for origin in listing.origins().into_iter().rev() {
-            match identify(&mut files, &listing, origin, &mut parents) {
-                Ok(logged) => {
-                    let configured =
-                        || ClusterIdentity::from_bits(home.configuration.as_ref()?.formed);
-                    let Some(identity) = logged.or_else(configured) else {
-                        return error.map_or(Ok(None), Err);
-                    };
-                    let (has_had_shards, end) = (listing.has_had_shards(), OnceCell::new());
-                    return Ok(Some(Self { source, home, identity, parents, has_had_shards, end }));
-                }
-                Err(found) => error = error.or(Some(describe(&source, found))),
+            found = identify(&mut files, &listing, origin, &mut parents)
+                .map_err(|e| describe(&source, e));
+            if found.is_ok() {
+                break;
             }
         }
-        Err(error.unwrap_or_else(|| no_origin(&source, &listing)))
+        let identity = match &source {
+            Source::S3(archive) => Some(archive.identity()),
+            Source::Folder(_) | Source::Node(_) => {
+                found?.or_else(|| ClusterIdentity::from_bits(home.configuration.as_ref()?.formed))
+            }
+        };
+        let (has_had_shards, end) = (listing.has_had_shards(), OnceCell::new());
+        Ok(identity.map(|identity| Self { source, home, identity, parents, has_had_shards, end }))
     }
 
     /// Returns the last position that is marked as committed, with the time of the last entry.
@@ -167,6 +171,9 @@ impl LogCopy {
             .read(&mut files, origin, &mut take, &mut show)
             .map_err(|e| describe(&self.source, e))?;
         taken.map_err(|malformed| named(&self.source, malformed))?;
+        if self.source.uploaded().is_some_and(|proof| strong.commit_index() < proof.position) {
+            return Err(named(&self.source, "its log ends earlier than its manifest says"));
+        }
         if strong.has_gap() || strong.version(self.home.slots).is_none() {
             return Err(named(&self.source, "it has no complete snapshot of the strong databases"));
         }
@@ -182,10 +189,11 @@ impl LogCopy {
         let (mut files, timeline) = self.source.open().map_err(|why| named(&self.source, why))?;
         let mut progress = Progress::new("reading");
         let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);
+        let complete_ms = self.source.uploaded().map_or(0, |proof| proof.time_ms);
         match timeline.recover(
             &mut files,
             point,
-            0,
+            complete_ms,
             &mut |change| visit(Item::Change(change)),
             &mut show,
         ) {
@@ -206,20 +214,22 @@ fn identify(
     mut origin: Origin,
     parents: &mut Parents,
 ) -> Result<Option<ClusterIdentity>, ReadError> {
-    // A restored checkpoint is older than its cluster.
-    if origin == Origin::Checkpoint(Seq(1)) {
-        listing.read_first_frame(files, origin, &mut |entry| parents.take(entry))?;
-        origin = Origin::Beginning;
-    }
-    let mut found = None;
+    let found = Cell::new(None);
     let mut look = |_, entry: Entry<'_>| {
         parents.take(entry);
         let Entry::Cluster { identity } = entry else { return ControlFlow::Continue(()) };
-        found = Some(identity);
+        found.set(Some(identity));
         ControlFlow::Break(())
     };
-    listing.read(files, origin, &mut look, &mut |_| {})?;
-    Ok(found)
+    // A restored checkpoint is older than its cluster, whose identity is then in the log.
+    if origin == Origin::Checkpoint(Seq(1)) {
+        listing.read_first_frame(files, origin, &mut |entry| _ = look(Seq(1), entry))?;
+        origin = Origin::Beginning;
+    }
+    if found.get().is_none() {
+        listing.read(files, origin, &mut look, &mut |_| {})?;
+    }
+    Ok(found.get())
 }
 
 fn is_data(change: Change<'_>) -> bool {

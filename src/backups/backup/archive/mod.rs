@@ -24,7 +24,7 @@ mod verify;
 use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
 
 use base::shards::ShardId;
-use log::{Disk as _, header::Kind};
+use log::{Disk as _, Home, header::Kind};
 use os::{Directory, S3Archive};
 use tool::{Failure, files::S3Object, output::escape_controls};
 
@@ -42,6 +42,8 @@ pub(crate) struct Archive {
     clusters: Vec<Cluster>,
     /// What is wrong with each copy whose cluster is unknown.
     pub(super) unreadable: Vec<String>,
+    /// The folders of nodes that end before their cluster has formed.
+    unformed: Vec<String>,
 }
 
 impl Archive {
@@ -66,15 +68,21 @@ impl Archive {
     /// Lists the copies, and reads the beginning of each. `path` may also be a single copy.
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
         let (mut copies, mut unreadable) = (BTreeMap::<u64, Vec<LogCopy>>::new(), Vec::new());
+        let mut unformed = Vec::new();
         for source in list(path)? {
-            match LogCopy::open(source) {
+            match LogCopy::open(source.clone()) {
                 Ok(Some(copy)) => copies.entry(copy.identity.to_bits()).or_default().push(copy),
+                Ok(None)
+                    if source.files().is_ok_and(|mut files| Home::read(&mut files).is_some()) =>
+                {
+                    unformed.push(source.name())
+                }
                 Ok(None) => {}
                 Err(why) => unreadable.push(why),
             }
         }
         let clusters = copies.into_values().map(Cluster::new).collect();
-        Ok(Self { name: escape_controls(path.display()), clusters, unreadable })
+        Ok(Self { name: escape_controls(path.display()), clusters, unreadable, unformed })
     }
 
     /// Returns the shard whose folder was named, if that is one of several.

@@ -324,9 +324,10 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Whether a cluster that had formed by this time has no entry from then on, as when it is idle.
+/// Whether a cluster had formed by this time, and its history does not reach it. In a directory it may just be idle.
 fn ends_before(cluster: &Cluster, time_ms: u64) -> bool {
     cluster.identity.formed_ms() < time_ms
+        && cluster.complete_until_ms() < Some(time_ms)
         && cluster.copies.iter().all(|copy| copy.end().is_ok_and(|end| end.time_ms < Some(time_ms)))
 }
 
