@@ -125,7 +125,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The archive of {{ $labels.instance }} lacks the latest writes"
-          runbook: docs/operate/backups.md#history
+          runbook: docs/operate/disasters.md#keep-an-archive
 
       - alert: QuorateStandbyBehind
         expr: quorate_problem{problem="standby_behind"} == 1
@@ -133,7 +133,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The standby of which {{ $labels.instance }} is a node has an old copy, or none"
-          runbook: docs/operate/disasters.md
+          runbook: docs/operate/disasters.md#keep-a-standby
 
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1

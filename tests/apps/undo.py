@@ -1,4 +1,4 @@
-"""Flushes a BullMQ queue under load, and recovers it with the commands of docs/operate/undo.md.
+"""Flushes a BullMQ queue under load, and recovers it with the commands of docs/operate/disasters.md.
 
 The producers and a slow worker keep running. Every job that was acknowledged must run, whether it was added before the
 flush or afterwards, when BullMQ uses the same job ids again.
@@ -25,7 +25,7 @@ from support.cluster import Cluster, Failed, temporary_machine
 from support.resp import ask
 
 TITLE = "undoing a flush"
-PAGE = HERE.parent.parent / "docs" / "operate" / "undo.md"
+PAGE = HERE.parent.parent / "docs" / "operate" / "disasters.md"
 # How many jobs are added before the flush, and between the flush and the recovery.
 JOBS_PER_STEP = 300
 SLOW_WORKER = dict(CONCURRENCY="2", JOB_MS="30")
@@ -36,18 +36,17 @@ class Recovery:
     def __init__(self, quorate: str, place: Path, ports: list[int]) -> None:
         self.quorate, self.place, self.ports = quorate, place, ports
         page = PAGE.read_text().replace("db1:9000", f"127.0.0.1:{ports[0]}")
-        self.commands = re.findall(r"^\$ quorate (.*)", page, re.MULTILINE)
+        self.commands = re.findall(r"^\$ quorate (undo .*)", page, re.MULTILINE)
 
-    def step(self, part: str, before: str = "") -> str:
-        """Runs the page's next command, which must contain `part`. Returns its output."""
-        command = re.sub(r"--before \S+", f"--before {before}", self.commands.pop(0))
+    def step(self, part: str) -> None:
+        """Runs the page's next `undo`, which must contain `part`."""
+        command = self.commands.pop(0)
         if part not in command:
             raise Failed(f"the page has `{command}` in place of a command with {part}")
         words = [self.quorate, *shlex.split(command)]
         done = subprocess.run(words, cwd=self.place, capture_output=True, text=True, timeout=STEP_SECONDS)
         if done.returncode:
             raise Failed(f"`quorate {command}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
-        return done.stdout
 
     def application(self, name: str, ports: list[int], **variables: str) -> AbstractContextManager[object]:
         variables |= dict(ROLE=name, PORTS=" ".join(map(str, ports)))
@@ -70,10 +69,8 @@ class Recovery:
         self.add_jobs()
         ask(self.ports[2], "FLUSHALL")
         self.add_jobs()
-        suggested = re.search(r"--before (\S+)", self.step("history"))
-        self.step("backup", suggested[1] if suggested else "")
-        for part in ("--dry-run", "--missing-only", "DBSIZE", "--into-db"):
-            self.step(part)
+        self.step("--exclude")
+        self.step("--into-db")
 
     def run(self) -> str:
         with self.application("slow", self.ports[1:], **SLOW_WORKER):
@@ -92,7 +89,6 @@ class Recovery:
                     wait("the acknowledged jobs", lambda: not lost())
                 except Failed:
                     raise Failed(f"BullMQ lost {len(lost())} of {len(acknowledged)} jobs") from None
-        self.step("FLUSHDB")
         recovered = self.jobs("done", "extra").keys() - self.jobs("done", "slow", "fast").keys()
         reused = len(acknowledged) - len(set(acknowledged.values()))
         counts = f"{len(recovered)} were recovered, {reused} ids were used twice"

@@ -1,5 +1,5 @@
-//! Replays `docs/operate/undo.md` after a flush under load, and `docs/operate/slow.md` with each cause planted.
-//! `tests/apps/undo.py` replays the first page with BullMQ.
+//! Replays the mistakes of `docs/operate/disasters.md` under load, and `docs/operate/slow.md` with each cause planted.
+//! `tests/apps/undo.py` replays the first with BullMQ.
 
 use std::{
     collections::VecDeque,
@@ -22,7 +22,7 @@ use super::{
     shards_page::is_shown,
 };
 
-const UNDO: &str = include_str!("../../docs/operate/undo.md");
+pub(super) const DISASTERS: &str = include_str!("../../docs/operate/disasters.md");
 const SLOW: &str = include_str!("../../docs/operate/slow.md");
 const NODES: [&str; 3] = ["db1:9000", "db2:9000", "db3:9000"];
 /// Three quarters of the delay in `slow_disk.c`.
@@ -31,47 +31,63 @@ const SLOW_DISK_MS: f64 = 112.0;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The commands of a page that have not been replayed yet, each with the output that the page shows.
-struct Page {
+pub(super) struct Page {
     steps: VecDeque<(&'static str, &'static str)>,
-    /// The local addresses of [`NODES`].
-    addresses: Vec<String>,
-    /// The value of `--before` that the last command has suggested.
-    before: String,
-    folder: TempDir,
+    /// Words of the page, such as addresses, and what stands for them in the test.
+    pub(super) replacements: Vec<(&'static str, String)>,
+    /// The environment and the working directory of the commands.
+    pub(super) variables: Vec<(&'static str, String)>,
+    pub(super) folder: TempDir,
 }
 
 impl Page {
     fn new(text: &'static str, nodes: &Nodes) -> Self {
+        Self::with_hosts(text, &NODES, &nodes.ports)
+    }
+
+    pub(super) fn with_hosts(text: &'static str, hosts: &[&'static str], ports: &[u16]) -> Self {
         let blocks = text.split("```").skip(1).step_by(2);
         let steps = blocks.flat_map(|block| block.split("\n$ quorate ").skip(1));
+        let addresses = ports.iter().map(|port| format!("localhost:{port}"));
         Self {
             steps: steps.map(|step| step.split_once('\n').unwrap_or((step, ""))).collect(),
-            addresses: nodes.ports.iter().map(|port| format!("localhost:{port}")).collect(),
-            before: String::new(),
+            replacements: hosts.iter().copied().zip(addresses).collect(),
+            variables: Vec::new(),
             folder: tempfile::tempdir().expect("a folder"),
         }
     }
 
-    /// Runs the next command, which must contain `part` and succeed. Returns its output, with the page's node names.
+    pub(super) fn localize(&self, text: &str) -> String {
+        self.replacements
+            .iter()
+            .fold(text.to_owned(), |text, (word, local)| text.replace(word, local))
+    }
+
+    /// Returns a shell that runs `script`, in which `$0` is the program.
+    pub(super) fn shell(&self, script: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).current_dir(self.folder.path());
+        shell.envs(self.variables.iter().cloned());
+        shell
+    }
+
+    /// Runs the program, and returns its output. Both `arguments` and the output have the page's node names.
+    pub(super) fn output(&self, arguments: &str) -> Result<String, String> {
+        let line = self.localize(arguments);
+        let script = format!("timeout {} \"$0\" 2>&1 {line}", PATIENCE.as_secs());
+        let output = self.shell(&script).output().expect("a shell");
+        let mut printed = String::from_utf8(output.stdout).expect("text");
+        self.replacements.iter().for_each(|(word, local)| printed = printed.replace(local, word));
+        println!("$ quorate {line}\n{printed}");
+        if output.status.success() { Ok(printed) } else { Err(printed) }
+    }
+
+    /// Runs the next command, which must contain `part` and succeed. Returns its output.
     fn attempt(&self, part: &str) -> String {
         let (command, _) = *self.steps.front().expect("another command");
         assert!(command.contains(part), "{command}");
-        let mut line = match command.split_once("--before ") {
-            Some((head, _)) => format!("{head}--before {}", self.before),
-            // The page shows replies as they appear at a terminal.
-            None => command.replace("cli ", "cli --no-raw "),
-        };
-        let names = || NODES.iter().zip(&self.addresses);
-        names().for_each(|(name, address)| line = line.replace(name, address));
-        let script = format!("timeout {} \"$0\" {line} 2>&1", PATIENCE.as_secs());
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_quorate")]).current_dir(self.folder.path());
-        let output = shell.output().expect("a shell");
-        let mut printed = String::from_utf8(output.stdout).expect("text");
-        names().for_each(|(name, address)| printed = printed.replace(address, name));
-        println!("$ quorate {line}\n{printed}");
-        assert!(output.status.success(), "{line}");
-        printed
+        // The page shows replies as they appear at a terminal.
+        self.output(&command.replace("cli ", "cli --no-raw ")).expect(command)
     }
 
     /// Whether the output has all lines that the page shows for the next command, apart from their numbers.
@@ -80,18 +96,11 @@ impl Page {
         shown.lines().all(|shown| printed.lines().any(|line| is_shown(line, shown)))
     }
 
-    /// Runs the next command once, whatever it prints.
-    fn run_unchecked(&mut self, part: &str) -> String {
-        let printed = self.attempt(part);
-        self.advance(&printed);
-        printed
-    }
-
     /// Runs the next command once. It must print what the page shows.
-    fn run(&mut self, part: &str) -> String {
+    pub(super) fn run(&mut self, part: &str) -> String {
         let printed = self.attempt(part);
         assert!(self.shows(&printed), "the page shows:\n{}", self.steps[0].1);
-        self.advance(&printed);
+        self.steps.pop_front();
         printed
     }
 
@@ -101,17 +110,10 @@ impl Page {
             let printed = self.attempt(part);
             self.shows(&printed) && names_cause(&printed)
         });
-        self.advance("");
-    }
-
-    fn advance(&mut self, printed: &str) {
         self.steps.pop_front();
-        if let Some((_, rest)) = printed.split_once("--before ") {
-            self.before = rest.chars().take_while(|letter| !letter.is_whitespace()).collect();
-        }
     }
 
-    fn finish(self) {
+    pub(super) fn finish(&self) {
         assert_eq!(self.steps.front(), None, "this command is not replayed");
     }
 }
@@ -177,12 +179,12 @@ impl Drop for Load {
     }
 }
 
-/// Replays the page about mistakes. With shards, `quorate history` prints one more column than the page shows.
-fn undo_mistakes(nodes: &Nodes, has_shards: bool) {
+fn undo_mistakes(nodes: &Nodes) {
     const WRITERS: usize = 6;
-    let list = if has_shards { Page::run_unchecked } else { Page::run };
+    let section =
+        DISASTERS.split("\n## ").find(|it| it.starts_with("A mistake")).expect("a section");
     let key = |writer: usize, number: usize| format!("user:{}", 100 + number * WRITERS + writer);
-    let (mut page, mut client) = (Page::new(UNDO, nodes), nodes.client(2));
+    let (mut page, mut client) = (Page::new(section, nodes), nodes.client(2));
     assert_eq!(client.ask("MSET user:1 old user:17 right bull:mail:id 70"), "OK");
     let writers: [Load; WRITERS] = std::array::from_fn(|writer| {
         let request = move |number| format!("SET {} kept", key(writer, number));
@@ -193,11 +195,7 @@ fn undo_mistakes(nodes: &Nodes, has_shards: bool) {
     assert_eq!(client.ask("MSET user:1 new bull:mail:wait 1"), "OK");
     writers.iter().for_each(|writer| writer.wait_for_more(5));
 
-    assert!(list(&mut page, "history").contains("FLUSHALL by \"default\" from 127.0.0.1:"));
-    page.run("backup");
-    page.run("--dry-run");
-    assert_eq!(client.ask("EXISTS user:17"), "0");
-    page.run("--missing-only");
+    assert!(page.run("--exclude").contains("FLUSHALL by \"default\" from 127.0.0.1:"));
     for (writer, load) in writers.into_iter().enumerate() {
         let keys = Vec::from_iter((0..load.acknowledged()).map(|number| key(writer, number)));
         let lost = keys.iter().zip(client.table(&keys)).find(|(_, value)| value != "kept");
@@ -206,32 +204,29 @@ fn undo_mistakes(nodes: &Nodes, has_shards: bool) {
     let replies = ["GET user:1", "GET user:17", "EXISTS bull:mail:id"].map(|it| client.ask(it));
     assert_eq!(replies, ["new", "right", "0"]);
 
-    page.run("DBSIZE");
     page.run("--into-db");
     let mut spare = nodes.client(1);
     let replies = ["SELECT 9", "DBSIZE", "GET bull:mail:id"].map(|it| spare.ask(it));
     assert_eq!(replies, ["OK", "1", "70"]);
-    page.run("FLUSHDB");
+    assert_eq!(spare.ask("FLUSHDB"), "OK");
     assert_eq!([spare.ask("DBSIZE"), client.ask("GET bull:mail:wait")], ["0", "1"]);
 
     assert_eq!(client.ask("SET user:17 wrong"), "OK");
-    list(&mut page, "history");
-    page.run("backup");
-    page.run("restore");
+    page.run("--changes");
     assert_eq!(client.ask("GET user:17"), "right");
     page.finish();
 }
 
 #[test]
 fn undoing_a_flush_under_load_loses_no_acknowledged_write() {
-    undo_mistakes(&Nodes::start(3), false);
+    undo_mistakes(&Nodes::start(3));
 }
 
 #[test]
 fn the_same_steps_undo_a_flush_of_two_shards() {
     let (first, second) = (Nodes::start(3), Nodes::start(1));
     add(&first, &second, 2);
-    undo_mistakes(&first, true);
+    undo_mistakes(&first);
 }
 
 /// Starts three nodes, of which the first leads. A node's disk is slow while its [`slow_disk_mark`] exists.

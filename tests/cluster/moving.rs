@@ -1,5 +1,4 @@
-//! Replays the commands of `docs/move/from-redis.md` and `docs/operate/standby.md`, and tests what a move checks and
-//! copies besides keys.
+//! Replays the commands of `docs/move/from-redis.md`, and tests what a move checks and copies besides keys.
 
 use std::{
     env, fs,
@@ -30,7 +29,10 @@ struct Page {
 impl Page {
     fn read(page: &str, hosts: &[(&str, u16)]) -> Self {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-        let mut text = fs::read_to_string(docs.join(page)).expect("a page");
+        Self::of(fs::read_to_string(docs.join(page)).expect("a page"), hosts)
+    }
+
+    fn of(mut text: String, hosts: &[(&str, u16)]) -> Self {
         for (host, port) in hosts {
             let usual = if host.starts_with("redis") { 6379 } else { 9000 };
             text = text.replace(&format!("-h {host}"), &format!("-p {port}"));
@@ -215,7 +217,7 @@ fn the_move_page_works_on_the_production_cluster() {
 
 #[test]
 fn source_and_target_have_their_own_authority_and_login() {
-    let [near, far] = [(); 2].map(|()| Page::read("operate/standby.md", &[]));
+    let [near, far] = [(); 2].map(|()| Page::of(String::new(), &[]));
     let (from, to) = (free_ports(1)[0], free_ports(1)[0]);
     let _nodes = [
         near.start_production_cluster(&[from], "--tls-clients optional"),
@@ -254,10 +256,18 @@ fn source_and_target_have_their_own_authority_and_login() {
 }
 
 #[test]
-fn the_standby_page_switches_regions_and_survives_the_loss_of_one() {
+fn import_switches_regions_and_survives_the_loss_of_one() {
+    const COMMANDS: &str = "```sh
+        quorate import redis://db1:9000 --to far1:9000 --follow --copy-users --timeout 0
+        quorate import redis://db1:9000 --to far1:9000 --cut-over
+        quorate import redis://far1:9000 --to db1:9000 --follow --replace-all
+        quorate import redis://far1:9000 --to db1:9000 --follow --timeout 0
+        quorate cli db1:9000 FOLLOW STATUS
+        quorate cli db1:9000 FOLLOW STOP
+        ```";
     let [near, mut far] = [(); 2].map(|()| Nodes::start_with(1, &ALL_STRONG));
     let ports = [near.ports[0], far.ports[0]];
-    let mut page = Page::read("operate/standby.md", &[("db1", ports[0]), ("far1", ports[1])]);
+    let mut page = Page::of(COMMANDS.to_owned(), &[("db1", ports[0]), ("far1", ports[1])]);
     let writer = Writer::start("RPUSH", "jobs", ports);
     let mut follower = page.follow(ports[1]);
     page.run("--cut-over");
