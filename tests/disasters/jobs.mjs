@@ -1,0 +1,49 @@
+// BullMQ for record.py. Each line of input is a request in JSON, and gets one line of output.
+
+import { createInterface } from 'node:readline';
+import { Queue, Worker } from 'bullmq';
+import { Redis } from 'ioredis';
+
+const QUEUE = '{mail}';
+// A request that is sent twice could add its job twice, so a connection is never reopened.
+const NO_RETRIES = { retryStrategy: null, maxRetriesPerRequest: null, enableReadyCheck: false, lazyConnect: true };
+const ignore = () => {};
+const queues = new Map();
+
+async function open(port, db) {
+  const name = `${port}/${db}`;
+  if (!queues.has(name)) {
+    const connection = new Redis({ host: '127.0.0.1', port, db, ...NO_RETRIES }).on('error', ignore);
+    connection.on('end', () => queues.delete(name));
+    await connection.connect();
+    // Opening a queue must not write, because the checks read through it.
+    queues.set(name, new Queue(QUEUE, { connection, skipMetasUpdate: true }).on('error', ignore));
+  }
+  return queues.get(name);
+}
+
+const actions = {
+  add: async (queue, number) => (await queue.add('job', { number }, { priority: number % 2 })).id,
+
+  list: async (queue) => (await queue.getJobs(['waiting', 'prioritized'])).map((job) => job.data.number),
+
+  async work(queue) {
+    const worker = new Worker(QUEUE, null, { connection: queue.opts.connection }).on('error', ignore);
+    const done = [];
+    for (let job; (job = await worker.getNextJob('token', { block: false })); ) {
+      await job.moveToCompleted('sent', 'token', false);
+      done.push(job.data.number);
+    }
+    await worker.close();
+    return done;
+  },
+};
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const { action, port, db, number } = JSON.parse(line);
+  try {
+    console.log(JSON.stringify({ result: await actions[action](await open(port, db), number) }));
+  } catch (error) {
+    console.log(JSON.stringify({ error: error.message }));
+  }
+}
