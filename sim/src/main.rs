@@ -189,6 +189,7 @@ impl Flags {
     fn options(&self) -> Options {
         let (mut with, mut without) = (Features::of(&self.with), Features::of(&self.without));
         with.add_if(Feature::Leases, self.leases);
+        with.add_if(Feature::Following, with.has(Feature::Standby));
         with.add_if(Feature::Members, self.members);
         with.add_if(Feature::Shards, self.shards || with.has_any(Features::NEED_SHARDS));
         if self.simulator == Simulator::Turmoil {
@@ -209,6 +210,9 @@ impl Flags {
             } else {
                 format!("--{} needs the event simulator: use --tier event", feature.name())
             });
+        }
+        if with.has(Feature::Standby) && with.has(Feature::MixedVersions) {
+            return Err("a standby needs the current protocol on both sides".to_owned());
         }
         let has_shards = with.has_any(&[Feature::Following, Feature::Shards]);
         if has_shards && operations.is_some() {

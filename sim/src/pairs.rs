@@ -36,7 +36,7 @@ const COMMANDS: &[(Feature, &str)] = &[
 ];
 
 /// What only the runs with several clusters have.
-const OF_SHARDS: &str = "shards, following, eviction, keyspace-events, partial isolations, \
+const OF_SHARDS: &str = "shards, following, standby, eviction, keyspace-events, partial isolations, \
     shard partitions, low disks, memory limits";
 /// What only the runs with membership changes have.
 const OF_MEMBERS: &str = "members, commands, dead machines, moves";
@@ -59,8 +59,9 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "these faults name a request or a client of the case, and a case with shards lists none",
     ),
     (OF_SHARDS, "clocks set", "a run would have to wait hours for keys to expire"),
+    ("standby", "mixed-versions", "a standby needs the current protocol on both sides"),
     (
-        "following",
+        "following, standby",
         "eviction, keyspace-events, queues, late writes",
         "their clients and oracles take all clusters for the shards of one, which no fence closes",
     ),

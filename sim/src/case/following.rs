@@ -1,4 +1,4 @@
-//! The part of a case in which `quorate import` follows one cluster into another, and cuts over.
+//! The part of a case in which one cluster follows another and takes over, with `quorate import` or as a standby.
 //!
 //! Such a case also has [`Shards`](super::Shards), for the size of its clusters and for what its writers do. The
 //! source's clusters come first.
@@ -17,6 +17,9 @@ pub struct Following {
     pub reshards_at_ms: Option<u64>,
     /// The node of the first cluster whose address the tool gets.
     pub followed: usize,
+    /// Whether that is its main port even if the source has shards or clients in cluster mode.
+    #[serde(default)]
+    pub names_main_port: bool,
     /// The `repl-backlog-size` of all nodes.
     pub backlog_size: usize,
     /// The size of the one value of each writer that never changes.
@@ -26,8 +29,38 @@ pub struct Following {
     /// The tool's `--timeout`.
     pub timeout_ms: Option<u64>,
     /// When cut-overs are tried, before the one after the faults. Each waits for the end of the one before.
+    /// The operator of a standby begins at the first of these times, or else after the faults.
     pub cut_overs_ms: Vec<u64>,
     pub faults: Vec<ToolFault>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
+}
+
+/// What happens to a target that is a standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standby {
+    /// Whether the source is cut off, so that the promotion is forced, and is demoted afterwards.
+    pub loses_source: bool,
+    /// Whether the source is promoted in the end.
+    pub switches_back: bool,
+    pub changes_users: bool,
+}
+
+/// The sides keep these names when they swap their roles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    Source,
+    Target,
+}
+
+impl Side {
+    #[must_use]
+    pub const fn other(self) -> Self {
+        match self {
+            Self::Source => Self::Target,
+            Self::Target => Self::Source,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,8 +75,11 @@ pub struct ToolFault {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tool {
+    /// With a standby, `quorate promote`.
     CutOver,
+    /// With a standby, a feeder.
     Follow,
+    Demote,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +108,9 @@ impl fmt::Display for Following {
         if let Some(at_ms) = self.reshards_at_ms {
             let verb = if self.begins_sharded { "loses" } else { "gains" };
             write!(f, "; the source {verb} a shard at {at_ms} ms")?;
+        }
+        if let Some(standby) = self.standby {
+            write!(f, "\n            {standby:?}")?;
         }
         self.faults.iter().try_for_each(|fault| write!(f, "\n            {fault}"))
     }

@@ -293,6 +293,8 @@ impl World<'_> {
             node.handle_open(now, link, origin);
             if proved {
                 node.handle_proved(link, &Proof::Member);
+            } else if self.net.ends[end].is_of_feeder {
+                node.handle_proved(link, &Proof::Feeder);
             }
         }
         let kind = match origin {

@@ -8,4 +8,5 @@ mod following;
 mod kills;
 mod page;
 mod shards;
+mod standby;
 mod torn;

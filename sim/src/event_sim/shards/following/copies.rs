@@ -1,4 +1,5 @@
 //! The oracles for the target's copy. They look into each node of the target after every turn that changes it.
+//! A source that has become a standby is checked in the same way.
 //!
 //! - C1: once a shard has had a complete copy, the keys of each writer are as the source had them after some step.
 //! - C2: a copy has every step that was acknowledged before the time that it claims to be synced to.
@@ -13,7 +14,7 @@ use raft::{Index, Position};
 
 use super::writers::{EXPIRING, Writer};
 use crate::{
-    case::{Case, FaultKind},
+    case::{Case, FaultKind, Side},
     event_sim::{World, shards::setup::MS},
     node_config::EPOCH_MS,
     oracle::{Failure, Kind, raft_log::digest_of_key},
@@ -58,18 +59,32 @@ impl Copies {
             if std::mem::replace(&mut self.seen[id], progress) == progress {
                 continue;
             }
-            if world.case.is_of_target(id) {
-                self.check_copy(world.case, id, node, writers)?;
-                self.check_age(world.case, id, tables, writers)?;
-            } else {
+            let is_copy = world.case.is_of_target(id) || tables.following().epoch() > 0;
+            let is_promoted = tables.following().epoch() > 0 && !tables.following().is_on();
+            if !is_copy || is_promoted {
                 for (number, writer) in owned(writers, tables) {
                     self.states
                         .entry((number, writer.step_in(tables)))
                         .or_insert_with(|| keys_of(writer, tables));
                 }
             }
+            if is_copy {
+                self.check_copy(world.case, id, node, writers)?;
+                self.check_age(world.case, id, tables, writers)?;
+            }
         }
         Ok(())
+    }
+
+    /// Whether each shard of the target has had a complete copy.
+    pub(super) fn has_been_complete(&self, case: &Case) -> bool {
+        case.nodes_of(Side::Target)
+            .all(|id| self.complete_at.contains_key(&(id / case.cluster_size())))
+    }
+
+    /// Returns the step of a writer with which the target was last seen open, or 0.
+    pub(super) fn opened_with(&self, writer: usize) -> u64 {
+        self.opened_with.get(&writer).copied().unwrap_or(0)
     }
 
     fn check_copy(
@@ -89,7 +104,10 @@ impl Copies {
         if is_complete && (node.raft().leads().is_none() || node.raft().last() == applied) {
             self.complete_at.entry(cluster).or_insert(applied.index);
         }
-        if !is_complete && self.complete_at.get(&cluster).is_none_or(|at| applied.index < *at) {
+        // A demoted cluster keeps its own keys until it has a copy.
+        let was_complete = tables.following().epoch() > 1
+            || self.complete_at.get(&cluster).is_some_and(|at| applied.index >= *at);
+        if !is_complete && !was_complete {
             return Ok(());
         }
         let is_overwritten = is_copying && self.may_overwrite;
@@ -127,7 +145,7 @@ impl Copies {
     ) -> Result<(), Failure> {
         let Some(synced_ms) = tables.following().synced_ms() else { return Ok(()) };
         self.checked.insert("runs with a copy of known age");
-        let time = earliest_time(case, synced_ms);
+        let time = earliest_time(case, case.side_of(id), synced_ms);
         for (_, writer) in owned(writers, tables) {
             let (step, tag) = (writer.step_before(time), &writer.tag);
             if writer.step_in(tables) < step {
@@ -158,12 +176,17 @@ impl Copies {
     }
 }
 
-/// Returns a node of the target whose copy is not young, even by the slowest clock. Once a shard is open, the copy is
-/// no longer fed.
-pub(super) fn stale_node(world: &World<'_>) -> Option<usize> {
-    let mut nodes = (0..world.hosts.len()).filter(|id| world.case.is_of_target(*id));
+/// Returns a node of this side whose copy is not young, even by the slowest clock. Once a cut-over has opened a shard,
+/// the copy is no longer fed.
+pub(super) fn stale_node(world: &World<'_>, side: Side) -> Option<usize> {
+    let mut nodes = world
+        .case
+        .nodes_of(side)
+        .filter(|id| world.case.is_of_target(*id) || has_slots(world, *id));
     let tables = |id| Some(&world.node(id)?.store().strong);
-    if nodes.clone().filter_map(tables).any(|it| it.has_followed() && !it.following().is_on()) {
+    let is_cut_over =
+        |it: &Tables| it.has_followed() && !it.following().is_on() && it.following().epoch() == 0;
+    if nodes.clone().filter_map(tables).any(is_cut_over) {
         return None;
     }
     let now_ms = nodes.clone().map(|id| world.now(id).wall_ms).min()?;
@@ -172,19 +195,25 @@ pub(super) fn stale_node(world: &World<'_>) -> Option<usize> {
     })
 }
 
-/// Describes how the leaders of the target differ from the state after a cut-over: they are open, and have the source's
-/// libraries and its strings without an expiry time, whoever wrote them.
-pub(super) fn unequal(world: &World<'_>) -> Option<String> {
+/// Describes how the leaders of the side `open` differ from the state after a cut-over: they are open, and have the other
+/// side's libraries and its strings without an expiry time, whoever wrote them. A standby also has the same users.
+pub(super) fn unequal(world: &World<'_>, open: Side) -> Option<String> {
     let mut sides = [Keys::new(), Keys::new()];
     for first in (0..world.hosts.len()).step_by(world.case.cluster_size()) {
         let Some(leader) = world.leader_of(first).and_then(|id| world.node(id)) else {
             return Some(format!("the cluster of n{first} has no leader"));
         };
-        let (tables, is_target) = (&leader.store().strong, world.case.is_of_target(first));
-        if is_target && tables.following().is_on() {
+        let (tables, side) = (&leader.store().strong, world.case.side_of(first));
+        if side == open && tables.following().is_on() {
             return Some(format!("the cluster of n{first} still follows"));
         }
-        let keys = &mut sides[usize::from(is_target)];
+        let keys = &mut sides[side as usize];
+        if tables.following().epoch() > 0 {
+            // As in Redis, the rule `reset` adds this flag, which has no effect.
+            let rules =
+                |line: &Vec<u8>| line.escape_ascii().to_string().replace(" sanitize-payload", "");
+            keys.extend(leader.users().iter().map(|line| (rules(line), 0)));
+        }
         for (db, record) in
             tables.records().filter(|(_, it)| !it.is_collection && it.expires_at_ms.is_none())
         {
@@ -197,8 +226,8 @@ pub(super) fn unequal(world: &World<'_>) -> Option<String> {
     difference(&sides[0], &sides[1]).map(|key| format!("source and target differ in {key}"))
 }
 
-/// Returns the earliest time of the run at which a wall clock of the target may show `wall_ms`.
-fn earliest_time(case: &Case, wall_ms: u64) -> u64 {
+/// Returns the earliest time of the run at which a wall clock of this side may show `wall_ms`.
+fn earliest_time(case: &Case, side: Side, wall_ms: u64) -> u64 {
     let time_at = |id: usize| {
         let jumps = case.faults.iter().filter_map(|fault| match fault.kind {
             FaultKind::ClockJump { node, by_ms } if node == id => Some(by_ms),
@@ -208,11 +237,19 @@ fn earliest_time(case: &Case, wall_ms: u64) -> u64 {
         let shown = wall_ms.saturating_sub(EPOCH_MS.saturating_add_signed(ahead_ms)) * MS;
         shown * 1_000_000 / 1_000_000_u64.saturating_add_signed(case.config.clock_rates_ppm[id])
     };
-    (0..case.config.nodes).filter(|id| case.is_of_target(*id)).map(time_at).min().unwrap_or(0)
+    case.nodes_of(side).map(time_at).min().unwrap_or(0)
+}
+
+/// Whether a node is in the first cluster of its side, or in a shard that serves slots.
+pub(super) fn has_slots(world: &World<'_>, id: usize) -> bool {
+    let first = world.case.nodes_of(world.case.side_of(id)).start;
+    let shard_state = world.node(id).and_then(|node| node.store().strong.shard_state());
+    world.case.cluster_of(first).contains(&id)
+        || shard_state.is_some_and(|own| !own.served().is_empty())
 }
 
 /// Returns the writers whose slots the shard of `tables` owns, with their numbers.
-fn owned<'w, 'a>(
+pub(super) fn owned<'w, 'a>(
     writers: &'w [Writer<'a>],
     tables: &Tables,
 ) -> impl Iterator<Item = (usize, &'w Writer<'a>)> {

@@ -1,12 +1,12 @@
-//! The host of one tool. It starts the real `quorate import`, connects its sockets to the simulated network, and
-//! injects its faults.
+//! The host of one tool or feeder. It starts the program, connects its sockets to the simulated network, and injects
+//! its faults.
 
-use std::{collections::BTreeMap, io::ErrorKind, mem, time::Duration};
+use std::{collections::BTreeMap, io::ErrorKind, mem};
 
-use client::{ConnectOptions, loader::Resume};
-use migration::{CutOverOptions, Import, SentinelAccess};
-
-use super::process::{BUFFER_SIZE, Buffers, Process};
+use super::{
+    process::{BUFFER_SIZE, Buffers, Process},
+    programs::{OWN_PORT, Program},
+};
 use crate::{
     case::{Following, Port, Tool, ToolFault, ToolFaultKind},
     chance::Chance,
@@ -25,20 +25,23 @@ use crate::{
 const RESTART: u64 = 300 * MS;
 /// Interval at which an unanswered connection attempt is repeated.
 const REDIAL: u64 = 200 * MS;
-/// The default of `--max-pause`.
-const MAX_PAUSE: Duration = Duration::from_millis(900);
 /// The word that triggers a fault is among this many bytes at the start of a request.
 const HEAD_SIZE: usize = 1000;
 
 pub(super) struct Machine<'a> {
     tool: Tool,
-    following: &'a Following,
-    host: usize,
+    /// The name in the log.
+    name: String,
+    pub(super) host: usize,
+    /// The node whose feeder this is.
+    node: Option<usize>,
+    /// Whether faults also begin in the final phase, in which most of a standby's commands run.
+    has_late_faults: bool,
     process: Option<Process>,
     /// The state of each socket of the process in the network.
     links: BTreeMap<usize, Link>,
     may_start_at: u64,
-    planned: Vec<&'a ToolFault>,
+    pub(super) planned: Vec<&'a ToolFault>,
     active: Vec<ActiveFault>,
     pub(super) starts: u64,
     pub(super) injected: u64,
@@ -48,6 +51,8 @@ pub(super) struct Machine<'a> {
     pub(super) has_seen_oom: bool,
     /// The last failure or warning of the tool.
     pub(super) last_words: String,
+    /// The last line of JSON that the tool has printed.
+    pub(super) report: serde_json::Value,
 }
 
 #[derive(Clone, Copy)]
@@ -66,19 +71,36 @@ struct ActiveFault {
 impl<'a> Machine<'a> {
     pub(super) fn new(world: &World<'_>, following: &'a Following, tool: Tool) -> Self {
         Self {
+            has_late_faults: following.standby.is_some(),
+            planned: following.faults.iter().filter(|it| it.tool == tool).collect(),
+            ..Self::idle(tool, format!("{tool:?}"), world.client_host() + 1 + tool as usize)
+        }
+    }
+
+    /// Returns the machine for a feeder of `node`.
+    pub(super) fn beside(world: &World<'_>, node: usize) -> Self {
+        let (name, host) = (format!("the feeder of n{node}"), feeder_host(world, node));
+        Self { node: Some(node), has_late_faults: true, ..Self::idle(Tool::Follow, name, host) }
+    }
+
+    const fn idle(tool: Tool, name: String, host: usize) -> Self {
+        Self {
             tool,
-            following,
-            host: world.client_host() + 1 + tool as usize,
+            name,
+            host,
+            node: None,
+            has_late_faults: false,
             process: None,
             links: BTreeMap::new(),
             may_start_at: 0,
-            planned: following.faults.iter().filter(|fault| fault.tool == tool).collect(),
+            planned: Vec::new(),
             active: Vec::new(),
             starts: 0,
             injected: 0,
             has_succeeded: false,
             has_seen_oom: false,
             last_words: String::new(),
+            report: serde_json::Value::Null,
         }
     }
 
@@ -91,24 +113,20 @@ impl<'a> Machine<'a> {
     }
 
     /// Starts the tool, unless it runs or has only just ended. Returns whether it did.
-    pub(super) fn maybe_start(&mut self, world: &World<'_>) -> bool {
+    pub(super) fn maybe_start(
+        &mut self,
+        world: &World<'_>,
+        program: impl FnOnce() -> Program,
+    ) -> bool {
         if self.is_running() || world.now_us() < self.may_start_at || self.has(ToolFaultKind::Kill)
         {
             return false;
         }
-        let Following { source_nodes, followed, timeout_ms, .. } = *self.following;
-        let is_cluster = source_nodes > world.case.cluster_size()
-            || world.case.shards.as_ref().is_some_and(|it| it.has_cluster_ports);
-        let port = port_of(if is_cluster { Port::Cluster } else { Port::Main }, followed);
-        let source = format!("redis://{}", address(port));
-        let nodes = world.case.cluster_of(source_nodes);
-        let to = Vec::from_iter(nodes.map(|node| address(port_of(Port::Main, node)).to_string()))
-            .join(",");
-        let (tool, timeout) = (self.tool, timeout_ms.map(Duration::from_millis));
-        world.log(format_args!("{tool:?} starts"));
+        let (tool, program) = (self.tool, program());
+        world.log(format_args!("{} starts", self.name));
         self.starts += 1;
         let chance = Chance::new(world.case.seed, "tool", (tool as u64) << 32 | self.starts);
-        self.process = Some(Process::spawn(chance, move || import(tool, source, to, timeout)));
+        self.process = Some(Process::spawn(chance, || program().map_err(|it| it.to_string())));
         true
     }
 
@@ -124,7 +142,7 @@ impl<'a> Machine<'a> {
 
     /// Lets the process handle what has arrived or is due. Fails if it panics.
     pub(super) fn run(&mut self, world: &mut World<'_>) -> Result<(), Failure> {
-        self.end_faults(world);
+        self.end_faults(world, world.now_us());
         let mut due = Vec::new();
         if let Some(process) = self.process.take() {
             for (id, buffers) in &mut process.state().sockets {
@@ -158,8 +176,29 @@ impl<'a> Machine<'a> {
         self.may_start_at = world.now_us() + RESTART;
     }
 
+    /// Shuts down a feeder's connections to its node. The node still reads what has been sent.
+    pub(super) fn leave_node(&mut self, world: &mut World<'_>) {
+        let Some(process) = &self.process else { return };
+        for (id, buffers) in
+            process.state().sockets.iter_mut().filter(|(_, it)| it.port == OWN_PORT)
+        {
+            buffers.error = Some(ErrorKind::BrokenPipe);
+            if let Some(Link::Open(end)) = self.links.remove(id) {
+                world.net.close(end);
+            }
+        }
+    }
+
+    pub(super) fn end_all_faults(&mut self, world: &mut World<'_>) {
+        self.planned.clear();
+        self.end_faults(world, u64::MAX);
+    }
+
     fn print(&mut self, world: &World<'_>, line: &str) {
-        world.log(format_args!("{:?}: {line}", self.tool));
+        world.log(format_args!("{}: {line}", self.name));
+        if let Ok(report) = serde_json::from_str(line) {
+            self.report = report;
+        }
         if line.starts_with("ends") || line.contains("warning") {
             line.clone_into(&mut self.last_words);
         }
@@ -181,8 +220,9 @@ impl<'a> Machine<'a> {
         if !world.net.ends[end].inbox.is_empty() && buffers.received.len() < BUFFER_SIZE {
             let bytes = world.net.read(end, usize::MAX);
             world.record(self.host, EventKind::Reply, end as u32, &bytes);
-            self.has_seen_oom |=
-                world.case.is_of_target(world.net.caller(end)) && contains(&bytes, "OOM");
+            let is_from_copy =
+                buffers.port == OWN_PORT || world.case.is_of_target(world.net.caller(end));
+            self.has_seen_oom |= is_from_copy && contains(&bytes, "OOM");
             buffers.received.extend(bytes);
         }
         // TCP repeats what a machine has missed without power, and then learns that the connection is gone.
@@ -202,8 +242,9 @@ impl<'a> Machine<'a> {
         let has_port = |node: &usize| {
             [Port::Main, Port::Cluster].iter().any(|it| port_of(*it, *node) == buffers.port)
         };
-        let node = (0..world.hosts.len())
-            .find(has_port)
+        let own = self.node.filter(|_| buffers.port == OWN_PORT);
+        let node = own
+            .or_else(|| (0..world.hosts.len()).find(has_port))
             .or_else(|| world.membership.host_at(&address(buffers.port)));
         match node {
             Some(node) if world.net.dark[node] || world.net.is_blocked(self.host, node) => {
@@ -213,7 +254,11 @@ impl<'a> Machine<'a> {
                 if world.node(node).is_some() && world.hosts[node].phase == Phase::Serving =>
             {
                 let (end, accepted) = world.net.connect(self.host, node);
-                world.net.ends[accepted].port = buffers.port;
+                world.net.ends[accepted].port =
+                    own.map_or(buffers.port, |it| port_of(Port::Main, it));
+                for end in [end, accepted] {
+                    world.net.ends[end].is_of_feeder = own.is_some();
+                }
                 let accept = Event::Accept(node, world.hosts[node].incarnation, accepted);
                 world.net.schedule(world.now_us(), accept);
                 self.links.insert(id, Link::Open(end));
@@ -230,7 +275,8 @@ impl<'a> Machine<'a> {
     fn send(&mut self, world: &mut World<'_>, id: usize, buffers: &mut Buffers) -> bool {
         match self.links.get(&id) {
             None if buffers.error.is_none() => {
-                self.links.insert(id, Link::Dialing(world.now_us() + 2 * world.call_us()));
+                let delay = if buffers.port == OWN_PORT { 0 } else { 2 * world.call_us() };
+                self.links.insert(id, Link::Dialing(world.now_us() + delay));
             }
             Some(&Link::Open(end)) if !buffers.unsent.is_empty() => {
                 world.net.ends[end].short = false;
@@ -260,7 +306,7 @@ impl<'a> Machine<'a> {
             sockets.values().any(|it| contains(&it.unsent[..it.unsent.len().min(HEAD_SIZE)], word))
         };
         let is_due = |fault: &mut &ToolFault| {
-            !world.quiet
+            (!world.quiet || self.has_late_faults)
                 && fault.at_ms * MS <= world.now_us()
                 && fault.word.as_deref().is_none_or(is_sent)
         };
@@ -273,7 +319,7 @@ impl<'a> Machine<'a> {
         let mut stalled = Vec::new();
         match fault.kind {
             ToolFaultKind::CutOff { node } => {
-                for node in world.case.cluster_of(node) {
+                for node in world.case.cluster_of(node).filter(|it| Some(*it) != self.node) {
                     world.net.block(self.host, node);
                     world.net.block(node, self.host);
                 }
@@ -296,12 +342,11 @@ impl<'a> Machine<'a> {
         self.active.push(ActiveFault { kind: fault.kind, until, stalled });
     }
 
-    fn end_faults(&mut self, world: &mut World<'_>) {
-        let now = world.now_us();
-        for fault in self.active.extract_if(.., |fault| fault.until <= now) {
+    fn end_faults(&mut self, world: &mut World<'_>, due_by: u64) {
+        for fault in self.active.extract_if(.., |fault| fault.until <= due_by) {
             fault.stalled.into_iter().for_each(|end| world.net.unstall(end));
             if let ToolFaultKind::CutOff { node } = fault.kind {
-                for node in world.case.cluster_of(node) {
+                for node in world.case.cluster_of(node).filter(|it| Some(*it) != self.node) {
                     world.net.unblock(self.host, node);
                     world.net.unblock(node, self.host);
                 }
@@ -310,34 +355,12 @@ impl<'a> Machine<'a> {
     }
 }
 
-fn contains(bytes: &[u8], word: &str) -> bool {
-    String::from_utf8_lossy(bytes).contains(word)
+/// Returns the host of a node's feeders in the network. It is not that of the node, so a leader that is cut off from its
+/// cluster still reaches the source.
+pub(super) const fn feeder_host(world: &World<'_>, node: usize) -> usize {
+    world.client_host() + 2 + Tool::Demote as usize + node
 }
 
-/// Runs `quorate import SOURCE --to TO`, with `--follow` or `--cut-over`.
-fn import(tool: Tool, source: String, to: String, timeout: Option<Duration>) -> Result<(), String> {
-    let login = &|| Ok(ConnectOptions::default().with_timeout(timeout));
-    let cut_over = CutOverOptions { max_pause: MAX_PAUSE, stop_all_databases: false };
-    let import = Import {
-        source: source.into(),
-        to: Some(to),
-        db: Vec::new(),
-        replace_all: false,
-        dry_run: false,
-        follow: tool == Tool::Follow,
-        skip_unsupported: false,
-        cut_over: (tool == Tool::CutOver).then_some(cut_over),
-        copy_users: false,
-        allow_stale: false,
-        one_node: false,
-        skip_functions: false,
-        left_out: None,
-        sentinel: SentinelAccess { primary: None, password_file: None },
-        resume: Resume { resume: false, resume_file: None },
-        strict: false,
-        json: false,
-        login,
-        source_login: login,
-    };
-    import.run().map_err(|failure| failure.to_string())
+fn contains(bytes: &[u8], word: &str) -> bool {
+    String::from_utf8_lossy(bytes).contains(word)
 }

@@ -1,18 +1,28 @@
-//! Runs in which `quorate import` follows one simulated cluster into another, and cuts over
+//! Runs in which one simulated cluster follows another and takes over, with `quorate import` or as a standby
 //! (`docs/internals/simulator-following.md`). They share the hosts, the faults and the replacement of members with the
 //! runs with shards.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `run` | the phases of one run |
-//! | `writers` | the clients of the source, and what they were told |
+//! | `writers` | the clients that write keys, and what they were told |
 //! | `copies` | the oracles for C1, C2 and C3 |
-//! | `machine` | the host of one tool: its command line, its faults and its connections |
+//! | `operator` | the commands that change the roles of a standby and its source |
+//! | `roles` | the oracles for promotions |
+//! | `administrator` | the client that changes users, and what it was told |
+//! | `feeders` | which nodes run a feeder |
+//! | `programs` | the command lines of the tools, and the settings of a feeder |
+//! | `machine` | the host of one tool or feeder: its faults and its connections |
 //! | `process` | the threads, the clock and the sockets of one run of a tool |
 
+mod administrator;
 mod copies;
+mod feeders;
 mod machine;
+mod operator;
 mod process;
+mod programs;
+mod roles;
 mod run;
 mod writers;
 

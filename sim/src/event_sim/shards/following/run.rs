@@ -1,5 +1,5 @@
 //! One run with following: the clusters form, the tool copies and follows during the faults, and after them the copy
-//! must become young and a cut-over must succeed.
+//! must become young and a cut-over must succeed. With a standby, feeders and an operator take the place of the tool.
 
 use std::ops::Range;
 
@@ -8,10 +8,12 @@ use base::shards::Phase;
 use super::{
     copies::{self, Copies},
     machine::Machine,
-    writers::Writer,
+    operator::Operator,
+    programs,
+    writers::{Writer, hurry_some},
 };
 use crate::{
-    case::{Case, FATAL_KEY, FaultKind, Following, Port, Shards, Tool},
+    case::{Case, FATAL_KEY, FaultKind, Feature, Following, Port, Shards, Side, Tool},
     chance::Chance,
     event_sim::{
         World,
@@ -34,8 +36,8 @@ const TIMEOUT: u64 = 100_000 * MS;
 const POLL_INTERVAL: u64 = 50 * MS;
 /// Maximum duration of a round.
 const ROUND_MAX: u64 = 10 * MS;
-/// For this many hops after the start of a cut-over, the writers take no pauses.
-const HURRY_HOPS: u64 = 100;
+/// Time for requests that were held back to arrive and take effect.
+const LATE_SPAN: u64 = 500 * MS;
 
 struct Run<'a> {
     setup: &'a Setup,
@@ -51,6 +53,8 @@ struct Run<'a> {
     cut_over: Machine<'a>,
     /// The times of the cut-overs that have not begun, the next one last.
     cut_overs_ms: Vec<u64>,
+    /// Present from when the target is to be a standby.
+    operator: Option<Operator<'a>>,
 }
 
 /// Runs a case with its parts `shards` and `following`. With `events` the trace keeps its events.
@@ -67,6 +71,7 @@ pub fn run(case: &Case, shards: &Shards, following: &Following, events: bool) ->
         is_following: false,
         cut_over: Machine::new(&world, following, Tool::CutOver),
         cut_overs_ms: following.cut_overs_ms.iter().rev().copied().collect(),
+        operator: None,
         world,
     };
     let ended = run.begin().and_then(|()| run.work()).and_then(|()| run.end());
@@ -122,12 +127,18 @@ impl Run<'_> {
     }
 
     fn work(&mut self) -> Result<(), Failure> {
-        (self.is_following, self.faults.is_enabled) = (true, true);
+        let operator = |standby| Operator::new(&self.world, self.setup, self.following, standby);
+        self.operator = self.following.standby.map(operator);
+        (self.is_following, self.faults.is_enabled) = (self.operator.is_none(), true);
         let mut chance = Chance::new(self.setup.seed, "following operator", 0);
         let mut reshards_at_ms = self.following.reshards_at_ms;
         let end_ms = self.world.case.quiet_at_ms().max(self.world.case.config.span_ms);
         while self.world.now_us() <= end_ms * MS {
             self.advance(POLL_INTERVAL)?;
+            // The oracles for a promoted cluster expect its slots to stay.
+            if self.promoted().is_some() {
+                reshards_at_ms = None;
+            }
             if reshards_at_ms.take_if(|at_ms| *at_ms * MS <= self.world.now_us()).is_some() {
                 if self.following.begins_sharded {
                     self.command(0, "SHARDS REMOVE 1");
@@ -154,27 +165,90 @@ impl Run<'_> {
                 .then(|| "a fault or a session lasts".to_owned())
         })?;
         self.wait_for("completion", |run| run.replacements.unfinished())?;
-        if self.cut_over.has_succeeded {
-            self.copies.checked.insert("runs with a cut-over during the faults");
-        } else if !self.world.case.config.has_old_nodes() {
-            // A source with the oldest protocol does not say where its stream ends.
-            self.wait_for("age", |run| {
-                let node = copies::stale_node(&run.world)?;
-                Some(format!("the copy of n{node} stays old; the tool {}", run.follower.last_words))
-            })?;
+        if self.operator.is_some() {
+            self.change_roles()?;
+            self.settle_roles()?;
+        } else {
+            self.cut_over_finally()?;
         }
-        self.cut_over_finally()?;
         self.wait_for("replica", |run| {
             Some(run.world.compare_redis_replicas().err()?.to_string())
         })?;
         self.follower.kill(&mut self.world);
+        self.operator.iter_mut().for_each(|it| it.feeders.kill(&mut self.world));
         self.world.open = Vec::from_iter(0..self.world.hosts.len());
         self.world.check_histories()?;
         self.world.write_oversized()
     }
 
+    /// Lets the operator of a standby begin once the copy is young, unless that has happened, and waits for each task.
+    fn change_roles(&mut self) -> Result<(), Failure> {
+        if self.promoted().is_some() {
+            self.copies.checked.insert("runs with a promotion during the faults");
+        } else if self.following.cut_overs_ms.is_empty() {
+            self.await_young_copy(Side::Target)?;
+        }
+        self.operator.iter_mut().for_each(|it| it.begins_at = 0);
+        while let Some(&task) = self.operator.as_ref().and_then(|it| it.tasks.front()) {
+            self.wait_for("promotion", |run| {
+                let operator = run.operator.as_ref().filter(|it| it.tasks.contains(&task))?;
+                Some(format!("{task:?} does not succeed; {}", operator.last_words()))
+            })?;
+        }
+        self.world.features.add(Feature::Standby);
+        Ok(())
+    }
+
+    /// Lets the late requests arrive, and restarts the nodes that have the setting `standby-of`. The promoted side must
+    /// still take writes, and the other one must become its copy.
+    fn settle_roles(&mut self) -> Result<(), Failure> {
+        let open = self.promoted().expect("the operator has finished");
+        self.operator.iter_mut().for_each(|it| it.end_all_faults(&mut self.world));
+        self.advance(LATE_SPAN)?;
+        self.wait_for("promotion", |run| {
+            let node = run.operator.as_ref()?.feeders.lingering()?;
+            Some(format!("a feeder of n{node} outlives its task"))
+        })?;
+        self.world.log(format_args!("the target restarts"));
+        for id in self.world.case.nodes_of(Side::Target) {
+            if self.world.node(id).is_some() {
+                self.world.end_incarnation(id, true);
+                self.world.start(id);
+            }
+        }
+        let restarted_at = self.world.now_us();
+        self.wait_for("promotion", |run| {
+            let is_stuck =
+                |it: &&Writer<'_>| it.step_before(restarted_at) == it.step_before(u64::MAX);
+            Some(format!("the writer of {} is not served", run.writers.iter().find(is_stuck)?.tag))
+        })?;
+        self.writers.iter_mut().for_each(|writer| writer.has_stopped = true);
+        self.operator.iter_mut().for_each(|it| it.changes_users = false);
+        self.await_young_copy(open.other())?;
+        self.wait_for("promotion", |run| copies::unequal(&run.world, open))
+    }
+
+    fn promoted(&self) -> Option<Side> {
+        self.operator.as_ref()?.roles.promoted
+    }
+
+    fn await_young_copy(&mut self, side: Side) -> Result<(), Failure> {
+        self.wait_for("age", |run| {
+            let node = copies::stale_node(&run.world, side)?;
+            let of_tool = || format!("the tool {}", run.follower.last_words);
+            let words = run.operator.as_ref().map_or_else(of_tool, Operator::last_words);
+            Some(format!("the copy of n{node} stays old; {words}"))
+        })
+    }
+
     /// Repeats the cut-over until one succeeds, and then lets each writer meet the fence.
     fn cut_over_finally(&mut self) -> Result<(), Failure> {
+        if self.cut_over.has_succeeded {
+            self.copies.checked.insert("runs with a cut-over during the faults");
+        } else if !self.world.case.config.has_old_nodes() {
+            // A source with the oldest protocol does not say where its stream ends.
+            self.await_young_copy(Side::Target)?;
+        }
         self.wait_for("cut-over", |run| {
             if !run.cut_over.has_succeeded {
                 run.maybe_cut_over();
@@ -189,17 +263,17 @@ impl Run<'_> {
         self.wait_for("cut-over", |run| {
             match run.writers.iter().find(|writer| writer.refused == 0) {
                 Some(writer) => Some(format!("the writer of {} meets no fence", writer.tag)),
-                None => copies::unequal(&run.world),
+                None => copies::unequal(&run.world, Side::Target),
             }
         })
     }
 
     /// Starts a cut-over, unless one runs or has only just ended. Returns whether it did.
     fn maybe_cut_over(&mut self) -> bool {
-        let has_started = self.cut_over.maybe_start(&self.world);
+        let program = || programs::import(self.world.case, self.following, Tool::CutOver);
+        let has_started = self.cut_over.maybe_start(&self.world, program);
         if has_started {
-            let until = self.world.now_us() + HURRY_HOPS * self.setup.hop;
-            self.writers.iter_mut().take(2).for_each(|writer| writer.hurry(until));
+            hurry_some(&mut self.writers, &self.world, self.setup);
         }
         has_started
     }
@@ -225,6 +299,7 @@ impl Run<'_> {
         let (end, reaction) = (self.world.now_us() + span, self.setup.hop / 4);
         while self.world.now_us() < end {
             let turns = self.writers.iter().map(|writer| writer.turn);
+            let turns = turns.chain(self.operator.iter().map(|it| it.next_turn(&self.world)));
             let turn =
                 turns.fold(self.follower.next_turn().min(self.cut_over.next_turn()), u64::min);
             let mut until =
@@ -234,6 +309,10 @@ impl Run<'_> {
                     until = until.min(self.world.now_us() + reaction);
                 }
                 self.copies.observe(&self.world, &self.writers)?;
+                if let Some(operator) = &mut self.operator {
+                    operator.roles.observe(&self.world);
+                    operator.feeders.update(&mut self.world);
+                }
             }
             self.run_clients()?;
             self.world.check_hosts()?;
@@ -268,7 +347,8 @@ impl Run<'_> {
 
     fn run_clients(&mut self) -> Result<(), Failure> {
         if self.is_following {
-            self.follower.maybe_start(&self.world);
+            let program = || programs::import(self.world.case, self.following, Tool::Follow);
+            self.follower.maybe_start(&self.world, program);
             let is_due =
                 self.cut_overs_ms.last().is_some_and(|at_ms| at_ms * MS <= self.world.now_us());
             if is_due && self.maybe_cut_over() {
@@ -277,6 +357,9 @@ impl Run<'_> {
         }
         self.replacements.run(&mut self.world, &mut self.faults);
         self.writers.iter_mut().for_each(|writer| writer.run(&mut self.world));
+        if let Some(operator) = &mut self.operator {
+            return operator.run(&mut self.world, &mut self.writers, &mut self.copies);
+        }
         self.follower.run(&mut self.world)?;
         self.copies.may_overwrite = self.follower.has_seen_oom;
         self.cut_over.run(&mut self.world)?;
@@ -293,6 +376,7 @@ impl Run<'_> {
             ("starts of --follow", self.follower.starts),
         ];
         let counts = counts.into_iter().chain(self.copies.checked.iter().map(|what| (*what, 1)));
+        let counts = counts.chain(self.operator.iter().flat_map(Operator::counts));
         report.coverage.seen.extend(counts.map(|(what, count)| (what.to_owned(), count)));
         report
     }

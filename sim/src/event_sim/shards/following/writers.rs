@@ -1,4 +1,4 @@
-//! The clients of the source.
+//! The clients of the source. With a standby, they write to whichever side lets them.
 //!
 //! Each writer has its own hash tag. It changes the keys of that tag in numbered *steps*: transactions that also
 //! increment a counter, which the writer watches. So each step runs once and in order, whatever was in doubt, and the
@@ -6,6 +6,7 @@
 
 use base::{
     proto::integer,
+    record::Version,
     slot::{SLOTS, Slot},
 };
 use data::{
@@ -14,11 +15,14 @@ use data::{
 };
 
 use crate::{
-    case::{Following, Shards},
+    case::{Following, Shards, Side},
     chance::Chance,
     event_sim::{
         World,
-        shards::{connection::Connection, setup::MS},
+        shards::{
+            connection::Connection,
+            setup::{MS, Setup},
+        },
     },
     node_config::EPOCH_MS,
 };
@@ -29,6 +33,8 @@ pub(super) const EXPIRING: &str = "brief";
 const FAR_MS: u64 = 2 * EPOCH_MS;
 /// After this time without a reply, a writer tries another node.
 const TIMEOUT: u64 = 700 * MS;
+/// For this many hops after the start of a cut-over, some writers take no pauses.
+const HURRY_HOPS: u64 = 100;
 /// The script and the library have no spaces, because those separate the arguments of a command.
 const SCRIPT: &str = "return(redis.call('incr',KEYS[1]))";
 const LIBRARY: &str = "#!lua\tname=steps\n\
@@ -44,6 +50,13 @@ pub(super) struct Writer<'a> {
     counter: String,
     /// Each acknowledged step, after the time at which its reply arrived.
     pub(super) acknowledged: Vec<(u64, u64)>,
+    /// The side that has acknowledged the last of them.
+    pub(super) acknowledged_by: Side,
+    /// Whether the writer goes to the other side when it is refused, and now and then without a reason.
+    pub(super) may_roam: bool,
+    /// Whether the writer begins no further step.
+    pub(super) has_stopped: bool,
+    side: Side,
     /// Number of steps that a fence has refused.
     pub(super) refused: u64,
     /// When the writer begins its next step, or gives up the current one.
@@ -82,6 +95,10 @@ impl<'a> Writer<'a> {
             counter: format!("{tag}count"),
             tag,
             acknowledged: Vec::new(),
+            acknowledged_by: Side::Source,
+            may_roam: false,
+            has_stopped: false,
+            side: Side::Source,
             refused: 0,
             turn: 0,
             hurries_until: 0,
@@ -103,6 +120,22 @@ impl<'a> Writer<'a> {
         self.acknowledged.iter().rfind(|(at, _)| *at < time).map_or(0, |(_, step)| *step)
     }
 
+    pub(super) fn version_in(&self, tables: &Tables) -> Option<Version> {
+        tables.get(self.db, self.counter.as_bytes()).map(|record| record.version)
+    }
+
+    pub(super) fn has_repeated_step(&self) -> bool {
+        matches!(self.acknowledged[..], [.., (_, earlier), (_, last)] if last <= earlier)
+    }
+
+    /// Moves to the target after a forced promotion, which has lost the steps after `kept`.
+    pub(super) fn give_up_source(&mut self, world: &mut World<'_>, kept: u64) {
+        self.acknowledged.retain(|(_, step)| *step <= kept);
+        self.move_to(world, Side::Target);
+        self.answers.clear();
+        self.stage = Stage::Idle;
+    }
+
     /// Makes the writer take no pauses before the time `until`.
     pub(super) fn hurry(&mut self, until: u64) {
         self.hurries_until = until;
@@ -114,7 +147,9 @@ impl<'a> Writer<'a> {
     pub(super) fn run(&mut self, world: &mut World<'_>) {
         let now = world.now_us();
         if self.stage == Stage::Idle {
-            if now >= self.turn {
+            if self.has_stopped {
+                self.turn = u64::MAX;
+            } else if now >= self.turn {
                 self.read_counter(world);
             }
             return;
@@ -135,19 +170,30 @@ impl<'a> Writer<'a> {
             (Stage::Writing(step), Some(Answer::List(_))) => {
                 world.log(format_args!("step {step} of {} is acknowledged", self.tag));
                 self.acknowledged.push((now, step));
+                self.acknowledged_by = self.side;
+                if self.may_roam && self.chance.percent(10) {
+                    self.move_to(world, self.side.other());
+                }
             }
             (_, _) => {
                 let error = answers.iter().find(|answer| is_error(answer));
                 world.log(format_args!("the writer of {} fails with {error:?}", self.tag));
-                self.refused += u64::from(
-                    matches!(error, Some(Answer::Error(text)) if text.contains("READONLY")),
-                );
-                connection.reset(world);
-                self.connection = None;
+                let is_refused =
+                    matches!(error, Some(Answer::Error(text)) if text.contains("READONLY"));
+                self.refused += u64::from(is_refused);
+                let roams = self.may_roam && (is_refused || self.side != self.acknowledged_by);
+                self.move_to(world, if roams { self.side.other() } else { self.side });
             }
         }
         let pause_ms = if now < self.hurries_until { 2 } else { self.following.pause_ms };
         (self.stage, self.turn) = (Stage::Idle, now + self.chance.between(0, pause_ms * MS));
+    }
+
+    fn move_to(&mut self, world: &mut World<'_>, side: Side) {
+        if let Some(connection) = self.connection.take() {
+            connection.reset(world);
+        }
+        self.side = side;
     }
 
     fn read_counter(&mut self, world: &mut World<'_>) {
@@ -164,7 +210,8 @@ impl<'a> Writer<'a> {
     }
 
     fn send(&mut self, world: &mut World<'_>, stage: Stage, commands: &str) {
-        let node = self.chance.below(self.shards.size as u64) as usize;
+        let node = world.case.nodes_of(self.side).start
+            + self.chance.below(self.shards.size as u64) as usize;
         let connection =
             self.connection.get_or_insert_with(|| Connection::open(world, node, self.db.number()));
         connection.send_all(world, commands);
@@ -205,4 +252,10 @@ impl<'a> Writer<'a> {
         choices.push("INCR @count".to_owned());
         choices
     }
+}
+
+/// Makes writes meet the cut-over or the promotion that begins now.
+pub(super) fn hurry_some(writers: &mut [Writer<'_>], world: &World<'_>, setup: &Setup) {
+    let until = world.now_us() + HURRY_HOPS * setup.hop;
+    writers.iter_mut().take(2).for_each(|writer| writer.hurry(until));
 }

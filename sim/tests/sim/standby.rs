@@ -1,0 +1,77 @@
+//! Tests of the runs in which real feeders keep a standby, and the real commands change the roles.
+
+use sim::{
+    case::{Case, Feature, Options, Standby, Tool, ToolFault, ToolFaultKind},
+    pairs,
+    runner::{Simulator, run_case, run_twice},
+};
+
+fn draw(seed: u64) -> Case {
+    Case::draw_with(seed, Options::with(&[Feature::Standby]))
+}
+
+/// Returns a quick case, with one node on each side and no faults, in which the roles are swapped twice.
+fn there_and_back(seed: u64) -> Case {
+    let options = Options { nodes: Some(1), ..Options::with(&[Feature::Standby]) };
+    let mut case = Case::draw_with(seed, options);
+    case.faults.clear();
+    let following = case.following.as_mut().expect("a standby follows");
+    following.faults.clear();
+    following.cut_overs_ms = vec![case.config.start_ms];
+    following.standby =
+        Some(Standby { loses_source: false, switches_back: true, changes_users: true });
+    case
+}
+
+/// Kills the first promotion as it sends a request with `word`, which arrives after the last promotion.
+fn with_late_request(mut case: Case, word: &str) -> Case {
+    case.following.as_mut().expect("a standby follows").faults.push(ToolFault {
+        tool: Tool::CutOver,
+        at_ms: 0,
+        word: Some(word.to_owned()),
+        for_ms: 1_000_000,
+        kind: ToolFaultKind::KillWithLateRequests,
+    });
+    case
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn the_oracles_find_planted_bugs() {
+    use base::probe::Mutant;
+    use sim::oracle::Kind;
+
+    for (mutant, oracle) in [
+        (Mutant::PromotesWithOldUsers, "promoted-users"),
+        (Mutant::RepeatsStandbyEpoch, "promotion"),
+        (Mutant::StandbyKeepsVersions, "promoted-versions"),
+    ] {
+        let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
+        let mut cases = (0..20).map(|seed| with_late_request(there_and_back(seed), "quorate://"));
+        sim::batch::plant(Some(mutant));
+        let found = cases.find(|case| {
+            failure(case).is_some_and(|it| (it.kind, it.oracle) == (Kind::Safety, oracle))
+        });
+        sim::batch::plant(None);
+        assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
+    }
+}
+
+#[test]
+fn a_late_request_of_a_killed_promotion_does_not_undo_the_way_back() {
+    for word in ["START", "STOP"] {
+        let report = run_case(&with_late_request(there_and_back(0), word), Simulator::Event, false);
+        assert_eq!(report.failure, None, "{word}");
+        assert_eq!(report.coverage.seen["faults of promote and demote"], 1, "{word}");
+    }
+}
+
+#[test]
+fn a_seed_gives_one_hash_and_its_case_can_be_saved() {
+    for case in (0..3).map(draw) {
+        let report = run_twice(&case, Simulator::Event);
+        assert_eq!(report.failure, None, "seed {}", case.seed);
+        assert!(pairs::features(&report).has(Feature::Standby));
+        assert_eq!(Case::from_json(&case.to_json()), Ok(case));
+    }
+}
