@@ -59,7 +59,7 @@ impl Restore<'_> {
         }
         let parents = plan.parents();
         let target =
-            wanted.target.filter(|target| is_whole && part.is_none() && !parents.contains(target));
+            wanted.target.filter(|target| is_whole && part.is_none() && !plan.is_of(*target));
         self.write(&backup, target.map(|identity| Successor { identity, parents }).as_ref(), begun)
     }
 

@@ -51,7 +51,7 @@ use selection::{Route, State, filled};
 use users::UserPlan;
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
-const UNFINISHED: &str = "checkpoint.tmp";
+pub(crate) const UNFINISHED: &str = "checkpoint.tmp";
 
 /// Entries that file systems and storage appliances keep in the root of an empty volume, besides hidden ones.
 const VOLUME_ENTRIES: [&str; 5] =

@@ -83,8 +83,9 @@ impl Archive {
                 cluster.read_newest();
             }
         }
-        let unfinished =
-            wanted.target.and_then(|target| self.find(target)).filter(|it| it.is_being_restored());
+        let unfinished = self.clusters.iter().find(|it| {
+            wanted.target.is_some_and(|target| it.reports(target)) && it.is_being_restored()
+        });
         all.retain(|cluster| {
             let is_later = wanted.time_ms.is_some_and(|time_ms| time_ms <= cluster.since_ms());
             (cluster.parents().is_empty() || !(is_later || cluster.is_unused()))
@@ -93,7 +94,7 @@ impl Archive {
         all
     }
 
-    pub(super) fn find(&self, identity: ClusterIdentity) -> Option<&Cluster> {
+    fn find(&self, identity: ClusterIdentity) -> Option<&Cluster> {
         self.clusters.iter().find(|cluster| cluster.identity == identity)
     }
 

@@ -20,6 +20,8 @@ use crate::{backup::directory::Item, points};
 
 /// The copies in an archive that keeps up end within this time of each other, also those of different shards.
 pub(super) const LAG_MAX_MS: u64 = 5000;
+/// These bits of an identity are a hash, and not a part of its time.
+const VARIED_BITS: u64 = 0xf_ffff;
 const ENDS_EARLIER: &str = "it ends earlier; to accept that, restore this folder alone";
 
 pub(super) struct Cluster {
@@ -47,8 +49,21 @@ impl Sink for () {
 }
 
 impl Cluster {
-    pub(super) fn new(copies: Vec<LogCopy>) -> Self {
-        Self { identity: copies[0].identity, copies, newest: OnceCell::new() }
+    /// Clusters whose directories were created in the same milliseconds have the same identity. If it `is_shared` in
+    /// this way, its last digits are varied by the addresses of the initial members.
+    pub(super) fn new(copies: Vec<LogCopy>, is_shared: bool) -> Self {
+        let variation = if is_shared { copies[0].home.cluster & VARIED_BITS } else { 0 };
+        let identity = ClusterIdentity::from_bits(copies[0].identity.to_bits() ^ variation);
+        Self {
+            identity: identity.expect("the highest bit is unchanged"),
+            copies,
+            newest: OnceCell::new(),
+        }
+    }
+
+    /// Whether the cluster's nodes report this identity.
+    pub(super) fn reports(&self, identity: ClusterIdentity) -> bool {
+        self.copies[0].identity == identity
     }
 
     /// Returns the copies, beginning with the one that reaches furthest.
@@ -103,7 +118,7 @@ impl Cluster {
 
     /// Whether a `restore --to` into this cluster has begun and not ended.
     pub(super) fn is_being_restored(&self) -> bool {
-        self.record().clusters.contains(&self.identity)
+        self.record().clusters.iter().any(|listed| self.reports(*listed))
     }
 
     /// Returns the clusters that this one was restored from.

@@ -4,7 +4,16 @@
 //! log are written as they are read, in one pass and without a table of keys. Only shards that are merged need more.
 //! The checkpoint gets its name when it is complete, so an interrupted restore leaves an empty directory.
 
-use std::{fs, io, path::Path, sync::Arc};
+use std::{
+    fs, io,
+    path::Path,
+    sync::{
+        Arc,
+        mpsc::{self, Receiver, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
+};
 
 use base::{
     record::Version,
@@ -25,8 +34,11 @@ use tool::{Failure, files::OutputFile, output::now_ms};
 use super::{Plan, cluster::Sink, copy::Parents, plan::Recovered};
 use crate::{
     backup::{account_entry, accounts::Accounts, directory::Item},
-    restore::check_empty,
+    restore::{UNFINISHED, check_empty},
 };
+
+/// The pause between two syncs of the unfinished checkpoint.
+const SYNC_PAUSE: Duration = Duration::from_millis(50);
 
 /// What a directory has got.
 pub(crate) struct Filled {
@@ -63,7 +75,7 @@ impl Plan<'_> {
             listing.read_first_frame(&mut directory, Origin::Checkpoint(Seq(1)), &mut |entry| {
                 earlier.take(entry)
             });
-        if read.is_ok() && earlier.clusters == self.parents() {
+        if read.is_ok() && earlier.clusters.contains(&self.parts[0].cluster.identity) {
             names.retain(|name| *name != Kind::Checkpoint.name(Seq(1)));
         }
         check_empty(path, &names)
@@ -72,7 +84,11 @@ impl Plan<'_> {
     pub(crate) fn fill_directory(&mut self, path: &Path) -> Result<Filled, Failure> {
         let mut directory = Directory::own(path)?;
         self.check_directory(path)?;
-        let filled = self.write_checkpoint(&directory);
+        let filled = thread::scope(|scope| {
+            let (_running, ended) = mpsc::channel();
+            scope.spawn(move || keep_syncing(&path.join(UNFINISHED), &ended));
+            self.write_checkpoint(&directory)
+        });
         if filled.is_err() {
             // The first error is the one to report, and a node removes the file too.
             let _ = CheckpointWriter::discard(&mut directory);
@@ -191,5 +207,12 @@ impl Sink for Snapshot {
             Item::Entry(entry) => self.output.push(entry)?,
         }
         Ok(())
+    }
+}
+
+/// Lets the disk work while the archive is read, so that little is left for the last sync, which reports any error.
+fn keep_syncing(file: &Path, ended: &Receiver<()>) {
+    while ended.recv_timeout(SYNC_PAUSE) == Err(RecvTimeoutError::Timeout) {
+        let _ = fs::File::open(file).and_then(|file| file.sync_data());
     }
 }

@@ -67,11 +67,15 @@ impl Archive {
 
     /// Lists the copies, and reads the beginning of each. `path` may also be a single copy.
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
-        let (mut copies, mut unreadable) = (BTreeMap::<u64, Vec<LogCopy>>::new(), Vec::new());
+        let (mut copies, mut unreadable) =
+            (BTreeMap::<(u64, u64), Vec<LogCopy>>::new(), Vec::new());
         let mut unformed = Vec::new();
         for source in list(path)? {
             match LogCopy::open(source.clone()) {
-                Ok(Some(copy)) => copies.entry(copy.identity.to_bits()).or_default().push(copy),
+                Ok(Some(copy)) => copies
+                    .entry((copy.identity.to_bits(), copy.home.cluster))
+                    .or_default()
+                    .push(copy),
                 Ok(None)
                     if source.files().is_ok_and(|mut files| Home::read(&mut files).is_some()) =>
                 {
@@ -81,7 +85,13 @@ impl Archive {
                 Err(why) => unreadable.push(why),
             }
         }
-        let clusters = copies.into_values().map(Cluster::new).collect();
+        let identities = Vec::from_iter(copies.keys().map(|(identity, _)| *identity));
+        let is_shared =
+            |identity| identities.iter().filter(|other| **other == identity).count() > 1;
+        let clusters = copies
+            .into_iter()
+            .map(|((identity, _), all)| Cluster::new(all, is_shared(identity)))
+            .collect();
         Ok(Self { name: escape_controls(path.display()), clusters, unreadable, unformed })
     }
 

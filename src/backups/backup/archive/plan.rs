@@ -218,6 +218,11 @@ impl<'a> Plan<'a> {
         self.replaced.iter().map(|cluster| cluster.identity).collect()
     }
 
+    /// Whether the data comes from the running cluster with this identity, or from its predecessors.
+    pub(crate) fn is_of(&self, identity: ClusterIdentity) -> bool {
+        self.replaced.iter().any(|cluster| cluster.reports(identity))
+    }
+
     /// Replays the part with this index.
     pub(super) fn replay<S: Sink>(
         &mut self,
@@ -288,7 +293,7 @@ impl fmt::Display for Plan<'_> {
             write!(f, "{shard} {cluster}\n  up to position {}{time}", last.index)?;
             match (until, cluster.complete_until_ms()) {
                 (None, Some(ms)) => {
-                    writeln!(f, "; any writes after {} are missing", points::time(ms))?
+                    writeln!(f, "; writes after {} may be missing", points::time(ms))?
                 }
                 (None, None) => {
                     writeln!(f, "; the archive ends there, so any later writes are missing")?
