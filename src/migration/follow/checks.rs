@@ -50,7 +50,10 @@ pub(super) fn check_source<'a>(
         }
         let identity = info.info_field("cluster_identity");
         // A quorate node may call itself a primary while its cluster follows the target.
-        let may_replicate = identity.is_some() || info.info_field("role") != Some("master");
+        let may_replicate = match primary.log_id {
+            Some(_) => identity.is_none() || info.info_field("following_source").is_some(),
+            None => identity.is_some() || info.info_field("role") != Some("master"),
+        };
         let is_own = identity.is_some() && identity == own.info_field("cluster_identity")
             || may_replicate && echoes(&mut source, target).map_err(lost)?;
         if is_own {
