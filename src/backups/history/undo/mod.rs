@@ -379,9 +379,7 @@ impl Session<'_> {
     }
 
     fn write_back(&self, plan: &mut Plan<'_>, is_preview: bool) -> Result<Tallies, Failure> {
-        if !self.flags.overwrite {
-            plan.lost.trace(&self.groups, &plan.windows, time_of(plan.incident.first().stamp))?;
-        }
+        plan.lost.trace(&self.groups, &plan.windows, time_of(plan.incident.first().stamp))?;
         let mut loader = None;
         if !is_preview {
             let loader =

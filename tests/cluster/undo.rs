@@ -1,0 +1,203 @@
+//! `quorate undo`: what comes back, what is left, and that it can be interrupted and repeated.
+
+use std::{thread, time::Duration};
+
+use serde_json::{Value as Json, json};
+
+use super::{
+    backups::{address, json_of},
+    common::{Client, Nodes, Process, quorate, wait_until},
+    directory::expect_refusal,
+    history::{listed, repeat},
+    shard_backups::sharded,
+};
+
+fn undo(nodes: &Nodes, flags: &[&str]) -> Json {
+    json_of(&[&["undo", &address(nodes), "--yes"], flags].concat())
+}
+
+/// Returns the numbers of keys that are restored, already back, written since and deleted since.
+fn counts(report: &Json) -> [u64; 4] {
+    ["restored", "already_back", "written_since", "deleted_since"]
+        .map(|name| report[name].as_u64().unwrap())
+}
+
+/// Sends each request, and checks its reply.
+fn check(client: &mut Client, steps: &[(&str, &str)]) {
+    for (request, reply) in steps {
+        assert_eq!(client.ask(request), *reply, "{request}");
+    }
+}
+
+/// Runs a command on `key` for each `i` from 1 to `count`. `arguments` is Lua.
+fn fill(client: &mut Client, command: &str, key: &str, arguments: &str, count: usize) {
+    let script =
+        format!("for i = 1, {count} do redis.call('{command}', KEYS[1], {arguments}) end return 1");
+    check(client, &[(&format!("EVAL \"{script}\" 1 {key}"), "1")]);
+}
+
+fn deletion(prefix: &str, numbers: std::ops::Range<usize>) -> String {
+    numbers.fold("DEL".to_owned(), |request, number| format!("{request} {prefix}{number}"))
+}
+
+#[test]
+fn a_flush_is_undone_except_for_what_clients_have_done_since() {
+    let mut nodes = Nodes::start(3);
+    let (mut client, node) = (nodes.client(0), address(&nodes));
+    expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["no flush", "--changes"]);
+    repeat(&mut client, "SET k# old PXAT 99999999999999", 50, "OK");
+    check(&mut client, &[("FLUSHALL", "OK"), ("MSET k0 new k1 new", "OK"), ("DEL k1", "1")]);
+    let unasked = quorate(&["undo", &node]);
+    assert!(unasked.code == Some(2) && unasked.stderr.contains("--yes"), "{}", unasked.stderr);
+    assert!(unasked.stdout.contains("FLUSHALL by") && unasked.stdout.contains("\"k0\""));
+    assert_eq!(counts(&undo(&nodes, &["--dry-run"])), [48, 0, 1, 1]);
+    check(&mut client, &[("DBSIZE", "1")]);
+
+    nodes.kill(if nodes.leader() == 1 { 2 } else { 1 });
+    let report = undo(&nodes, &[]);
+    assert_eq!(counts(&report), [48, 0, 1, 1]);
+    assert_eq!(report["keys"]["deleted_since"], json!([{ "db": 0, "key": "k1" }]));
+    check(&mut client, &[("GET k0", "new"), ("PEXPIRETIME k2", "99999999999999"), ("DEL k2", "1")]);
+    assert_eq!(counts(&undo(&nodes, &[])), [0, 47, 1, 2]);
+    check(&mut client, &[("EXISTS k1 k2", "0")]);
+    assert_ne!(quorate(&["undo", &node, "--yes", "--strict"]).code, Some(0));
+    assert_eq!(counts(&undo(&nodes, &["--overwrite"])), [3, 47, 0, 0]);
+    check(&mut client, &[("GET k0", "old"), ("DBSIZE", "50")]);
+}
+
+#[test]
+fn each_key_of_a_mass_deletion_gets_its_last_value() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    repeat(&mut client, "SET user:# old", 300, "OK");
+    let requests = [
+        deletion("user:", 0..150),
+        "MSET user:299 last user:300 last".to_owned(),
+        deletion("user:", 150..301),
+    ];
+    assert_eq!(client.pipeline(&requests.map(|request| request + "\n")), ["150", "OK", "151"]);
+    assert_eq!(counts(&undo(&nodes, &[])), [301, 0, 0, 0]);
+    check(
+        &mut client,
+        &[("GET user:0", "old"), ("GET user:299", "last"), ("GET user:300", "last")],
+    );
+}
+
+#[test]
+fn an_undo_does_not_take_its_own_write_for_the_mistake() {
+    let [nodes, _second] = sharded(&[]);
+    let (mut client, flags) = (nodes.client(0), ["--changes", "--match", "balance"]);
+    for (right, mistake) in
+        [("100", "SET balance wrong"), ("250", "DEL balance"), ("7", "EXPIRE balance 900")]
+    {
+        check(&mut client, &[(&format!("SET balance {right}"), "OK")]);
+        client.ask(mistake);
+        assert_eq!(counts(&undo(&nodes, &flags)), [1, 0, 0, 0]);
+        assert_eq!(counts(&undo(&nodes, &flags)), [0, 1, 0, 0]);
+        check(&mut client, &[("GET balance", right), ("TTL balance", "-1"), ("DBSIZE", "1")]);
+    }
+    let events = undo(&nodes, &flags)["events"].clone();
+    let earlier = [&flags[..], &["--event", events[1]["name"].as_str().unwrap()]].concat();
+    assert_eq!(counts(&undo(&nodes, &earlier)), [0, 0, 1, 0]);
+    check(&mut client, &[("GET balance", "7")]);
+}
+
+#[test]
+fn large_collections_are_listed_and_come_back() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    let cases = [
+        ("RPUSH", "i", "DEL #", "LLEN"),
+        ("RPUSH", "i", "LTRIM # 0 9", "LLEN"),
+        ("HSET", "i, i", "UNLINK #", "HLEN"),
+        ("SADD", "i", "EXPIRE # 0", "SCARD"),
+        ("ZADD", "i, i", "ZREMRANGEBYSCORE # 0 inf", "ZCARD"),
+        ("XADD", "'*', 'job', i", "XTRIM # MAXLEN 0", "XLEN"),
+    ];
+    for (at, (command, arguments, mistake, length)) in cases.into_iter().enumerate() {
+        let key = format!("jobs{at}");
+        fill(&mut client, command, &key, arguments, 1500);
+        client.ask(&mistake.replace('#', &key));
+        assert_eq!(listed(&["--from", &address(&nodes)], at + 1)["events"][at]["elements"], 1500);
+        assert_eq!(counts(&undo(&nodes, &[])), [1, 0, 0, 0], "{mistake}");
+        assert_eq!(counts(&undo(&nodes, &[])), [0, 1, 0, 0], "{mistake}");
+        check(&mut client, &[(&format!("{length} {key}"), "1500")]);
+    }
+    check(
+        &mut client,
+        &[("SET small v", "OK"), ("DEL small jobs0 jobs2", "3"), ("RENAME jobs1 other", "OK")],
+    );
+    assert_eq!(counts(&undo(&nodes, &[])), [3, 0, 0, 0]);
+}
+
+#[test]
+fn a_run_that_is_killed_within_a_collection_can_be_repeated() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    (0..10).for_each(|_| fill(&mut client, "RPUSH", "jobs", "string.rep('j', 1000)", 2000));
+    for is_written in [false, true] {
+        check(&mut client, &[("DEL jobs", "1")]);
+        let mut tool = Process::start(&["undo".to_owned(), address(&nodes), "--yes".to_owned()]);
+        while tool.is_running() && client.ask("DBSIZE") == "0" {
+            thread::sleep(Duration::from_millis(1));
+        }
+        tool.kill();
+        wait_until("the end of its requests", || {
+            client.info("clients").contains("connected_clients:1\r")
+        });
+        assert!(["0", "20000"].contains(&client.ask("LLEN jobs").as_str()));
+        let length = if is_written { client.ask("RPUSH jobs new") } else { "20000".to_owned() };
+        let report = undo(&nodes, &[]);
+        assert_eq!(
+            [&report["event"]["key"], &report["written_since"]],
+            [&json!("jobs"), &json!(u8::from(is_written))]
+        );
+        check(&mut client, &[("LLEN jobs", &length), ("DBSIZE", "1")]);
+    }
+}
+
+#[test]
+fn with_shards_a_queue_goes_into_another_database() {
+    let [nodes, _second] = sharded(&[]);
+    let mut client = nodes.client(0);
+    repeat(&mut client, "SET user:# v", 40, "OK");
+    repeat(&mut client, "HSET bull:{mail}:# data old", 30, "1");
+    check(
+        &mut client,
+        &[("FLUSHALL", "OK"), ("FLUSHALL", "OK"), ("HSET bull:{mail}:1 data new", "1")],
+    );
+    let queue = ["--match", "bull:*", "--into-db", "9"];
+    assert_eq!(counts(&undo(&nodes, &["--exclude", "bull:*"])), [40, 0, 0, 0]);
+    assert_eq!(counts(&undo(&nodes, &queue)), [30, 0, 0, 0]);
+    check(&mut client, &[("DBSIZE", "41"), ("SELECT 9", "OK"), ("DEL bull:{mail}:1", "1")]);
+    // A job that a worker has finished does not run again.
+    assert_eq!(counts(&undo(&nodes, &queue)), [0, 29, 0, 1]);
+}
+
+#[test]
+fn a_shard_that_has_lost_only_a_few_keys_gets_them_back_too() {
+    let [nodes, _second] = sharded(&[]);
+    let mut client = nodes.client(0);
+    repeat(&mut client, "SET user:{1}:# v", 150, "OK");
+    repeat(&mut client, "SET user:# v", 20, "OK");
+    check(
+        &mut client,
+        &[(&(deletion("user:{1}:", 0..150) + &deletion("user:", 0..20)[3..]), "170")],
+    );
+    assert_eq!(counts(&undo(&nodes, &[])), [170, 0, 0, 0]);
+}
+
+#[test]
+fn databases_are_swapped_back_only_once() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    check(
+        &mut client,
+        &[("SET k v", "OK"), ("SWAPDB 0 5", "OK"), ("CONFIG SET requirepass secret", "OK")],
+    );
+    check(&mut client, &[("AUTH secret", "OK")]);
+    for _ in 0..2 {
+        undo(&nodes, &["--password", "secret"]);
+        check(&mut client, &[("GET k", "v")]);
+    }
+}
