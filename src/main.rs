@@ -72,6 +72,8 @@
 //! | `leaderless` | databases 1 and 2: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
 //! | `replies` | the types of the replies in JSON, for the node and the tools | all other crates |
 //! | [`node`] | connections, commands, users, peers, shards, what operators ask | the system |
+//! | `archive` | the archive in an object store: uploads, retention, reading | the system, S3 |
+//! | [`s3`] | requests to S3, and their credentials | all other crates |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | [`tool`] | what subcommands share: failures, output, files, and a runtime that can be simulated | flags, servers |
 //! | [`client`] | addresses, TLS, connections, retries, the loader of keys | flags |

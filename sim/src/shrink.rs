@@ -32,6 +32,7 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
         let before = shrinker.best.clone();
         shrinker.drop_queue_clients();
         shrinker.drop_pubsub_clients();
+        shrinker.consider(Case { archive: None, ..shrinker.best.clone() });
         shrinker.consider(Case { redis_replicas: Vec::new(), ..shrinker.best.clone() });
         shrinker.drop_sessions();
         shrinker.consider(Case { oversized: None, ..shrinker.best.clone() });
@@ -178,6 +179,8 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         (0..cut_overs_ms.len()).rev().for_each(|at| consider(&|it| _ = it.cut_overs_ms.remove(at)));
         consider(&|it| it.reshards_at_ms = None);
         consider(&|it| it.value_size = 1);
+        consider(&|it| it.standby.iter_mut().for_each(|it| it.switches_back = false));
+        consider(&|it| it.standby.iter_mut().for_each(|it| it.changes_users = false));
     }
 
     /// Lowers the numbers of the clients, commands and clusters of a case with shards.

@@ -11,6 +11,8 @@ use base::{
 use node::Node;
 use raft::{Index, Round, Term};
 
+use crate::manifest::ClusterId;
+
 /// The event loop's part of the uploader.
 #[derive(Clone, Debug, Default)]
 pub struct Watcher {
@@ -22,8 +24,9 @@ pub struct Watcher {
 /// The state of the node at a recent moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct View {
-    pub(crate) cluster: Option<u64>,
+    pub(crate) cluster: Option<ClusterId>,
     pub(crate) incarnation: u64,
+    pub(crate) is_alone: bool,
     /// The term in which the node leads.
     pub(crate) term: Option<Term>,
     /// The commit index when the node was first seen to lead in that term. It includes the initial import.
@@ -76,7 +79,10 @@ impl Watcher {
         }
         let is_used = |db| node.store().live(db) + node.store().tombstones(db) > 0;
         view.has_weak_records |= is_used(Db::QUORUM) || is_used(Db::EVENTUAL);
-        view.cluster = node.cluster_identity().map(|identity| identity.to_bits());
+        let founders = node.members().cluster_id();
+        view.cluster =
+            node.cluster_identity().map(|it| ClusterId { identity: it.to_bits(), founders });
+        view.is_alone = node.raft().is_sole_voter();
         (view.incarnation, view.keep) = (node.incarnation(), node.settings().keep_archive);
         *view
     }

@@ -7,10 +7,7 @@
 //! ```
 //! Integers are little-endian, and u64 unless stated. All other objects contain [entries](log::Entry).
 
-use base::{
-    members::ClusterIdentity,
-    record::fields::{Body, Fields},
-};
+use base::record::fields::{Body, Fields};
 use raft::{Index, Position, Term};
 
 use crate::{
@@ -30,10 +27,18 @@ const LOOKUPS_MAX: usize = 5;
 const OBJECTS_MAX: u64 = 1 << 36;
 const BYTES_MAX: u64 = 1 << 56;
 
+/// Names a cluster, or one shard of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClusterId {
+    pub(crate) identity: u64,
+    /// The hash of the founders' names. Two shards that were created in the same millisecond have the same identity.
+    pub(crate) founders: u64,
+}
+
 /// Names the uploads of one leader. A later leader's run has a greater id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RunId {
-    pub(crate) cluster: u64,
+    pub(crate) cluster: ClusterId,
     /// One more than that of the newest run at the time. Terms alone repeat if all disks are set back.
     pub(crate) number: u64,
     pub(crate) term: Term,
@@ -89,14 +94,18 @@ pub(crate) struct Checkpoint {
     pub(crate) time_ms: u64,
 }
 
-pub(crate) fn cluster_folder(cluster: u64) -> String {
-    format!("cluster-{cluster:016x}/")
-}
+impl ClusterId {
+    pub(crate) fn parse(folder: &str) -> Option<Self> {
+        let (identity, founders) =
+            folder.strip_prefix("cluster-")?.strip_suffix('/')?.split_once('-')?;
+        let [identity, founders] =
+            [identity, founders].map(|hex| u64::from_str_radix(hex, 16).ok());
+        Some(Self { identity: identity?, founders: founders? }).filter(|id| id.folder() == folder)
+    }
 
-pub(crate) fn cluster_in(folder: &str) -> Option<ClusterIdentity> {
-    let bits =
-        u64::from_str_radix(folder.strip_prefix("cluster-")?.trim_end_matches('/'), 16).ok()?;
-    ClusterIdentity::from_bits(bits).filter(|_| cluster_folder(bits) == folder)
+    pub(crate) fn folder(self) -> String {
+        format!("cluster-{:016x}-{:016x}/", self.identity, self.founders)
+    }
 }
 
 /// Returns the number in a name like `log-000012/`.
@@ -106,15 +115,14 @@ pub(crate) fn number_in(name: &str, prefix: &str) -> Option<u64> {
 
 impl RunId {
     /// Returns the runs of a cluster, the oldest first.
-    pub(crate) fn list(store: &mut impl Store, cluster: u64) -> Result<Vec<Self>, Error> {
+    pub(crate) fn list(store: &mut impl Store, cluster: ClusterId) -> Result<Vec<Self>, Error> {
         let parse = |name: &String| {
             let mut numbers = name.strip_prefix("run-")?.split('-').map(|part| number_in(part, ""));
             let (number, term) = (numbers.next()??, Term(numbers.next()??));
             Some(Self { cluster, number, term, incarnation: numbers.next()?? })
                 .filter(|run| run.name("").ends_with(name))
         };
-        let mut runs =
-            Vec::from_iter(store.list(&cluster_folder(cluster))?.iter().filter_map(parse));
+        let mut runs = Vec::from_iter(store.list(&cluster.folder())?.iter().filter_map(parse));
         runs.sort_unstable();
         Ok(runs)
     }
@@ -122,7 +130,7 @@ impl RunId {
     /// Returns the full name of something in the run's folder.
     pub(crate) fn name(self, name: &str) -> String {
         let Self { cluster, number, term: Term(term), incarnation } = self;
-        format!("{}run-{number:06}-{term}-{incarnation}/{name}", cluster_folder(cluster))
+        format!("{}run-{number:06}-{term}-{incarnation}/{name}", cluster.folder())
     }
 
     pub(crate) fn manifest(self, number: u64) -> String {
@@ -158,7 +166,10 @@ impl Extent {
 
 impl Manifest {
     /// Returns the newest manifest that lists anything.
-    pub(crate) fn newest(store: &mut impl Store, cluster: u64) -> Result<Option<Self>, Error> {
+    pub(crate) fn newest(
+        store: &mut impl Store,
+        cluster: ClusterId,
+    ) -> Result<Option<Self>, Error> {
         for _ in 1..LOOKUPS_MAX {
             match Self::look_up(store, cluster) {
                 Err(error) if error.cause == Cause::Damaged => {}
@@ -168,7 +179,7 @@ impl Manifest {
         Self::look_up(store, cluster)
     }
 
-    fn look_up(store: &mut impl Store, cluster: u64) -> Result<Option<Self>, Error> {
+    fn look_up(store: &mut impl Store, cluster: ClusterId) -> Result<Option<Self>, Error> {
         for run in RunId::list(store, cluster)?.into_iter().rev() {
             let names = store.list(&run.name(""))?;
             let has_spare = names.iter().any(|name| name == SPARE);
@@ -192,7 +203,11 @@ impl Manifest {
         Ok(None)
     }
 
-    pub(crate) fn read(store: &mut impl Store, cluster: u64, name: &str) -> Result<Self, Error> {
+    pub(crate) fn read(
+        store: &mut impl Store,
+        cluster: ClusterId,
+        name: &str,
+    ) -> Result<Self, Error> {
         let bytes = store::read(store, name)?;
         Self::decode(cluster, &bytes)
             .ok_or_else(|| Error::damaged(store, name, "the object is not a manifest"))
@@ -251,7 +266,7 @@ impl Manifest {
         out
     }
 
-    fn decode(cluster: u64, bytes: &[u8]) -> Option<Self> {
+    fn decode(cluster: ClusterId, bytes: &[u8]) -> Option<Self> {
         let fields = &mut Fields::of(bytes);
         let at = Position { term: Term(fields.u64()?), index: Index(fields.u64()?) };
         let committed = Link { at, checksum: fields.u64()? };

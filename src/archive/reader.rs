@@ -14,7 +14,7 @@ use log::{
 };
 
 use crate::{
-    manifest::{Checkpoint, Extent, Manifest, Segment, Start, cluster_folder, cluster_in},
+    manifest::{Checkpoint, ClusterId, Extent, Manifest, Segment, Start},
     store::{self, Cause, Error, OBJECT_SIZE_MAX, Store},
 };
 
@@ -71,7 +71,7 @@ impl Archive {
     pub fn split(key: &str) -> (&str, &str) {
         let mut at = 0;
         for part in key.split('/') {
-            if cluster_in(&format!("{part}/")).is_some() {
+            if ClusterId::parse(&format!("{part}/")).is_some() {
                 return (key[..at].trim_end_matches('/'), &key[at..]);
             }
             at += part.len() + 1;
@@ -85,9 +85,9 @@ impl Archive {
         let (folder, rest) = path.split_once('/').unwrap_or((path, ""));
         let folders = if path.is_empty() { store.list("")? } else { vec![format!("{folder}/")] };
         let mut found = Vec::new();
-        for identity in folders.iter().filter_map(|folder| cluster_in(folder)) {
-            let cluster = identity.to_bits();
-            let name = cluster_folder(cluster) + rest;
+        for cluster in folders.iter().filter_map(|folder| ClusterId::parse(folder)) {
+            let Some(identity) = ClusterIdentity::from_bits(cluster.identity) else { continue };
+            let name = cluster.folder() + rest;
             let manifest = match rest {
                 "" => Manifest::newest(store, cluster)?,
                 _ => Some(Manifest::read(store, cluster, &name)?),

@@ -156,6 +156,10 @@ impl<F> Run<F> {
         self.published.current_at
     }
 
+    pub(crate) const fn has_replaced_manifest(&self) -> bool {
+        self.published.replaced.is_some()
+    }
+
     /// Whether readers can get all that the log had when it was last read.
     pub(crate) fn is_flushed(&self) -> bool {
         self.reached == Reached::End
@@ -170,7 +174,10 @@ impl<F> Run<F> {
         // The last leader may have lacked records of databases 1 and 2 that this one got long ago.
         let is_needed = view.has_weak_records && generation[0].run != self.id
             || log_of(generation).objects * REQUEST_BYTES >= self.log_size_max(size);
-        is_needed && self.is_joined && self.checkpoint.is_none()
+        // A damaged frame looks like the end of the log, until a new segment follows it.
+        let is_overdue = |proof: &Proof| self.read_at >= proof.time.mono + self.limits.check_every;
+        let is_stuck = self.reached == Reached::End && self.proofs.front().is_some_and(is_overdue);
+        (is_stuck || is_needed && self.is_joined) && self.checkpoint.is_none()
     }
 
     /// Uploads a slice of the log, a manifest and a slice of a checkpoint, as far as they are due. With `is_urgent`,

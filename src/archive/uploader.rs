@@ -8,11 +8,11 @@ use tracing::{info, warn};
 
 use base::time::{Instant, Millis, Now};
 use log::{Disk, Seq, kept};
-use raft::Term;
+use raft::{TERMS_SKIPPED, Term};
 
 use crate::{
     leadership::{Confirmation, View},
-    manifest::{Manifest, PREVIOUS, RunId, SPARE, Start},
+    manifest::{ClusterId, Manifest, PREVIOUS, RunId, SPARE, Start},
     run::{Limits, Run},
     source::newest_checkpoint,
     store::{Cause, Error, Store},
@@ -129,7 +129,7 @@ impl<F> Uploader<F> {
 
     fn watch(&mut self, now: Now, view: &View, store: &mut impl Store) -> Result<(), Error> {
         self.check_at = now.mono + self.limits.idle_every;
-        let Some(manifest) = Manifest::newest(store, view.cluster.unwrap_or(0))? else {
+        let Some(manifest) = Manifest::newest(store, view.cluster.unwrap_or_default())? else {
             return Ok(());
         };
         let age = Millis(now.wall_ms.saturating_sub(manifest.complete_ms));
@@ -171,7 +171,10 @@ impl<F> Uploader<F> {
             Err(error) if matches!(error.cause, Cause::Damaged | Cause::Source) => {
                 (self.role, self.ended) = (Role::Watching, view.term.and(Some(error)));
             }
-            outcome => self.status.has_more |= outcome?,
+            outcome => {
+                self.status.has_more |=
+                    outcome? || run.has_replaced_manifest() && self.uncleaned.is_none()
+            }
         }
         Ok(())
     }
@@ -207,7 +210,7 @@ impl<F> Uploader<F> {
         if id.number > 1 && !confirmation.poll(view) {
             return Ok(());
         }
-        let start = start_of(*id, manifest, self.last.map(|last| last.term));
+        let start = start_of(*id, manifest, self.last.map(|last| last.term), view.is_alone);
         Manifest::default().write(store, &id.manifest(0))?;
         if start != Start::Continues && !manifest.segments.is_empty() {
             manifest.write(store, &id.name(PREVIOUS))?;
@@ -225,14 +228,17 @@ impl<F> Uploader<F> {
 }
 
 /// Returns how a run begins. `tried` is the term of this process's last run.
-fn start_of(id: RunId, manifest: &Manifest, tried: Option<Term>) -> Start {
+fn start_of(id: RunId, manifest: &Manifest, tried: Option<Term>, is_alone: bool) -> Start {
     let Some(before) = manifest.segments.last().map(|segment| segment.run) else {
         return Start::Anew;
     };
     if before.term >= id.term && before.incarnation != id.incarnation {
         // All disks were set back, so positions are used again.
         Start::Anew
-    } else if tried == Some(id.term) {
+    } else if tried == Some(id.term)
+        || is_alone && id.term.0 >= before.term.0.saturating_add(TERMS_SKIPPED)
+    {
+        // A single node goes on without the keys that a repair has dropped, although its positions continue.
         Start::AfterGap
     } else {
         Start::Continues
@@ -242,7 +248,7 @@ fn start_of(id: RunId, manifest: &Manifest, tried: Option<Term>) -> Start {
 /// Returns the newest manifest, or if that is damaged the newest spare, or else an empty one.
 fn usable_manifest(
     store: &mut impl Store,
-    cluster: u64,
+    cluster: ClusterId,
     runs: &[RunId],
 ) -> Result<Manifest, Error> {
     match Manifest::newest(store, cluster) {

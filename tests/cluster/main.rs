@@ -69,6 +69,8 @@ mod redis_crate;
 mod replicas;
 mod resuming;
 mod retention;
+mod s3_archive;
+mod s3_client;
 mod script;
 mod sentinel;
 mod server;

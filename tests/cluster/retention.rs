@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    os::unix::fs::PermissionsExt as _,
+    os::unix::fs::{PermissionsExt as _, symlink},
     path::{Path, PathBuf},
 };
 
@@ -90,6 +90,24 @@ fn a_missing_archive_is_a_problem_that_heals() {
         wait_until("no problem", || client.info("persistence").contains("archive_status:ok"));
         fs::rename(&root, root.with_extension(round.to_string())).unwrap();
     }
+}
+
+/// A link to another file system stands in for the mount.
+#[test]
+fn nothing_is_archived_below_the_mount_point() {
+    let Ok(disk) = tempfile::tempdir_in("/dev/shm") else {
+        return crate::skip::skip("there is no /dev/shm");
+    };
+    let (nodes, root) = with_archive();
+    let status = || quorate(&["status", &nodes.ports[0].to_string()]).stdout;
+    symlink(disk.path(), &root).unwrap();
+    subfolder(&root);
+    fs::remove_file(&root).unwrap();
+    fs::create_dir(&root).unwrap();
+    wait_until("a problem", || status().contains("not mounted"));
+    fs::remove_dir(&root).expect("the mount point is empty");
+    symlink(disk.path(), &root).unwrap();
+    wait_until("no problem", || nodes.client(0).info("persistence").contains("archive_status:ok"));
 }
 
 #[test]

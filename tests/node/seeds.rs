@@ -78,6 +78,11 @@ fn backup() {
 }
 
 #[test]
+fn archive() {
+    run("archive", |bytes| assert!(fuzzing::s3_archive(bytes) > 0));
+}
+
+#[test]
 fn rdb() {
     run("rdb", fuzzing::rdb);
 }
@@ -139,6 +144,16 @@ proptest! {
         let (_, mut bytes) = seed;
         edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
         fuzzing::dump(&bytes);
+    }
+
+    #[test]
+    fn changed_archives(
+        seed in proptest::sample::select(seeds("archive")),
+        edits in proptest::collection::vec((any::<Index>(), prop_oneof![0..9_u8, any::<u8>()]), 1..4),
+    ) {
+        let (_, mut bytes) = seed;
+        edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
+        fuzzing::s3_archive(&bytes);
     }
 
     #[test]

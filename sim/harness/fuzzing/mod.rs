@@ -12,6 +12,7 @@ mod model;
 mod peer;
 mod rdb;
 mod requests;
+mod s3_archive;
 mod shard;
 mod strong;
 
@@ -24,5 +25,6 @@ pub use model::model;
 pub use peer::peer;
 pub use rdb::rdb;
 pub use requests::{resp, text};
+pub use s3_archive::s3_archive;
 pub use shard::shard;
 pub use strong::{is_read_by_strong, strong};

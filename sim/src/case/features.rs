@@ -12,6 +12,8 @@ use crate::chance::Chance;
 /// With shards or following, every feature is drawn at least this often. Those seeds are few, and must meet all
 /// features too.
 const PERCENT_WITH_SHARDS: u64 = 40;
+/// Of the seeds that draw following by themselves, this many have a standby.
+const STANDBY_PERCENT: u64 = 50;
 
 /// Declares the features, each with its name on the command line and the percentage of seeds that draw it.
 macro_rules! features {
@@ -35,6 +37,7 @@ macro_rules! features {
 
 features! {
     AllCommands => "all-commands", 25;
+    Archive => "archive", 12;
     Backups => "backups", 15;
     ClusterPort => "cluster-port", 25;
     Eviction => "eviction", 0;
@@ -56,6 +59,7 @@ features! {
     Scripts => "scripts", 40;
     SentinelPort => "sentinel-port", 20;
     Shards => "shards", 2;
+    Standby => "standby", 0;
     StrongDatabases => "strong-databases", 12;
     Users => "users", 15;
     Wait => "wait", 15;
@@ -95,9 +99,18 @@ impl Features {
         // Following has several clusters too, so a seed that may not have shards does not draw it.
         let may_follow = !has_shards && !without.has(Feature::Shards);
         features.add_if(Feature::Following, may_follow && is_drawn(Feature::Following, 0));
+        let may_have_standby = features.has(Feature::Following)
+            && !with.has_any(&[Feature::Following, Feature::MixedVersions]);
+        features.add_if(
+            Feature::Standby,
+            may_have_standby && is_drawn(Feature::Standby, STANDBY_PERCENT),
+        );
+        features.add_if(Feature::Following, features.has(Feature::Standby));
+        let mut decided = Self::of(&[Feature::Following, Feature::Standby]);
+        decided.add_if(Feature::MixedVersions, features.has(Feature::Standby));
         let follows = features.has(Feature::Following);
         let percent_min = if has_shards || follows { PERCENT_WITH_SHARDS } else { 0 };
-        for &feature in Feature::ALL.iter().filter(|it| **it != Feature::Following) {
+        for &feature in Feature::ALL.iter().filter(|it| !decided.has(**it)) {
             features.add_if(feature, is_drawn(feature, percent_min));
         }
         features

@@ -9,7 +9,7 @@ pub use draw::Options;
 pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Remedy, Room, Way, When};
 pub use features::{Feature, Features};
 pub use fields::{FIELD_DB, FIELD_TTL_MAX_MS, Target};
-pub use following::{Following, Tool, ToolFault, ToolFaultKind};
+pub use following::{Following, Side, Standby, Tool, ToolFault, ToolFaultKind};
 pub use members::Command;
 pub use messages::{Channel, ClientKind, Form, Mode, PUBSUB_DB, PubSubConnection, PubSubOp, Topic};
 pub use ops::{Abort, Condition, Op, Part};
@@ -65,6 +65,9 @@ pub struct Case {
     /// For each Redis replica, the millisecond at which it begins to follow the cluster. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub redis_replicas: Vec<u64>,
+    /// The seed for the settings and failures of an archive in S3, if there is one. Event simulator only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
     /// In order of time. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sessions: Vec<Session>,
@@ -96,6 +99,18 @@ impl Case {
     /// Whether this node belongs to the target of a case with following.
     pub fn is_of_target(&self, node: usize) -> bool {
         self.following.as_ref().is_some_and(|following| node >= following.source_nodes)
+    }
+
+    pub fn side_of(&self, node: usize) -> Side {
+        if self.is_of_target(node) { Side::Target } else { Side::Source }
+    }
+
+    pub fn nodes_of(&self, side: Side) -> Range<usize> {
+        let sources = self.following.as_ref().map_or(self.config.nodes, |it| it.source_nodes);
+        match side {
+            Side::Source => 0..sources,
+            Side::Target => sources..self.config.nodes,
+        }
     }
 
     /// The largest difference between the readings of any two clocks until `end_us`, even if they are read at different
@@ -179,6 +194,7 @@ impl Case {
         self.queues.clear();
         self.pubsub.clear();
         self.redis_replicas.clear();
+        self.archive = None;
         self.oversized = None;
         self.sessions.clear();
         self.workload.steps.retain(|step| !step.is_backup());
@@ -292,6 +308,9 @@ impl fmt::Display for Case {
                 f,
                 "  pubsub    {all} requests on {pubsub} connections, of which {sent} publish"
             )?;
+        }
+        if self.archive.is_some() {
+            writeln!(f, "  archive   in S3")?;
         }
         if !self.redis_replicas.is_empty() {
             writeln!(f, "  replicas  {} follow by PSYNC", self.redis_replicas.len())?;

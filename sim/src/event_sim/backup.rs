@@ -9,6 +9,7 @@ use node::backup::{BackupReader, ClusterCopy, Next, Piece};
 
 use super::{
     World,
+    archives::{CATCH_UP_MS, Member, TICK_MS},
     ending::COMPARE_MS,
     net::{Call, Caller, EndId, Event, Owner},
     redis_replica::{Ending, RedisReplica},
@@ -393,6 +394,69 @@ impl World<'_> {
                 return outcome;
             }
             self.advance(COMPARE_MS)?;
+        }
+        Ok(())
+    }
+}
+
+/// The archive in S3.
+impl World<'_> {
+    pub(super) fn upload_archives(&mut self) {
+        let (Some(mut archives), now_us) = (self.archives.take(), self.net.now_us) else { return };
+        self.net.schedule(now_us + TICK_MS * 1000, Event::Archive);
+        for (id, host) in self.hosts.iter_mut().enumerate().filter(|(_, host)| host.node.is_some())
+        {
+            let (now, is_still, incarnation) =
+                (host.clocks(now_us), host.is_still(), host.incarnation);
+            let (node, disk) =
+                (host.node.as_deref_mut().filter(|_| !is_still), &mut host.drive.medium);
+            let cluster = id / self.case.cluster_size();
+            archives
+                .tick(now_us / 1000, Member { host: id, cluster, incarnation, node, disk, now });
+        }
+        self.note_claim(archives.maybe_check(now_us / 1000, &self.raft_logs));
+        self.archives = Some(archives);
+        // A leader without peers has no heartbeat that would begin the round or the checkpoint.
+        for id in 0..self.hosts.len() {
+            if !self.hosts[id].is_still()
+                && self.hosts[id].work.is_idle(now_us)
+                && self.node(id).is_some_and(|node| node.raft().is_sole_voter())
+            {
+                self.turn(id);
+            }
+        }
+    }
+
+    /// Ends the faults of S3. Returns each node with the commit index that the archive must reach if that node leads.
+    pub(super) fn archive_goals(&mut self) -> Vec<(usize, u64)> {
+        self.archives.iter_mut().for_each(|archives| archives.end_faults());
+        let goal = |id| Some((id, self.node(id)?.raft().commit().0));
+        (0..self.hosts.len()).filter_map(goal).collect()
+    }
+
+    pub(super) fn compare_archives(&self, goals: &[(usize, u64)]) -> Result<(), Failure> {
+        goals.iter().try_for_each(|&(id, index)| match (&self.archives, self.node(id)) {
+            (Some(archives), Some(node))
+                if node.raft().leads().is_some()
+                    && node.raft().is_serving()
+                    && node.fence_reason().is_none() =>
+            {
+                archives.check_current(node, index)
+            }
+            _ => Ok(()),
+        })
+    }
+
+    /// Waits until the archive has caught up. The cluster must have settled.
+    pub(super) fn end_archives(&mut self) -> Result<(), Failure> {
+        let until_us = self.net.now_us + (CATCH_UP_MS + self.case.settle_ms()) * 1000;
+        let goals = self.archive_goals();
+        while let Err(failure) = self.compare_archives(&goals) {
+            if self.net.now_us > until_us {
+                return Err(failure);
+            }
+            self.advance(5 * TICK_MS)?;
+            self.false_claim.take().map_or(Ok(()), Err)?;
         }
         Ok(())
     }

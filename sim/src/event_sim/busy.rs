@@ -35,6 +35,11 @@ impl Work {
         !self.gathers
     }
 
+    /// Whether the last turn has ended by this time, and no input waits.
+    pub(super) const fn is_idle(&self, now_us: u64) -> bool {
+        self.until_us < now_us && self.waiting.is_empty()
+    }
+
     /// Returns the ends of the connections that wait to be accepted.
     pub(super) fn unaccepted(&self) -> impl Iterator<Item = EndId> {
         self.waiting
@@ -131,6 +136,7 @@ impl World<'_> {
             }
             Event::Refused(call) | Event::SynAck(call, _) => node(&call.from),
             Event::Arrive(..)
+            | Event::Archive
             | Event::Begin(_)
             | Event::Closed(..)
             | Event::End(_)

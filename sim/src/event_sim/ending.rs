@@ -64,6 +64,10 @@ impl World<'_> {
             None => self.members().map(|(id, _)| id).collect(),
         };
         self.features.add(Feature::History);
+        if let Some(archives) = &mut self.archives {
+            self.features.add(Feature::Archive);
+            archives.check(&self.raft_logs, true)?;
+        }
         let mut chance = Chance::new(self.case.seed, "recovery", 0);
         for _ in 0..HISTORIES_CHECKED.min(members.len()) {
             let id = members.swap_remove(chance.below(members.len() as u64) as usize);

@@ -43,6 +43,7 @@ use sessions::{NodeView, Sessions, View};
 use stop::Phase;
 
 mod absences;
+mod archives;
 mod backup;
 mod busy;
 mod capacity;
@@ -60,6 +61,7 @@ mod long_turns;
 mod members;
 mod nemesis;
 mod net;
+mod object_store;
 mod pubsub;
 mod pubsub_state;
 mod queue_state;
@@ -95,6 +97,7 @@ struct World<'c> {
     queues: queue_state::Queues,
     pubsub: pubsub_state::PubSubState,
     backups: Vec<Taken>,
+    archives: Option<archives::Archives>,
     redis_replicas: Vec<redis_replica::RedisReplica>,
     /// The evidence for checking the Redis replicas, if the case has any, for each cluster.
     logged_writes: Vec<Writes>,
@@ -199,6 +202,7 @@ impl<'c> World<'c> {
             queues: queue_state::Queues::default(),
             pubsub: pubsub_state::PubSubState::default(),
             backups: Vec::new(),
+            archives: case.archive.map(archives::Archives::new),
             redis_replicas: Vec::new(),
             logged_writes: clusters.clone().map(|_| Writes::default()).collect(),
             sessions: Sessions::new(case),
@@ -254,6 +258,7 @@ impl<'c> World<'c> {
         (0..config.clients).for_each(|client| self.net.schedule(0, Event::Wake(client)));
         case.queues.iter().for_each(|connection| _ = self.plan_queue_client(connection));
         case.pubsub.iter().for_each(|connection| _ = self.plan_pubsub_client(connection));
+        case.archive.iter().for_each(|_| self.net.schedule(0, Event::Archive));
         case.redis_replicas.iter().for_each(|at_ms| self.plan_redis_replica(*at_ms));
         case.sessions.iter().for_each(|session| self.sessions.plan(&mut self.net, session.clone()));
     }
@@ -277,6 +282,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_pubsub())
                 .and_then(|()| self.end_fields())
                 .and_then(|()| self.end_redis_replicas())
+                .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
                 .and_then(|()| self.write_oversized())
                 .err(),
@@ -388,6 +394,7 @@ impl<'c> World<'c> {
                     self.pump(end);
                 }
             }
+            Event::Archive => self.upload_archives(),
             Event::Begin(index) => self.begin_fault(index),
             Event::Busy(end, frame) => self.receive_busy_frame(end, frame),
             Event::Closed(node, incarnation) => self.closed(node, incarnation),

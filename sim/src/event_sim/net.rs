@@ -23,6 +23,9 @@ pub(super) const PROBES: usize = Db::COUNT;
 /// Maximum number of bytes that arrive at once over a bandwidth-limited link.
 const PACKET_SIZE: usize = 1000;
 
+/// The least and the most latency within a process.
+const LOCAL_LATENCY_US: (u64, u64) = (10, 100);
+
 /// An index in [`Net::ends`].
 pub(super) type EndId = usize;
 
@@ -61,6 +64,8 @@ pub(super) enum Event {
     Pump(EndId),
     /// The periodic work of the Redis replica with this index is due.
     RedisReplica(usize),
+    /// The uploaders of the archive take their steps.
+    Archive,
     Refused(Call),
     /// A process that has exited by itself is restarted: node, and the incarnation that ended.
     Respawn(usize, u64),
@@ -187,6 +192,8 @@ pub(super) struct End {
     void: bool,
     /// Whether the other side is a member that can't prove its membership.
     pub(super) unproved: bool,
+    /// Whether the connection is a socket pair between a node and its feeder.
+    pub(super) is_of_feeder: bool,
     /// The route that the node at this end has dialed, if it has requested a keepalive connection alongside the link.
     pub(super) keepalive: Option<NodeId>,
     /// The port at which this end was accepted, or 0 if the node need not know.
@@ -335,7 +342,8 @@ impl Net {
     }
 
     pub(super) fn latency_us(&mut self, from: EndId) -> u64 {
-        let (least, most) = self.latency_us;
+        let (least, most) =
+            if self.ends[from].is_of_feeder { LOCAL_LATENCY_US } else { self.latency_us };
         let (a, b) = (self.ends[from].place, self.ends[self.ends[from].other].place);
         let slower = self.slower_us[a][b];
         least + slower + self.draw(from, most.saturating_sub(least) + 1)

@@ -38,6 +38,7 @@ mod sessions;
 mod shards;
 mod sizes;
 mod slow_reads;
+mod standby;
 mod style;
 mod unrelated;
 mod users;
@@ -97,11 +98,17 @@ impl Case {
         } else {
             Draft::with_fixed_members(seed, features, nodes).finish(features, operations)
         };
+        if features.has(Feature::Standby) {
+            standby::add(&mut case, features);
+        }
         if operations.is_none() {
             sessions::add(&mut case, features);
         }
         if operations.is_none() && features.has(Feature::RedisReplicas) {
             redis_replicas::add(&mut case);
+        }
+        if operations.is_none() && features.has(Feature::Archive) {
+            case.archive = Some(seed);
         }
         if features.has(Feature::MixedVersions) {
             versions::add(&mut case, features);
@@ -143,6 +150,7 @@ impl Case {
             queues: Vec::new(),
             pubsub: Vec::new(),
             redis_replicas: Vec::new(),
+            archive: None,
             sessions: Vec::new(),
             oversized: None,
             shards: None,

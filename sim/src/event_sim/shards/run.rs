@@ -235,6 +235,10 @@ impl Run<'_> {
             Some(run.world.compare_redis_replicas().err()?.to_string())
         })?;
         self.late_writes.check_stores(&self.world)?;
+        let goals = self.world.archive_goals();
+        self.wait_for("archive", |run| {
+            Some(run.world.compare_archives(&goals).err()?.to_string())
+        })?;
         self.world.check_histories()?;
         self.world.write_oversized()?;
         Ok(settled_ms)

@@ -1,0 +1,155 @@
+//! The archive in S3: uploads across a failover, retention, a store that fails, and the stored format.
+
+use std::fs;
+
+use super::{
+    common::{Nodes, Process, run_with_input, wait_for, wait_for_strong, wait_until},
+    minio::{ACCESS_KEY, Minio, SECRET_KEY},
+};
+
+const ARCHIVE: &str = "s3://bucket/prefix";
+
+fn start(minio: &Minio, count: u16, flags: &[&str]) -> Nodes {
+    let mut nodes = Nodes::prepare(count, &[&["--archive", ARCHIVE], flags].concat());
+    for node in 0..nodes.ports.len() {
+        nodes.adopt(node, Process::spawn(minio.command(&nodes.args(node))));
+    }
+    nodes.ports.iter().for_each(|port| wait_for_strong(*port));
+    nodes
+}
+
+fn keys(minio: &Minio, prefix: &str) -> Vec<String> {
+    let listing = minio.client().list(prefix).unwrap();
+    let own = listing.objects.iter().map(|object| format!("{prefix}{}", object.name));
+    own.chain(listing.folders.iter().flat_map(|folder| keys(minio, &format!("{prefix}{folder}"))))
+        .collect()
+}
+
+/// Returns how many objects contain this text.
+fn copies(minio: &Minio, text: &str) -> usize {
+    let objects =
+        keys(minio, "").into_iter().filter_map(|key| minio.client().get(&key, u64::MAX).ok());
+    objects.filter(|bytes| String::from_utf8_lossy(bytes).contains(text)).count()
+}
+
+/// Restores an archive into a new node and starts it, or returns the error.
+fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
+    let mut nodes = Nodes::prepare(1, &[]);
+    let outcome =
+        minio.quorate(&["restore", archive, "--data", nodes.directory(0).to_str().unwrap()]);
+    if outcome.code != Some(0) {
+        return Err(outcome.stderr);
+    }
+    nodes.start_all();
+    Ok(nodes)
+}
+
+fn wait_for_key(minio: &Minio, key: &str) -> Nodes {
+    let has_key = |nodes: &Nodes| nodes.client(0).ask(&format!("EXISTS {key}")) == "1";
+    wait_for("an archive with the key", || restore(minio, ARCHIVE).ok().filter(has_key))
+}
+
+#[test]
+fn a_new_leader_continues_without_a_checkpoint() {
+    let Some(minio) = Minio::start() else { return };
+    let mut nodes = start(&minio, 3, &[]);
+    let leader = nodes.leader();
+    assert_eq!(nodes.client(leader).ask("SET a first-value"), "OK");
+    wait_for_key(&minio, "a");
+    (0..3).for_each(|node| assert_eq!(nodes.client(node).ask("SAVE"), "OK"));
+    assert_eq!(nodes.client(leader).ask("SET b 2"), "OK");
+    nodes.kill(leader);
+    nodes.client((leader + 1) % 3).wait_for("SET c 3", "OK");
+    assert_eq!(wait_for_key(&minio, "c").client(0).ask("EXISTS a b c"), "3");
+    assert_eq!(copies(&minio, "first-value"), 1, "{:#?}", keys(&minio, ""));
+}
+
+#[test]
+fn one_generation_stays_and_returns_if_the_bucket_is_emptied() {
+    let Some(minio) = Minio::start() else { return };
+    let nodes = start(&minio, 1, &["--keep-archive", "0"]);
+    assert_eq!(nodes.client(0).ask("MSET a deleted-value b 2"), "OK");
+    wait_for_key(&minio, "a");
+    assert_eq!(["DEL a", "SAVE"].map(|request| nodes.client(0).ask(request)), ["1", "OK"]);
+    wait_until("an archive without the value", || copies(&minio, "deleted-value") == 0);
+    assert_eq!(restore(&minio, ARCHIVE).unwrap().client(0).ask("EXISTS a b"), "1");
+    keys(&minio, "").iter().for_each(|key| minio.client().delete(key).unwrap());
+    wait_for_key(&minio, "b");
+}
+
+#[test]
+fn a_store_that_hangs_is_a_problem_that_heals() {
+    let Some(minio) = Minio::start() else { return };
+    let mut nodes = start(&minio, 1, &[]);
+    let mut client = nodes.client(0);
+    minio.process.signal("STOP");
+    assert_eq!(client.ask("SET a 1"), "OK");
+    wait_until("a problem", || client.info("persistence").contains("archive_status:err"));
+    minio.process.signal("CONT");
+    wait_until("no problem", || client.info("persistence").contains("archive_status:ok"));
+    assert_eq!(client.ask("SET b 2"), "OK");
+    nodes.process(0).signal("TERM");
+    assert!(nodes.take(0).wait().success());
+    assert_eq!(restore(&minio, ARCHIVE).unwrap().client(0).ask("EXISTS a b"), "2");
+}
+
+#[test]
+fn a_refused_login_is_a_problem_at_each_member_and_is_not_logged() {
+    let Some(minio) = Minio::start() else { return };
+    let mut nodes = Nodes::prepare(2, &["--archive", ARCHIVE, "--log", "trace"]);
+    for node in 0..2 {
+        let mut command = minio.command(&nodes.args(node));
+        command.env("AWS_SESSION_TOKEN", "the-token");
+        nodes.adopt(node, Process::spawn(command));
+    }
+    for node in 0..2 {
+        let status = || minio.quorate(&["status", &nodes.ports[node].to_string()]).stdout;
+        let status = wait_for("a problem", || {
+            Some(status()).filter(|it| it.contains("S3 refuses the login"))
+        });
+        let said = status + &nodes.process(node).logged();
+        assert!(
+            [ACCESS_KEY, SECRET_KEY, "the-token"].iter().all(|secret| !said.contains(secret)),
+            "{said}"
+        );
+    }
+}
+
+/// The fixture has two runs and a checkpoint, with the keys `a`, `b` and `c`, the key `weak` of database 2, and a user.
+#[test]
+fn format_1_is_restored_and_each_missing_or_damaged_object_is_named() {
+    let Some(minio) = Minio::start() else { return };
+    let (client, folder) = (minio.client(), tempfile::tempdir().unwrap());
+    let fixture = include_bytes!("s3-archive-1.tar.gz");
+    let names =
+        run_with_input("tar", &["xzvf", "-", "-C", folder.path().to_str().unwrap()], fixture);
+    let objects = Vec::from_iter(
+        names.lines().map(|name| (name, fs::read(folder.path().join(name)).unwrap())),
+    );
+    objects.iter().for_each(|(key, bytes)| client.put(key, bytes).unwrap());
+    let check = |nodes: Nodes| {
+        let mut client = nodes.client(0);
+        let requests = ["EXISTS a b c", "ACL DELUSER app", "SELECT 2", "EXISTS weak"];
+        assert_eq!(requests.map(|request| client.ask(request)), ["3", "1", "OK", "1"]);
+    };
+    check(restore(&minio, ARCHIVE).unwrap());
+    for (key, bytes) in &objects {
+        if key.ends_with("/spare") {
+            restore(&minio, &format!("s3://bucket/{key}")).unwrap();
+            continue;
+        }
+        // Nothing records the number of a manifest.
+        let name = key.split_inclusive("manifest-").next().unwrap();
+        for content in [None, Some([&[!bytes[0]], &bytes[1..]].concat())] {
+            content
+                .map_or_else(|| client.delete(key), |content| client.put(key, &content))
+                .unwrap();
+            let verified = minio.quorate(&["verify", ARCHIVE]);
+            let said = verified.stdout + &verified.stderr;
+            assert!(verified.code != Some(0) && said.contains(name), "{key}: {said}");
+            restore(&minio, ARCHIVE)
+                .map_or_else(|error| assert!(error.contains(name), "{key}: {error}"), check);
+        }
+        client.put(key, bytes).unwrap();
+    }
+}
