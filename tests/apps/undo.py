@@ -67,9 +67,12 @@ class Recovery:
     def flush_and_restore(self) -> None:
         wait("a job that is done", lambda: self.jobs("done", "slow"))
         self.add_jobs()
+        ask(self.ports[2], "SET", "session", "kept")
         ask(self.ports[2], "FLUSHALL")
         self.add_jobs()
         self.step("--exclude")
+        if "kept" not in ask(self.ports[2], "GET", "session"):
+            raise Failed("the key beside the queue is not back")
         self.step("--into-db")
 
     def run(self) -> str:

@@ -10,7 +10,7 @@ from random import Random
 from typing import Any
 
 from interrupt import Command, Interrupter, Success, kill, restart
-from record import Record
+from record import KINDS, Record
 from services import BUCKET, BullMQ
 from support.cluster import Cluster, Failed, Machine, Node, run, sleep, until
 from support.resp import Connection, ask
@@ -60,11 +60,13 @@ def undo(current: Round) -> None:
         with record.paused:
             connection.call(current.random.choice(["FLUSHALL", "FLUSHDB"]))
             # Deleting a flushed key changes nothing, so the key would rightly come back.
-            record.kinds.remove("delete")
+            record.kinds = ("job", "append")
     record.write_to(cluster.ports)
     command = ["undo", current.address(cluster), "--yes"]
     for _ in current.successes("undo", *command, "--exclude", "bull:*", cluster=cluster):
         record.check(cluster.leader().port, job_dbs=())
+        # The keys are back, so the next run must respect their deletion.
+        record.kinds = KINDS
     for _ in current.successes("undo --into-db", *command, "--match", "bull:*", "--into-db", SPARE_DB, cluster=cluster):
         record.check(cluster.leader().port, (0, SPARE_DB))
     current.finish(cluster, (0, SPARE_DB))

@@ -17,6 +17,7 @@ from support.cluster import Failed, until
 from support.resp import Connection, ErrorReply
 
 PAUSE_SECONDS = 0.04
+KINDS = ("job", "append", "delete")
 OLD_KEYS = {f"old:{number}": f"{number:0100}" for number in range(3000)}
 # This list is large enough to be restored in pieces.
 LIST = [f"{number:01000}" for number in range(400)]
@@ -41,7 +42,7 @@ class Record(threading.Thread):
         self.safe_until = 0.0
         # Each write goes to one of these ports, and is of one of these kinds.
         self.ports: list[int] = []
-        self.kinds = ["job", "append", "delete"]
+        self.kinds: tuple[str, ...] = KINDS
         # No write is in flight while another thread holds this lock.
         self.paused = threading.RLock()
         self.stopped = threading.Event()
