@@ -267,7 +267,7 @@ pub(super) fn family(key: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    /// Workers write and delete 400 keys `app:job:N` a second. After five seconds, 2,000 keys with `prefix` are deleted.
+    /// Workers write and delete 400 keys `app:job:N` a second. After 5 s, 2,000 keys with `prefix` are deleted.
     /// Returns the time, the count and whether it is routine, for each mass deletion.
     fn beside_a_queue(prefix: &str) -> Vec<(u64, u64, bool)> {
         let (mut bursts, mut found) = (Bursts::default(), Vec::new());

@@ -10,8 +10,8 @@ use data::store::strong::StrongDb;
 use node::backup::Point;
 
 use super::{
-    Query,
     events::{Action, What},
+    filter::Filter,
     incidents::{Incident, name_of},
 };
 use crate::points;
@@ -43,18 +43,23 @@ impl Place {
     }
 
     /// Returns `None` if there is nothing left to do, or if no moment can be named.
-    pub(super) fn command(&self, incident: &Incident<'_>, query: &Query<'_>) -> Option<String> {
+    pub(super) fn command(
+        &self,
+        incident: &Incident<'_>,
+        filter: &Filter<'_>,
+        since: Option<Point>,
+    ) -> Option<String> {
         let (Self { dir, cluster, shards }, first) = (self, incident.first());
-        let only_db = query.filter.only_db.first().copied();
+        let only_db = filter.only_db.first().copied();
         let Some(dir) = dir else {
             let mut flags = only_db.map(only).unwrap_or_default();
-            if let [pattern] = query.filter.patterns
+            if let [pattern] = filter.patterns
                 && let What::Change { .. } = first.what
             {
                 flags += &format!(" --changes{}", matching(pattern.as_encoded_bytes()));
             }
             // Where a long run of deletions begins depends on the files that are read.
-            match query.since.filter(|_| matches!(first.what, What::Deletions { .. })) {
+            match since.filter(|_| matches!(first.what, What::Deletions { .. })) {
                 Some(Point::Position(since)) => {
                     flags += &format!(" --since {}", points::position(since))
                 }

@@ -96,7 +96,7 @@ impl History<'_> {
         let place = Place::new(self.dir.as_deref(), self.from.as_deref(), shards);
         let incidents = Incident::all(&report.events, groups.len(), &filter);
         let last = incidents.iter().rfind(|incident| !incident.is_routine());
-        let undo = Vec::from_iter(last.and_then(|last| place.command(last, &query)));
+        let undo = Vec::from_iter(last.and_then(|last| place.command(last, &filter, self.since)));
         if self.json {
             print(format_args!("{}\n", report.json(&undo)));
         } else {

@@ -116,7 +116,7 @@ impl Retention {
         }
     }
 
-    /// Trims an archive, to which `max-history-size` does not apply, so that `room` bytes can be written there without a warning.
+    /// Trims an archive, so that `room` bytes can be written without a warning. `max-history-size` does not apply.
     pub(super) fn trim_leaving(
         &self,
         directory: &Directory,

@@ -163,7 +163,7 @@ impl Undo<'_> {
     fn ask(&self) -> Result<Option<String>, Failure> {
         if self.json || !io::stdin().is_terminal() {
             return Err(Failure::Refused(format!(
-                "{UNCHANGED}, because there is no terminal to ask; add --yes, and --event for another change than this one"
+                "{UNCHANGED}, because there is no terminal to ask; add --yes, and --event for another change"
             )));
         }
         print(format_args!("Undo it? Type yes, no, or another event: "));
