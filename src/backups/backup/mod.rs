@@ -9,6 +9,7 @@ mod accounts;
 pub(crate) mod archive;
 mod cluster;
 mod directory;
+pub(crate) mod empty_directory;
 mod file;
 mod history_files;
 mod key_groups;
@@ -21,6 +22,7 @@ mod shard_part;
 mod shards;
 mod shares;
 mod sink;
+mod source;
 pub(crate) mod sources;
 pub(crate) mod verify;
 

@@ -1,4 +1,4 @@
-//! `quorate restore FILE`: restores a backup, or an [`archive`].
+//! `quorate restore FILE`: restores a backup, or an archive.
 //!
 //! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
 //! other nodes may start empty or from a backup too: a new cluster takes the newest snapshot of the strong databases,
@@ -7,11 +7,12 @@
 //!
 //! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
 
-mod archive;
 mod collections;
 mod dry_run;
+mod from_archive;
 mod rdb;
 mod selection;
+mod successor;
 mod users;
 
 use std::{
@@ -42,20 +43,16 @@ use tool::{
     strict,
 };
 
-use crate::backup::{BackupFile, Before, Contents, ShardPart, account_entry, archive::Archive};
-use archive::Successor;
+use crate::backup::{
+    BackupFile, Before, Contents, ShardPart, account_entry, archive::Archive,
+    empty_directory::check_empty,
+};
 use dry_run::Forecast;
 use rdb::{Conversion, Converted, numbered};
 pub use selection::Selection;
 use selection::{Route, State, filled};
+use successor::Successor;
 use users::UserPlan;
-
-/// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
-pub(crate) const UNFINISHED: &str = "checkpoint.tmp";
-
-/// Entries that file systems and storage appliances keep in the root of an empty volume, besides hidden ones.
-const VOLUME_ENTRIES: [&str; 5] =
-    ["lost+found", "#recycle", "@eaDir", "$RECYCLE.BIN", "System Volume Information"];
 
 /// The options of `quorate restore`. Each field has the meaning of the flag or argument of that name.
 pub struct Restore<'a> {
@@ -478,18 +475,4 @@ fn print_next_steps(directory: &str, needs_numbering: bool) {
 
 fn nothing_restored(failure: Failure) -> Failure {
     failure.and("nothing was restored")
-}
-
-pub(crate) fn check_empty(directory: &Path, names: &[String]) -> Result<(), Failure> {
-    let Some(name) = names.iter().find(|name| is_content(name)) else { return Ok(()) };
-    Err(Failure::Refused(format!(
-        "{} is not empty, it has {}; choose a new directory",
-        escape_controls(directory.display()),
-        escape_controls(name)
-    )))
-}
-
-/// Returns whether an entry with this name makes a directory count as not empty.
-fn is_content(name: &str) -> bool {
-    name != UNFINISHED && !name.starts_with('.') && !VOLUME_ENTRIES.contains(&name)
 }

@@ -8,7 +8,7 @@ use tool::{Failure, output::warn};
 
 use super::{Archive, cluster::Cluster};
 use crate::{
-    backup::sources::{Group, Histories},
+    backup::source::{Group, Histories},
     points,
 };
 
@@ -36,7 +36,7 @@ impl Archive {
         Ok(Histories { groups: chosen.into_iter().map(group).collect(), replaced })
     }
 
-    /// Returns the shards of the wanted cluster in the order of their ids, including removed ones. There is at least one.
+    /// Returns the shards of the wanted cluster by their ids, including removed ones. There is at least one.
     pub(super) fn choose(&self, wanted: Wanted) -> Result<Vec<&Cluster>, Failure> {
         for name in &self.unformed {
             warn(format_args!(
@@ -59,7 +59,7 @@ impl Archive {
             |pair: &[&Cluster]| pair[0].belongs_with(pair[1]) && pair[0].shard() != pair[1].shard();
         if self.clusters.is_empty() {
             Err(Failure::Refused(format!(
-                "{} is neither a data directory nor an archive, and is not a backup: it has no cluster's checkpoint or log",
+                "{} is neither a data directory nor an archive, and is not a backup: it has no cluster's log",
                 self.name
             )))
         } else if current.is_empty() {

@@ -21,7 +21,7 @@ use node::{
 use tool::{Progress, output::escape_controls};
 
 use crate::{
-    backup::{directory::Item, history_files::HistoryFiles, sources::Source},
+    backup::{directory::Item, history_files::HistoryFiles, source::Source},
     points,
 };
 
@@ -207,7 +207,7 @@ impl LogCopy {
     }
 }
 
-/// Reads from `origin` until the identity of the cluster, which comes first except in the checkpoints of older releases.
+/// Reads from `origin` until the identity of the cluster, which comes first except in older checkpoints.
 fn identify(
     files: &mut HistoryFiles,
     listing: &Listing,

@@ -6,16 +6,16 @@
 //! | `cluster` | the copies of one cluster or shard, and which of them is read |
 //! | `choice` | which of several clusters is meant |
 //! | `plan` | the point at which each shard is taken |
-//! | `merged`, `directory` | the recovered data as the entries of a backup, and as a data directory |
+//! | `merged`, `checkpoint` | the recovered data as the entries of a backup, and as a data directory |
 //! | `verify` | the check of all files |
 //! | `empty_node` | what a starting node does about its archive |
 //!
 //! Nothing here writes to an archive.
 
+mod checkpoint;
 mod choice;
 mod cluster;
 mod copy;
-mod directory;
 mod empty_node;
 mod merged;
 mod plan;
@@ -28,7 +28,7 @@ use log::{Disk as _, Home, header::Kind};
 use os::{Directory, S3Archive};
 use tool::{Failure, files::S3Object, output::escape_controls};
 
-use super::{Accounts, directory::Item, sources::Source};
+use super::{Accounts, directory::Item, source::Source};
 pub(crate) use choice::Wanted;
 use cluster::Cluster;
 use copy::LogCopy;

@@ -204,7 +204,9 @@ impl<'a> Plan<'a> {
         let states = Vec::from_iter(self.parts.iter().filter_map(|part| part.state.as_ref()));
         let all = self.parts[0].cluster.copies[0].home.slots;
         shares::divide(&states, all).map_err(|missing| {
-            self.refusal(format!("the history of a shard is missing, so no shard provides {missing} of the {all} slots"))
+            self.refusal(format!(
+                "a shard is missing: no history provides {missing} of the {all} slots"
+            ))
         })
     }
 
@@ -311,7 +313,7 @@ impl fmt::Display for Plan<'_> {
         if self.before.is_some() {
             writeln!(
                 f,
-                "only strong databases have a history: the levels quorum and eventual are left out, and users are the newest"
+                "the levels quorum and eventual have no history and are left out; users are the newest"
             )?;
         }
         Ok(())

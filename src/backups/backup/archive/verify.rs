@@ -11,7 +11,7 @@ use super::{
     Archive, Plan, Wanted,
     copy::{describe, list, named},
 };
-use crate::{backup::sources::Source, points};
+use crate::{backup::source::Source, points};
 
 impl Archive {
     pub(crate) fn verify(&self, wanted: Wanted, json: bool) -> Result<(), Failure> {

@@ -3,26 +3,22 @@
 use std::{path::Path, time::Instant};
 
 use base::members::ClusterIdentity;
-use client::{BUSY_TIMEOUT, Remote, Targets, Value, loader::Loader};
+use client::{BUSY_TIMEOUT, Remote, Targets};
 use node::lineage;
 use serde_json::json;
 use tool::{
     Failure,
     files::STDIO,
-    output::{duration, escape_controls, print, size, warn},
+    output::{duration, escape_controls, print, size},
 };
 
-use super::{Restore, Selection, nothing_restored, print_next_steps, users::UserPlan};
+use super::{
+    Restore, Selection, nothing_restored, print_next_steps, successor::Successor, users::UserPlan,
+};
 use crate::backup::{
     Before,
     archive::{Archive, Plan, Wanted},
 };
-
-/// A running cluster with an archive, which has to record what it is restored from.
-pub(super) struct Successor {
-    identity: ClusterIdentity,
-    parents: Vec<ClusterIdentity>,
-}
 
 impl Restore<'_> {
     pub(super) fn restore_archive(mut self, begun: Instant) -> Result<(), Failure> {
@@ -102,25 +98,6 @@ impl Restore<'_> {
         } else if plan.kept_shard().is_some() {
             print(format_args!(
                 "Use the old addresses. The shard serves once it has reached all other shards.\n"
-            ));
-        }
-        Ok(())
-    }
-}
-
-impl Successor {
-    /// Records in the cluster that the restore has begun, or that it has written all keys.
-    pub(super) fn record(&self, loader: &mut Loader, is_done: bool) -> Result<(), Failure> {
-        let mut clusters = self.parents.clone();
-        clusters.extend((!is_done).then_some(self.identity));
-        let clusters = lineage::encode(&clusters);
-        let reply =
-            loader.pipeline.call(&[b"HISTORY".as_slice(), b"RESTORED", clusters.as_bytes()])?;
-        if is_done && let Value::Error(why) = reply {
-            warn(format_args!(
-                "the cluster has not recorded this restore, so the next one may need --cluster {}: {}",
-                self.identity,
-                escape_controls(why)
             ));
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Writes a plan as the checkpoint of a new data directory.
 //!
-//! A node applies any change that it finds in a snapshot. So the keys of the archive's checkpoint and the changes of its
-//! log are written as they are read, in one pass and without a table of keys. Only shards that are merged need more.
+//! A node applies any change that it finds in a snapshot. So the keys of the archive's checkpoint and the changes of
+//! its log are written as they are read, in one pass and without a table of keys. Only merged shards need more.
 //! The checkpoint gets its name when it is complete, so an interrupted restore leaves an empty directory.
 
 use std::{
@@ -32,9 +32,11 @@ use os::Directory;
 use tool::{Failure, files::OutputFile, output::now_ms};
 
 use super::{Plan, cluster::Sink, copy::Parents, plan::Recovered};
-use crate::{
-    backup::{account_entry, accounts::Accounts, directory::Item},
-    restore::{UNFINISHED, check_empty},
+use crate::backup::{
+    account_entry,
+    accounts::Accounts,
+    directory::Item,
+    empty_directory::{UNFINISHED, check_empty},
 };
 
 /// The pause between two syncs of the unfinished checkpoint.
