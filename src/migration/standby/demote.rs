@@ -11,7 +11,10 @@ use super::{
     POLL_INTERVAL, age, await_feeder, begin_epoch, count_keys, find_node, has_settled, not_fed,
     with_members,
 };
-use crate::{follow::status, mirror::addresses};
+use crate::{
+    follow::status::{self, ShardStatus},
+    mirror::addresses,
+};
 
 /// The options of `quorate demote`. Each field has the meaning of the flag or argument of that name.
 pub struct Demote {
@@ -30,7 +33,9 @@ impl Demote {
         let cluster = &mut LeaderClient::new(&own);
         let shards = status::fetch(cluster)?;
         self.check(cluster).map_err(|failure| failure.and("nothing was changed"))?;
-        begin_epoch(cluster, &shards, &addresses::describe(&**standby_of))?;
+        if !self.is_copying(&shards) {
+            begin_epoch(cluster, &shards, &addresses::describe(&**standby_of))?;
+        }
         if !self.json {
             print(format_args!("fenced      {nodes} refuses writes, and copies {standby_of}\n"));
         }
@@ -49,6 +54,17 @@ impl Demote {
             print(format_args!("demoted     {nodes} is a standby with a complete copy\n"));
         }
         Ok(())
+    }
+
+    /// Whether an earlier run has begun the copy. A new epoch would discard what has arrived.
+    fn is_copying(&self, shards: &[ShardStatus]) -> bool {
+        shards.iter().all(|shard| {
+            let stored = shard.standby_source().and_then(|it| Targets::parse(it).ok());
+            shard.epoch > 1
+                && shard.epoch == shards[0].epoch
+                && shard.positions.is_empty()
+                && stored.is_some_and(|stored| stored.starts_with(&self.standby_of))
+        })
     }
 
     fn check(&self, cluster: &mut LeaderClient<'_>) -> Result<(), Failure> {
