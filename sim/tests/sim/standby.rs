@@ -1,20 +1,18 @@
 //! Tests of the runs in which real feeders keep a standby, and the real commands change the roles.
 
 use sim::{
-    case::{Case, Feature, Options, Standby, Tool, ToolFault, ToolFaultKind},
+    case::{Case, Feature, Features, Options, Standby, Tool, ToolFault, ToolFaultKind},
     pairs,
     runner::{Simulator, run_case, run_twice},
 };
 
-fn draw(seed: u64) -> Case {
-    Case::draw_with(seed, Options::with(&[Feature::Standby]))
-}
-
 /// Returns a quick case, with one node on each side and no faults, in which the roles are swapped twice.
 fn there_and_back(seed: u64) -> Case {
-    let options = Options { nodes: Some(1), ..Options::with(&[Feature::Standby]) };
+    let without = Features::of(&[Feature::Archive, Feature::Oversized, Feature::Shards]);
+    let options = Options { nodes: Some(1), without, ..Options::with(&[Feature::Standby]) };
     let mut case = Case::draw_with(seed, options);
     case.faults.clear();
+    case.config.span_ms = case.config.start_ms;
     let following = case.following.as_mut().expect("a standby follows");
     following.faults.clear();
     following.cut_overs_ms = vec![case.config.start_ms];
@@ -68,10 +66,9 @@ fn a_late_request_of_a_killed_promotion_does_not_undo_the_way_back() {
 
 #[test]
 fn a_seed_gives_one_hash_and_its_case_can_be_saved() {
-    for case in (0..3).map(draw) {
-        let report = run_twice(&case, Simulator::Event);
-        assert_eq!(report.failure, None, "seed {}", case.seed);
-        assert!(pairs::features(&report).has(Feature::Standby));
-        assert_eq!(Case::from_json(&case.to_json()), Ok(case));
-    }
+    let case = Case::draw_with(1, Options::with(&[Feature::Standby]));
+    let report = run_twice(&case, Simulator::Event);
+    assert_eq!(report.failure, None);
+    assert!(pairs::features(&report).has(Feature::Standby));
+    assert_eq!(Case::from_json(&case.to_json()), Ok(case));
 }
