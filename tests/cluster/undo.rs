@@ -65,6 +65,28 @@ fn a_flush_is_undone_except_for_what_clients_have_done_since() {
     check(&mut client, &[("GET k0", "old"), ("DBSIZE", "50")]);
 }
 
+/// A repeated run used to bring back the keys that were deleted after it had read the log.
+#[test]
+fn jobs_that_finish_during_a_repeated_run_stay_finished() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    repeat(&mut client, "SET job:# v", 5000, "OK");
+    check(&mut client, &[("FLUSHALL", "OK")]);
+    let report = undo(&nodes, &[]);
+    let event = report["event"]["name"].as_str().unwrap();
+    let mut tool =
+        Process::start(&["undo", &address(&nodes), "--yes", "--event", event].map(str::to_owned));
+    let mut left = 5000;
+    while left > 0 && tool.is_running() {
+        left -= 1;
+        check(&mut client, &[(&format!("DEL job:{left}"), "1")]);
+    }
+    assert!(tool.wait().success());
+    check(&mut client, &[("DBSIZE", &left.to_string()), ("FLUSHALL", "OK")]);
+    // Keys that another flush has removed do come back.
+    assert!(counts(&undo(&nodes, &["--event", event]))[0] >= left);
+}
+
 #[test]
 fn each_key_of_a_mass_deletion_gets_its_last_value() {
     let nodes = Nodes::start(1);

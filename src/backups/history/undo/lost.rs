@@ -48,8 +48,8 @@ pub(super) struct Lost {
     into: Option<StrongDb>,
     /// The keys, in the databases that they are written to.
     ids: Vec<KeyId>,
-    /// What the log says about each of `ids`.
-    fates: Vec<Fate>,
+    /// For each of `ids`, whether it has been in use since the incident.
+    are_used: Vec<bool>,
     /// The databases that the keys were in.
     pub(super) databases: BTreeSet<StrongDb>,
     /// The shards that had slots at the time.
@@ -64,24 +64,25 @@ pub(super) struct LostKey {
     pub(super) expires_at_ms: Option<u64>,
     /// The version that the incident has given the key, unless it has deleted it.
     pub(super) version: Option<Version>,
-    pub(super) is_deleted_since: bool,
+    /// Whether the key was written or deleted since. If it is missing now, a client wants it so.
+    pub(super) is_used: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// The incident has left the key missing, and nobody has written it since.
+    /// The key was removed by the incident, or since by a flush, an eviction or a slot move.
     Missing,
     /// The incident has left the key with another value.
     Changed,
-    WrittenSince,
-    DeletedSince,
+    /// The key was written or deleted since.
+    Used,
 }
 
 impl Lost {
     pub(super) fn new(into: Option<StrongDb>) -> Result<Self, Failure> {
         let file = BufWriter::new(tempfile::tempfile().map_err(temporary)?);
         let (databases, owners) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self { file, into, ids: Vec::new(), fates: Vec::new(), databases, owners })
+        Ok(Self { file, into, ids: Vec::new(), are_used: Vec::new(), databases, owners })
     }
 
     pub(super) const fn count(&self) -> u64 {
@@ -178,8 +179,8 @@ impl Lost {
         [&size[..], &head, &payload].iter().try_for_each(|part| self.file.write_all(part))
     }
 
-    /// Reads in the logs which of the keys clients have deleted since the incident, which began at `first_ms`. These
-    /// include the jobs that an earlier undo has brought back, and that workers have finished.
+    /// Reads in the logs which of the keys clients have used since the incident, which began at `first_ms`. These
+    /// include the jobs that an earlier undo has brought back, which workers may finish at any moment.
     pub(super) fn trace(
         &mut self,
         groups: &[Group],
@@ -187,8 +188,9 @@ impl Lost {
         first_ms: u64,
     ) -> Result<(), Failure> {
         self.ids.sort_unstable();
-        self.fates = vec![Fate::Missing; self.ids.len()];
+        self.are_used = vec![false; self.ids.len()];
         for (log, group) in groups.iter().enumerate() {
+            let mut fates = vec![Fate::Missing; self.ids.len()];
             let window = windows.iter().rfind(|window| window.log == log);
             let since =
                 window.map_or(Point::Time(first_ms), |window| Point::Position(window.first));
@@ -200,22 +202,42 @@ impl Lost {
                     return;
                 }
                 let is_later = window.is_none_or(|window| stamp.index > window.last);
-                for change in key_changes(&entry) {
-                    let Ok(at) = self.ids.binary_search(&KeyId::of(change.db, change.key)) else {
-                        continue;
-                    };
-                    self.fates[at] = match (self.fates[at], change.removal) {
-                        (fate, Some(Removal::Evicted | Removal::Moved)) => fate,
-                        _ if !is_later && change.removes => Fate::Missing,
-                        _ if !is_later => Fate::Changed,
-                        _ if !change.removes => Fate::WrittenSince,
-                        (Fate::WrittenSince, _) | (Fate::Changed, None) => Fate::DeletedSince,
-                        (fate, _) => fate,
-                    };
-                }
+                self.follow(&entry, is_later, &mut fates);
             })?;
+            self.are_used
+                .iter_mut()
+                .zip(fates)
+                .for_each(|(is_used, fate)| *is_used |= fate == Fate::Used);
         }
         Ok(())
+    }
+
+    /// Updates what one log says about each of `ids`. `is_later` is false for the entries of the incident.
+    fn follow(&self, entry: &CommittedEntry<'_>, is_later: bool, fates: &mut [Fate]) {
+        for change in entry.changes() {
+            let emptied = match change {
+                Change::Flush { db, .. } => [db, db],
+                Change::Swap { db, other, .. } => [db, other],
+                _ => continue,
+            };
+            for db in emptied.map(StrongDb::number) {
+                let start = self.ids.partition_point(|id| id.db() < db);
+                fates[start..self.ids.partition_point(|id| id.db() <= db)].fill(Fate::Missing);
+            }
+        }
+        for change in key_changes(entry) {
+            let Ok(at) = self.ids.binary_search(&KeyId::of(change.db, change.key)) else {
+                continue;
+            };
+            fates[at] = match (fates[at], change.removal) {
+                (_, Some(Removal::Evicted | Removal::Moved)) => Fate::Missing,
+                _ if change.removes && (change.is_of_flush || !is_later) => Fate::Missing,
+                _ if !is_later => Fate::Changed,
+                _ if !change.removes => Fate::Used,
+                (Fate::Changed, None) => Fate::Used,
+                (fate, _) => fate,
+            };
+        }
     }
 
     /// Passes each key to `visit`. [`Self::trace`] must have been called.
@@ -240,9 +262,8 @@ impl Lost {
         let (db, key) = (StrongDb::new(fields.u8()?)?, fields.sized()?.to_vec());
         let expires_at_ms = Some(fields.u64()?).filter(|at_ms| *at_ms > 0);
         let version = Some(fields.version()?).filter(|version| *version != Version::NONE);
-        let fate = self.fates.get(self.ids.binary_search(&KeyId::of(db, &key)).ok()?)?;
-        let (value, is_deleted_since) = (load(fields.rest()?)?, *fate == Fate::DeletedSince);
-        Some(LostKey { db, key, value, expires_at_ms, version, is_deleted_since })
+        let is_used = *self.are_used.get(self.ids.binary_search(&KeyId::of(db, &key)).ok()?)?;
+        Some(LostKey { db, key, value: load(fields.rest()?)?, expires_at_ms, version, is_used })
     }
 }
 

@@ -13,7 +13,7 @@ use data::{
 };
 use node::backup::{CommittedEntry, Point, Stamp};
 use tool::Failure;
-use xxhash_rust::xxh3::xxh3_128_with_seed;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::outcome::{Outcome, Tallies};
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
 /// The position of an entry, and the number of a change in it.
 pub(super) type Place = (u64, usize);
 
-/// A hash of a database and a key.
+/// The number of a database, followed by 120 bits of the hash of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct KeyId(u128);
 
@@ -49,7 +49,11 @@ pub(super) struct Window {
 
 impl KeyId {
     pub(super) fn of(db: StrongDb, key: &[u8]) -> Self {
-        Self(xxh3_128_with_seed(key, db.number().into()))
+        Self(u128::from(db.number()) << 120 | xxh3_128(key) >> 8)
+    }
+
+    pub(super) const fn db(self) -> u8 {
+        (self.0 >> 120) as u8
     }
 }
 
@@ -200,6 +204,8 @@ pub(super) struct KeyChange<'e> {
     pub(super) db: StrongDb,
     pub(super) key: &'e [u8],
     pub(super) removes: bool,
+    /// A small database is flushed key by key.
+    pub(super) is_of_flush: bool,
     /// Why the leader has removed the key of its own accord.
     pub(super) removal: Option<Removal>,
 }
@@ -207,11 +213,11 @@ pub(super) struct KeyChange<'e> {
 impl KeyChange<'_> {
     /// Whether a client has deleted the key.
     pub(super) const fn is_deletion(&self) -> bool {
-        self.removes && self.removal.is_none()
+        self.removes && self.removal.is_none() && !self.is_of_flush
     }
 }
 
-/// Returns the changes of single keys in an entry. The deletions by which a small database is flushed are left out.
+/// Returns the changes of single keys in an entry.
 pub(super) fn key_changes<'e>(
     entry: &CommittedEntry<'e>,
 ) -> impl Iterator<Item = KeyChange<'e>> + use<'e> {
@@ -224,8 +230,15 @@ pub(super) fn key_changes<'e>(
                 is_flushing = begins;
             }
         }
-        let (db, key) = change.key().filter(|_| !is_flushing)?;
+        let (db, key) = change.key()?;
         let (place, removes) = ((position, number), matches!(change, Change::Delete { .. }));
-        Some(KeyChange { place, db, key, removes, removal: removal.take() })
+        Some(KeyChange {
+            place,
+            db,
+            key,
+            removes,
+            is_of_flush: is_flushing,
+            removal: removal.take(),
+        })
     })
 }

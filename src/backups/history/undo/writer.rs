@@ -95,7 +95,7 @@ impl Writer {
                 Outcome::Expired
             }
             _ if self.overwrites => Outcome::Restored,
-            None if key.is_deleted_since => Outcome::DeletedSince,
+            None if key.is_used => Outcome::DeletedSince,
             Some(_) if version != by_incident.as_ref().map(String::as_bytes) => {
                 Outcome::WrittenSince
             }
