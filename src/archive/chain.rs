@@ -14,6 +14,9 @@ use raft::Position;
 
 use crate::store::Error;
 
+/// Only the end of an entry is checksummed. It has the time of the entry.
+const CHECKED_SIZE: usize = 128;
+
 /// A Raft entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Link {
@@ -95,7 +98,7 @@ impl Chain {
                 None => return Err(diverged()),
             },
             Outline::Entry { previous, at } => {
-                let checksum = xxh3_64(part);
+                let checksum = xxh3_64(&part[part.len().saturating_sub(CHECKED_SIZE)..]);
                 if at == self.committed.at && ![0, checksum].contains(&self.committed.checksum) {
                     return Err(diverged());
                 }

@@ -13,7 +13,9 @@ use crate::{
 
 /// A new leader reads at least what it has logged since this long before the end of the archive. That covers the
 /// records of databases 1 and 2 that had not reached the old leader, and the difference between their clocks.
-const OVERLAP_MS: u64 = 10_000;
+const OVERLAP_MS: u64 = 3000;
+/// The buffer is used again, because fresh memory costs more than the copy into it. It is kept up to this size.
+const BUFFER_SIZE_MAX: usize = 16 * 1024 * 1024;
 
 /// The upload of the log or of a checkpoint.
 #[derive(Debug)]
@@ -100,7 +102,8 @@ impl<F> Source<F> {
         let outcome = store::write(store, &name(self.stored.objects), &mut self.slice);
         if outcome.is_ok() || planted(Mutant::SkipsFailedUpload) {
             self.stored = self.stored.plus(Extent { objects: 1, bytes: self.slice.len() as u64 });
-            self.slice = Vec::new();
+            self.slice.clear();
+            self.slice.shrink_to(BUFFER_SIZE_MAX);
         }
         outcome
     }

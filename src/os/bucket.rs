@@ -31,6 +31,11 @@ pub struct Bucket {
 }
 
 impl S3Archive {
+    /// Whether the address is in the folder of a cluster. If it names an object, that is then no backup file.
+    pub fn contains(address: &Address) -> bool {
+        !Archive::split(&address.key).1.is_empty()
+    }
+
     /// Returns the history of each cluster and shard at the address.
     pub fn find(address: &Address) -> io::Result<Vec<Self>> {
         let (client, (key, path)) =

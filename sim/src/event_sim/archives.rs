@@ -22,7 +22,10 @@ use node::{
 };
 use raft::Position;
 
-use super::object_store::ObjectStore;
+use super::{
+    disk_view::{DiskView, File},
+    object_store::ObjectStore,
+};
 use crate::{
     chance::Chance,
     oracle::{Failure, Kind, raft_log::RaftLog, recovery},
@@ -44,6 +47,7 @@ pub(super) struct Archives {
     chance: Chance,
     limits: Limits,
     keep: Millis,
+    has_history: bool,
     /// The percentage of ticks in which an uploader stalls.
     stall_percent: u64,
     /// By host.
@@ -56,7 +60,7 @@ pub(super) struct Archives {
 struct Thread {
     incarnation: u64,
     watcher: Watcher,
-    uploader: Uploader<<MemoryDisk as Disk>::File>,
+    uploader: Uploader<File>,
     view: View,
     /// When a stall ends, and the view with which the stalled step has begun.
     stall: Option<(u64, View)>,
@@ -107,8 +111,19 @@ impl Archives {
         };
         let (keep, stall_percent) =
             (Millis(chance.pick(&[0, 1500, 1 << 32])), chance.pick(&[0, 1, 5]));
+        let has_history = Chance::new(seed, "archive", 2).percent(60);
         let (threads, clusters) = (BTreeMap::new(), BTreeMap::new());
-        Self { store, chance, limits, keep, stall_percent, threads, clusters, check_at_ms: 0 }
+        Self {
+            store,
+            chance,
+            limits,
+            keep,
+            has_history,
+            stall_percent,
+            threads,
+            clusters,
+            check_at_ms: 0,
+        }
     }
 
     pub(super) fn end_faults(&mut self) {
@@ -161,6 +176,7 @@ impl Archives {
             return;
         }
         let view = thread.stall.take().map_or(thread.view, |(_, view)| view);
+        let disk = &mut DiskView { disk, has_history: self.has_history };
         for _ in 0..self.chance.pick(&[1, 4, STEPS_MAX]) {
             let status = thread.uploader.step(now, &view, false, disk, &mut self.store);
             thread.wants_checkpoint = status.wants_checkpoint;

@@ -51,6 +51,7 @@ mod claims;
 mod client;
 mod damage;
 mod disk;
+mod disk_view;
 mod ending;
 mod fatal;
 mod fatal_state;

@@ -107,6 +107,9 @@ fn archive_reader(
     members: &Members,
     access: &AccessOptions,
 ) -> Result<Option<Arc<dyn ArchiveReader>>, Failure> {
+    if let Some(root) = options.archive.as_ref().filter(|root| s3::Address::is_s3(root)) {
+        s3::Address::parse(root).map_err(|why| Failure::Usage(format!("--archive: {why}")))?;
+    }
     let may_restore = node.restore_if_empty && node.join.is_empty() && !options.disaster_start;
     let founder = may_restore.then(|| Founder {
         data: options.path.clone(),
