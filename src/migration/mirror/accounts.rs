@@ -6,7 +6,7 @@ use client::{LeaderClient, Remote, Value, text_field};
 use data::acl::{DEFAULT_USER, User};
 use tool::{Failure, output::display_key};
 
-use super::send;
+use super::request::send;
 use crate::users::{self, ACL_LIST, EVENTS, Users};
 
 const QUESTIONS: [&[&str]; 3] =

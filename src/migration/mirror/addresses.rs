@@ -8,7 +8,7 @@ use data::store::strong::{SOURCE_SIZE_MAX, STANDBY_SCHEME};
 use replies::ShardList;
 use tool::Failure;
 
-use super::send;
+use super::request::send;
 use crate::follow::status;
 
 /// Returns the nodes of a cluster, those of its first shard first.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::{LeaderClient, Remote, Value, append_request, elements};
 use tool::Failure;
 
-use super::send;
+use super::request::send;
 
 const LIST: [&str; 2] = ["FOLLOW", "SCRIPTS"];
 /// Number of scripts that are requested at once. These requests fit into a socket's buffer.

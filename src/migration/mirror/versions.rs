@@ -4,7 +4,7 @@ use base::probe::{Mutant, planted};
 use client::{LeaderClient, Remote, append_request};
 use tool::Failure;
 
-use super::send;
+use super::request::send;
 use crate::follow::status;
 
 #[derive(Default)]
