@@ -195,8 +195,8 @@ pub(super) fn stale_node(world: &World<'_>, side: Side) -> Option<usize> {
     })
 }
 
-/// Describes how the leaders of the side `open` differ from the state after a cut-over: they are open, and have the other
-/// side's libraries and its strings without an expiry time, whoever wrote them. A standby also has the same users.
+/// Describes how the leaders of the side `open` differ from the state after a cut-over: they are open, and have the
+/// other side's libraries and its strings without an expiry time, whoever wrote them. A standby also has its users.
 pub(super) fn unequal(world: &World<'_>, open: Side) -> Option<String> {
     let mut sides = [Keys::new(), Keys::new()];
     for first in (0..world.hosts.len()).step_by(world.case.cluster_size()) {

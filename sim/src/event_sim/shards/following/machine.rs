@@ -355,8 +355,8 @@ impl<'a> Machine<'a> {
     }
 }
 
-/// Returns the host of a node's feeders in the network. It is not that of the node, so a leader that is cut off from its
-/// cluster still reaches the source.
+/// Returns the host of a node's feeders in the network. It is not that of the node, so a leader that is cut off from
+/// its cluster still reaches the source.
 pub(super) const fn feeder_host(world: &World<'_>, node: usize) -> usize {
     world.client_host() + 2 + Tool::Demote as usize + node
 }
