@@ -163,4 +163,5 @@ def read_strings(port: int) -> dict[str, str | None]:
         keys: Any = connection.call("KEYS", "*")
         keys = [key for key in keys if key != "list" and not key.startswith("bull:")]
         values: Any = connection.call("MGET", *keys) if keys else []
-        return dict(zip(keys, values))
+        # A standby may apply a deletion between the two requests. MGET also returns nothing for another type.
+        return {key: value for key, value in zip(keys, values) if value is not None or connection.call("EXISTS", key)}
