@@ -4,10 +4,10 @@
 //! and kept until they are answered. After any failure the shard's position shows which of them were applied, and the
 //! others are sent again. An earlier attempt that is still under way does no harm: only one of the two can match.
 
-use std::{collections::VecDeque, io};
+use std::{collections::VecDeque, io, time::Instant};
 
-use client::{LeaderClient, Nodes, Value, append_request};
-use tool::output::escape_controls;
+use client::{BUSY_TIMEOUT, LeaderClient, Nodes, Value, append_request};
+use tool::{output::escape_controls, runtime};
 
 use super::{
     halt::Halt,
@@ -32,6 +32,8 @@ pub(super) struct Writer<'a> {
     /// The position that the shard is known to have reached.
     pub(super) confirmed: String,
     unanswered: VecDeque<Batch>,
+    /// When the last batch was sent.
+    sent_at: Instant,
     /// The commands of the next batch, and the database that they leave selected.
     commands: Vec<u8>,
     db: u8,
@@ -54,6 +56,7 @@ impl<'a> Writer<'a> {
             stream: stream.to_owned(),
             confirmed: shard.position(stream).to_owned(),
             unanswered: VecDeque::new(),
+            sent_at: runtime::now(),
             commands: Vec::new(),
             db: 0,
             stages: false,
@@ -105,6 +108,7 @@ impl<'a> Writer<'a> {
         }
         let sent = self.client.connection().and_then(|connection| connection.send(&request));
         self.unanswered.push_back(Batch { request, position: position.to_owned() });
+        self.sent_at = runtime::now();
         sent.or_else(|error| self.recover(error))
     }
 
@@ -116,6 +120,10 @@ impl<'a> Writer<'a> {
 
     /// Waits until all batches that were sent are committed.
     pub(super) fn finish(&mut self) -> Result<(), Halt> {
+        // If the writer of another shard has just waited in vain for the same node, this one does not wait again.
+        if !self.unanswered.is_empty() && runtime::since(self.sent_at) >= BUSY_TIMEOUT {
+            self.recover(io::ErrorKind::TimedOut.into())?;
+        }
         while !self.unanswered.is_empty() {
             self.receive()?;
         }

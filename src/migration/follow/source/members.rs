@@ -3,14 +3,17 @@
 //! Each shard has a *current* member. It stays current while it can show that it has all acknowledged writes, so one
 //! that is down, frozen, cut off or removed is replaced in the same way.
 
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use base::slot::SLOTS;
 use client::{ConnectOptions, Remote, Target, Value, elements};
 use tool::{Failure, runtime};
 
 use super::Primary;
-use crate::follow::position::{self, Point};
+use crate::{
+    follow::position::{self, Point},
+    mirror::addresses::is_local,
+};
 
 /// How long a member may take to answer before the next one is asked.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -288,8 +291,4 @@ fn has_each_slot_once(primaries: &[Primary]) -> bool {
 /// Compares two addresses without the logins in their URLs.
 fn is_same(one: &Target, other: &Target) -> bool {
     one.to_string() == other.to_string()
-}
-
-fn is_local(address: &Target) -> bool {
-    address.host == "localhost" || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
