@@ -49,7 +49,7 @@ pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
     faults.iter_mut().for_each(|fault| spread(fault, seed, &config, size));
     // Clusters whose directories are created at the same times get the same identity.
     let (of_source, of_target) = config.clock_offsets_ms.split_at_mut(sources * size);
-    while of_source.contains(&of_target[0]) {
+    while of_target.iter().step_by(size).any(|offset_ms| of_source.contains(offset_ms)) {
         of_target.iter_mut().for_each(|offset_ms| *offset_ms += 1);
     }
     // With the smallest backlog, a tool that resumes is served from disk. If the nodes read none, it copies anew.

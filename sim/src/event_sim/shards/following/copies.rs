@@ -204,7 +204,8 @@ pub(super) fn unequal(world: &World<'_>, open: Side) -> Option<String> {
             return Some(format!("the cluster of n{first} has no leader"));
         };
         let (tables, side) = (&leader.store().strong, world.case.side_of(first));
-        if side == open && tables.following().is_on() {
+        // A late fence may reach a shard that has been removed since.
+        if side == open && tables.following().is_on() && has_slots(world, first) {
             return Some(format!("the cluster of n{first} still follows"));
         }
         let keys = &mut sides[side as usize];
