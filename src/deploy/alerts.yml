@@ -127,6 +127,14 @@ groups:
           summary: "The archive of {{ $labels.instance }} lacks the latest writes"
           runbook: docs/operate/disasters.md#keep-an-archive
 
+      - alert: QuorateArchiveForeign
+        expr: quorate_problem{problem="archive_foreign"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has an earlier cluster's data, which was not restored"
+          runbook: docs/operate/disasters.md#all-disks-lost
+
       - alert: QuorateStandbyBehind
         expr: quorate_problem{problem="standby_behind"} == 1
         for: 5m
