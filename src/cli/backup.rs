@@ -104,7 +104,7 @@ impl BackupFlags {
             with_users: self.with_users,
             strict: self.strict,
             json: self.json,
-            login: &|| self.login.options(),
+            login: &self.login.lazy_options(),
         }
         .run()
     }

@@ -149,7 +149,7 @@ impl RestoreFlags {
             resume: self.resume.options(),
             strict: self.strict,
             json: self.json,
-            login: &|| self.login.options(),
+            login: &self.login.lazy_options(),
         }
         .run()
     }

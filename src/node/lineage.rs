@@ -53,8 +53,8 @@ pub(crate) fn problem(
     (archived.formed_ms() < own.formed_ms() && !is_related).then(|| {
         format!(
             "the archive has the data of an earlier cluster, {archived}, and this cluster was not restored from it. \
-             To get that data, run `quorate restore ARCHIVE --cluster {archived} --to NODE`, or start all nodes with \
-             empty directories and --restore-if-empty. Otherwise restart them with another --archive"
+             If this cluster has the right data or is a standby, restart its nodes with another --archive. If it has \
+             started empty by mistake, run `quorate restore ARCHIVE --to NODE`, which overwrites keys"
         )
     })
 }

@@ -204,14 +204,14 @@ fn empty_nodes_report_their_archive_and_are_never_taken_for_its_cluster() {
     stop(&mut nodes, 0);
     nodes.start_all();
     for args in [
-        &["restore", &archive, "--to", &to][..],
+        &["restore", &archive, "--to", &to, "--before", "3"][..],
         &["verify", &archive],
         &["backup", &archive, "-", "--before", "end"],
     ] {
         expect_refusal(&quorate(args), 2, &["several clusters", &old, &identity(&nodes)]);
     }
     wait_until("a problem", || has_problem(&nodes));
-    run(&["restore", &archive, "--cluster", &old, "--to", &to]);
+    assert!(run(&["restore", &archive, "--to", &to]).stderr.contains("has started empty"));
     assert!(!has_problem(&nodes));
     lose_disks(&mut nodes);
     restore(&mut nodes, &archive, &[]);
@@ -265,6 +265,126 @@ fn a_restored_cluster_does_not_replace_one_that_has_run_on() {
 }
 
 #[test]
+fn a_drill_at_other_addresses_does_not_replace_an_idle_cluster() {
+    let (_folder, archive) = new_archive();
+    let [mut original, mut drill] =
+        [(); 2].map(|()| Nodes::prepare(1, &["--archive", &archive, AUTOMATIC]));
+    original.start_all();
+    check(&original, 0, &["SET who original"]);
+    let wanted = identity(&original);
+    lose_disks(&mut original);
+    restore(&mut drill, &archive, &[]);
+    check(&drill, 0, &["SET who drill"]);
+    expect_refusal(&quorate(&original.args(0)), 2, &["drill", &wanted]);
+    lose_disks(&mut drill);
+    drill.start_all();
+    check(&drill, 0, &["GET who = drill"]);
+    lose_disks(&mut drill);
+    expect_refusal(&quorate(&original.args(0)), 2, &["drill", &wanted]);
+    expect_refusal(&quorate(&["restore", &archive, "--data", &data(&original)]), 2, &["drill"]);
+    restore(&mut original, &archive, &["--cluster", &wanted]);
+    lose_disks(&mut original);
+    run(&["verify", &archive]);
+    original.start_all();
+    check(&original, 0, &["GET who = original"]);
+}
+
+#[test]
+fn members_with_archives_of_their_own_wait_until_those_are_put_together() {
+    let (archives, (_folder, empty)) = ([(); 3].map(|()| new_archive()), new_archive());
+    let mut nodes = Nodes::prepare(3, &[AUTOMATIC]);
+    let args = [0, 1, 2].map(|node| nodes.args(node));
+    let start = |node: usize, archive: &str| {
+        Process::start(&[args[node].clone(), vec![format!("--archive={archive}")]].concat())
+    };
+    let start_own = |node: usize| (node, start(node, &archives[node].1));
+    for (node, process) in [0, 1, 2].map(start_own) {
+        nodes.adopt(node, process);
+    }
+    nodes.ports.iter().copied().for_each(wait_for_strong);
+    check(&nodes, 0, &["SET k old"]);
+    stop(&mut nodes, 0);
+    nodes.client(1).wait_for("SET k new", "OK");
+    (1..3).for_each(|node| stop(&mut nodes, node));
+    (0..3).for_each(|node| fs::remove_dir_all(nodes.directory(node)).unwrap());
+    let (others, first) = ([1, 2].map(start_own), &archives[0].1);
+    others.iter().for_each(|(_, process)| wait_for_log(process, "lacks the copies"));
+    for (archive, why) in [(first, "lacks the copies"), (&empty, "may have data")] {
+        let process = start(0, archive);
+        wait_for_log(&process, why);
+        assert!(Client::connect(nodes.ports[0]).ask("GET k").starts_with("LOADING"));
+    }
+    let by_hand = ["restore", first, "--data", &data(&nodes)];
+    assert!(run(&by_hand).stderr.contains("lacks the copies"));
+    for copy in archives[1..].iter().flat_map(|(folder, _)| files(folder.path(), "")) {
+        std::os::unix::fs::symlink(&copy, Path::new(first).join(copy.file_name().unwrap()))
+            .unwrap();
+    }
+    assert!(!run(&by_hand).stderr.contains("lacks the copies"));
+    for (node, process) in [start_own(0)].into_iter().chain(others) {
+        nodes.adopt(node, process);
+    }
+    nodes.wait_for_value("k", "new");
+}
+
+#[test]
+fn a_standby_comes_back_open_only_if_it_was_promoted() {
+    let [(_near, near), (_far, far)] = [(); 2].map(|()| new_archive());
+    let mut source = Nodes::start_with(1, &["--archive", &near, AUTOMATIC]);
+    let mut standby =
+        Nodes::prepare(3, &["--archive", &far, AUTOMATIC, "--standby-of", &address(&source)]);
+    let wait_for_copy = |nodes: &Nodes| {
+        wait_until("a copy", || {
+            quorate(&["status", &address(nodes)]).stdout.contains("copy       at most")
+        })
+    };
+    for round in 1..=2 {
+        check(&source, 0, &[&format!("INCR round = {round}")]);
+        standby.start_all();
+        wait_for_copy(&standby);
+        check(&standby, 0, &[&format!("GET round = {round}")]);
+        assert!(standby.client(0).ask("SET k v").starts_with("READONLY") && !has_problem(&standby));
+        lose_disks(&mut standby);
+    }
+    // A standby that never gets its new copy must not hide the old one.
+    stop(&mut source, 0);
+    standby.start_all();
+    lose_disks(&mut standby);
+    let mut restored = Nodes::prepare(1, &[]);
+    restore(&mut restored, &far, &[]);
+    check(&restored, 0, &["INCR round = 3"]);
+
+    source.start_all();
+    standby.start_all();
+    wait_for_copy(&standby);
+    run(&["promote", &address(&standby)]);
+    check(&standby, 0, &["INCR round = 3"]);
+    [&mut source, &mut standby].into_iter().for_each(lose_disks);
+    for _ in 0..2 {
+        expect_refusal(&quorate(&source.args(0)), 2, &["was a standby", "--standby-of"]);
+    }
+    standby.start_all();
+    check(&standby, 0, &["INCR round = 4"]);
+}
+
+#[test]
+fn a_cluster_that_is_set_back_to_a_backup_continues_its_archive() {
+    let (_folder, archive) = new_archive();
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let file = path(&nodes, "backup");
+    check(&nodes, 0, &["SET saved v"]);
+    run(&["backup", "--from", &address(&nodes), &file]);
+    check(&nodes, 0, &["SET unwanted v"]);
+    lose_disks(&mut nodes);
+    restore(&mut nodes, &file, &[]);
+    check(&nodes, 0, &["SET new v"]);
+    lose_disks(&mut nodes);
+    run(&["verify", &archive]);
+    nodes.start_all();
+    check(&nodes, 0, &["EXISTS saved new = 2", "DBSIZE = 2"]);
+}
+
+#[test]
 fn a_damaged_or_missing_file_is_named_and_nothing_is_restored() {
     let (folder, archive) = new_archive();
     let mut nodes = Nodes::start_with(1, &["--archive", &archive, "--keep-history", "0"]);
@@ -279,7 +399,7 @@ fn a_damaged_or_missing_file_is_named_and_nothing_is_restored() {
     for file in [&files(own, "checkpoint-")[0], &files(own, "log-")[1]] {
         let (intact, name) = (fs::read(file).unwrap(), file.file_name().unwrap().to_str().unwrap());
         let expect = || {
-            expect_refusal(&quorate(&["verify", &archive]), 2, &[name]);
+            expect_refusal(&quorate(&["verify", &archive]), 2, &[name, "another --archive"]);
             expect_refusal(&quorate(&["restore", &archive, "--data", &data(&nodes)]), 2, &[name]);
             assert!(
                 !nodes.directory(0).exists() || files(&nodes.directory(0), "checkpoint").is_empty()

@@ -9,6 +9,7 @@ use std::{
 };
 
 use base::{
+    members::ClusterIdentity,
     record::Db,
     shards::{ShardId, SlotSet},
     slot::{SLOTS_MAX, Slot},
@@ -164,6 +165,23 @@ pub(super) fn fetch_accounts(
         }
     }
     Err(no_backup(format!("no node provided the users ({})", missing.join("; "))))
+}
+
+/// Returns the identity of the cluster at `from`, if it has an archive and no shards.
+pub(super) fn archived_identity(
+    from: &Targets,
+    options: &ConnectOptions,
+) -> Result<Option<ClusterIdentity>, Failure> {
+    let options = options.for_targets(from)?.required(true);
+    let mut remote = Remote::connect_any(from, &options, BUSY_TIMEOUT)?;
+    // The copy itself reports a refusal, with advice.
+    let Ok(info) = remote.request(&["INFO", "all"]) else { return Ok(None) };
+    let is_wanted =
+        info.info_field("archive_status").is_some() && info.info_field("shard_id").is_none();
+    Ok(info
+        .info_field("cluster_identity")
+        .and_then(node::lineage::parse_identity)
+        .filter(|_| is_wanted))
 }
 
 /// Copies database 1 or 2 from all shards. A shard's records for a slot are used only if the shard owned the slot both

@@ -38,8 +38,12 @@ impl Restore<'_> {
         let is_whole = self.selection == Selection::all() && !self.only_users;
         self.with_users |= self.to.is_some() && is_whole && !self.missing_only && !self.skip_users;
         let archive = Archive::open(&self.file).map_err(nothing_restored)?;
-        let wanted =
-            Wanted { cluster: self.cluster, time_ms: None, target: self.archiving_target()? };
+        let wanted = Wanted {
+            cluster: self.cluster,
+            target: self.archiving_target()?,
+            fills_target: is_whole && before.is_none(),
+            ..Wanted::default()
+        };
         let mut plan =
             Plan::new(&archive, wanted, before, !self.skip_users).map_err(nothing_restored)?;
         let part = archive.named_shard().filter(|_| self.data.is_none());

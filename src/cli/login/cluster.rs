@@ -99,6 +99,15 @@ impl Login {
         Ok(options.unwrap_or_default().with_tls(tls).with_timeout(self.wait.timeout))
     }
 
+    /// Returns a function that calls [`Self::options`] only once, since a prompt or a pipe gives the password once.
+    pub(crate) fn lazy_options(&self) -> impl Fn() -> Result<ConnectOptions, Failure> {
+        let known = std::cell::OnceCell::<ConnectOptions>::new();
+        move || match known.get() {
+            Some(options) => Ok(options.clone()),
+            None => self.options().map(|options| known.get_or_init(|| options).clone()),
+        }
+    }
+
     /// Returns the password that a flag gives, or else the one in [`PASSWORD_VARIABLE`], or else the one in `fallback`.
     fn password(&self, fallback: Option<&Path>) -> Result<Option<String>, Failure> {
         if let Some(password) = &self.password {

@@ -102,7 +102,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
 }
 
 fn archive_reader(
-    Flags { node, .. }: &Flags,
+    Flags { node, standby, .. }: &Flags,
     options: &DataOptions,
     members: &Members,
     access: &AccessOptions,
@@ -111,9 +111,11 @@ fn archive_reader(
         s3::Address::parse(root).map_err(|why| Failure::Usage(format!("--archive: {why}")))?;
     }
     let may_restore = node.restore_if_empty && node.join.is_empty() && !options.disaster_start;
+    let is_standby = standby.source()?.is_some();
     let founder = may_restore.then(|| Founder {
         data: options.path.clone(),
         members: members.clone(),
+        is_standby,
         tls: access.tls.clone(),
     });
     match &options.archive {

@@ -5,7 +5,7 @@
 //! without tables: the keys of the snapshot, and the changes that the log shows to be committed, are passed to a
 //! callback. Only the uncommitted entries stay in memory.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     backup::MalformedPart,
@@ -19,7 +19,7 @@ use base::{
     record::{Db, Version},
     shards::ShardState,
 };
-use data::store::strong::{Change, LoggedUsers, StrongDb};
+use data::store::strong::{Change, Following, LoggedUsers, StrongDb, Tables};
 use raft::{Entry, Index, Payload, Position, Record, Term};
 
 type Visit<'a> = &'a mut dyn FnMut(Change<'_>);
@@ -55,6 +55,8 @@ pub struct Replay {
     all_are_strong: bool,
     shard_state: Option<ShardState>,
     users: LoggedUsers,
+    /// The last value of each stream of a [`Change::Following`].
+    following: BTreeMap<Box<[u8]>, Box<[u8]>>,
     /// The names of the libraries, which a later snapshot has to delete.
     libraries: BTreeSet<Box<[u8]>>,
     counts: ChangeCounts,
@@ -220,6 +222,16 @@ impl Replay {
     #[must_use]
     pub const fn shard_state(&self) -> Option<&ShardState> {
         self.shard_state.as_ref()
+    }
+
+    /// Returns the committed following state.
+    #[must_use]
+    pub fn following(&self) -> Following {
+        let mut tables = Tables::new(1, 0);
+        for (stream, value) in &self.following {
+            tables.apply_at(Change::Following { version: self.version, stream, value }, None);
+        }
+        tables.following().clone()
     }
 
     /// Returns the committed users.
@@ -389,7 +401,12 @@ impl Replay {
                     self.version = self.version.max(version);
                     continue;
                 }
-                Change::Following { version, .. } => {
+                Change::Following { version, stream, value } => {
+                    if value.is_empty() {
+                        self.following.remove(stream);
+                    } else {
+                        self.following.insert(stream.into(), value.into());
+                    }
                     self.version = self.version.max(version);
                     continue;
                 }
@@ -435,7 +452,7 @@ impl ChangeCounts {
 #[cfg(test)]
 mod tests {
     use super::{super::backup::BackupWriter, *};
-    use data::store::strong::{Library, Tables};
+    use data::store::strong::Library;
 
     const SLOTS: u32 = 8;
 

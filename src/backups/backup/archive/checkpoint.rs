@@ -98,6 +98,14 @@ impl Plan<'_> {
         filled
     }
 
+    /// Writes a directory without keys, whose cluster still replaces the planned one.
+    pub(super) fn write_only_lineage(&self, path: &Path) -> Result<(), Failure> {
+        let mut output = Output::begin(&Directory::own(path)?, &lineage::encode(&self.parents()))?;
+        output.write_first_frame(None)?;
+        output.checkpoint.finish(&mut output.directory)?;
+        Ok(())
+    }
+
     fn write_checkpoint(&mut self, directory: &Directory) -> Result<Filled, Failure> {
         let parents = lineage::encode(&self.parents());
         let (mut output, accounts, all_are_strong) = if self.is_merged() {

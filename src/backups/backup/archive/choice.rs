@@ -1,12 +1,13 @@
 //! Decides which of the clusters in an archive is meant (`docs/internals/restore.md#which-cluster`).
 //!
-//! A restored cluster replaces those that it was restored from, unless they have run on beside it. Between unrelated
-//! clusters nothing is guessed: neither the newest nor the largest has to be the right one.
+//! A restored cluster replaces those that it was restored from, unless they have run on beside it. One at other
+//! addresses may be only a drill. Between unrelated clusters
+//! nothing is guessed: neither the newest nor the largest has to be the right one.
 
 use base::{members::ClusterIdentity, shards::ShardId};
 use tool::{Failure, output::warn};
 
-use super::{Archive, cluster::Cluster};
+use super::{Archive, cluster::Cluster, copy::LogCopy};
 use crate::{
     backup::source::{Group, Histories},
     points,
@@ -20,6 +21,11 @@ pub(crate) struct Wanted {
     pub(crate) time_ms: Option<u64>,
     /// The running cluster that gets the data.
     pub(crate) target: Option<ClusterIdentity>,
+    /// Whether the target gets all of the newest state, for which its own history would be of no use.
+    pub(crate) fills_target: bool,
+    /// Whether a cluster that was restored at other addresses replaces its parents, because the caller compares the
+    /// addresses itself.
+    pub(crate) accepts_moves: bool,
 }
 
 impl Archive {
@@ -45,7 +51,12 @@ impl Archive {
         }
         let all = self.candidates(wanted);
         let mut current = all.clone();
-        current.retain(|old| !all.iter().any(|new| replaces(new, old)));
+        current
+            .retain(|old| !all.iter().any(|new| replaces(new, old) && self.is_in_place(new, old)));
+        if wanted.cluster.is_none() {
+            current = without_moved(current, &all, wanted);
+            current = without_target(current, wanted);
+        }
         if let Some(identity) = wanted.cluster {
             let named = self
                 .find(identity)
@@ -88,10 +99,25 @@ impl Archive {
         });
         all.retain(|cluster| {
             let is_later = wanted.time_ms.is_some_and(|time_ms| time_ms <= cluster.since_ms());
-            (cluster.parents().is_empty() || !(is_later || cluster.is_unused()))
+            (cluster.parents().is_empty()
+                || !(is_later || cluster.is_unused() || self.awaits_copy(cluster)))
                 && unfinished.is_none_or(|target| !target.belongs_with(cluster))
         });
         all
+    }
+
+    /// Whether a cluster has started empty in place of a standby, and has not received anything.
+    fn awaits_copy(&self, cluster: &Cluster) -> bool {
+        let parent = cluster.parents().last().and_then(|parent| self.find(*parent));
+        cluster.is_blank() && parent.is_some_and(|parent| parent.followed().is_some())
+    }
+
+    /// Whether `new` runs where a shard of `old` did, or continues a cluster of which `old` was only a drill.
+    fn is_in_place(&self, new: &Cluster, old: &Cluster) -> bool {
+        let source = new.parents().last().and_then(|parent| self.find(*parent));
+        new.shares_address(old)
+            || source.is_some_and(|source| is_child(old, source) && new.shares_address(source))
+            || self.clusters.iter().any(|it| it.shares_address(new) && it.belongs_with(old))
     }
 
     fn find(&self, identity: ClusterIdentity) -> Option<&Cluster> {
@@ -115,7 +141,7 @@ impl Archive {
         all
     }
 
-    fn refusal(&self, why: &str) -> Failure {
+    pub(super) fn refusal(&self, why: &str) -> Failure {
         let mut text = format!("{} {why}:", self.name);
         for cluster in &self.clusters {
             let shard = cluster
@@ -125,6 +151,13 @@ impl Archive {
             let seen = points::time(cluster.last_seen_ms().max(cluster.identity.formed_ms()));
             text += &format!("\n  {cluster}{shard}, last seen at {seen}");
             text.extend(cluster.copies.iter().map(|copy| format!("\n    {}", copy.source.name())));
+        }
+        let has_moved = |old: &Cluster| {
+            let mut all = self.clusters.iter();
+            all.any(|new| is_child(new, old) && !self.is_in_place(new, old))
+        };
+        if self.clusters.iter().any(has_moved) {
+            text += "\nA cluster that was restored at other addresses may be only a drill";
         }
         Failure::Refused(
             text + "\nChoose one with `quorate restore --cluster ID`, name its subfolder, or move the others away",
@@ -140,12 +173,56 @@ fn replaces(new: &Cluster, old: &Cluster) -> bool {
     is_child(new, old) && old.last_seen_ms() <= new.since_ms()
 }
 
+/// Leaves out the clusters that were restored at other addresses after they had stopped. Only S3 shows that: in a
+/// directory, an idle cluster looks the same.
+fn without_moved<'a>(
+    current: Vec<&'a Cluster>,
+    all: &[&Cluster],
+    wanted: Wanted,
+) -> Vec<&'a Cluster> {
+    let (moved, kept): (Vec<_>, Vec<_>) = current.into_iter().partition(|old| {
+        (wanted.accepts_moves || old.complete_until_ms().is_some())
+            && all.iter().any(|new| replaces(new, old))
+    });
+    for old in moved.iter().filter(|_| !wanted.accepts_moves) {
+        warn(format_args!(
+            "the cluster {old}, is left out, because it had stopped and was restored at other addresses. If that was \
+             only a drill, use --cluster {}",
+            old.identity
+        ));
+    }
+    kept
+}
+
+/// Leaves out the target if it has started empty at the addresses of an earlier cluster, and has been written to since.
+fn without_target(mut all: Vec<&Cluster>, wanted: Wanted) -> Vec<&Cluster> {
+    let identity = wanted.target.filter(|_| wanted.fills_target);
+    let target = all.iter().copied().find(|it| identity.is_some_and(|target| it.reports(target)));
+    let Some(target) = target.filter(|it| it.parents().is_empty()) else { return all };
+    let is_lost = |old: &&Cluster| {
+        old.shares_address(target)
+            && old.last_seen_ms() <= target.since_ms()
+            && !old.belongs_with(target)
+            && !old.is_blank()
+    };
+    if all.iter().any(is_lost) && target.copies.iter().all(LogCopy::begins_empty) {
+        warn(format_args!(
+            "the target {target}, has started empty, so its own history is left out"
+        ));
+        all.retain(|cluster| !cluster.belongs_with(target));
+    }
+    all
+}
+
 /// Returns the named cluster, or else those in its place, with their other shards.
 fn narrow<'a>(current: &[&'a Cluster], named: &Cluster) -> Vec<&'a Cluster> {
     let mut found =
         Vec::from_iter(current.iter().copied().find(|it| it.identity == named.identity));
     if found.is_empty() {
-        found.extend(current.iter().filter(|it| is_child(it, named) || is_child(named, it)));
+        found.extend(current.iter().filter(|it| is_child(it, named)));
+    }
+    if found.is_empty() {
+        found.extend(current.iter().filter(|it| is_child(named, it)));
     }
     let is_other_shard = |other: &&Cluster| {
         found.iter().all(|it| it.belongs_with(other) && it.shard() != other.shard())

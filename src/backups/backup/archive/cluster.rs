@@ -106,6 +106,37 @@ impl Cluster {
         last.iter().flat_map(|last| &last.members).map(|member| member.address.clone()).collect()
     }
 
+    /// Whether both have had a member at the same address.
+    pub(super) fn shares_address(&self, other: &Self) -> bool {
+        let addresses = |cluster: &Self| {
+            let all = cluster.copies.iter().filter_map(|copy| copy.home.last_configuration());
+            Vec::from_iter(all.flat_map(|it| it.members).map(|member| member.address))
+        };
+        let theirs = addresses(other);
+        addresses(self).iter().any(|own| theirs.contains(own))
+    }
+
+    /// Says which copies a directory lacks, if those members can have acknowledged writes without the others.
+    pub(super) fn missing_majority(&self) -> Option<String> {
+        let all = self.copies.iter().filter_map(|copy| copy.home.last_configuration());
+        let last = all.max_by_key(|configuration| configuration.epoch)?;
+        let has_copy = |id| self.copies.iter().any(|copy| copy.home.node == id);
+        let missing = last.members.iter().filter(|it| it.is_voter && !has_copy(it.id));
+        let missing = Vec::from_iter(missing.map(|member| escape_controls(&member.address)));
+        (self.complete_until_ms().is_none() && missing.len() > last.voters().count() / 2).then(|| {
+            format!(
+                "the archive lacks the copies of {}, which may have later writes. If they have archives of their own, \
+                 copy all subfolders into one directory",
+                missing.join(" and ")
+            )
+        })
+    }
+
+    /// Returns the source that the cluster followed when its archive ended.
+    pub(super) fn followed(&self) -> Option<String> {
+        self.read_newest().strong.following().source().map(escape_controls)
+    }
+
     /// Returns the lineage record. After [`Self::read_newest`], that includes one that no checkpoint has yet.
     fn record(&self) -> &Parents {
         let all = self

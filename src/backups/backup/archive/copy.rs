@@ -116,6 +116,11 @@ impl LogCopy {
         Ok(end)
     }
 
+    /// Whether the history still goes back to an empty directory.
+    pub(super) fn begins_empty(&self) -> bool {
+        list(&self.source).is_ok_and(|(_, it)| it.origins().first() == Some(&Origin::Beginning))
+    }
+
     /// Whether the whole history is readable, and has no key, library or user.
     pub(super) fn is_blank(&self) -> bool {
         let Ok((mut files, listing)) = list(&self.source) else { return false };

@@ -2,7 +2,7 @@
 //!
 //! Only the first of the initial members can bootstrap a cluster, so only that one restores. The others wait for it as
 //! they always do, and get its data. It restores only when every other member has said that it has no data: a member
-//! that does not answer may have all of it.
+//! that does not answer may have all of it. Any member whose archive lacks most members' copies holds the others up.
 
 use std::{
     path::{Path, PathBuf},
@@ -31,6 +31,8 @@ use super::{Archive, Plan, Wanted, cluster::Cluster};
 const PEERS_PAUSE: Duration = Duration::from_millis(200);
 /// The pause before an archive that could not be listed is tried again.
 const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);
+const RESTORE_BY_HAND: &str =
+    "Then stop one node, run `quorate restore ARCHIVE --data DIR` for it, and start it again";
 
 #[derive(Debug)]
 pub struct NodeArchive {
@@ -46,6 +48,8 @@ pub struct Founder {
     pub data: PathBuf,
     pub members: Members,
     pub tls: Option<TlsOptions>,
+    /// Whether `--standby-of` is set.
+    pub is_standby: bool,
 }
 
 impl NodeArchive {
@@ -90,7 +94,7 @@ impl ArchiveReader for NodeArchive {
 
 impl Founder {
     fn restore_if_empty(&self, path: &Path) -> Result<(), Failure> {
-        if self.members.me() != NodeId(0) || !self.members.configuration().is_first() {
+        if !self.members.configuration().is_first() {
             return Ok(());
         }
         let names = Directory::own(&self.data)?.names()?;
@@ -99,13 +103,21 @@ impl Founder {
         }
         let tls = self.tls.as_ref().map(|tls| Tls::read(tls, &self.members));
         let mut tls = tls.transpose().map_err(NodeError::Tls)?;
+        self.wait_for_copies(path, &mut tls);
+        if self.members.me() != NodeId(0) {
+            return Ok(());
+        }
         let Some(archive) = self.wait(path, &mut tls) else { return Ok(()) };
+        self.restore(&archive, tls)
+    }
+
+    fn restore(&self, archive: &Archive, mut tls: Option<Tls>) -> Result<(), Failure> {
         archive.check_readable()?;
         if archive.clusters.iter().all(Cluster::is_blank) {
             info!("the archive has no data, so this is a new cluster");
             return Ok(());
         }
-        let shards = archive.choose(Wanted::default())?;
+        let shards = archive.choose(Wanted { accepts_moves: true, ..Wanted::default() })?;
         let own = shards.iter().rfind(|shard| self.is_among(&shard.members()));
         // The other shards may be back already. Nodes at other addresses may be meant as a further shard.
         let mut asked =
@@ -115,6 +127,12 @@ impl Founder {
         let listed =
             listed.find(|shard| shard.phase != Phase::Joining && self.is_among(&shard.members));
         let is_needed = own.is_none() && listed.is_some();
+        let was_here = |it: &Cluster| self.is_among(&it.members()) && !it.is_blank();
+        if own.is_none() && !is_needed && archive.clusters.iter().any(was_here) {
+            return Err(
+                archive.refusal("has a cluster of these members, and a later one elsewhere")
+            );
+        }
         let is_other = |member: &MemberAddress| !self.is_among(std::slice::from_ref(member));
         if !is_needed
             && let Some(member) =
@@ -123,7 +141,15 @@ impl Founder {
             warn!("nothing is restored, because {member} of the archive's cluster still runs");
             return Ok(());
         }
-        let mut plan = Plan::new(&archive, Wanted::default(), None, true)?;
+        let wanted = Wanted { accepts_moves: own.is_some(), ..Wanted::default() };
+        let mut plan = Plan::new(archive, wanted, None, true)?;
+        if self.is_standby && !plan.is_merged() && shards[0].followed().is_some() {
+            warn!(
+                "nothing is restored, because the archive is that of a standby: the source is copied anew"
+            );
+            return plan.write_only_lineage(&self.data);
+        }
+        plan.refuses_standby = true;
         match (listed, own) {
             (Some(listed), _) => plan.keep_shard(listed.id)?,
             (None, Some(own)) if own.identity == shards[0].identity => {
@@ -141,10 +167,42 @@ impl Founder {
             }
             (None, None) => {}
         }
+        if let Some(why) = plan.parts[0].cluster.missing_majority() {
+            return Err(Failure::Refused(format!("{why}. {RESTORE_BY_HAND}")));
+        }
         info!("all members are empty: restoring from {}", archive.name);
         plan.fill_directory(&self.data)?;
         warn!("restored from the archive: {}", plan.to_string().trim_end().replace("\n ", ","));
         Ok(())
+    }
+
+    /// Waits while no peer has data, and this node's archive lacks the copies of most members. The first member's
+    /// archive may then be behind or empty, and it must not go on.
+    fn wait_for_copies(&self, path: &Path, tls: &mut Option<Tls>) {
+        let mut is_logged = false;
+        while let Some(why) = self.missing_copies(path) {
+            if !is_logged {
+                warn!(
+                    "this node is empty, and waits for a peer with data: {why}. {RESTORE_BY_HAND}"
+                );
+                is_logged = true;
+            }
+            let mut peers = self.members.peers().map(|peer| self.members.address(peer));
+            if peers.any(|peer| self.has_data(peer, tls) == Ok(true)) {
+                return;
+            }
+            thread::sleep(ARCHIVE_PAUSE);
+        }
+    }
+
+    fn missing_copies(&self, path: &Path) -> Option<String> {
+        if s3::Address::is_s3(path) {
+            return None;
+        }
+        let archive = Archive::open(path).ok()?;
+        let last =
+            archive.clusters.iter().rfind(|it| self.is_among(&it.members()) && !it.is_unused())?;
+        last.missing_majority().filter(|_| !self.is_standby || last.followed().is_none())
     }
 
     /// Waits until all peers have said that they are empty, and the archive is listed. Returns `None` as soon as a peer

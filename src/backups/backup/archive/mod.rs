@@ -49,7 +49,7 @@ pub(crate) struct Archive {
 impl Archive {
     /// Whether an argument names a directory, or an S3 address that is not that of a backup file.
     pub(crate) fn may_be_at(path: &Path) -> Result<bool, Failure> {
-        if s3::Address::parse(path).is_ok_and(|address| os::S3Archive::contains(&address)) {
+        if s3::Address::parse(path).is_ok_and(|address| S3Archive::contains(&address)) {
             return Ok(true);
         }
         match S3Object::at(path)? {

@@ -14,7 +14,10 @@ use data::store::strong::Change;
 use log::Entry;
 use node::backup::{CommittedEntry, Point, Replay, Stamp};
 use serde_json::{Value as Json, json};
-use tool::{Failure, output::now_ms};
+use tool::{
+    Failure,
+    output::{escape_controls, now_ms, warn},
+};
 
 use super::{
     Archive, Wanted,
@@ -37,6 +40,8 @@ pub(crate) struct Plan<'a> {
     misses: Vec<String>,
     /// Whether only one of the shards is restored, as that shard.
     pub(super) keeps_shard: bool,
+    /// Whether a cluster that followed another one is refused, because the restored one would take writes.
+    pub(super) refuses_standby: bool,
 }
 
 pub(super) struct Part<'a> {
@@ -92,6 +97,12 @@ impl<'a> Plan<'a> {
         }
         let (mut parts, mut misses) = (Vec::new(), Vec::new());
         for cluster in &chosen {
+            if before.is_none()
+                && cluster.copies[0].source.name() != archive.name
+                && let Some(why) = cluster.missing_majority()
+            {
+                warn(format_args!("{why}"));
+            }
             let is_first = cluster.shard() == ShardId::FIRST;
             match Part::new(
                 cluster,
@@ -113,8 +124,16 @@ impl<'a> Plan<'a> {
             return Err(Failure::Refused(misses.join("\n")));
         }
         let replaced = archive.relatives(&chosen);
-        let mut plan =
-            Self { archive, before, has_users, parts, replaced, misses, keeps_shard: false };
+        let mut plan = Self {
+            archive,
+            before,
+            has_users,
+            parts,
+            replaced,
+            misses,
+            keeps_shard: false,
+            refuses_standby: false,
+        };
         while let Some(at) = plan
             .parts
             .iter()
@@ -260,7 +279,31 @@ impl<'a> Plan<'a> {
         }
         let accounts =
             has_users.then(|| filter.accounts.of_replay(newest.as_ref().unwrap_or(&strong)));
+        self.check_following(&strong)?;
         Ok(Recovered { sink: filter.sink, strong, accounts })
+    }
+
+    fn check_following(&self, strong: &Replay) -> Result<(), Failure> {
+        let following = strong.following();
+        let Some(source) = following.source().map(escape_controls) else { return Ok(()) };
+        if self.refuses_standby {
+            return Err(Failure::Refused(format!(
+                "the archive ends while its cluster was a standby of {source}, and a restored one would take writes. \
+                 To copy the source anew, set --standby-of; with shards, build a new standby with another --archive. \
+                 If the source is lost, use `quorate restore ARCHIVE --data DIR`"
+            )));
+        }
+        let is_first = strong.sharded().is_none_or(|state| state.me == ShardId::FIRST);
+        if is_first && following.standby_source().is_some() && following.synced_ms().is_none() {
+            return Err(Failure::Refused(format!(
+                "the cluster was a standby without a complete copy of {source}; use --before with a time before that \
+                 copy began, or the source's archive"
+            )));
+        }
+        warn(format_args!(
+            "the cluster was a standby of {source}, which may have newer data; a restored one takes writes"
+        ));
+        Ok(())
     }
 
     pub(crate) fn json(&self) -> Json {

@@ -20,15 +20,17 @@ impl Archive {
         for cluster in &self.clusters {
             text += &format!("cluster     {cluster}\n");
             for source in cluster.copies.iter().map(|copy| &copy.source) {
+                let known = found.len();
                 let spans = check(source, &mut found).unwrap_or_else(|why| {
                     found.push(why);
                     Vec::new()
                 });
-                text += &format!(
-                    "copy        {} reaches {}\n",
-                    source.name(),
-                    points::describe_spans(&spans)
-                );
+                let reach = if spans.is_empty() && found.len() > known {
+                    "is damaged".to_owned()
+                } else {
+                    format!("reaches {}", points::describe_spans(&spans))
+                };
+                text += &format!("copy        {} {reach}\n", source.name());
                 let spans = Json::from_iter(spans.iter().map(span_json));
                 copies.push(json!({ "name": source.name(), "cluster": cluster.identity.to_string(), "spans": spans }));
             }
@@ -51,7 +53,9 @@ impl Archive {
         }
         match found.first() {
             Some(first) => Err(Failure::Refused(format!(
-                "{} is not intact: {} found, such as {first}",
+                "{} is not intact: {} found, such as {first}\nIf the cluster still runs, take a backup, and restart \
+                 its nodes in turn with another --archive. Otherwise try `quorate restore`, if needed with \
+                 --skip-users and --before a time before the damage",
                 self.name,
                 found.len()
             ))),
