@@ -20,10 +20,15 @@ Examples:
   quorate undo localhost:9000 --exclude 'bull:*'            bring back all but a job queue
   quorate undo localhost:9000 --match 'bull:*' --into-db 9  put the queue into an unused database
   quorate undo localhost:9000 --changes --match user:17     take back the last change of a key
+  quorate undo localhost:9000 --all --since '10m ago'       bring back all keys deleted since
 
 It lists flushes, SWAPDB, mass deletions and deleted large collections. If a program is still
-deleting keys, stop it first. Keys that clients have written or deleted since are left as they are,
-and named. Nothing is merged. After an interruption, run the same command again.
+deleting keys, stop it first. Keys that clients have written since are left as they are, and named.
+A DEL of a missing key leaves no trace, so that key comes back. Nothing is merged. After an
+interruption, run the same command again.
+
+If similar changes surround the event, as in a deletion in batches, only the event is undone. The
+exit code is then 1, and the command for the rest is printed.
 
 The user needs the ACL rules of `quorate history`, and must be allowed to read and write the keys.
 Temporary files of about twice the size of the data are kept in TMPDIR.";
@@ -48,6 +53,12 @@ pub(crate) struct UndoFlags {
     /// List nothing after this time
     #[arg(long, value_name = "TIME", value_parser = parse_point)]
     until: Option<Point>,
+
+    /// Undo every deletion from --since to --until
+    ///
+    /// With --changes, undo every change.
+    #[arg(long, requires = "since", conflicts_with = "event")]
+    all: bool,
 
     /// List every change of the keys that --match selects
     #[arg(long, requires = "patterns")]
@@ -113,6 +124,7 @@ impl UndoFlags {
             event: self.event,
             since: self.since,
             until: self.until,
+            all: self.all,
             changes: self.changes,
             patterns: self.patterns,
             excluded: self.excluded,

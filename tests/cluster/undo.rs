@@ -7,6 +7,7 @@ use serde_json::{Value as Json, json};
 use super::{
     backups::{address, json_of},
     common::{Client, Nodes, Process, quorate, wait_until},
+    copies::run,
     directory::expect_refusal,
     history::{listed, repeat},
     shard_backups::sharded,
@@ -38,6 +39,105 @@ fn fill(client: &mut Client, command: &str, key: &str, arguments: &str, count: u
 
 fn deletion(prefix: &str, numbers: std::ops::Range<usize>) -> String {
     numbers.fold("DEL".to_owned(), |request, number| format!("{request} {prefix}{number}"))
+}
+
+/// Runs an undo that must report similar changes. Returns the numbers of restored and of left keys, and the flags that
+/// it advises.
+fn undo_part(nodes: &Nodes, flags: &[&str]) -> ([u64; 2], String) {
+    let outcome = quorate(&[&["undo", &address(nodes), "--yes", "--json"], flags].concat());
+    expect_refusal(&outcome, 1, &["leaves out"]);
+    let report: Json = serde_json::from_str(&outcome.stdout).unwrap();
+    let advice = outcome.stderr[outcome.stderr.find("--all").unwrap()..].replace('\'', "");
+    (["restored", "similar"].map(|name| report[name].as_u64().unwrap()), advice)
+}
+
+/// Only the last large batch came back, and the exit code was 0.
+#[test]
+fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    repeat(&mut client, "SET user:# v", 400, "OK");
+    for batch in [0..50, 50..160, 160..170, 170..300, 300..303] {
+        check(&mut client, &[("SET lock v", "OK"), ("DEBUG SLEEP 1.1", "OK")]);
+        client.ask(&deletion("user:", batch));
+    }
+    check(&mut client, &[("DEL lock", "1"), ("SET user:0 new", "OK")]);
+    let event = listed(&["--from", &address(&nodes)], 2)["events"][1]["position"].to_string();
+    assert_eq!(undo_part(&nodes, &["--event", &event, "--dry-run"]).0, [130, 172]);
+    let (numbers, advice) = undo_part(&nodes, &[]);
+    assert_eq!(numbers, [130, 172]);
+    let flags = Vec::from_iter(advice.split_whitespace());
+    assert_eq!(counts(&undo(&nodes, &flags)), [172, 130, 1, 0]);
+    assert_eq!(counts(&undo(&nodes, &[])), [0, 130, 0, 0]);
+    check(
+        &mut client,
+        &[("DBSIZE", "400"), ("GET user:0", "new"), ("DEL user:1", "1"), ("DEL user:399", "1")],
+    );
+    // Without --until, a key that came back and was deleted again stays deleted.
+    assert_eq!(
+        counts(&undo(&nodes, &[&flags[..3], &["--match", "user:*"]].concat())),
+        [1, 301, 1, 1]
+    );
+}
+
+/// Only the last key came back, and the exit code was 0.
+#[test]
+fn keys_that_were_overwritten_together_are_no_success_until_all_are_back() {
+    let [nodes, _second] = sharded(&[]);
+    let (mut client, flags) = (nodes.client(0), ["--changes", "--match", "u:*"]);
+    repeat(&mut client, "SET u:# good", 30, "OK");
+    for number in 0..20 {
+        check(&mut client, &[("DEBUG SLEEP 0.02", "OK"), (&format!("SET u:{number} bad"), "OK")]);
+    }
+    check(&mut client, &[("SET u:19 worse", "OK")]);
+    let (numbers, advice) = undo_part(&nodes, &flags);
+    assert_eq!(numbers, [1, 19]);
+    let all = Vec::from_iter(advice.split_whitespace());
+    assert_eq!(counts(&undo(&nodes, &all)), [20, 0, 0, 0]);
+    repeat(&mut client, "GET u:#", 30, "good");
+    check(&mut client, &[("SET u:0 new", "OK")]);
+    assert_eq!(counts(&undo(&nodes, &[&all[..3], &flags].concat())), [0, 19, 1, 0]);
+}
+
+/// A standby receives a small flush in this form.
+#[test]
+fn a_deletion_that_is_no_event_is_undone_by_its_period() {
+    let nodes = Nodes::start(1);
+    let (mut client, node) = (nodes.client(0), address(&nodes));
+    repeat(&mut client, "SET k# v", 50, "OK");
+    check(&mut client, &[(&deletion("k", 0..50), "50")]);
+    expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["--all --since"]);
+    let since = listed(&["--from", &node, "--match", "k0"], 2)["events"][1]["position"].to_string();
+    assert_eq!(counts(&undo(&nodes, &["--all", "--since", &since])), [50, 0, 0, 0]);
+    check(&mut client, &[("FLUSHALL", "OK")]);
+    for (since, why) in [("1h ago", "too early"), (&since, "whole database")] {
+        expect_refusal(&quorate(&["undo", &node, "--yes", "--all", "--since", since]), 2, &[why]);
+    }
+}
+
+#[test]
+fn a_del_of_a_missing_key_does_not_keep_it_from_coming_back() {
+    let nodes = Nodes::start(1);
+    check(&mut nodes.client(0), &[("SET k v", "OK"), ("FLUSHALL", "OK"), ("DEL k", "0")]);
+    assert_eq!(counts(&undo(&nodes, &[])), [1, 0, 0, 0]);
+}
+
+#[test]
+fn keys_that_a_demotion_has_replaced_come_back_on_request() {
+    let (nodes, other) = (Nodes::start(1), Nodes::start(1));
+    let node = address(&nodes);
+    check(
+        &mut nodes.client(0),
+        &[("MSET a old b old c old", "OK"), ("SELECT 3", "OK"), ("SET d old", "OK")],
+    );
+    check(&mut other.client(0), &[("MSET a new b new", "OK")]);
+    run(&["demote", &node, "--standby-of", &address(&other), "--yes"]);
+    run(&["promote", &node]);
+    check(&mut nodes.client(0), &[("DEL b", "1")]);
+    expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["--event"]);
+    let event = listed(&["--from", &node], 2)["events"][0]["position"].to_string();
+    assert_eq!(counts(&undo(&nodes, &["--event", &event])), [2, 0, 1, 1]);
+    check(&mut nodes.client(0), &[("GET a", "new"), ("GET c", "old"), ("DBSIZE", "2")]);
 }
 
 #[test]

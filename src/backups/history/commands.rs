@@ -110,19 +110,19 @@ fn keys_of(incident: &Incident<'_>) -> String {
     flags.concat() + if are_missing { " --missing-only" } else { "" }
 }
 
-fn only(db: StrongDb) -> String {
+pub(super) fn only(db: StrongDb) -> String {
     format!(" --only-db {}", db.number())
 }
 
 /// A leading hyphen is escaped, so that the pattern is not taken for a flag.
-fn matching(pattern: &[u8]) -> String {
+pub(super) fn matching(pattern: &[u8]) -> String {
     let escape: &[u8] = if pattern.starts_with(b"-") { b"\\" } else { b"" };
     format!(" --match {}", quoted(&[escape, pattern].concat()))
 }
 
 /// Returns the pattern that matches only this key. An argument can't hold a zero byte, so the pattern excludes all
 /// other bytes there, and a shell would drop a final newline.
-fn literal(key: &[u8]) -> Vec<u8> {
+pub(super) fn literal(key: &[u8]) -> Vec<u8> {
     let mut pattern = Vec::new();
     for byte in key {
         match byte {
@@ -136,7 +136,7 @@ fn literal(key: &[u8]) -> Vec<u8> {
 }
 
 /// Quotes a word for a shell, in printable ASCII.
-fn quoted(word: &[u8]) -> String {
+pub(super) fn quoted(word: &[u8]) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-./:,".contains(byte);
     if !word.is_empty() && word.iter().all(is_plain) {
         return word.escape_ascii().to_string();

@@ -8,7 +8,7 @@ use client::loader::is_incomplete_name;
 use data::{command::glob, store::strong::StrongDb};
 
 /// The default selects everything.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Filter<'a> {
     pub(super) patterns: &'a [OsString],
     pub(super) excluded: &'a [OsString],

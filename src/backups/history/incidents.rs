@@ -35,8 +35,6 @@ impl<'e> Incident<'e> {
         let mut all = Vec::<Self>::new();
         for part @ (_, event) in events {
             match &event.what {
-                // The keys are the source's, so this cluster is not the place to undo anything.
-                What::Switch { .. } => continue,
                 What::Change {
                     action: Action::Expired | Action::Moved | Action::Restored, ..
                 } => continue,
@@ -54,7 +52,8 @@ impl<'e> Incident<'e> {
                 What::Change { .. }
                 | What::Deletions { .. }
                 | What::Flush { .. }
-                | What::Swap { .. } => {}
+                | What::Swap { .. }
+                | What::Switch { .. } => {}
             }
             let recent = all.len().saturating_sub(COMPARED_MAX);
             match all[recent..].iter_mut().find(|one| one.includes(part)) {
@@ -103,8 +102,10 @@ impl<'e> Incident<'e> {
         sum
     }
 
+    /// Whether the incident is undone only if the user names it. Every standby takes new copies.
     pub(super) fn is_routine(&self) -> bool {
-        matches!(&self.first().what, What::Deletions { run, .. } if run.is_routine())
+        matches!(self.first().what, What::Switch { .. })
+            || matches!(&self.first().what, What::Deletions { run, .. } if run.is_routine())
     }
 
     fn includes(&self, (log, event): &Part) -> bool {
@@ -146,6 +147,9 @@ impl<'e> Incident<'e> {
             (What::Change { action, .. }, What::Change { action: next, .. }) => {
                 let are_deletions = [*action, *next] == [Action::Deleted; 2];
                 is_within || same_log.is_none() && are_deletions && apart_ms <= KEY_SPREAD_MS
+            }
+            (What::Switch { .. }, What::Switch { .. }) => {
+                is_within || same_log.is_none() && apart_ms <= SPREAD_MS
             }
             _ => false,
         }

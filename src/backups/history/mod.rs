@@ -82,7 +82,7 @@ impl History<'_> {
         let query =
             Query { filter: &filter, since: self.since, until: self.until, limit: self.limit };
         query.check(&groups)?;
-        let report = query.read(&groups);
+        let report = query.read(&groups, &|_| true);
         let coverages = || report.shards.iter().map(|(_, coverage)| coverage);
         let failures = Vec::from_iter(coverages().flat_map(|of| of.failures.iter().cloned()));
         let is_unread = |of: &Coverage| of.spans.is_empty() && !of.failures.is_empty();
@@ -152,11 +152,11 @@ impl Query<'_> {
         Ok(())
     }
 
-    fn read(&self, groups: &[Group]) -> Report {
+    fn read(&self, groups: &[Group], is_wanted: &dyn Fn(&Event) -> bool) -> Report {
         let (mut latest, mut left_out, mut shards) = (BTreeMap::new(), 0, Vec::new());
         for (at, group) in groups.iter().enumerate() {
             let mut keep = |event: Event| {
-                if self.wants(&event) {
+                if self.wants(&event) && is_wanted(&event) {
                     // With one log the positions give the order, also where entries have no time.
                     let time_ms = event.stamp.time_ms.filter(|_| groups.len() > 1);
                     // A mass deletion may begin with a large collection, which is an event too.

@@ -19,6 +19,8 @@ use super::{
 };
 use crate::points;
 
+const SLOWER: &str = "Slower deletions and overwritten keys are listed only with --match.\n";
+
 pub(super) struct Report {
     /// The name of each shard, and what was read of it.
     pub(super) shards: Vec<(String, Coverage)>,
@@ -48,7 +50,8 @@ impl Report {
             return text + "No flush, and no change to a matching key.\n";
         } else if self.events.is_empty() {
             return format!(
-                "{text}No flush, no deleted large collection, and no deletion of {MASS_KEYS} keys within a second.\n"
+                "{text}No flush, no deleted large collection, and no deletion of {MASS_KEYS} keys within a second.\n\
+                 {SLOWER}"
             );
         }
         let mut rows =
@@ -80,6 +83,9 @@ impl Report {
                 "Earlier events left out: {}; use --until or --limit.",
                 count(self.left_out)
             );
+        }
+        if !has_pattern {
+            text += SLOWER;
         }
         if !undo.is_empty() {
             let _ =

@@ -70,10 +70,8 @@ pub(super) struct LostKey {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// The key was removed by the incident, or since by a flush, an eviction or a slot move.
+    /// The key was destroyed by the incident, or removed since by a flush, an eviction or a slot move.
     Missing,
-    /// The incident has left the key with another value.
-    Changed,
     /// The key was written or deleted since.
     Used,
 }
@@ -201,8 +199,7 @@ impl Lost {
                 {
                     return;
                 }
-                let is_later = window.is_none_or(|window| stamp.index > window.last);
-                self.follow(&entry, is_later, &mut fates);
+                self.follow(&entry, window, &mut fates);
             })?;
             self.are_used
                 .iter_mut()
@@ -212,8 +209,8 @@ impl Lost {
         Ok(())
     }
 
-    /// Updates what one log says about each of `ids`. `is_later` is false for the entries of the incident.
-    fn follow(&self, entry: &CommittedEntry<'_>, is_later: bool, fates: &mut [Fate]) {
+    /// Updates what one log says about each of `ids`.
+    fn follow(&self, entry: &CommittedEntry<'_>, window: Option<&Window>, fates: &mut [Fate]) {
         for change in entry.changes() {
             let emptied = match change {
                 Change::Flush { db, .. } => [db, db],
@@ -229,15 +226,21 @@ impl Lost {
             let Ok(at) = self.ids.binary_search(&KeyId::of(change.db, change.key)) else {
                 continue;
             };
+            let is_later =
+                window.is_none_or(|window| window.is_over(self.ids[at], entry.stamp.index));
             fates[at] = match (fates[at], change.removal) {
                 (_, Some(Removal::Evicted | Removal::Moved)) => Fate::Missing,
-                _ if change.removes && (change.is_of_flush || !is_later) => Fate::Missing,
-                _ if !is_later => Fate::Changed,
+                _ if !is_later || change.removes && change.is_of_flush => Fate::Missing,
                 _ if !change.removes => Fate::Used,
-                (Fate::Changed, None) => Fate::Used,
+                (_, None) => Fate::Used,
                 (fate, _) => fate,
             };
         }
+    }
+
+    /// Whether a key of the incident had a value before it. [`Self::trace`] must have been called.
+    pub(super) fn has(&self, db: StrongDb, key: &[u8]) -> bool {
+        self.ids.binary_search(&KeyId::of(self.into.unwrap_or(db), key)).is_ok()
     }
 
     /// Passes each key to `visit`. [`Self::trace`] must have been called.

@@ -6,6 +6,7 @@
 
 mod lost;
 mod outcome;
+mod period;
 mod window;
 mod writer;
 
@@ -24,14 +25,14 @@ use node::backup::Point;
 use serde_json::json;
 use tool::{
     Failure,
-    output::{escape_controls, keys, print},
+    output::{escape_controls, keys, print, warn},
     strict,
 };
 
 use super::{
     Query,
     bursts::time_of,
-    events::What,
+    events::{Action, Event, What},
     filter::Filter,
     incidents::{CLIENT_NAME, Incident, name_of},
     is_until,
@@ -45,11 +46,13 @@ use writer::Writer;
 
 /// Number of the latest events that are held in memory.
 const EVENTS_MAX: u32 = 200_000;
+/// Number of changes of single keys that are held in memory.
+const CHANGES_MAX: u32 = 1_000_000;
 /// An event this long before the latest one may be a part of the same mistake.
 const NEAR_MS: u64 = 60_000;
 const UNCHANGED: &str = "nothing was changed";
-const SINGLE_KEYS: &str =
-    "For an overwritten key, or a few deleted ones, use --changes --match KEY";
+const SINGLE_KEYS: &str = "For a slow or small deletion, use --all --since TIME. \
+                           For an overwritten key, use --changes --match KEY";
 
 /// The options of `quorate undo`. Each field has the meaning of the flag or argument of that name.
 pub struct Undo<'a> {
@@ -57,6 +60,7 @@ pub struct Undo<'a> {
     pub event: Option<String>,
     pub since: Option<Point>,
     pub until: Option<Point>,
+    pub all: bool,
     pub changes: bool,
     pub patterns: Vec<OsString>,
     pub excluded: Vec<OsString>,
@@ -91,13 +95,18 @@ struct Plan<'a> {
     tallies: Tallies,
     /// What the user must know besides the numbers.
     notes: Vec<String>,
+    /// Why the incident may be only a part of the mistake.
+    rest: Option<String>,
 }
 
 impl Undo<'_> {
     pub fn run(self) -> Result<(), Failure> {
         let session = self.read()?;
-        let mut incidents =
-            Incident::all(&session.report.events, session.groups.len(), &session.filter);
+        let mut incidents = if self.all {
+            vec![session.whole_period()?]
+        } else {
+            Incident::all(&session.report.events, session.groups.len(), &session.filter)
+        };
         if session.report.left_out > 0 && !incidents.is_empty() {
             // The first one may lack some of its parts.
             incidents.remove(0);
@@ -116,20 +125,24 @@ impl Undo<'_> {
             if name.is_none() && !self.changes {
                 plan.notes.extend(session.note_on_neighbours(&incidents, chosen));
             }
-            if self.yes || self.dry_run {
-                let left = session.carry_out(&mut plan, self.dry_run, listed)?;
-                return strict::check(self.strict, left);
-            }
-            session.carry_out(&mut plan, true, listed)?;
-            match self.ask()? {
-                Some(other) => name = Some(other),
-                None => {
-                    return strict::check(
-                        self.strict,
-                        session.carry_out(&mut plan, false, listed)?,
-                    );
+            plan.rest = session.find_rest(&mut plan).unwrap_or_else(|why| {
+                Some(format!("can't check whether similar changes are part of the mistake: {why}"))
+            });
+            if !self.yes && !self.dry_run {
+                session.carry_out(&mut plan, true, listed)?;
+                if let Some(rest) = &plan.rest {
+                    warn(format_args!("{rest}"));
+                }
+                if let Some(other) = self.ask()? {
+                    name = Some(other);
+                    continue;
                 }
             }
+            let left = session.carry_out(&mut plan, self.dry_run, listed)?;
+            return match plan.rest {
+                Some(rest) => Err(Failure::Remote(rest)),
+                None => strict::check(self.strict, left),
+            };
         }
     }
 
@@ -147,10 +160,18 @@ impl Undo<'_> {
             (None, None) => Vec::new(),
         };
         let (patterns, excluded) = (&self.patterns, &self.excluded);
-        let filter = Filter { patterns, excluded, only_db, lists_changes: self.changes };
+        let filter =
+            Filter { patterns, excluded, only_db, lists_changes: self.changes || self.all };
         let query = Query { filter: &filter, since: self.since, until: None, limit: EVENTS_MAX };
         Query { until: self.until, ..query }.check(&groups)?;
-        let report = query.read(&groups);
+        let report = if self.all {
+            Query { limit: CHANGES_MAX, ..query }.read(&groups, &|event| {
+                is_relevant(event, self.changes)
+                    && (is_until(event.stamp, self.until) || self.changes)
+            })
+        } else {
+            query.read(&groups, &|_| true)
+        };
         Query { until: self.until, ..query }.check_range(&report)?;
         for (name, coverage) in &report.shards {
             coverage.check_current(name)?;
@@ -193,7 +214,7 @@ impl Session<'_> {
                 Failure::Refused(match all {
                     [] if self.flags.changes => "the history has no change of a selected key".to_owned(),
                     [] => format!("the history has no flush or large deletion of the selected keys. {SINGLE_KEYS}"),
-                    _ => "these deletions look like routine work; choose one with --event".to_owned(),
+                    _ => format!("these events look like routine work; choose one with --event. {SINGLE_KEYS}"),
                 })
             });
         };
@@ -224,11 +245,23 @@ impl Session<'_> {
         })
     }
 
+    /// Finds the keys that an incident has destroyed, and their values.
+    fn recover<'i>(
+        &self,
+        incident: &'i Incident<'i>,
+        filter: &Filter<'_>,
+    ) -> Result<Plan<'i>, Failure> {
+        let mut tallies = Tallies::new(self.flags.limit as usize);
+        let windows = Window::all(incident, &self.groups, filter, &mut tallies)?;
+        let mut lost = Lost::new(self.flags.into_db)?;
+        for window in &windows {
+            lost.add(window, &self.groups[window.log], filter)?;
+        }
+        Ok(Plan { incident, windows, lost, tallies, notes: Vec::new(), rest: None })
+    }
+
     fn plan<'i>(&self, incident: &'i Incident<'i>) -> Result<Plan<'i>, Failure> {
-        let (flags, mut tallies) = (self.flags, Tallies::new(self.flags.limit as usize));
-        let windows = Window::all(incident, &self.groups, &self.filter, &mut tallies)?;
-        let mut plan =
-            Plan { incident, windows, lost: Lost::new(flags.into_db)?, tallies, notes: Vec::new() };
+        let (flags, mut plan) = (self.flags, self.recover(incident, &self.filter)?);
         if let What::Swap { .. } = incident.first().what {
             if !flags.patterns.is_empty() || !flags.excluded.is_empty() || flags.into_db.is_some() {
                 return Err(Failure::refused(
@@ -237,10 +270,11 @@ impl Session<'_> {
             }
             return Ok(plan);
         }
-        for window in &plan.windows {
-            plan.lost.add(window, &self.groups[window.log], &self.filter)?;
-        }
-        if plan.lost.count() == 0 {
+        if plan.lost.count() == 0 && flags.all {
+            return Err(Failure::refused(
+                "these keys were created in that period, and an undo deletes none; give a later --since",
+            ));
+        } else if plan.lost.count() == 0 {
             let name = name_of(incident.parts[0], &self.shards);
             return Err(Failure::Refused(format!(
                 "event {name} has destroyed no selected key, and an undo deletes none; choose another with --event"
@@ -265,24 +299,28 @@ impl Session<'_> {
     /// Fails if a shard may have lost keys that its history can't show.
     fn check_shards(&self, plan: &mut Plan<'_>) -> Result<(), Failure> {
         let first = plan.incident.first();
-        if matches!(first.what, What::Change { .. }) {
+        if matches!(first.what, What::Change { .. }) && !self.flags.all {
             return Ok(());
         }
         for shard in &plan.lost.owners {
             let is_it = |own: &Option<ShardId>| own.unwrap_or(ShardId::FIRST) == *shard;
             let log = self.shards.iter().position(is_it);
-            if plan.incident.parts.iter().any(|(own, _)| Some(*own) == log) {
-                continue;
-            } else if !log
-                .is_some_and(|log| self.report.shards[log].1.reaches_back_to(time_of(first.stamp)))
-            {
+            let has_part = plan.incident.parts.iter().any(|(own, _)| Some(*own) == log);
+            let is_covered = |log: usize| {
+                if self.flags.all {
+                    self.has_period(log)
+                } else {
+                    has_part || self.report.shards[log].1.reaches_back_to(time_of(first.stamp))
+                }
+            };
+            if !log.is_some_and(is_covered) {
                 return Err(Failure::Refused(format!(
                     "shard {shard} had keys at that time, but its history of it is gone; use `quorate restore` with an \
                      archive or a backup"
                 )));
-            } else if matches!(first.what, What::Flush { .. }) {
+            } else if !has_part && matches!(first.what, What::Flush { .. } | What::Switch { .. }) {
                 plan.notes.push(format!(
-                    "Shard {shard} was not flushed then. If the list has its flush, undo that too."
+                    "Shard {shard} kept its keys then. If the list has its part of this event, undo that too."
                 ));
             }
         }
@@ -334,6 +372,10 @@ impl Session<'_> {
                 "To get the old values of the keys that are left, use --into-db or --overwrite."
                     .to_owned(),
             );
+        }
+        if tallies.of(Outcome::Restored) == 0 && plan.lost.count() > 0 && !self.filter.lists_changes
+        {
+            notes.push(format!("Not every mistake is listed. {SINGLE_KEYS}"));
         }
         if tallies.of(Outcome::Unrelated) > 0 {
             notes.push(
@@ -396,5 +438,15 @@ impl Session<'_> {
 
     fn connect(&self) -> Result<Remote, Failure> {
         Remote::connect_any(&self.targets, &self.options, BUSY_TIMEOUT)
+    }
+}
+
+/// Whether an event matters for a period. `changes` is the value of `--changes`.
+fn is_relevant(event: &Event, changes: bool) -> bool {
+    match &event.what {
+        What::Change { action: Action::Expired | Action::Moved, .. } => false,
+        What::Change { action, .. } => changes || *action == Action::Deleted,
+        What::Flush { emptied, .. } => !emptied.is_empty(),
+        What::Deletions { .. } | What::Swap { .. } | What::Switch { .. } => true,
     }
 }

@@ -19,16 +19,19 @@ pub(super) enum Outcome {
     Expired,
     /// The key was deleted during a mass deletion, but does not seem to be a part of it.
     Unrelated,
+    /// A similar change before or after the incident has destroyed the key.
+    Similar,
     WrittenSince,
     DeletedSince,
 }
 
 /// The names of the outcomes in JSON and in text, in their order.
-const NAMES: [(&str, &str); 6] = [
+const NAMES: [(&str, &str); 7] = [
     ("restored", "restored"),
     ("already_back", "already back"),
     ("expired", "expired since"),
     ("unrelated", "left: other deletions"),
+    ("similar", "left: similar changes"),
     ("written_since", "left: written since"),
     ("deleted_since", "left: deleted since"),
 ];
@@ -62,6 +65,11 @@ impl Tallies {
         if tally.named.len() < if is_left { self.named_max } else { EXAMPLES_MAX } {
             tally.named.push((db, display_key(key)));
         }
+    }
+
+    /// Takes the keys that a preview of undoing the similar changes would restore.
+    pub(super) fn take_similar(&mut self, preview: &Self) {
+        self.all[Outcome::Similar as usize] = preview.all[Outcome::Restored as usize].clone();
     }
 
     /// Corrects the outcome of a key that a client has written just before it was to be restored.

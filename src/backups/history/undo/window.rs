@@ -45,6 +45,8 @@ pub(super) struct Window {
     pub(super) cuts: HashMap<KeyId, Place>,
     /// The versions of the keys that the incident has changed and not deleted.
     pub(super) versions: HashMap<KeyId, Version>,
+    /// The position of the last change of each key, if the incident consists of listed changes.
+    pub(super) ends: HashMap<KeyId, u64>,
 }
 
 impl KeyId {
@@ -74,6 +76,9 @@ impl Window {
                     let (window, id) = (&mut all[*log], KeyId::of(*db, key));
                     window.include(place);
                     window.cuts.entry(id).or_insert(place);
+                    if filter.lists_changes {
+                        window.ends.insert(id, stamp.index);
+                    }
                     match version {
                         Some(version) => window.versions.insert(id, *version),
                         None => window.versions.remove(&id),
@@ -81,12 +86,10 @@ impl Window {
                 }
                 What::Deletions { db, run } => runs.push((*log, *db, run)),
                 What::Flush { emptied, .. } if !emptied.is_empty() => {
-                    let mut window =
-                        Self { flush: Some((place, emptied.clone())), ..Self::new(*log) };
-                    window.include(place);
-                    all.push(window);
+                    all.push(Self::of_flush(*log, place, emptied.clone()));
                 }
-                What::Flush { .. } | What::Swap { .. } | What::Switch { .. } => {}
+                What::Switch { db } => all.push(Self::of_flush(*log, place, vec![*db])),
+                What::Flush { .. } | What::Swap { .. } => {}
             }
         }
         for (window, group) in all.iter_mut().zip(groups) {
@@ -108,6 +111,20 @@ impl Window {
             flush: None,
             cuts: HashMap::new(),
             versions: HashMap::new(),
+            ends: HashMap::new(),
+        }
+    }
+
+    fn of_flush(log: usize, place: Place, emptied: Vec<StrongDb>) -> Self {
+        Self { first: place.0, last: place.0, flush: Some((place, emptied)), ..Self::new(log) }
+    }
+
+    /// Whether a change of a key at this position comes after the incident.
+    pub(super) fn is_over(&self, id: KeyId, position: u64) -> bool {
+        if self.ends.is_empty() {
+            position > self.last
+        } else {
+            self.ends.get(&id).is_none_or(|end| position > *end)
         }
     }
 
