@@ -20,10 +20,17 @@ use data::store::{
     strong::{Change, StrongDb},
 };
 use log::Entry;
-use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece};
-use tool::{Failure, output::escape_controls};
+use node::{
+    backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece},
+    lineage,
+};
+use tool::{
+    Failure,
+    output::{escape_controls, now_ms},
+};
 
 use super::{
+    account_entry,
     accounts::Accounts,
     file::Visit,
     shards::{Shards, no_backup},
@@ -67,6 +74,8 @@ struct Nodes {
     all_are_strong: bool,
     /// Whether the nodes form one of several shards.
     is_shard: bool,
+    /// The identity of the cluster, if it has an archive.
+    archived: Option<ClusterIdentity>,
 }
 
 /// How complete the copy of a cluster is.
@@ -122,6 +131,10 @@ pub(super) fn copy_cluster(
             return Err(nodes.too_few(*db, needed));
         }
     }
+    // A cluster that is restored from this backup then replaces this one in its archive.
+    if let Some(identity) = nodes.archived.filter(|_| shards.is_none()) {
+        visit(account_entry(lineage::KEY, lineage::encode(&[identity]).as_bytes(), now_ms()))?;
+    }
     let count = shards.as_ref().map_or(1, Shards::count);
     let total = nodes.keys_of(wanted).saturating_mul(count as u64);
     let (mut sink, mut unasked) = (Sink::new(visit, total), BTreeSet::new());
@@ -165,23 +178,6 @@ pub(super) fn fetch_accounts(
         }
     }
     Err(no_backup(format!("no node provided the users ({})", missing.join("; "))))
-}
-
-/// Returns the identity of the cluster at `from`, if it has an archive and no shards.
-pub(super) fn archived_identity(
-    from: &Targets,
-    options: &ConnectOptions,
-) -> Result<Option<ClusterIdentity>, Failure> {
-    let options = options.for_targets(from)?.required(true);
-    let mut remote = Remote::connect_any(from, &options, BUSY_TIMEOUT)?;
-    // The copy itself reports a refusal, with advice.
-    let Ok(info) = remote.request(&["INFO", "all"]) else { return Ok(None) };
-    let is_wanted =
-        info.info_field("archive_status").is_some() && info.info_field("shard_id").is_none();
-    Ok(info
-        .info_field("cluster_identity")
-        .and_then(node::lineage::parse_identity)
-        .filter(|_| is_wanted))
 }
 
 /// Copies database 1 or 2 from all shards. A shard's records for a slot are used only if the shard owned the slot both
@@ -285,6 +281,7 @@ impl Nodes {
         let quorum =
             if field("members_changing").is_ok_and(|changing| changing > 0) { all } else { quorum };
         let all_are_strong = info.field("strong_databases") == Some("all");
+        let identity = info.field("cluster_identity").and_then(lineage::parse_identity);
         let is_shard = info.field("shard_id").is_some();
         let (sources, missing) = (Vec::new(), Vec::new());
         let mut nodes = Self {
@@ -297,6 +294,7 @@ impl Nodes {
             keys,
             all_are_strong,
             is_shard,
+            archived: identity.filter(|_| info.field("archive_status").is_some()),
         };
         for member in info.members() {
             let name = member.to_owned();

@@ -165,7 +165,7 @@ impl Backup<'_> {
         strict::check(self.strict, skipped)
     }
 
-    /// Returns the copies of the history if `--before` needs them, and the clusters that a restored one replaces.
+    /// Returns the copies of the history if `--before` needs them.
     fn find_history(&self, skipped: &mut Vec<String>) -> Result<Histories, Failure> {
         match (&self.before, &self.dir) {
             (Some(before), Some(dir)) => sources::find_in(dir, before.time_ms(), skipped),
@@ -177,12 +177,7 @@ impl Backup<'_> {
                 "{} is an archive: recover it with `quorate restore`, or add --before end or --before TIME",
                 dir.display()
             ))),
-            (None, Some(_)) => Ok(Histories::default()),
-            (None, None) => {
-                let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
-                let replaced = Vec::from_iter(cluster::archived_identity(&from, &(self.login)()?)?);
-                Ok(Histories { groups: Vec::new(), replaced })
-            }
+            (None, _) => Ok(Histories::default()),
         }
     }
 

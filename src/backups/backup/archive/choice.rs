@@ -90,7 +90,9 @@ impl Archive {
         }
         // The record of a `restore --to` may be only in the log.
         for cluster in all.iter().rev() {
-            if cluster.parents().is_empty() && !all.iter().any(|other| is_child(other, cluster)) {
+            let continues =
+                |other: &&Cluster| is_child(other, cluster) && other.shares_address(cluster);
+            if cluster.parents().is_empty() && !all.iter().any(continues) {
                 cluster.read_newest();
             }
         }
