@@ -206,7 +206,8 @@ impl Logs {
             Format::Json => lines.json().flatten_event(true).boxed(),
         };
         let (layer, filter) = reload::Layer::new(EnvFilter::default());
-        // Unlike `init`, this drops what libraries write through the crate `log`. The HTTP client's lines have credentials.
+        // Unlike `init`, this drops what libraries write through the crate `log`. The HTTP client's lines have
+        // credentials.
         tracing::subscriber::set_global_default(
             tracing_subscriber::registry().with(layer).with(lines),
         )

@@ -8,7 +8,6 @@
 //! | `follow` | acts as a replica of the source, and writes what it receives | `following.md` |
 //! | `cut_over` | stops the source's writes, and opens the target | `cut-over.md` |
 //! | `standby` | runs those two for a standby, and changes the roles of clusters | `standby.md` |
-//! | `mirror` | keeps users, settings, scripts and versions up to date while following | `standby.md` |
 //! | `compare` | compares two running servers | `compare.md` |
 //!
 //! The single files are what these share: the keys, state, users and cluster of a source, and the list of what is left
@@ -20,7 +19,6 @@ mod cut_over;
 mod follow;
 mod import;
 mod left_out;
-mod mirror;
 pub mod redis_names;
 mod scan;
 mod source_state;

@@ -10,20 +10,21 @@ use crate::{
     driver::target_of,
     failover::Failover,
     membership::Membership,
-    monitoring::{Monitoring, observer::Observer, stats::Stats},
+    monitoring::{Monitoring, observer::Observer, problems::Kind, stats::Stats},
     numbering::Numbering,
     peers::{Peers, links::refill},
     ports::{cluster::ClusterPort, directory::Directory, sentinel::Sentinel},
     reply_to::ReplyTo,
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
-    standby::Standby,
+    standby::{FeederTask, Standby},
 };
 use base::{
     members::{ClusterIdentity, Configuration, Members, Provenance},
     probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
+    shards::ShardId,
     time::{Instant, Millis, Now},
 };
 use cluster::Cluster;
@@ -491,5 +492,38 @@ impl Node {
     /// Whether so much data is waiting for the disk that nothing more may be written.
     pub(crate) const fn is_log_full(&self) -> bool {
         self.replica.group_commit.gathered() > self.setup.limits.log_gathered_max
+    }
+}
+
+/// The feeder of a standby, which the driver runs.
+impl Node {
+    /// Records that the node has the setting `standby-of`.
+    pub const fn configure_standby(&mut self) {
+        self.standby.is_configured = true;
+    }
+
+    /// Returns what this node's feeder is to do, or `None` if it must not have one.
+    #[inline]
+    #[must_use]
+    pub fn feeder_task(&self) -> Option<FeederTask> {
+        let following = self.store().strong.following();
+        if !self.standby.needs_feeder(following) || !self.is_in_first_shard() {
+            return None;
+        }
+        let term = self.raft().leads().filter(|_| self.strong.is_serving())?.0;
+        Some(FeederTask { term, epoch: following.epoch() })
+    }
+
+    /// Reports why the feeder does not get on, as one line, or that it does.
+    pub fn set_feeder_failure(&mut self, failure: Option<String>) {
+        self.standby.failure = failure;
+    }
+
+    pub(crate) fn standby_problem(&self, now: Now) -> Option<(Kind, String)> {
+        self.standby.problem(self.store().strong.following(), self.is_in_first_shard(), now.wall_ms)
+    }
+
+    fn is_in_first_shard(&self) -> bool {
+        self.shard_state().is_none_or(|own| own.me == ShardId::FIRST)
     }
 }

@@ -17,8 +17,6 @@ pub struct FeederTask {
     pub term: u64,
     /// 0 if the cluster has yet to become the standby that `--standby-of` asks for.
     pub epoch: u64,
-    /// The addresses of the source, separated by commas. Empty in epoch 0.
-    pub source: String,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -61,6 +59,9 @@ impl Standby {
         };
         let text = match &self.failure {
             Some(failure) => format!("{state}: {failure}"),
+            None if self.is_pending(following) => {
+                format!("{state}; it must be unused, and all its nodes need the setting")
+            }
             None if self.needs_feeder(following) => {
                 format!("{state}; a failure would show in the leader's status and log")
             }

@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use super::{
     config::Fsync,
-    disk::{DiskThreads, reports::Completion},
+    disk::{DiskThreads, directory::Directory, reports::Completion},
     feeder::{Feed, Feeder},
     inbox::Inbox,
     network::{
@@ -165,12 +165,7 @@ impl Reactor {
         let opened = opened?;
         sockets.set_members(node.members());
         early.hand_over(&mut node, clock.now());
-        let mut disk =
-            DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
-        options
-            .archive
-            .iter()
-            .try_for_each(|root| disk.start_archive(&options.path, root, clock))?;
+        let disk = start_disk(&opened.directory, opened.appender, options, &stopper, clock)?;
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
         sockets.set_keepalive(keepalive.commands());
         Ok(Self {
@@ -587,6 +582,21 @@ impl Reactor {
         // The system sleeps in whole milliseconds. Round up, or the loop would spin through the last one.
         Duration::from_millis(left.div_ceil(1000))
     }
+}
+
+/// Starts the threads for the log, the checkpoints and the archive.
+fn start_disk(
+    directory: &Directory,
+    appender: log::Appender<Directory>,
+    options: &DataOptions,
+    stopper: &Stopper,
+    clock: Clock,
+) -> Result<DiskThreads, NodeError> {
+    let mut disk = DiskThreads::start(directory, appender, options.fsync, stopper)?;
+    if let Some(root) = &options.archive {
+        disk.start_archive(&options.path, root, clock)?;
+    }
+    Ok(disk)
 }
 
 fn node_config(

@@ -20,7 +20,7 @@ const LIBRARY: &str =
     r##""#!lua name=NAME\nredis.register_function('NAME', function() return 7 end)""##;
 
 fn new_archive() -> (TempDir, String) {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("a place for tests");
     let name = folder.path().display().to_string();
     (folder, name)
 }
@@ -49,7 +49,7 @@ fn stop(nodes: &mut Nodes, node: usize) {
 fn lose_disks(nodes: &mut Nodes) {
     for node in 0..nodes.ports.len() {
         stop(nodes, node);
-        fs::remove_dir_all(nodes.directory(node)).unwrap();
+        fs::remove_dir_all(nodes.directory(node)).expect("it exists");
     }
 }
 
@@ -64,7 +64,10 @@ fn restore(nodes: &mut Nodes, archive: &str, flags: &[&str]) {
 
 fn identity(nodes: &Nodes) -> String {
     let info = nodes.client(0).info("server");
-    info.lines().find_map(|line| line.strip_prefix("cluster_identity:")).unwrap().to_owned()
+    info.lines()
+        .find_map(|line| line.strip_prefix("cluster_identity:"))
+        .expect("an identity")
+        .to_owned()
 }
 
 fn has_problem(nodes: &Nodes) -> bool {
@@ -75,7 +78,7 @@ fn has_problem(nodes: &Nodes) -> bool {
 fn mark(nodes: &Nodes) -> String {
     check(nodes, 0, &["DEBUG SLEEP 0.02", "SET mark v"]);
     let report = listed(&["--from", &address(nodes), "--match", "mark"], 1);
-    report["events"][0]["time"].as_str().unwrap().to_owned()
+    report["events"][0]["time"].as_str().expect("a time").to_owned()
 }
 
 fn wait_for_log(process: &Process, text: &str) {

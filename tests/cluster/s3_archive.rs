@@ -19,7 +19,7 @@ fn start(minio: &Minio, count: u16, flags: &[&str]) -> Nodes {
 }
 
 fn keys(minio: &Minio, prefix: &str) -> Vec<String> {
-    let listing = minio.client().list(prefix).unwrap();
+    let listing = minio.client().list(prefix).expect("a listing");
     let own = listing.objects.iter().map(|object| format!("{prefix}{}", object.name));
     own.chain(listing.folders.iter().flat_map(|folder| keys(minio, &format!("{prefix}{folder}"))))
         .collect()
@@ -36,7 +36,7 @@ fn copies(minio: &Minio, text: &str) -> usize {
 fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
     let mut nodes = Nodes::prepare(1, &[]);
     let outcome =
-        minio.quorate(&["restore", archive, "--data", nodes.directory(0).to_str().unwrap()]);
+        minio.quorate(&["restore", archive, "--data", nodes.directory(0).to_str().expect("UTF-8")]);
     if outcome.code != Some(0) {
         return Err(outcome.stderr);
     }

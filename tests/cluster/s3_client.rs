@@ -31,11 +31,13 @@ fn mock(replies: &[(u16, &str)]) -> (String, Receiver<String>) {
     let replies =
         Vec::from_iter(replies.iter().map(|(status, body)| (*status, (*body).to_owned())));
     let (listener, (sender, requests)) =
-        (TcpListener::bind("127.0.0.1:0").unwrap(), mpsc::channel());
-    let url = format!("http://{}", listener.local_addr().unwrap());
+        (TcpListener::bind("127.0.0.1:0").expect("a free port"), mpsc::channel());
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
     thread::spawn(move || {
         for (status, body) in replies {
-            let _ = sender.send(serve(listener.accept().unwrap().0, status, &body).unwrap());
+            let _ = sender.send(
+                serve(listener.accept().expect("a client").0, status, &body).expect("a request"),
+            );
         }
     });
     (url, requests)

@@ -129,7 +129,8 @@ fn a_lost_source_needs_force_and_returns_as_the_standby() {
     source.restart(0);
     standby.kill(0);
     standby.start_all();
-    run(&["promote", far], 0, "promoted before");
+    run(&["promote", far, "--force"], 0, "promoted before");
+    run(&["promote", far], 2, "both it and");
     send(&standby, "SET other new");
 
     run(&["demote", near, "--standby-of", near, "--yes"], 2, "the same cluster");

@@ -20,7 +20,7 @@ fn undo(nodes: &Nodes, flags: &[&str]) -> Json {
 /// Returns the numbers of keys that are restored, already back, written since and deleted since.
 fn counts(report: &Json) -> [u64; 4] {
     ["restored", "already_back", "written_since", "deleted_since"]
-        .map(|name| report[name].as_u64().unwrap())
+        .map(|name| report[name].as_u64().expect("a count"))
 }
 
 /// Sends each request, and checks its reply.
@@ -46,9 +46,10 @@ fn deletion(prefix: &str, numbers: std::ops::Range<usize>) -> String {
 fn undo_part(nodes: &Nodes, flags: &[&str]) -> ([u64; 2], String) {
     let outcome = quorate(&[&["undo", &address(nodes), "--yes", "--json"], flags].concat());
     expect_refusal(&outcome, 1, &["leaves out"]);
-    let report: Json = serde_json::from_str(&outcome.stdout).unwrap();
-    let advice = outcome.stderr[outcome.stderr.find("--all").unwrap()..].replace('\'', "");
-    (["restored", "similar"].map(|name| report[name].as_u64().unwrap()), advice)
+    let report: Json = serde_json::from_str(&outcome.stdout).expect("JSON");
+    let advice =
+        outcome.stderr[outcome.stderr.find("--all").expect("a command")..].replace('\'', "");
+    (["restored", "similar"].map(|name| report[name].as_u64().expect("a count")), advice)
 }
 
 /// Only the last large batch came back, and the exit code was 0.

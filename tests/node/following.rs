@@ -117,7 +117,7 @@ fn an_epoch_that_has_ended_never_begins_again() {
     assert_eq!(stage.ask(4, "FOLLOW START quorate://a:1 2"), "+OK");
     assert_eq!(stage.ask(0, &apply(0, 0, "SET K0 new")), "+OK");
     assert_eq!(stage.ask(1, "FOLLOW START quorate://b:1 2"), "+OK");
-    let status = ":0 quorate://b:1 :0 :1 s 1 :2 :1 quorate://b:1 :2 :3 :2";
+    let status = ":0 quorate://b:1 :0 :1 s 1 :2 b:1 :1 quorate://b:1 :2 :3 :2 b:1";
     assert_eq!(stage.ask(3, "FOLLOW STATUS"), status);
     assert_eq!(stage.ask(3, "ACL SETUSER joe"), "-READONLY");
     let feeds =

@@ -9,7 +9,8 @@ use node::backup::Timeline;
 #[derive(Clone, Default)]
 struct Objects(BTreeMap<String, Vec<u8>>);
 
-/// `data` has the name and the content of each object, each after its size as a u16. Returns how many entries were read.
+/// `data` has the name and the content of each object, each after its size as a u16. Returns the number of entries
+/// that were read.
 pub fn s3_archive(data: &[u8]) -> usize {
     let (mut fields, mut objects, mut entries) = (Fields::of(data), Objects::default(), 0);
     let mut next = || fields.u16().and_then(|size| fields.bytes(size.into()));

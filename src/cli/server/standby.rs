@@ -90,7 +90,7 @@ impl Observer for Own {
 
     fn on_failure(&self, text: &str) {
         let text = escape_controls(text);
-        if self.0.set_failure(Some(text.clone())) {
+        if !self.0.has_ended() && self.0.set_failure(Some(text.clone())) {
             tracing::warn!("standby: {text}");
         }
     }

@@ -15,7 +15,10 @@ use super::{
     },
 };
 use crate::{
-    store::strong::{Following, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX, StrongDb},
+    store::strong::{
+        Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX,
+        StrongDb,
+    },
     tx::Tx,
 };
 use base::{
@@ -48,13 +51,15 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "follow|scripts" -2 Server [] "admin noscript" ""
         "FOLLOW SCRIPTS [sha1]" "List the cached scripts, or show one";
     "follow|start" -3 Server [] "admin noscript" ""
-        "FOLLOW START source [epoch|IFEPOCH epoch]" "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
+        "FOLLOW START source [epoch|IFEPOCH epoch]"
+        "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
         => Function(start);
     "follow|status" 2 Server [] "admin noscript" ""
         "FOLLOW STATUS" "Show each shard's number, source, slots and positions"
         => Function(status);
     "follow|stop" -2 Server [] "admin noscript" ""
-        "FOLLOW STOP [IFEPOCH epoch] [stream id offset ...]" "Stop following and accept writes, if the streams have reached the offsets"
+        "FOLLOW STOP [IFEPOCH epoch] [stream id offset ...]"
+        "Stop following and accept writes, if the streams have reached the offsets"
         => Function(stop);
     "follow|synced" -6 Server [] "admin noscript" ""
         "FOLLOW SYNCED unix-ms stream id offset [stream id offset ...]"
@@ -123,6 +128,11 @@ fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
     if tx.following().source() != Some(source) {
         tx.start_following(source);
     }
+    let mut former = &source[STANDBY_SCHEME.len()..];
+    while former.len() > POSITION_SIZE_MAX {
+        former = former.rsplit_once(',').map_or("", |(first, _)| first);
+    }
+    tx.set_following_field(Following::FORMER, former.as_bytes());
     Ok(())
 }
 
@@ -207,7 +217,7 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     let ends = Vec::from_iter(slots.ranges().iter().flat_map(|run| [run.start, run.end - 1]));
     let following = tables.following();
     reply.array(1);
-    reply.array(if following.epoch() > 0 { 5 } else { 4 });
+    reply.array(if following.epoch() > 0 { 6 } else { 4 });
     reply.integer(tables.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
     match following.source() {
         Some(source) => reply.bulk(source.as_bytes()),
@@ -222,6 +232,7 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     }
     if following.epoch() > 0 {
         reply.integer(following.epoch() as i64);
+        reply.bulk(following.field(Following::FORMER));
     }
     Ok(())
 }

@@ -25,9 +25,9 @@ use tool::{
     runtime, strict,
 };
 
-use crate::{
-    follow::source::{Primary, Source},
+use crate::follow::{
     mirror::accounts::Accounts,
+    source::{Primary, Source},
 };
 use server::Server;
 use successor::{Goal, Successor};

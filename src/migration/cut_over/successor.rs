@@ -272,7 +272,9 @@ fn lag(streams: &Streams, goals: &[Goal]) -> Result<u64, String> {
     goals.iter().try_fold(0_u64, |total, Goal { primary, end }| {
         let reached = streams.get(&primary.stream()).and_then(Option::as_ref);
         match reached.zip(end.as_ref()) {
-Some((reached, end)) if reached.id == end.id && reached.contradicts(end) => Err(format!("has writes that {} has lost, and lacks its newer ones", primary.address)),
+            Some((reached, end)) if reached.id == end.id && reached.contradicts(end) => {
+                Err(format!("has writes that {} has lost, and lacks its newer ones", primary.address))
+            }
             Some((reached, end)) if reached.id == end.id && streams.len() == goals.len() => {
                 Ok(total.saturating_add(end.offset.saturating_sub(reached.offset)))
             }

@@ -5,7 +5,10 @@ use client::{BUSY_TIMEOUT, LeaderClient, Nodes, Remote, Value, elements};
 use tool::{Failure, output::keys};
 
 use super::{
-    copy::Loaded, position::Position, selection::Selection, source::Primary, status::ShardStatus,
+    copy::Loaded,
+    selection::Selection,
+    source::Primary,
+    status::{self, ShardStatus},
 };
 
 /// A primary that lacks fewer keys than this is copied anew without consent, unless the source has none at all.
@@ -56,7 +59,7 @@ pub(super) fn check(
     for db in selection.databases.values() {
         here += target.count_keys(*db)?;
     }
-    let known = Vec::from_iter(Position::all(shards).map(|position| position.id));
+    let known = Vec::from_iter(status::positions(shards).map(|position| position.id));
     let restarted = || {
         sizes.iter().filter(|size| {
             !size.ids.iter().chain(&size.primary.log_id).any(|id| known.contains(id))

@@ -14,6 +14,7 @@ mod deletions;
 mod halt;
 pub(crate) mod link;
 mod loss;
+pub(crate) mod mirror;
 mod plan;
 pub(crate) mod position;
 mod report;

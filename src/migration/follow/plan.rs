@@ -8,7 +8,7 @@ use super::{
     position::{Position, is_same_shard},
     report::Report,
     source::Primary,
-    status::ShardStatus,
+    status::{self, ShardStatus},
 };
 
 /// A link for each primary with the position at which it continues, or else why everything must be copied anew.
@@ -38,7 +38,7 @@ pub(super) fn check_history(
     options: &ConnectOptions,
     shards: &[ShardStatus],
 ) -> Result<bool, Halt> {
-    let stored = Vec::from_iter(Position::all(shards).filter(|at| at.stamp.is_some()));
+    let stored = Vec::from_iter(status::positions(shards).filter(|at| at.stamp.is_some()));
     let is_known = |primary: &Primary| stored.iter().any(|at| is_of(at, primary));
     let other = |primary: &Primary| {
         Halt::needs_consent(&format!("{} is not the cluster that was copied", primary.address))

@@ -5,8 +5,6 @@ use std::fmt;
 use client::{Remote, Value, elements};
 use tool::Failure;
 
-use super::status::ShardStatus;
-
 /// Number of hex digits in a replication id.
 const ID_SIZE: usize = 40;
 /// In the id of a log, this many digits are the identity of its members' cluster. The others number the shard.
@@ -34,11 +32,6 @@ pub(crate) struct Position {
 impl Position {
     pub(super) const fn new(id: String, offset: u64, settings: u32) -> Self {
         Self { id, offset, db: 0, stamp: None, settings, databases: Vec::new() }
-    }
-
-    /// Returns the positions of all complete streams.
-    pub(super) fn all(shards: &[ShardStatus]) -> impl Iterator<Item = Self> {
-        shards.iter().flat_map(|shard| shard.positions.values()).filter_map(|at| Self::parse(at))
     }
 
     /// Returns `None` for any other text, such as that of an incomplete copy.

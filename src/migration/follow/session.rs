@@ -23,6 +23,7 @@ use super::{
     halt::Halt,
     link::Link,
     loss::{self, SourceSize},
+    mirror::{Mirror, Scope, accounts::Accounts},
     plan::{self, Refusal, Resumed},
     position::Position,
     report::Report,
@@ -30,10 +31,7 @@ use super::{
     source::{Primary, Source},
     status::{self, ShardStatus},
 };
-use crate::{
-    mirror::{Mirror, Scope, accounts::Accounts},
-    users,
-};
+use crate::users;
 use watcher::{Following, Outcome, RETRY_INTERVAL, Watcher};
 
 /// How long the backlog of a quorate node is waited for, before a copy is made that any member can continue.
@@ -203,7 +201,7 @@ impl<'a> Session<'a> {
             Some(why) => Ok(Err(Refusal::new(why))),
             None => self.resume_at_any_member(primaries, shards),
         };
-        // A copy from the backlog of a quorate node is continued while that works, and then replaced by one from the log.
+        // A copy from the backlog of a quorate node goes on while it can. Then one from the log replaces it.
         let is_overdue =
             self.failing_since.is_some_and(|at| runtime::since(at) >= BACKLOG_PATIENCE);
         let why = match &resumed {

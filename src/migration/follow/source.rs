@@ -1,20 +1,17 @@
 //! Finds the primaries that an address stands for: a server, a Sentinel, or any node of a cluster.
 
 mod members;
+mod primary;
 
 use std::{path::PathBuf, time::Duration};
 
-use base::slot::SLOTS;
 use client::{ConnectOptions, Remote, Target, Value, elements, read_password, text_field};
 use tool::{Failure, output::escape_controls};
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
-    position::Position,
-    status::{self, ShardStatus},
-};
+use super::status::{self, ShardStatus};
 use crate::{cluster::Cluster, scan::Server};
 use members::Members;
+pub(crate) use primary::Primary;
 
 /// How long a server may take to answer a question about the primaries.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,36 +33,6 @@ impl SentinelAccess {
             options.set_credentials(None, read_password(file)?);
         }
         Ok(options)
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Primary {
-    pub(crate) address: Target,
-    /// The first and the last slot of each of its ranges. A server that is not in a cluster has all slots.
-    pub(crate) slots: Vec<(u32, u32)>,
-    /// The ID of its log, if it is a member of a quorate source that is followed by positions in the log.
-    pub(crate) log_id: Option<String>,
-}
-
-impl Primary {
-    /// Returns the name of this primary's stream in the target. It depends only on the slots, so it survives a failover
-    /// but not a move of slots.
-    pub(crate) fn stream(&self) -> String {
-        let ranges =
-            Vec::from_iter(self.slots.iter().map(|(first, last)| format!("{first}-{last}")));
-        match ranges.as_slice() {
-            [only] => format!("slots-{only}"),
-            _ => format!("slots-{:016x}", xxh3_64(ranges.join(",").as_bytes())),
-        }
-    }
-
-    pub(super) fn slot_count(&self) -> u32 {
-        self.slots.iter().map(|(first, last)| last - first + 1).sum()
-    }
-
-    pub(crate) fn of_all_slots(address: Target) -> Self {
-        Self { address, slots: vec![(0, SLOTS - 1)], log_id: None }
     }
 }
 
@@ -122,7 +89,7 @@ impl Source {
     pub(crate) fn choose_stream(&mut self, shards: &[ShardStatus]) -> Result<(), Failure> {
         let Some(members) = &mut self.members else { return Ok(()) };
         let serves_log = members.serves_log();
-        self.uses_log = match Position::all(shards).next() {
+        self.uses_log = match status::positions(shards).next() {
             Some(position) => position.stamp.is_some() && serves_log?,
             None if !serves_log? => false,
             None => match members.primaries() {

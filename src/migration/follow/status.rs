@@ -19,6 +19,8 @@ pub(crate) struct ShardStatus {
     pub(crate) source: Option<String>,
     /// The last epoch as a standby, or 0.
     pub(crate) epoch: u64,
+    /// The addresses of the source in that epoch, also after a promotion.
+    pub(crate) former_source: Option<String>,
     /// The first and the last slot of each of the shard's ranges. There is at least one.
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
@@ -46,6 +48,11 @@ impl ShardStatus {
     pub(super) fn streams(&self) -> impl Iterator<Item = &str> {
         self.positions.keys().chain(self.staged.keys()).map(String::as_str)
     }
+}
+
+/// Returns the positions of all complete streams.
+pub(super) fn positions(shards: &[ShardStatus]) -> impl Iterator<Item = Position> {
+    shards.iter().flat_map(|shard| shard.positions.values()).filter_map(|at| Position::parse(at))
 }
 
 /// Returns the name of a staged stream. Every copy has index 0, so two copies can't be staged at once.
@@ -119,6 +126,7 @@ fn shard(reply: &Value) -> Option<ShardStatus> {
     Some(ShardStatus {
         id: u64::try_from(*id).ok()?,
         source: text(source),
+        former_source: rest.get(1).and_then(text),
         epoch: if let [Value::Integer(epoch), ..] = rest { *epoch as u64 } else { 0 },
         slots: slots.collect::<Option<_>>()?,
         positions,

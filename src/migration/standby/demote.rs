@@ -11,9 +11,9 @@ use super::{
     POLL_INTERVAL, age, await_feeder, begin_epoch, count_keys, find_node, has_settled, not_fed,
     with_members,
 };
-use crate::{
-    follow::status::{self, ShardStatus},
+use crate::follow::{
     mirror::addresses,
+    status::{self, ShardStatus},
 };
 
 /// The options of `quorate demote`. Each field has the meaning of the flag or argument of that name.

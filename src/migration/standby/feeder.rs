@@ -8,10 +8,7 @@ use data::store::strong::StrongDb;
 use tool::{Failure, output::keys, runtime};
 
 use super::{count_keys, find_node, open_source};
-use crate::{
-    follow::{self, Observer, Selection, status},
-    mirror::addresses,
-};
+use crate::follow::{self, Observer, Selection, mirror::addresses, status};
 
 /// How long a lost source is tried before the files of its login are read again.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -37,9 +34,7 @@ impl Feeder<'_> {
         let own = &Nodes { addresses, options: self.options.clone(), patience: PATIENCE };
         while !self.options.has_ended() {
             let begun = runtime::now();
-            if let Err(failure) = self.attempt(own)
-                && !self.options.has_ended()
-            {
+            if let Err(failure) = self.attempt(own) {
                 self.observer.on_failure(failure.to_string().lines().next().unwrap_or_default());
             }
             runtime::sleep(runtime::since(begun).clamp(PAUSE_MIN, PAUSE_MAX));
@@ -70,7 +65,8 @@ impl Feeder<'_> {
             && at_source.iter().any(|it| it.standby_source().is_some())
         {
             return Err(Failure::Remote(format!(
-                "{} is a standby itself; if its promotion was interrupted, repeat `quorate promote`",
+                "{} is a standby itself. Repeat its `quorate promote` if that was interrupted. If both clusters were \
+                 started with standby-of, send FOLLOW STOP to one",
                 node.address
             )));
         }

@@ -11,12 +11,10 @@ use client::{ConnectOptions, Info, LeaderClient, Nodes, Remote, Retry, Target, T
 use data::store::strong::StrongDb;
 use tool::{Failure, output::escape_controls};
 
-use crate::{
-    follow::{
-        source::{SentinelAccess, Source},
-        status::{self, ShardStatus},
-    },
+use crate::follow::{
     mirror::addresses,
+    source::{SentinelAccess, Source},
+    status::{self, ShardStatus},
 };
 pub use demote::Demote;
 pub use feeder::Feeder;
@@ -132,14 +130,17 @@ fn copy_id(shards: &[ShardStatus]) -> Option<&str> {
     first.staged.values().chain(first.positions.values()).next()?.split(':').nth(1)
 }
 
-/// Returns the failure for a standby that does not get on, with the cause that its leader reports.
+/// Returns what the leader of a standby reports about its copy, if that is behind.
+fn problem(standby: &LeaderClient<'_>) -> Option<String> {
+    let reply = LeaderClient::new(standby.nodes).try_call(&["STATUSJSON"]).ok()?;
+    let status: replies::Status = serde_json::from_str(&reply.lossy_text()).ok()?;
+    let problem = status.problems.into_iter().find(|it| it.name == "standby_behind")?;
+    Some(escape_controls(problem.text))
+}
+
+/// Returns the failure for a standby that does not catch up.
 fn not_fed(standby: &LeaderClient<'_>) -> Failure {
-    let status = LeaderClient::new(standby.nodes).try_call(&["STATUSJSON"]).ok();
-    let status =
-        status.and_then(|it| serde_json::from_str::<replies::Status>(&it.lossy_text()).ok());
-    let problem =
-        status.into_iter().flat_map(|it| it.problems).find(|it| it.name == "standby_behind");
-    let why = problem.map_or_else(|| "see its leader's log".into(), |it| escape_controls(it.text));
+    let why = problem(standby).unwrap_or_else(|| "see its leader's log".to_owned());
     Failure::Remote(format!(
         "{} does not catch up with its source: {why}",
         standby.nodes.addresses[0]

@@ -16,17 +16,17 @@ use tool::{
 };
 
 use super::{
-    POLL_INTERVAL, age, await_feeder, begin_epoch, feeder::everything, find_node, has_settled,
-    not_fed, open_source, with_members,
+    POLL_INTERVAL, PROBE_TIMEOUT, age, await_feeder, begin_epoch, feeder::everything, find_node,
+    has_settled, not_fed, open_source, problem, with_members,
 };
 use crate::{
     cut_over::{CutOver, CutOverOptions},
     follow::{
         self,
+        mirror::{accounts::Accounts, addresses, scripts, versions::Versions},
         position::{Point, Position},
         status::{self, ShardStatus},
     },
-    mirror::{accounts::Accounts, addresses, scripts, versions::Versions},
 };
 
 /// The options of `quorate promote`. Each field has the meaning of the flag or argument of that name.
@@ -54,6 +54,7 @@ impl Promote {
         let standby = &mut LeaderClient::new(&own);
         let shards = status::fetch(standby)?;
         let Some(source) = self.source_of(&shards)? else {
+            self.check_former_source(&shards[0])?;
             self.report(&Outcome::WasOpen, None);
             return Ok(());
         };
@@ -69,15 +70,52 @@ impl Promote {
             Err(failure) => failure,
         };
         if !self.force {
-            let age = describe(age(standby).ok().flatten());
-            return Err(Failure::Remote(format!(
-                "{failure}\nThe copy is {age}. If the source is lost, add --force to give up its later writes"
-            )));
+            return Err(Failure::Remote(format!("{failure}\n{}", self.advice(standby, &source))));
         }
         warn(format_args!("{}", failure.to_string().lines().next().unwrap_or_default()));
         let age = self.open_alone(standby)?;
         self.report(&Outcome::Forced(age), Some(&source[0]));
         Ok(())
+    }
+
+    /// Fails if the source of a promoted cluster takes writes too. Either of the two may then be the outdated one.
+    fn check_former_source(&self, shard: &ShardStatus) -> Result<(), Failure> {
+        let Some(Ok(former)) = shard.former_source.as_deref().map(Targets::parse) else {
+            return Ok(());
+        };
+        let Ok((node, shards)) = find_node(&former, &self.source_login) else { return Ok(()) };
+        if shards.iter().all(|shard| shard.source.is_some()) {
+            return Ok(());
+        }
+        let text = format!(
+            "{} is no standby, and both it and {} take writes. Run `quorate demote` on the one that is outdated",
+            self.nodes, node.address
+        );
+        if !self.force {
+            return Err(Failure::Refused(text));
+        }
+        warn(format_args!("{text}"));
+        Ok(())
+    }
+
+    /// Describes the copy after a failure, and what `--force` would do.
+    fn advice(&self, standby: &mut LeaderClient<'_>, source: &Targets) -> String {
+        let problem = problem(standby).map(|text| format!(" Its leader reports: {text}."));
+        let open = |node| Remote::open_unchecked(node, &self.source_login, PROBE_TIMEOUT).ok();
+        let next = match source.iter().find_map(open) {
+            Some(node) if node.connection.refusal.is_some() => {
+                "The source is running; give its login with --source-password-file or --source-config"
+            }
+            Some(_) => {
+                "The source answers, so try again. Add --force only if it has lost its data or its majority"
+            }
+            None => "If the source is lost, add --force to give up its later writes",
+        };
+        format!(
+            "The copy is {}.{} {next}",
+            describe(age(standby).ok().flatten()),
+            problem.unwrap_or_default()
+        )
     }
 
     /// Returns the addresses of the source, or `None` if the standby has been opened.
@@ -118,7 +156,8 @@ impl Promote {
         source.choose_stream(&[])?;
         if !source.uses_log() {
             return Err(Failure::Refused(format!(
-                "{} can become a standby only once all its nodes are upgraded; until then, use `quorate import --cut-over`",
+                "{} can become a standby only once all its nodes are upgraded; until then, use \
+                 `quorate import --cut-over`",
                 node.address
             )));
         }
@@ -249,7 +288,7 @@ impl Promote {
                     pause.unwrap_or_default()
                 )
             }
-            Outcome::WasOpen => "it had been promoted before".to_owned(),
+            Outcome::WasOpen => "it had been promoted before, so nothing was copied".to_owned(),
         };
         print(format_args!("promoted    {nodes} takes writes; {rest}\n"));
     }

@@ -13,7 +13,6 @@
 //! | `shards` | the links to other shards, the requests for their strong databases, and the catalog that they share |
 //! | `leaderless` | the operations on databases 1 and 2 |
 //! | `users` | changes of users, and the users in the log |
-//! | `standby` | the feeder of a standby, which the driver runs |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `disk` | startup, the log and checkpoints |
 //! | `end_of_turn` | timers, and the work at the end of a turn |
@@ -30,6 +29,5 @@ mod membership;
 mod numbering;
 mod ports;
 mod shards;
-mod standby;
 mod users;
 mod voting;

@@ -18,6 +18,7 @@ mod handshake;
 mod log_stream;
 mod offsets;
 mod replica;
+mod source;
 mod transfer;
 
 use std::{cell::LazyCell, collections::BTreeMap};
@@ -28,13 +29,11 @@ use crate::{
         Connections,
         state::{Caller, Client},
     },
-    monitoring::stats::Stats,
 };
 use backlog::Backlog;
 use base::{
     limits::OutputLimit,
     probe::{Mutant, planted},
-    rng::Rng,
     time::{Earliest, Instant, Millis, Now},
 };
 use data::{command::parameters::Settings, store::strong::Tables};
@@ -44,6 +43,7 @@ use offsets::OffsetRequests;
 pub(crate) use offsets::{NO_STREAM, Stream};
 pub(crate) use replica::Request;
 use replica::{Replica, State};
+pub(crate) use source::Source;
 use strong::{CommittedEvent, Engine, StandbyLimits};
 
 const NO_LEADER: &str = "NOMASTERLINK Can't SYNC while not connected with my master";
@@ -78,18 +78,6 @@ pub(crate) struct Replicas {
     wanted_at: Instant,
     /// The last time at which this node was receiving committed entries.
     led_at: Instant,
-}
-
-/// The parts of a node that its replicas are served from.
-pub(crate) struct Source<'a> {
-    pub(crate) strong: &'a mut Engine,
-    pub(crate) tables: &'a mut Tables,
-    pub(crate) table: &'a mut Connections,
-    pub(crate) rng: &'a mut Rng,
-    pub(crate) settings: &'a Settings,
-    pub(crate) stats: &'a mut Stats,
-    /// False while the node is leaving or fenced.
-    pub(crate) may_serve: bool,
 }
 
 /// Returns what the settings for replicas mean for standbys.

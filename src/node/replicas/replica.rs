@@ -1,10 +1,10 @@
 //! One connection that has sent PSYNC or SYNC: how far it is, what it gets next, and when it is given up.
 
 use super::{
-    Source,
     backlog::{Backlog, random_id},
     handshake::Handshake,
     log_stream::{LogStream, position_words},
+    source::Source,
     transfer::Transfer,
 };
 use crate::{

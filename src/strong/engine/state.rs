@@ -1,7 +1,5 @@
 //! The parts of the engine, the order in which a turn runs them, and what the node asks about them.
 
-use std::sync::Arc;
-
 use crate::{
     client::sessions::Sessions,
     count::Count,
@@ -21,7 +19,7 @@ use crate::{
     shard::state::Shard,
     standbys::{
         StandbyLimits, Standbys,
-        tail::{Gap, LogPosition},
+        tail::{Gap, LogPosition, NextEntry},
     },
     turn::{Hooks, Turn},
     upgrade::{Import, Importer},
@@ -853,7 +851,7 @@ impl Engine {
     ///
     /// # Errors
     /// If this node will never have that entry.
-    pub fn poll_tail(&mut self, link: LinkId) -> Result<Option<(Arc<Vec<u8>>, LogPosition)>, Gap> {
+    pub fn poll_tail(&mut self, link: LinkId) -> Result<Option<NextEntry>, Gap> {
         self.standbys.tail_mut(link).ok_or(Gap::Dropped)?.poll(&self.log)
     }
 }

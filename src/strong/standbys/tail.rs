@@ -16,6 +16,9 @@ use raft::{Entry, Index, Payload, Position, Raft, Record, TERMS_SKIPPED};
 /// Bytes that a search reads at the start of a segment.
 const PEEK_SIZE: usize = 64 * 1024;
 
+/// The changes of an entry, and the position after it.
+pub(crate) type NextEntry = (Arc<Vec<u8>>, LogPosition);
+
 /// A place between two entries, which means the same at every member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogPosition {
@@ -80,11 +83,8 @@ impl Tail {
         }
     }
 
-    /// Returns the changes of the next entry, and the position after it.
-    pub(crate) fn poll(
-        &mut self,
-        log: &RaftLog,
-    ) -> Result<Option<(Arc<Vec<u8>>, LogPosition)>, Gap> {
+    /// Returns the next entry, unless it must be waited for.
+    pub(crate) fn poll(&mut self, log: &RaftLog) -> Result<Option<NextEntry>, Gap> {
         let next = match (self.loaded.pop_front(), self.state) {
             (Some(loaded), _) => Some(loaded),
             (None, State::Failed(Gap::Dropped)) if planted(Mutant::ResumesAfterGap) => {

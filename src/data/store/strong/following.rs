@@ -27,6 +27,8 @@ pub struct Following {
 impl Following {
     /// The field that rises each time the cluster becomes a standby. It outlasts FOLLOW STOP.
     pub(crate) const EPOCH: &[u8] = b" epoch";
+    /// The field with the first addresses of a standby's last source. It outlasts FOLLOW STOP.
+    pub(crate) const FORMER: &[u8] = b" former";
     /// The field that is added to the high half of all versions, to keep them above those of a source. It outlasts
     /// FOLLOW STOP.
     pub(crate) const LIFT: &[u8] = b" lift";

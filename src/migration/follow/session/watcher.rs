@@ -11,6 +11,7 @@ use crate::follow::{
     halt::Halt,
     link::Link,
     loss::{self, SourceSize},
+    mirror::Mirror,
     plan,
     position::Position,
     report::Report,
@@ -19,7 +20,6 @@ use crate::follow::{
     source::{Kind, Primary, Source},
     status::{self, ShardStatus},
 };
-use crate::mirror::Mirror;
 
 /// How often the target is asked whether it still follows, and the source for its primaries.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,6 +49,7 @@ pub(super) struct Outcome {
 pub(super) struct Following {
     /// The source's name in the target's status.
     source: Option<String>,
+    epoch: u64,
     /// False while the first copy is staged.
     has_positions: bool,
 }
@@ -56,7 +57,7 @@ pub(super) struct Following {
 impl Following {
     pub(super) fn of(shards: &[ShardStatus]) -> Self {
         let has_positions = shards.iter().all(|shard| !shard.positions.is_empty());
-        Self { source: shards[0].source.clone(), has_positions }
+        Self { source: shards[0].source.clone(), epoch: shards[0].epoch, has_positions }
     }
 
     pub(super) fn has_ended(&self, target: &mut LeaderClient<'_>) -> bool {
@@ -66,7 +67,12 @@ impl Following {
     /// Whether this following has been stopped, even if another has been started since.
     pub(super) fn is_ended_in(&self, shards: &[ShardStatus]) -> bool {
         shards.iter().any(|shard| {
-            shard.source != self.source || (self.has_positions && shard.positions.is_empty())
+            // The addresses of a standby's source may change within an epoch.
+            let is_same = match shard.standby_source() {
+                Some(_) => shard.epoch == self.epoch,
+                None => shard.source == self.source,
+            };
+            !is_same || (self.has_positions && shard.positions.is_empty())
         })
     }
 }

@@ -9,10 +9,10 @@ use base::slot::SLOTS;
 use client::{ConnectOptions, Remote, Target, Value, elements};
 use tool::{Failure, runtime};
 
-use super::Primary;
-use crate::{
-    follow::position::{self, Point},
+use super::primary::Primary;
+use crate::follow::{
     mirror::addresses::is_local,
+    position::{self, Point},
 };
 
 /// How long a member may take to answer before the next one is asked.
