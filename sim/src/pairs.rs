@@ -62,7 +62,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("standby", "mixed-versions", "a standby needs the current protocol on both sides"),
     (
         "following, standby",
-        "eviction, keyspace-events, queues, late writes",
+        "eviction, keyspace-events, queues, scans, late writes",
         "their clients and oracles take all clusters for the shards of one, which no fence closes",
     ),
     (

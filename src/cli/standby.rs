@@ -35,7 +35,7 @@ pub(super) struct PromoteFlags {
     #[arg(value_name = "NODE")]
     nodes: String,
 
-    /// If the source can't hand over, give up the writes that the standby lacks
+    /// If the source can't hand over, give up its latest writes
     #[arg(long)]
     force: bool,
 

@@ -509,7 +509,7 @@ fn other_files_are_refused() {
     refused(&["backup", &directory, &file], 2, "exists; choose another name");
     refused(&["backup", &directory, &path("none/new")], 2, "can't write");
     refused(&["restore", &path("none"), "--data", &path("new")], 2, "No such file");
-    refused(&["restore", &directory, "--data", &path("new")], 2, "it is not a file");
+    refused(&["restore", &path("empty"), "--data", &path("new")], 2, "nor an archive");
     let [port] = free_ports(1)[..] else { unreachable!("one port") };
     refused(&["restore", &file, "--to", &format!("localhost:{port}")], 1, "refused");
 

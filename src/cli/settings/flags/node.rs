@@ -39,7 +39,7 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Copy the history to another disk, or to s3://BUCKET/PREFIX [default: none]
+    /// Copy the history here, or to s3://BUCKET/PREFIX [default: none]
     ///
     /// The directory must exist. The node keeps a copy of its log and checkpoints in a subfolder, about a second behind
     /// and for as long as --keep-history says. S3 needs the usual AWS_* variables.
