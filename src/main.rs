@@ -77,8 +77,8 @@
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | [`tool`] | what subcommands share: failures, output, files, and a runtime that can be simulated | flags, servers |
 //! | [`client`] | addresses, TLS, connections, retries, the loader of keys | flags |
-//! | [`backups`] | `backup`, `verify`, `history` and `restore` | flags, migration |
-//! | [`migration`] | `import`, following, the cut-over and `compare` | flags, backups |
+//! | [`backups`] | `backup`, `verify`, `history`, `undo` and `restore` | flags, migration |
+//! | [`migration`] | `import`, following, the cut-over, the feeder, `promote`, `demote`, `compare` | flags, backups |
 //! | this program | flags, the configuration file and the other subcommands, in [`cli`] | |
 //!
 //! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
@@ -110,6 +110,8 @@
 //! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
 //! | old table, ballot | database 0 as a release before Raft has left it; what that release had for a term |
 //! | configuration, epoch | the list of members, and its number |
+//! | standby, feeder | a cluster that follows another; the thread beside its leader that does so (`os/feeder.rs`) |
+//! | epoch, of a standby | a number that rises each time a cluster becomes a standby |
 //! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
 //! | identity | of a cluster: what tells it from another one with the same founders |

@@ -61,7 +61,7 @@ struct Output {
 struct Snapshot {
     output: Output,
     writer: BackupWriter,
-    /// They are written last, because a backup has no deletions of libraries.
+    /// The libraries are written last, because a backup has no way to delete one.
     libraries: Libraries,
 }
 
