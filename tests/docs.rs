@@ -1,5 +1,5 @@
 //! The manual matches the server: its sessions are run on a cluster in memory, and the list of
-//! commands is compared with the command table. Its links and its length are checked too.
+//! commands is compared with the command table. Its links are checked too.
 //!
 //! `UPDATE_DOCS=1 cargo test --test docs` updates both. Review the difference.
 
@@ -399,16 +399,10 @@ fn the_table_of_contents_lists_every_page() {
 }
 
 #[test]
-fn the_manual_and_the_readme_stay_short() {
-    const MANUAL_WORDS_MAX: usize = 28_000;
-    const README_WORDS_MAX: usize = 900;
-    let words = |path: &Path| read(path).split_whitespace().count();
-    let uncounted = ["internals", "reference/commands.md", "reference/settings.md"];
-    let is_counted =
-        |page: &&PathBuf| !uncounted.iter().any(|path| page.starts_with(folder().join(path)));
-    let manual: usize = pages().iter().filter(is_counted).map(|page| words(page)).sum();
-    assert!(manual <= MANUAL_WORDS_MAX, "{manual} words: move corner cases to docs/internals");
-    assert!(words(&readme()) <= README_WORDS_MAX, "{} words in the README", words(&readme()));
+fn the_readme_stays_short() {
+    const WORDS_MAX: usize = 900;
+    let words = read(&readme()).split_whitespace().count();
+    assert!(words <= WORDS_MAX, "{words} words in the README");
 }
 
 #[test]

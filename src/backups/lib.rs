@@ -11,7 +11,7 @@
 //! | [`Restore`] | writes a [`Selection`] of a backup or an archive to a data directory, a cluster or an RDB file |
 //!
 //! The folder `backup` also reads backups, directories and histories for the others. The formats belong to
-//! [`log::backup`] and [`node::backup`]. `docs/internals/backups.md` and `history.md` have the rules.
+//! [`log::backup`] and [`node::backup`]. `docs/reference/backups.md` and `history.md` have the rules.
 
 mod backup;
 mod history;

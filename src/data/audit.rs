@@ -1,5 +1,5 @@
 //! What the audit trail stores in the Raft log: who has flushed or swapped a strong database
-//! (`docs/internals/security.md#audit-trail`).
+//! (`docs/reference/security.md#audit-trail`).
 //!
 //! ```text
 //!   note     kind 40, what u8 (0 all, 1 one database, 2 a swap), database u8, other database u8,

@@ -53,7 +53,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A leader of {{ $labels.job }} is busy with one request, and all others wait"
-          runbook: docs/internals/node-failures.md#a-leader-that-stays-busy
+          runbook: docs/reference/failures.md#a-leader-that-stays-busy
 
       # A node that is cut off itself is not ready, and does not count.
       - alert: QuorateShardDown

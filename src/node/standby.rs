@@ -1,4 +1,4 @@
-//! What a node knows about its cluster's role as a standby (`docs/internals/standby.md`).
+//! What a node knows about its cluster's role as a standby (`docs/reference/standby.md`).
 //!
 //! The role is part of the replicated following state. The node does not follow the source itself: it tells its driver
 //! when to run a feeder, which is a client of both clusters.

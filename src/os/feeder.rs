@@ -1,4 +1,4 @@
-//! The thread that feeds a standby, beside the reactor of its leader (`docs/internals/standby.md`).
+//! The thread that feeds a standby, beside the reactor of its leader (`docs/reference/standby.md`).
 //!
 //! The thread reaches its node through socket pairs, which need neither TLS nor a login. They are shut down in the
 //! turn in which its task ends, so a thread that is slow to notice that can't change the cluster any more.

@@ -43,7 +43,7 @@ pub struct CanStop {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Problem {
-    /// One of the names in `docs/internals/monitoring.md`, like `no_leader`.
+    /// One of the names in `docs/reference/monitoring.md`, like `no_leader`.
     pub name: String,
     pub critical: bool,
     pub text: String,

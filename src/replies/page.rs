@@ -1,4 +1,4 @@
-//! The whole of `/status.json`, whose keys `docs/internals/monitoring.md` describes. Tools read only its [`Status`], so
+//! The whole of `/status.json`, whose keys `docs/reference/monitoring.md` describes. Tools read only its [`Status`], so
 //! the other fields need not be optional for the sake of earlier releases.
 
 use std::collections::BTreeMap;

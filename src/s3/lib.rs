@@ -1,6 +1,6 @@
 //! A blocking client for S3 and compatible object stores. `rusty-s3` signs the requests, and `ureq` sends them.
 //!
-//! The client is configured by the usual `AWS_*` variables (`docs/internals/archive.md#the-s3-client`). It never asks
+//! The client is configured by the usual `AWS_*` variables (`docs/reference/archive.md#the-s3-client`). It never asks
 //! an instance metadata service, and it follows no redirects.
 //!
 //! Errors are [`std::io::Error`]s, whose kind is `NotFound` for a missing object, `PermissionDenied` for a refused

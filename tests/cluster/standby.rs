@@ -90,7 +90,7 @@ fn a_promotion_brings_over_users_settings_scripts_and_versions() {
 fn copied_users_do_not_lock_the_feeder_out() {
     let source = Nodes::start(1);
     send(&source, "ACL SETUSER admin on >a +@all ~*");
-    let page = include_str!("../../docs/internals/standby.md");
+    let page = include_str!("../../docs/reference/standby.md");
     send(&source, page.lines().find(|line| line.starts_with("ACL SETUSER")).expect("the rules"));
     send(&source, "ACL SETUSER default off -@all resetkeys");
     let folder = source.data.path();

@@ -1,5 +1,5 @@
 //! `quorate backup --before`: the strong databases as they were at an earlier time
-//! (`docs/internals/history.md#listing-and-backing-up`).
+//! (`docs/reference/history.md#listing-and-backing-up`).
 
 use std::{fmt::Write as _, io};
 

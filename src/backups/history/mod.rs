@@ -1,5 +1,5 @@
 //! `quorate history`: lists flushes, mass deletions or the changes of some keys, and says how to undo them
-//! (`docs/internals/history.md#listing-and-backing-up`).
+//! (`docs/reference/history.md#listing-and-backing-up`).
 
 mod bursts;
 mod commands;

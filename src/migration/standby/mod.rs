@@ -1,5 +1,5 @@
 //! A cluster that follows another one by itself, and the commands that change the roles
-//! (`docs/internals/standby.md`).
+//! (`docs/reference/standby.md`).
 
 mod demote;
 mod feeder;

@@ -1,4 +1,4 @@
-//! The audit trail of a node's own clients (`docs/internals/security.md#audit-trail`): one line of the log for each
+//! The audit trail of a node's own clients (`docs/reference/security.md#audit-trail`): one line of the log for each
 //! command that the table marks as [audited](Spec::is_audited), written when its outcome is known.
 //!
 //! A request enters the [`Trail`] of its connection before it is checked, and leaves it with its reply. If the

@@ -1,4 +1,4 @@
-//! What nodes tell each other for the status page (`docs/internals/monitoring.md#the-status-page`). No decision of a
+//! What nodes tell each other for the status page (`docs/reference/monitoring.md#the-status-page`). No decision of a
 //! node depends on it.
 
 use super::histogram::Histogram;

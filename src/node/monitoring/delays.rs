@@ -1,5 +1,5 @@
 //! Where the time of requests goes: execution, and waiting behind other requests, for the disk and for a majority
-//! (`docs/internals/diagnosis.md#waiting-times`). All times are in nanoseconds.
+//! (`docs/reference/diagnosis.md#waiting-times`). All times are in nanoseconds.
 //!
 //! Execution and the whole wait are measured. The reasons for the wait overlap and lie partly at other nodes, so it is
 //! divided among them by what is known of long turns and of the members' disks.

@@ -1,5 +1,5 @@
 //! Reads the history of a data directory: the committed entries that it has kept, and the state of the strong databases
-//! before any of them (`docs/internals/history.md#reading-a-history`).
+//! before any of them (`docs/reference/history.md#reading-a-history`).
 //!
 //! A *run* is a [`Replay`] of one checkpoint and the segments after it. It passes later checkpoints without reading
 //! them, and ends at the end of the log, at damage, or where the log continues from entries that only a later

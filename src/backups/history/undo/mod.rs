@@ -1,5 +1,5 @@
 //! `quorate undo`: lists the destructive changes in a running cluster, and takes one back
-//! (`docs/internals/history.md#undo`).
+//! (`docs/reference/history.md#undo`).
 //!
 //! The tool keeps no state. A repeated run learns from the log and from the keys what is left to do. It never deletes a
 //! client's key, and without `--overwrite` it never changes one that a client has written or deleted since.
