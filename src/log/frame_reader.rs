@@ -206,7 +206,8 @@ impl<F> FrameReader<F> {
             }
         }
         let mut at = start;
-        while at < self.size {
+        // The file may have become shorter, because a running node cuts the padding off a segment that it closes.
+        while !self.bytes(disk, at, 1)?.is_empty() {
             if let Some(found) = self.try_at(disk, at, (from, mark), &mut budget)? {
                 return Ok(found);
             }

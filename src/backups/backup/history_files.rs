@@ -1,6 +1,6 @@
 //! The files of one node's history as a read-only [`Disk`], in a folder, in S3 or behind a connection to the node.
 
-use std::{cell::Cell, io};
+use std::io;
 
 use client::{Connection, Value};
 use log::{Disk, DiskError, FETCH_SIZE_MAX, Fetch, Fetched, Stat};
@@ -11,14 +11,6 @@ pub(crate) enum HistoryFiles {
     /// The node reads its files, for HISTORY FILES and HISTORY READ.
     Node(Box<Connection>),
     S3(Box<S3Files>),
-}
-
-#[derive(Debug)]
-pub(crate) struct OpenFile {
-    name: String,
-    /// Where a read has met the end. A node cuts the padding off a segment that it closes, and a reader that knew the
-    /// earlier size then looks for a frame at each missing byte. That must not take a request each.
-    end: Cell<Option<u64>>,
 }
 
 impl HistoryFiles {
@@ -74,7 +66,8 @@ fn refuse<T>(action: &'static str, file: &str) -> Result<T, DiskError> {
 }
 
 impl Disk for HistoryFiles {
-    type File = OpenFile;
+    /// The name under which the file was opened.
+    type File = String;
 
     fn names(&mut self) -> Result<Vec<String>, DiskError> {
         match self.fetch(&Fetch::Names)? {
@@ -83,29 +76,24 @@ impl Disk for HistoryFiles {
         }
     }
 
-    fn open(&mut self, name: &str) -> Result<OpenFile, DiskError> {
-        self.part(name, 0, 0).map(|_| OpenFile { name: name.to_owned(), end: Cell::new(None) })
+    fn open(&mut self, name: &str) -> Result<String, DiskError> {
+        self.part(name, 0, 0).map(|_| name.to_owned())
     }
 
-    fn size(&mut self, file: &OpenFile) -> Result<u64, DiskError> {
-        file.end.set(None);
-        self.part(&file.name, 0, 0).map(|(size, _)| size)
+    fn size(&mut self, file: &String) -> Result<u64, DiskError> {
+        self.part(file, 0, 0).map(|(size, _)| size)
     }
 
-    fn read(&mut self, file: &OpenFile, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
+    fn read(&mut self, file: &String, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
         if let Self::S3(files) = self {
-            return files.read(&file.name, offset, into);
-        }
-        if file.end.get().is_some_and(|end| offset >= end) {
-            return Ok(0);
+            return files.read(file, offset, into);
         }
         let mut filled = 0;
         for chunk in into.chunks_mut(FETCH_SIZE_MAX) {
-            let (size, bytes) = self.part(&file.name, offset + filled as u64, chunk.len())?;
+            let (_, bytes) = self.part(file, offset + filled as u64, chunk.len())?;
             chunk[..bytes.len()].copy_from_slice(&bytes);
             filled += bytes.len();
             if bytes.len() < chunk.len() {
-                file.end.set(Some(size));
                 break;
             }
         }
@@ -116,20 +104,20 @@ impl Disk for HistoryFiles {
         refuse("examine", name)
     }
 
-    fn create(&mut self, name: &str) -> Result<OpenFile, DiskError> {
+    fn create(&mut self, name: &str) -> Result<String, DiskError> {
         refuse("create", name)
     }
 
-    fn write(&mut self, file: &OpenFile, _offset: u64, _bytes: &[u8]) -> Result<(), DiskError> {
-        refuse("write", &file.name)
+    fn write(&mut self, file: &String, _offset: u64, _bytes: &[u8]) -> Result<(), DiskError> {
+        refuse("write", file)
     }
 
-    fn truncate(&mut self, file: &OpenFile, _size: u64) -> Result<(), DiskError> {
-        refuse("truncate", &file.name)
+    fn truncate(&mut self, file: &String, _size: u64) -> Result<(), DiskError> {
+        refuse("truncate", file)
     }
 
-    fn sync(&mut self, file: &OpenFile) -> Result<(), DiskError> {
-        refuse("sync", &file.name)
+    fn sync(&mut self, file: &String) -> Result<(), DiskError> {
+        refuse("sync", file)
     }
 
     fn rename(&mut self, from: &str, _to: &str) -> Result<(), DiskError> {
@@ -142,26 +130,5 @@ impl Disk for HistoryFiles {
 
     fn sync_names(&mut self) -> Result<(), DiskError> {
         refuse("sync", "the history")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    #[test]
-    fn nothing_is_fetched_beyond_the_end_of_a_file() {
-        let (folder, name) = (tempfile::tempdir().unwrap(), "log-0000000000000001");
-        let path = folder.path().join(name);
-        fs::write(&path, [1; 4]).unwrap();
-        let mut files = HistoryFiles::Folder(Directory::open_read_only(folder.path()).unwrap());
-        let file = files.open(name).unwrap();
-        assert_eq!(files.read(&file, 0, &mut [0; 8]).unwrap(), 4);
-        fs::write(&path, [1; 6]).unwrap();
-        assert_eq!(files.read(&file, 4, &mut [0; 8]).unwrap(), 0);
-        assert_eq!(files.size(&file).unwrap(), 6);
-        assert_eq!(files.read(&file, 4, &mut [0; 8]).unwrap(), 2);
     }
 }

@@ -144,10 +144,14 @@ fn a_backup_belongs_to_the_node_that_opens_it_first() {
 }
 
 /// A directory in which a checkpoint completes just after the files were listed.
+#[derive(Default)]
 struct Busy {
     disk: MemoryDisk,
     /// Decremented by each `open`. A checkpoint is saved just before the `open` that brings it to 0.
     countdown: u32,
+    /// Bytes that are cut off each file after its size was taken.
+    cut: u64,
+    reads: u32,
 }
 
 impl Busy {
@@ -178,9 +182,10 @@ impl Disk for Busy {
         self.disk.open(name)
     }
     fn size(&mut self, file: &MemoryFile) -> Result<u64, DiskError> {
-        self.disk.size(file)
+        Ok(self.disk.size(file)? + self.cut)
     }
     fn read(&mut self, file: &MemoryFile, at: u64, into: &mut [u8]) -> Result<usize, DiskError> {
+        self.reads += 1;
         self.disk.read(file, at, into)
     }
     fn create(&mut self, _: &str) -> Result<MemoryFile, DiskError> {
@@ -209,7 +214,7 @@ impl Disk for Busy {
 #[test]
 fn a_live_directory_can_be_read_while_checkpoints_complete() {
     for countdown in 0..12 {
-        let mut busy = Busy { disk: MemoryDisk::default(), countdown: 0 };
+        let mut busy = Busy::default();
         for _ in 0..3 {
             busy.save();
         }
@@ -221,6 +226,18 @@ fn a_live_directory_can_be_read_while_checkpoints_complete() {
         assert!(shown.len() >= 3, "{countdown}: {shown:?}");
         assert_eq!(shown, (1..=shown.len() as u64).collect::<Vec<_>>());
     }
+}
+
+/// For a tool that reads through a node, each read is a request.
+#[test]
+fn padding_that_was_cut_off_is_not_searched() {
+    let mut busy = Busy { cut: 1000, ..Busy::default() };
+    let mut appender = reopen(&mut busy.disk).0.appender;
+    put(&mut appender, &mut busy.disk, 1, false);
+    let mut entries = 0;
+    verify(&mut busy, &mut |_| entries += 1).expect("a healthy disk");
+    assert_eq!(entries, 1);
+    assert!(busy.reads < 100, "{}", busy.reads);
 }
 
 /// Bitmaps and arrays of small numbers look like frame headers at many offsets.
