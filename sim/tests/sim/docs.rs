@@ -34,7 +34,7 @@ const FOREIGN: &[&str] = &[
 
 /// Flags of the benchmark tools, which may appear only in [`FIGURES`].
 const OF_BENCHMARKS: &[&str] =
-    &["bench", "cluster", "only", "redis", "requests", "rounds", "seconds", "suite"];
+    &["cluster", "data", "from", "only", "redis", "requests", "rounds", "seconds", "suite", "to"];
 
 const GUIDE: &str = "docs/internals/simulator.md";
 const FAULTS: &str = "docs/internals/simulator-faults.md";
@@ -47,7 +47,7 @@ const SIMULATOR: [&str; 5] = [
     "docs/internals/simulator-shards.md",
 ];
 const FIGURES: [&str; 2] = ["docs/internals/benchmarks.md", "docs/evidence/testing.md"];
-const DEVELOPMENT: &str = "docs/internals/development.md";
+const DEVELOPMENT: [&str; 2] = ["docs/internals/development.md", "docs/internals/testing.md"];
 
 const FOLDERS: [&str; 5] = ["docs/", "fuzz/", "sim/", "src/", "tests/"];
 
@@ -167,7 +167,7 @@ fn quoted(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn named_files_exist_and_have_what_is_named_with_them() {
     let (mut files, mut names) = (0, 0);
-    for document in SIMULATOR.into_iter().chain(FIGURES).chain([DEVELOPMENT]) {
+    for document in SIMULATOR.into_iter().chain(FIGURES).chain(DEVELOPMENT) {
         // Joins the lines of each list item.
         let text = read(document).replace("\n  ", " ");
         for line in text.lines() {
