@@ -1,4 +1,4 @@
-//! The archive of a cluster in an object store such as S3 (`docs/reference/archive.md`).
+//! The archive of a cluster in an object store such as S3 (`docs/internals/history.md#objects-in-s3`).
 //!
 //! The leader of each shard reads its own log from disk, and uploads it in immutable objects. What one leader uploads
 //! is a *run*, and has a folder of its own. Objects count only once a *manifest* lists them. A new leader copies the

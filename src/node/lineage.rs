@@ -1,4 +1,4 @@
-//! The clusters that this one was restored from (`docs/reference/restore.md#which-cluster`).
+//! The clusters that this one was restored from (`docs/reference/archive.md#which-cluster`).
 //!
 //! They are one record of the users database, so every member has them. A node only stores that record. The tools read
 //! it in an archive, to tell a restored cluster from an unrelated one.

@@ -1,4 +1,4 @@
-//! Tells a running cluster what it is restored from (`docs/reference/restore.md#which-cluster`).
+//! Tells a running cluster what it is restored from (`docs/reference/archive.md#which-cluster`).
 
 use base::members::ClusterIdentity;
 use client::{Value, loader::Loader};

@@ -1,4 +1,4 @@
-//! Decides which of the clusters in an archive is meant (`docs/reference/restore.md#which-cluster`).
+//! Decides which of the clusters in an archive is meant (`docs/reference/archive.md#which-cluster`).
 //!
 //! A restored cluster replaces those that it was restored from, unless they have run on beside it. One at other
 //! addresses may be only a drill. Between unrelated clusters

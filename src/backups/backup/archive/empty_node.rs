@@ -1,4 +1,4 @@
-//! What a starting node does about its archive (`docs/reference/restore.md#empty-nodes`).
+//! What a starting node does about its archive (`docs/reference/archive.md#empty-nodes`).
 //!
 //! Only the first of the initial members can bootstrap a cluster, so only that one restores. The others wait for it as
 //! they always do, and get its data. It restores only when every other member has said that it has no data: a member

@@ -1,4 +1,4 @@
-//! Reads the archive of a whole cluster, in a directory or in S3 (`docs/reference/restore.md`).
+//! Reads the archive of a whole cluster, in a directory or in S3 (`docs/reference/archive.md`).
 //!
 //! | module | what it owns |
 //! |---|---|
