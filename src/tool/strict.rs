@@ -1,7 +1,7 @@
 //! `--strict`: what a subcommand skips and reports becomes a failure.
 //!
 //! The subcommand still does the rest of its work. What the user has excluded with a flag is not a skip.
-//! `docs/reference/exit-codes.md` lists the skips of each subcommand.
+//! `docs/reference/tools.md` lists the skips of each subcommand.
 
 use crate::failure::Failure;
 
