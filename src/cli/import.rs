@@ -135,9 +135,13 @@ pub(crate) struct ImportFlags {
 
 impl ImportFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        let to = match self.to {
+            None if !self.dry_run => self.login.own_port()?.map(|port| format!("localhost:{port}")),
+            to => to,
+        };
         Import {
             source: self.source,
-            to: self.to,
+            to,
             db: self.db,
             replace_all: self.replace_all,
             dry_run: self.dry_run,

@@ -146,7 +146,7 @@ fn command_line() -> clap::Command {
 }
 
 /// Parses the arguments. The address of `cli` may stand between its flags.
-fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+fn parse(arguments: &[OsString]) -> Result<(Cli, clap::ArgMatches), clap::Error> {
     let matches = help::without_details(command_line()).try_get_matches_from(arguments)?;
     let cli = Cli::from_arg_matches(&matches)?;
     if let Some(Command::Cli(shell)) = &cli.command
@@ -157,7 +157,14 @@ fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         arguments.splice(2..2, ["--host".into(), address]);
         return parse(&arguments);
     }
-    Ok(cli)
+    Ok((cli, matches))
+}
+
+/// Parses the arguments again if the subcommand has no address, and the settings of a node give it another default.
+fn with_own_node(cli: Cli, matches: &clap::ArgMatches, words: &[OsString]) -> Result<Cli, Failure> {
+    let Some(command) = login::with_own_node(command_line(), matches)? else { return Ok(cli) };
+    let matches = command.try_get_matches_from(words);
+    matches.and_then(|matches| Cli::from_arg_matches(&matches)).map_err(arguments::usage_error)
 }
 
 /// Runs the command that the arguments name.
@@ -170,7 +177,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         arguments::refuse_passwords(&arguments)?;
     }
     let command = match parse(&arguments) {
-        Ok(cli) => cli.command,
+        Ok((cli, matches)) => with_own_node(cli, &matches, &arguments)?.command,
         Err(answer) if !answer.use_stderr() => {
             print(format_args!("{}", answer.render()));
             return Ok(());

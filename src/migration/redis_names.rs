@@ -19,9 +19,7 @@ pub fn alternative(name: &str) -> Option<Alternative> {
         return Some(Setting(spec.flag, ""));
     }
     Some(match name.as_str() {
-        "aclfile" | "user" => {
-            Nothing("users are created with ACL SETUSER, and stored with the data")
-        }
+        "aclfile" | "user" => Setting("acl-file", ""),
         "appendfsync" => Setting("fsync", ""),
         "appenddirname" | "appendfilename" | "dbfilename" | "dir" => Setting("data", ""),
         "appendonly" | "save" => {

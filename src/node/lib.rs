@@ -35,6 +35,7 @@
 //! [`backup`] merges the data of a cluster's nodes into a backup, and [`lineage`] records what it was restored from.
 
 pub use crate::{
+    accounts::acl_file::AclTask,
     busy::{Busy, Interrupt, Task},
     capacity::disk::{Fullness, Space},
     checkpoint::CheckpointPart,

@@ -523,7 +523,7 @@ impl Node {
         self.standby.problem(self.store().strong.following(), self.is_in_first_shard(), now.wall_ms)
     }
 
-    fn is_in_first_shard(&self) -> bool {
+    pub(crate) fn is_in_first_shard(&self) -> bool {
         self.shard_state().is_none_or(|own| own.me == ShardId::FIRST)
     }
 }

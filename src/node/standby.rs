@@ -37,7 +37,7 @@ impl Standby {
     }
 
     #[inline]
-    fn is_pending(&self, following: &Following) -> bool {
+    pub(crate) fn is_pending(&self, following: &Following) -> bool {
         self.is_configured && following.epoch() == 0
     }
 

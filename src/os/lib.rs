@@ -4,8 +4,9 @@
 //!
 //! One thread runs one [`Reactor`]. It hands the node its inputs, carries out the node's output
 //! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and report back to it, a third tells
-//! other nodes that it is alive during a long turn (`keepalive`), and a fourth returns free memory to the system
-//! (`memory`). There is no async runtime, no thread pool, and no lock around the node's data.
+//! other nodes that it is alive during a long turn (`keepalive`), a fourth returns free memory to the system
+//! (`memory`), and a fifth reads changed passwords and certificates (`watcher`). There is no async runtime, no thread
+//! pool, and no lock around the node's data.
 
 pub mod config;
 pub mod text_file;

@@ -18,7 +18,7 @@ use mio::{Events, Poll, Token};
 use tracing::{debug, info, warn};
 
 use super::{
-    config::Fsync,
+    config::{Fsync, watcher::Watcher},
     disk::{DiskThreads, directory::Directory, reports::Completion},
     feeder::{Feed, Feeder},
     inbox::Inbox,
@@ -54,6 +54,7 @@ use base::{
     slot::SLOTS,
     time::{Instant, Millis, Now},
 };
+use data::messages::Events as KeyspaceEvents;
 use node::{
     Measured, Node, NodeConfig, Origin, Proof,
     turn::{Transport as _, finish_turn},
@@ -100,6 +101,7 @@ pub struct Reactor {
     links_max: usize,
     signals: Option<StopSignals>,
     service: Option<Service>,
+    watcher: Watcher,
     seeds: Option<Seeds>,
     feeder: Option<Feeder>,
     /// Whether SIGTERM or SIGINT has been received before.
@@ -137,13 +139,14 @@ impl Reactor {
         let (mut poll, clock) = (Poll::new()?, Clock::start());
         let (now, stopper) = (clock.now(), Stopper::new(poll.registry(), WAKER)?);
         listeners.register(poll.registry(), LISTENERS)?;
+        let watcher = Watcher::start(access.files(), &members, &stopper)?;
         let tls = Encryption::of(access.tls.as_ref(), &members)?;
         let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);
         sockets.http_port = access.access.http_port;
         let config = node_config(&members, links_max, timing, &access, options.fsync)?;
         let limits = config.limits;
         let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));
-        access.prepare(&mut node, clock::password_seed()?);
+        access.prepare(&mut node, now, clock::password_seed()?);
         let (startup_bytes, _) = memory::resident_bytes();
         let early_clients = EarlyClients {
             poll: &mut poll,
@@ -185,6 +188,7 @@ impl Reactor {
             links_max,
             signals: None,
             service: None,
+            watcher,
             seeds: None,
             feeder: None,
             signalled: false,
@@ -227,6 +231,11 @@ impl Reactor {
         if is_configured {
             self.node.configure_standby();
         }
+    }
+
+    /// See [`Node::declare_events`].
+    pub fn declare_events(&mut self, events: KeyspaceEvents) {
+        self.node.declare_events(self.clock.now(), events);
     }
 
     pub fn stopper(&self) -> Stopper {
@@ -281,23 +290,11 @@ impl Reactor {
 
     fn turn(&mut self, now: Now, events: &Events) -> Result<(), NodeError> {
         self.begin_turn(now);
-        while let Some(done) = self.disk.poll()? {
-            match done {
-                Completion::Durable(batch) => self.node.handle_durable(now, batch),
-                Completion::Saved => {
-                    // The checkpoint has changed the history and the free space.
-                    self.measure_at = now.mono;
-                    self.node.handle_saved(now);
-                }
-                Completion::NotSaved => self.node.handle_not_saved(now),
-                Completion::LogRead(chunk) => self.node.handle_log_read(chunk),
-                Completion::Fetched(fetched) => self.node.handle_fetched(&fetched),
-                Completion::Written | Completion::Trimmed => {}
-            }
-        }
+        self.poll_disk(now)?;
         self.measure(now);
         self.report_failures(now);
         self.poll_seeds(now);
+        self.poll_files(now);
         for event in events {
             match event.token() {
                 WAKER if self.stopper.is_stop_requested() => self.stop(now),
@@ -346,6 +343,9 @@ impl Reactor {
         finish_turn(&mut self.node, now, &mut self.sockets, &mut self.disk);
         self.sockets.reap();
         self.update_feeder(now);
+        if let Some(task) = self.node.poll_acl_task() {
+            self.watcher.begin(task);
+        }
         self.end_turn(now);
         Ok(())
     }
@@ -417,6 +417,7 @@ impl Reactor {
             self.freezes.on_measured(measured.processor_us);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
+            self.watcher.set_members(self.node.members());
             if let Some(upload) = &mut self.disk.upload {
                 upload.watch(&mut self.node, now);
             }
@@ -440,6 +441,30 @@ impl Reactor {
                 }
                 Err(error) => debug!("can't accept a connection of the feeder: {error}"),
             }
+        }
+    }
+
+    fn poll_disk(&mut self, now: Now) -> Result<(), NodeError> {
+        while let Some(done) = self.disk.poll()? {
+            match done {
+                Completion::Durable(batch) => self.node.handle_durable(now, batch),
+                Completion::Saved => {
+                    // The checkpoint has changed the history and the free space.
+                    self.measure_at = now.mono;
+                    self.node.handle_saved(now);
+                }
+                Completion::NotSaved => self.node.handle_not_saved(now),
+                Completion::LogRead(chunk) => self.node.handle_log_read(chunk),
+                Completion::Fetched(fetched) => self.node.handle_fetched(&fetched),
+                Completion::Written | Completion::Trimmed => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_files(&mut self, now: Now) {
+        if let Some(tls) = self.watcher.apply(&mut self.node, now) {
+            self.sockets.set_tls(*tls);
         }
     }
 
@@ -544,7 +569,8 @@ impl Reactor {
             && let Some(service) = &mut self.service
         {
             service.configuration.reload(&mut self.node);
-            self.sockets.reload();
+            self.watcher.reload(service.configuration.password_file());
+            self.poll_files(now);
         } else if signalled.stop || signalled.sighup {
             self.signalled |= signalled.stop;
             self.stop(now);

@@ -5,16 +5,17 @@
 
 use std::{
     char, fmt,
-    fs::File,
-    io::{self, Read as _},
-    os::unix::fs::MetadataExt as _,
+    fs::{self, File},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
 
 use rustix::fs::{StatVfsMountFlags, fstatvfs};
+use tempfile::NamedTempFile;
 
 /// Maximum file size in bytes. A bundle of all public certificate authorities is a quarter of this.
-const SIZE_MAX: u64 = 1024 * 1024;
+pub(crate) const SIZE_MAX: u64 = 1024 * 1024;
 /// The mode bits that let every user read a file, and write it.
 const ALL_READ: u32 = 0o004;
 const ALL_WRITE: u32 = 0o002;
@@ -60,6 +61,32 @@ pub fn read_private(path: &Path) -> Result<String, FileError> {
         read_all(&file)
     };
     read().map_err(|problem| FileError { path: path.to_owned(), problem })
+}
+
+/// Replaces the content of a file, which keeps its owner and its mode. A crash leaves either the old file or the new
+/// one.
+///
+/// # Errors
+///
+/// If the file does not exist, its folder can't be written, or the text is too long to be read again.
+pub fn replace(path: &Path, text: &str) -> io::Result<()> {
+    if text.len() as u64 > SIZE_MAX {
+        return Err(io::Error::other(format!("it would be longer than {SIZE_MAX} bytes")));
+    }
+    // Resolve symbolic links, so that the target is replaced and the link stays.
+    let path = fs::canonicalize(path)?;
+    let (folder, old) = (path.parent().unwrap_or(&path), fs::metadata(&path)?);
+    if !old.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut new = NamedTempFile::new_in(folder)?;
+    new.write_all(text.as_bytes())?;
+    // Ignore an error, because only root can change a file's owner.
+    let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+    new.as_file().set_permissions(old.permissions())?;
+    new.as_file().sync_all()?;
+    new.persist(&path)?;
+    File::open(folder)?.sync_all()
 }
 
 fn read_all(file: &File) -> Result<String, Problem> {
@@ -154,8 +181,6 @@ impl std::error::Error for FileError {}
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     #[test]

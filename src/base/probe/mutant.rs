@@ -310,6 +310,10 @@ named! {
         ConvertsNoUsers => "converts_no_users",
         /// U4: a change of users is acknowledged before the other shards have logged it.
         UsersInOneShard => "users_in_one_shard",
+        /// U5: the ACL file is applied again when a further member reports the content that is in force.
+        ReloadsAclFile => "reloads_acl_file",
+        /// U6: a copy of the ACL file that lags behind brings back an earlier content.
+        FollowsLateAclFile => "follows_late_acl_file",
         /// READWRITE does not end READONLY.
         ReadOnlyStays => "readonly_stays",
         /// A Sentinel port names the first member as the master, whichever one leads.

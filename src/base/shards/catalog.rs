@@ -95,6 +95,12 @@ impl Catalog {
         self.entries.iter().map(|(key, entry)| entry.size(key)).sum()
     }
 
+    /// Returns about how many bytes a logged user adds to [`Catalog::size`], with its [`creation_key`].
+    #[must_use]
+    pub const fn user_size(name: &[u8], rules: &[u8]) -> usize {
+        2 * (ENTRY_COST + name.len()) + rules.len()
+    }
+
     /// Returns the keys whose entries differ in the two catalogs.
     pub fn differences<'a>(&'a self, other: &'a Self) -> Vec<&'a [u8]> {
         let (mut keys, mut others) = (Vec::new(), other.entries.iter().peekable());

@@ -12,6 +12,7 @@ use tool::{Failure, output::warn};
 use super::{
     defaults::Defaults,
     flags::{TimeoutFlag, TlsFlags},
+    port,
 };
 use crate::cli::config_file::PASSWORD_VARIABLE;
 
@@ -24,13 +25,13 @@ Times take units, like 500ms, 2s or 5m. The man page has the details of each fla
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Login and TLS")]
 pub(crate) struct Login {
-    /// Take the CA and the password from this TOML file, such as a node's
+    /// Take the port, CA and password from this TOML file, such as a node's
     ///
     /// In a node's file, secret-file or tls-ca gives the CA, and password-file the default user's password. A
     /// node's variables, such as QUORATE_SECRET_FILE, give the CA too if QUORATE_TLS_ONLY is on. A file that no node
     /// reads may also have the keys user, cacert, cert, key and sni. A CA turns TLS on. The file's password is not used
-    /// if a flag or a variable names another user or a client certificate. The address to connect to is not taken from
-    /// the file.
+    /// if a flag or a variable names another user or a client certificate. Without an address, the command connects to
+    /// localhost, at the port in QUORATE_PORT or else in the file.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -97,6 +98,11 @@ impl Login {
         };
         let options = password.map(|password| ConnectOptions::with_password(user, password));
         Ok(options.unwrap_or_default().with_tls(tls).with_timeout(self.wait.timeout))
+    }
+
+    /// Returns the port of the node whose variables or file this command has.
+    pub(crate) fn own_port(&self) -> Result<Option<u16>, Failure> {
+        port::of_node(self.config.as_deref())
     }
 
     /// Returns a function that calls [`Self::options`] only once, since a prompt or a pipe gives the password once.

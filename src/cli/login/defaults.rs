@@ -92,7 +92,7 @@ impl Defaults {
 }
 
 /// Returns the value of the variable for `key`. An empty one counts as unset, as for a node.
-fn read_variable(key: &str) -> Result<Option<OsString>, Failure> {
+pub(super) fn read_variable(key: &str) -> Result<Option<OsString>, Failure> {
     let name = variable(key);
     let value = env::var_os(&name).filter(|text| !text.as_encoded_bytes().trim_ascii().is_empty());
     let value = value.map(|value| resolve(key, value, Path::new(""))).transpose();

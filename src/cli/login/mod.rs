@@ -3,7 +3,9 @@
 mod cluster;
 mod defaults;
 mod flags;
+mod port;
 mod source;
 
 pub(super) use cluster::{Login, NOTE};
+pub(super) use port::with_own_node;
 pub(super) use source::SourceLogin;

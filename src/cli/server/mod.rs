@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
 fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(), Failure> {
     loaded.warn_of_mistakes();
     let Flags { node, network, .. } = &loaded.flags;
-    let (config, mut access) = network.resolve(node)?;
+    let (config, mut access) = network.resolve(node, &loaded.flags.standby)?;
     let initial_members = config.initial_members().filter(|_| node.join.is_empty());
     let listed = initial_members
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
@@ -81,7 +81,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     let pages =
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
     let alone = members.len() == 1;
-    let (first, password) = (connect_hint(port, &access), access.password.clone());
+    let first = connect_hint(port, &access);
     let tls = access.tls.clone();
     let feed = standby::feed(&loaded.flags, tls.as_ref(), port)?;
     let mut reactor = Reactor::new(
@@ -94,8 +94,11 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
         &mut print_progress,
     )?;
     reactor.set_feed(feed, loaded.flags.standby.source()?.is_some());
+    if let Some(events) = node.notify_keyspace_events {
+        reactor.declare_events(events);
+    }
     reactor.start_seed_queries(&node.join, tls)?;
-    reactor.catch_signals(Some(Box::new(LiveSettings::new(arguments, loaded, password, logs))))?;
+    reactor.catch_signals(Some(Box::new(LiveSettings::new(arguments, loaded, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
     print(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
     Ok(reactor.run()?)
@@ -160,7 +163,7 @@ fn data_line(path: &Path, fsync: Fsync, recovered: &Recovered, alone: bool) -> S
 fn connect_hint(port: u16, access: &AccessOptions) -> String {
     let tls = access.tls.as_ref().filter(|tls| tls.refuses_plain());
     let Some(tls) = tls else {
-        let first = if access.password.is_some() { "AUTH and the password, then " } else { "" };
+        let first = if access.needs_password() { "AUTH and the password, then " } else { "" };
         return format!("try        nc localhost {port}    then type: {first}SET name john\n");
     };
     let (make, authorities) = match &tls.files {

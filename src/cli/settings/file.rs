@@ -1,17 +1,10 @@
 //! The configuration file: TOML without tables, whose keys are the names of flags.
 
-use std::{
-    error::Error,
-    fs::{self, File},
-    io::Write as _,
-    os::unix::fs::{MetadataExt as _, fchown},
-    path::Path,
-};
+use std::{error::Error, path::Path};
 
 use clap::{Arg, Command};
 use migration::redis_names::{self, Alternative};
 use os::text_file;
-use tempfile::NamedTempFile;
 use toml_edit::{DocumentMut, Item, Value};
 use tool::Failure;
 
@@ -22,6 +15,8 @@ use crate::cli::config_file;
 /// redis.conf) no log file and no Unix socket.
 const MAY_BE_EMPTY: [&str; 6] =
     ["join", "listen", "log-file", "peers", "standby-of", "unix-socket"];
+/// The setting for which an empty value differs from none.
+const EVENTS: &str = "notify-keyspace-events";
 /// The setting whose number is octal. It is taken as it is written, because TOML would turn 0o770 into 504.
 const OCTAL: &str = "unix-socket-perm";
 
@@ -47,7 +42,10 @@ pub(super) fn read<'a>(
                 value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?
             }
         };
-        if !value.trim().is_empty() || item.is_array() && !flag.get_default_values().is_empty() {
+        if !value.trim().is_empty()
+            || name == EVENTS
+            || item.is_array() && !flag.get_default_values().is_empty()
+        {
             let name = name_of(flag).to_owned();
             settings.push((flag, Setting { name, value: value.into(), origin }));
         } else if !MAY_BE_EMPTY.contains(&name_of(flag)) {
@@ -102,9 +100,7 @@ fn value_of(flag: &Arg, item: &Item) -> Result<String, &'static str> {
 /// Sets these keys in the file, and preserves everything else, including comments. A crash leaves either the old file
 /// or the new one.
 pub(super) fn rewrite(path: &Path, changes: &[(&str, String)]) -> Result<(), Box<dyn Error>> {
-    // Resolve symbolic links, so that the target is replaced and the link stays.
-    let path = fs::canonicalize(path)?;
-    let document = text_file::read(&path)?.parse::<DocumentMut>();
+    let document = text_file::read(path)?.parse::<DocumentMut>();
     let mut document = document.map_err(|error| format!("it is not TOML: {}", error.message()))?;
     for (name, text) in changes {
         let mut value = text.parse::<i64>().map_or_else(|_| Value::from(text), Value::from);
@@ -113,13 +109,5 @@ pub(super) fn rewrite(path: &Path, changes: &[(&str, String)]) -> Result<(), Box
         }
         document[name] = value.into();
     }
-    let (folder, old) = (path.parent().unwrap_or(&path), fs::metadata(&path)?);
-    let mut new = NamedTempFile::new_in(folder)?;
-    new.write_all(document.to_string().as_bytes())?;
-    // Ignore an error, because only root can change a file's owner.
-    let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
-    new.as_file().set_permissions(old.permissions())?;
-    new.as_file().sync_all()?;
-    new.persist(&path)?;
-    Ok(File::open(folder)?.sync_all()?)
+    Ok(text_file::replace(path, &document.to_string())?)
 }

@@ -155,7 +155,7 @@ impl Setting {
         if is_empty && *origin == Origin::Default {
             // Compose files leave variables empty on purpose. Warn only where the default could lose data or
             // protection.
-            if ["archive", "data", "password-file", "secret-file", "tls-cert"]
+            if ["acl-file", "archive", "data", "password-file", "secret-file", "tls-cert"]
                 .contains(&name.as_str())
             {
                 tracing::warn!("the variable {variable} is empty, so {name} has its default");

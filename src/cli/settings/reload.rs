@@ -3,12 +3,12 @@
 //! A reload applies only what has changed in the file. So the SIGHUP of a log rotation does not undo a
 //! CONFIG SET.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, path::PathBuf};
 
 use base::record::Db;
 use data::command::parameters::{SETTINGS, Settings, warn_if_ambiguous};
 use node::Node;
-use os::{Configuration, config::Password};
+use os::Configuration;
 use tracing::{error, info, warn};
 
 use super::{
@@ -27,18 +27,12 @@ pub(crate) struct LiveSettings {
     loaded: LoadedSettings,
     /// The node's settings as last loaded or saved, without later changes by CONFIG SET.
     saved: Settings,
-    password: Option<Password>,
     logs: Logs,
 }
 
 impl LiveSettings {
-    pub(crate) fn new(
-        arguments: &[OsString],
-        loaded: LoadedSettings,
-        password: Option<Password>,
-        logs: Logs,
-    ) -> Self {
-        Self { arguments: arguments.to_vec(), loaded, saved: DEFAULTS, password, logs }
+    pub(crate) fn new(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Self {
+        Self { arguments: arguments.to_vec(), loaded, saved: DEFAULTS, logs }
     }
 
     /// Applies one setting. Returns false if it can't be changed while the node runs.
@@ -61,20 +55,6 @@ impl LiveSettings {
             }
         }
         true
-    }
-
-    fn reload_password(&mut self, loaded: &LoadedSettings, node: &mut Node) {
-        match loaded.flags.network.password() {
-            Ok(Some(password)) => {
-                node.set_password(password.as_bytes());
-                if Some(&password) != self.password.as_ref() && !node.has_stored_default_user() {
-                    info!("password changed");
-                }
-                self.password = Some(password);
-            }
-            Ok(None) => {}
-            Err(failure) => error!("the password is unchanged: {failure}"),
-        }
     }
 }
 
@@ -102,7 +82,9 @@ impl Configuration for LiveSettings {
             Ok(loaded) => loaded,
             Err(failure) => return error!("the configuration stays as it was: {failure}"),
         };
-        self.reload_password(&loaded, node);
+        if let Some(path) = loaded.flags.network.password_file {
+            self.loaded.flags.network.password_file = Some(path);
+        }
         let mut settings = *node.settings();
         for (at, new) in loaded.all.into_iter().enumerate() {
             if new.value == self.loaded.all[at].value {
@@ -118,6 +100,10 @@ impl Configuration for LiveSettings {
         }
         node.set_settings(settings);
         info!("configuration reloaded");
+    }
+
+    fn password_file(&self) -> Option<PathBuf> {
+        self.loaded.flags.network.password_file.clone()
     }
 
     fn rewrite(&mut self, settings: &Settings) -> Result<(), String> {

@@ -48,7 +48,8 @@ impl Show {
         loaded.warn_of_mistakes();
         loaded.flags.logs.check()?;
         let port = loaded.flags.node.port;
-        let (config, mut access) = loaded.flags.network.resolve(&loaded.flags.node)?;
+        let (config, mut access) =
+            loaded.flags.network.resolve(&loaded.flags.node, &loaded.flags.standby)?;
         loaded.flags.add_client_ports(&config, port, &mut access)?;
         if let Some(tls) = &access.tls {
             Tls::read(tls, &config.into_members(port)).map_err(Failure::refused)?;

@@ -131,7 +131,11 @@ impl Cli {
             refuse_flag(&word.to_string_lossy())?;
         }
         let host = self.host.as_deref().unwrap_or("localhost");
-        let targets = Targets::parse_with(&[host], self.port)?;
+        let port = match (&self.host, self.port) {
+            (None, None) => self.login.own_port()?,
+            (_, port) => port,
+        };
+        let targets = Targets::parse_with(&[host], port)?;
         let options = self.login.options()?.for_targets(&targets)?;
         let database = match self.level {
             Some(Level::Strong) => b"0".to_vec(),

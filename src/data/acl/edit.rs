@@ -1,8 +1,8 @@
-//! What ACL SETUSER and ACL DELUSER do to the users of a cluster.
+//! What ACL SETUSER, ACL DELUSER and ACL LOAD do to the users of a cluster.
 
 use std::fmt;
 
-use super::{user::User, users::DEFAULT_USER};
+use super::{file::AclFile, file_history::FileHistory, user::User, users::DEFAULT_USER};
 use crate::command::op::Answer;
 use base::shards::{CATALOG_SIZE_MAX, Catalog, USERS_SIZE_MAX, is_user};
 
@@ -13,6 +13,7 @@ const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Edit {
     Delete(Vec<Box<[u8]>>),
+    Load(AclFile),
     Set { name: Box<[u8]>, rules: Vec<Box<[u8]>> },
 }
 
@@ -42,9 +43,16 @@ impl Edit {
     ///
     /// # Errors
     /// The error reply, if a rule is invalid, or if the edit would exceed a limit or lock everybody out.
-    pub fn updates(&self, target: &EditTarget<'_>) -> Result<Vec<Update<'_>>, String> {
+    pub fn updates<'a>(&'a self, target: &EditTarget<'a>) -> Result<Vec<Update<'a>>, String> {
         match self {
             Self::Delete(names) => target.delete(names),
+            Self::Load(file) => {
+                let (mut updates, mut history) =
+                    (target.replace(file)?, FileHistory::of(target.users));
+                history.on_loaded(file.digest());
+                updates.push((FileHistory::KEY, Some(history.encode())));
+                Ok(updates)
+            }
             Self::Set { name, rules } => Ok(vec![(name, Some(target.set(name, rules)?))]),
         }
     }
@@ -54,12 +62,33 @@ impl Edit {
     pub const fn answer(&self, count: usize) -> Answer<'static> {
         match self {
             Self::Delete(_) => Answer::Integer(count as i64),
-            Self::Set { .. } => Answer::Ok,
+            Self::Load(_) | Self::Set { .. } => Answer::Ok,
         }
     }
 }
 
-impl EditTarget<'_> {
+impl<'a> EditTarget<'a> {
+    /// Returns the updates after which the users are those of `file`. The default user stays as it is if the file has
+    /// no line for it. No administrator need remain, because the file can be changed again.
+    ///
+    /// # Errors
+    /// The error reply, if the users would exceed their limit.
+    pub fn replace(&self, file: &'a AclFile) -> Result<Vec<Update<'a>>, String> {
+        let is_dropped =
+            |name: &&[u8]| is_user(name) && *name != DEFAULT_USER && file.rules(name).is_none();
+        let dropped = self.users.entries.keys().map(|name| &**name).filter(is_dropped);
+        let changed = file.users().filter(|(name, rules)| self.users.value(name) != Some(rules));
+        let mut updates = Vec::from_iter(dropped.map(|name| (name, None)));
+        updates.extend(changed.map(|(name, rules)| (name, Some(rules.to_vec()))));
+        let (mut before, mut after) = (0, 0);
+        for (name, rules) in &updates {
+            before += self.users.value(name).map_or(0, |rules| Catalog::user_size(name, rules));
+            after += rules.as_ref().map_or(0, |rules| Catalog::user_size(name, rules));
+        }
+        self.check_growth(after.saturating_sub(before))?;
+        Ok(updates)
+    }
+
     fn set(&self, name: &[u8], rules: &[Box<[u8]>]) -> Result<Vec<u8>, String> {
         let mut user = self.user(name);
         user.apply(rules.iter().map(|rule| &**rule)).map_err(|wrong| format!("ERR {wrong}"))?;
@@ -68,7 +97,11 @@ impl EditTarget<'_> {
         }
         let rules = user.rules();
         let size_before = self.users.value(name).map_or(0, |rules| name.len() + rules.len());
-        let growth = (name.len() + rules.len()).saturating_sub(size_before);
+        self.check_growth((name.len() + rules.len()).saturating_sub(size_before))?;
+        Ok(rules)
+    }
+
+    fn check_growth(&self, growth: usize) -> Result<(), String> {
         let (condition, limit) = if self.is_sharded {
             ("with several shards ", CATALOG_SIZE_MAX)
         } else {
@@ -80,7 +113,7 @@ impl EditTarget<'_> {
                 "ERR {condition}the rules of all users may take {mib} MiB; delete some users"
             ));
         }
-        Ok(rules)
+        Ok(())
     }
 
     fn delete<'n>(&self, names: &'n [Box<[u8]>]) -> Result<Vec<Update<'n>>, String> {

@@ -7,6 +7,8 @@
 mod commands;
 mod credentials;
 mod edit;
+mod file;
+mod file_history;
 mod log;
 mod password;
 mod rules;
@@ -17,6 +19,8 @@ mod users;
 pub(crate) use credentials::Review;
 pub use credentials::{Credentials, LoginMethod};
 pub use edit::{Edit, EditTarget, Update};
+pub use file::AclFile;
+pub use file_history::{FileHistory, FileReport};
 pub use log::{AclLog, Context, Denial};
 pub use password::{PasswordHash, Passwords};
 pub use rules::{InvalidRules, REDACTED, RuleError, rule_for_log};

@@ -28,11 +28,11 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "acl|list" 2 Server [] "admin noscript loading stale" ""
         "ACL LIST" "List all users and what they may do";
     "acl|load" 2 Server [] "admin noscript loading stale" ""
-        "ACL LOAD" "Do nothing: users are stored with the data and are always up to date";
+        "ACL LOAD" "Replace the users of all nodes by those in this node's ACL file, if it has one";
     "acl|log" -2 Server [] "admin noscript loading stale" ""
         "ACL LOG [count|RESET]" "Show which logins and requests this node has refused";
     "acl|save" 2 Server [] "admin noscript loading stale" ""
-        "ACL SAVE" "Do nothing: users are stored when they are set";
+        "ACL SAVE" "Write the users to this node's ACL file, if it has one";
     "acl|setuser" -3 Server [] "admin noscript loading stale" ""
         "ACL SETUSER user [rule ...]" "Create or change a user, on all nodes";
     "acl|users" 2 Server [] "admin noscript loading stale" ""

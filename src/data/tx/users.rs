@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{access::Tx, requests::Requests};
 use crate::{
-    acl::{Credentials, Denied, Edit, EditTarget, Review, User},
+    acl::{AclFile, Credentials, Denied, Edit, EditTarget, Review, User},
     command::{Selected, Spec, follow::NOT_FOLLOWING},
 };
 use base::{
@@ -42,15 +42,20 @@ pub struct UserRequest {
 }
 
 impl UserRequest {
-    /// Returns the words of the ACL command, with one more after the subcommand that holds the other fields.
+    /// Returns the words of the ACL command, with one more after the subcommand that holds the other fields. ACL
+    /// LOAD takes no arguments, so it is sent as ACL SETUSER without a name.
     #[must_use]
     pub fn encode(&self) -> Stored {
         let mut header = Vec::new();
         let body = Body::of(&mut header).version(self.requested);
-        self.known.encode(body.flag(self.by_certificate).flag(self.is_copied));
+        let body = self.known.encode(body.flag(self.by_certificate).flag(self.is_copied));
         let (subcommand, name, rest) = match &self.edit {
-            Edit::Delete(names) => (b"DELUSER", None, names),
-            Edit::Set { name, rules } => (b"SETUSER", Some(name), rules),
+            Edit::Delete(names) => (&b"DELUSER"[..], None, &names[..]),
+            Edit::Load(file) => {
+                file.encode(body);
+                (&b"SETUSER"[..], None, &[][..])
+            }
+            Edit::Set { name, rules } => (&b"SETUSER"[..], Some(name), &rules[..]),
         };
         let mut words = Stored::default();
         [&b"ACL"[..], subcommand, &header].into_iter().for_each(|word| words.push_word(word));
@@ -63,12 +68,14 @@ impl UserRequest {
         let header = &mut Fields::of(args.get(2)?);
         let (requested, by_certificate, is_copied) =
             (header.version()?, header.flag()?, header.flag()?);
+        let known = Catalog::decode(header)?;
         let words_from = |first| args.from(first).iter().map(Box::from).collect();
         let edit = match args.get(1)? {
             b"DELUSER" => Edit::Delete(words_from(3)),
+            _ if is_load(args) => Edit::Load(AclFile::decode(header)?),
             _ => Edit::Set { name: args.get(3)?.into(), rules: words_from(4) },
         };
-        Some(Self { edit, is_copied, requested, by_certificate, known: Catalog::decode(header)? })
+        Some(Self { edit, is_copied, requested, by_certificate, known })
     }
 
     /// Logs the change. Returns the new stamp, and the number of users that have changed.
@@ -101,6 +108,11 @@ impl UserRequest {
         }
         Ok((tx.update_users(&updates, self.requested), updates.len()))
     }
+}
+
+/// Whether the words of a [`UserRequest`] stand for ACL LOAD.
+fn is_load(args: Args<'_>) -> bool {
+    args.len() == 3
 }
 
 /// Runs a [`UserRequest`] of a batch. The reply is the list of the two results of [`UserRequest::run`]. With several
@@ -151,7 +163,10 @@ pub(super) fn denial(requests: &Requests, at: usize, tx: &Tx<'_>) -> Option<Stri
 pub fn check_rules(requests: &Requests, at: usize, user: &User) -> Result<(), String> {
     let mut db = requests.context.db.number();
     for args in std::iter::once(requests.args(at)).chain(requests.commands(at)) {
-        let Ok(called) = Spec::of(args) else { continue };
+        let Ok(mut called) = Spec::of(args) else { continue };
+        if called.changes_users() && is_load(args) {
+            called = Spec::named(b"acl|load").expect("the table has it");
+        }
         let error = |denied: Denied<'_>| format!("NOPERM {}", denied.error(called, user.name()));
         user.check(called, args, db).map_err(error)?;
         if let Some(word) = args.get(1).filter(|_| called.name == "select")

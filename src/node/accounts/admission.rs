@@ -64,6 +64,8 @@ pub(crate) struct Admission {
     has_met_silence: bool,
     /// Whether this node is outside the first shard, and has yet to try to get the users from that shard.
     awaits_first_shard: bool,
+    /// Whether this node has started with an ACL file that is about to replace the users.
+    pub(crate) awaits_acl_file: bool,
     /// The longest time that clients are made to wait.
     timeout: Millis,
 }
@@ -76,6 +78,7 @@ impl Admission {
             has_users: !has_peers,
             has_met_silence: false,
             awaits_first_shard: false,
+            awaits_acl_file: false,
             timeout,
         }
     }
@@ -95,6 +98,11 @@ impl Admission {
     /// among its records, because they may be outdated on all members.
     pub(crate) const fn await_first_shard(&mut self) {
         (self.stage, self.awaits_first_shard) = (Stage::Waiting { until: None }, true);
+    }
+
+    /// Makes the clients of a starting node wait, even if it has no peers.
+    pub(crate) const fn await_acl_file(&mut self) {
+        (self.stage, self.awaits_acl_file) = (Stage::Waiting { until: None }, true);
     }
 
     pub(crate) const fn on_first_shard_tried(&mut self) {
@@ -191,7 +199,7 @@ impl Admission {
                 let is_late = until.is_some_and(|until| until <= now);
                 // A node that has lost data does not trust its disk if a peer reports different users.
                 self.has_users &= !(is_late && differs && data == Data::Lost);
-                if (!is_settled || self.awaits_first_shard) && !is_late {
+                if (!is_settled || self.awaits_first_shard || self.awaits_acl_file) && !is_late {
                     until.map_or(waiting, |_| self.stage)
                 } else if self.has_users || has_source {
                     serving

@@ -33,6 +33,9 @@ pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
 /// Key of a record outside the first shard that holds the newest catalog that a member has received.
 pub(crate) const CATALOG: &[u8] = b"\0roster ";
 
+pub(crate) const LOAD_NEEDS_UPGRADE: &str =
+    "NOREPLICAS ACL LOAD needs all members to be known to run this release; nothing changed";
+
 /// A cluster-wide change that a client can request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Change {
@@ -50,6 +53,7 @@ impl Change {
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
             Self::Users(Edit::Delete(names)) => names.iter().map(|name| &**name).collect(),
+            Self::Users(Edit::Load(_)) => Vec::new(),
             Self::Events(_) => vec![events::KEY],
             Self::FlushScripts | Self::LoadScript(_) => vec![FLUSHED],
             Self::Users(Edit::Set { name, .. }) => vec![name],
@@ -81,6 +85,7 @@ impl CatalogWriter<'_> {
                 refusal => refusal,
             },
             Change::LoadScript(text) => self.load_script(script::hash(text), text),
+            Change::Users(Edit::Load(_)) => Answer::Error(LOAD_NEEDS_UPGRADE.into()),
             Change::Users(edit) => self.edit_records(edit),
             Change::StrongDatabases(all) => self.set_strong_databases(*all),
         }
@@ -115,6 +120,26 @@ impl CatalogWriter<'_> {
     fn set_strong_databases(&mut self, all_are_strong: bool) -> Answer<'static> {
         let op = Op::set(numbering::SWITCHED_KEY, numbering::name(all_are_strong).as_bytes());
         self.accounts.change_refusal(self.replica).unwrap_or_else(|| self.write(&op))
+    }
+
+    /// Applies the node's setting `notify-keyspace-events`, unless it is the last one that any node has applied. A
+    /// standby has the events of its source, and only notes the setting.
+    pub(crate) fn declare_events(&mut self, is_standby: bool) {
+        let Some(declared) = self.accounts.declared_events else { return };
+        let store = &self.replica.store;
+        if !is_standby
+            && declared.overrides(store)
+            && self.set_events(declared.events) != Answer::Ok
+        {
+            return;
+        }
+        let letters = declared.events.to_string();
+        if !declared.is_new(&self.replica.store)
+            || self.write(&Op::set(events::DECLARED_KEY, letters.as_bytes())) == Answer::Ok
+        {
+            self.accounts.declared_events = None;
+            self.settings.events = events::current(self.accounts, &self.replica.store);
+        }
     }
 
     pub(crate) fn set_events(&mut self, events: Events) -> Answer<'static> {

@@ -77,8 +77,8 @@ impl Pending {
         // A disabled user was not meant to have a password.
         if user.is_on() && (user.takes_any_password() || !user.accepts_hash(&password)) {
             tracing::warn!(
-                "the password of --password-file has no effect, because a command has changed the user default; \
-                 set it with CONFIG SET requirepass, or start one node once with --reset-default-user"
+                "the password of --password-file has no effect, because a command or the ACL file has changed the user \
+                 default; set it with CONFIG SET requirepass, or start one node once with --reset-default-user"
             );
         }
     }

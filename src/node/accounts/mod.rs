@@ -5,6 +5,7 @@
 //! 1. Outside the first shard, the [`Catalog`] that the first shard publishes.
 //! 2. The users that the Raft log has committed.
 //! 3. One record for each user in the users database, as backups and releases with protocol 19 have them.
+//! 4. The ACL file with which the node has started.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,16 +23,20 @@ use crate::{
     },
     peers::{NO_PEER_MET, Peers, users::Trust},
 };
+use acl_file::AclFiles;
 use admission::{Admission, Stage};
 use base::{
     limits::Limits,
     probe::{Mutant, planted},
-    record::{Db, Record, Version, hlc_ms},
+    record::{Db, NodeId, Record, Version, hlc_ms},
     shards::Catalog,
     time::{Instant, Millis, Now},
 };
 use data::{
-    acl::{Credentials, DEFAULT_USER, Login, LoginMethod, PasswordHash, Passwords, User, Users},
+    acl::{
+        AclFile, Credentials, DEFAULT_USER, Login, LoginMethod, PasswordHash, Passwords, User,
+        Users,
+    },
     command::{op::Answer, parameters::Settings},
     store::Store,
 };
@@ -42,6 +47,7 @@ use logged::LoggedCopy;
 use scripts::Scripts;
 use unauthenticated::Unauthenticated;
 
+pub(crate) mod acl_file;
 pub(crate) mod admission;
 pub(crate) mod catalog_writer;
 pub(crate) mod default_user;
@@ -56,6 +62,8 @@ pub use base::shards::is_user;
 
 /// Delay of the reply to a wrong password. A connection can try only one password at a time.
 pub(crate) const GUESS_PAUSE: Millis = Millis(250);
+/// The version of the users with which a node starts. Every record and every login is later.
+const STARTING_VERSION: Version = Version::at(0, NodeId(1), 0);
 /// Minimum time between two warnings about certificates.
 const WARNING_PAUSE: Millis = Millis(60_000);
 
@@ -84,6 +92,12 @@ pub(crate) struct Accounts {
     /// Connections whose user was changed or deleted, and whose open requests have yet to be checked again.
     pub(crate) changed_logins: Vec<LinkId>,
     pub(crate) logged: LoggedCopy,
+    pub(crate) acl_files: AclFiles,
+    /// Why the driver refuses the current password file, ACL file or TLS files.
+    pub(crate) file_problem: Option<String>,
+    pub(crate) declared_events: Option<events::Declared>,
+    /// The users of the ACL file count while the log has none, so that a new cluster is never open.
+    starting_users: Option<AclFile>,
     catalog: Option<Arc<Catalog>>,
     /// The stamp of `users`, or 0 if they don't come from a log.
     stamp: u64,
@@ -109,6 +123,10 @@ impl Accounts {
             changing: BTreeSet::new(),
             changed_logins: Vec::new(),
             logged: LoggedCopy::default(),
+            acl_files: AclFiles::default(),
+            file_problem: None,
+            declared_events: None,
+            starting_users: None,
             catalog: None,
             stamp: 0,
             hashes: BTreeMap::new(),
@@ -131,11 +149,14 @@ impl Accounts {
     }
 
     /// Returns the stamp of the logged users, and the initial default user. If the log has no users yet, adds those of
-    /// the records.
+    /// the ACL file and of the records.
     pub(crate) fn unlogged_users(&self, store: &Store) -> Catalog {
         let (number, initial) = (self.logged.stamp(), self.users.initial().rules().into());
         let mut users = Catalog { number, initial, ..Catalog::default() };
         if number == 0 {
+            for (name, rules) in self.starting_users.iter().flat_map(AclFile::users) {
+                users.merge(name, STARTING_VERSION, Some(rules));
+            }
             for record in
                 store.records(Db::USERS).filter(|it| is_user(it.key) && it.value.is_some())
             {
@@ -225,8 +246,49 @@ impl Accounts {
         if self.logged.stamp() > 0 {
             return Some((self.logged.rules(name)?, self.logged.users().version(name)));
         }
-        let record = store.get(Db::USERS, name)?;
-        Some((record.value?, record.version))
+        let stored = store.get(Db::USERS, name).and_then(|it| Some((it.value?, it.version)));
+        stored.or_else(|| Some((self.starting_users.as_ref()?.rules(name)?, STARTING_VERSION)))
+    }
+
+    /// Whether the users come from the ACL file, and the log has yet to get them.
+    pub(crate) fn has_starting_users(&self) -> bool {
+        self.starting_users.is_some() && self.logged.stamp() == 0 && self.catalog.is_none()
+    }
+
+    /// Whether a starting node has stored users that its ACL file is about to replace.
+    pub(crate) fn awaits_acl_file(&self, me: NodeId) -> bool {
+        let has_stored = self.logged.stamp() > 0 || self.hashes.keys().any(|key| is_user(key));
+        has_stored
+            && self.admission.holds()
+            && self.catalog.is_none()
+            && self.acl_files.is_pending(me, &self.logged)
+    }
+
+    pub(crate) fn set_starting_users(
+        &mut self,
+        now: Now,
+        file: Option<AclFile>,
+        replica: &Replica,
+        table: &mut Connections,
+    ) {
+        let mut names = Vec::from_iter(self.starting_names());
+        self.starting_users = file.filter(|file| !file.is_empty());
+        names.extend(self.starting_names());
+        if self.catalog.is_none() {
+            self.read_changed(now, names, replica, table);
+        }
+    }
+
+    fn starting_names(&self) -> impl Iterator<Item = Box<[u8]>> {
+        self.starting_users.iter().flat_map(AclFile::users).map(|(name, _)| name.into())
+    }
+
+    /// Returns the text for ACL SAVE. A line for the default user would override the password file from then on.
+    pub(crate) fn lines_to_save(&self, store: &Store) -> Vec<u8> {
+        let has_default = self.is_default_user_stored(store) || !self.has_password();
+        let lines =
+            self.users.lines().filter(|it| has_default || !it.starts_with(b"user default "));
+        lines.flat_map(|line| line.into_iter().chain(*b"\n")).collect()
     }
 
     /// Sets the default user's password from `--password-file`.
@@ -311,6 +373,7 @@ impl Accounts {
         let mut names = BTreeSet::from_iter(changed.filter(|key| is_user(key)).map(Box::from));
         if before.number == 0 || users.number == 0 {
             names.extend(self.hashes.keys().filter(|key| is_user(key)).cloned());
+            names.extend(self.starting_names());
         }
         self.read_changed(now, names, replica, table);
     }

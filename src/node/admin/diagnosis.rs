@@ -39,6 +39,7 @@ pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         disaster,
         behind,
         digest_problem(node),
+        node.clients.accounts.file_problem.clone().map(|text| (Kind::FileRefused, text)),
     ];
     let all = all.into_iter().flatten().chain(shard_problems(node, now));
     all.chain(shortages(node, now)).map(|(kind, text)| Problem { kind, text }).collect()
@@ -80,11 +81,17 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
     let archive = node.monitoring.stats.load.measured.and_then(|all| all.archive?.problem());
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
-        .chain([node.standby_problem(now)])
+        .chain([node.standby_problem(now), acl_file_problem(node, now)])
         .chain(stall_problems(node))
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node)])
         .flatten()
+}
+
+fn acl_file_problem(node: &Node, now: Now) -> Option<(Kind, String)> {
+    let accounts = &node.clients.accounts;
+    let text = accounts.acl_files.problem(now.mono).filter(|_| accounts.catalog().is_none())?;
+    Some((Kind::AclFileDiffers, text.to_owned()))
 }
 
 fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {
@@ -242,12 +249,11 @@ fn certificate_problems(node: &Node, now: Now) -> [Option<(Kind, String)>; 2] {
     let ends = node.monitoring.stats.load.measured.unwrap_or_default().certificate_ends;
     let when = |end_s: Option<u64>| expiry_warning(end_s?, now.wall_ms / 1000);
     let own = when(ends.own_s).map(|when| {
-        let advice = "replace the files of tls-cert and tls-key, and send SIGHUP";
+        let advice = "replace the files of tls-cert and tls-key";
         (Kind::CertificateExpires, format!("the certificate of this node {when}; {advice}"))
     });
     let authority = when(ends.authority_s).map(|when| {
-        let advice =
-            "renew it, also at the clients, or remove it if it is not used; then send SIGHUP";
+        let advice = "renew it, also at the clients, or remove it if it is not used";
         (Kind::AuthorityExpires, format!("an authority in the file of tls-ca {when}; {advice}"))
     });
     [own, authority]

@@ -250,6 +250,7 @@ impl Clients {
         self.sleeps.forget(link);
         self.unblocks.forget(link);
         self.user_changes.remove(link);
+        self.accounts.acl_files.forget(link);
         self.client_pause.forget(link);
         self.late_hang_ups.forget(link);
     }
@@ -264,6 +265,7 @@ impl Clients {
     ) {
         settings.events = events::current(&self.accounts, &replica.store);
         changed.retain(|key| !self.accounts.scripts.on_changed(&replica.store, key));
+        changed.iter().for_each(|key| self.accounts.acl_files.on_record_changed(key));
         self.accounts.is_dirty |= !changed.is_empty();
         for key in changed.iter().filter(|key| numbering::KEYS.contains(&&***key)) {
             self.accounts.update_digest(key, replica.store.get(base::record::Db::USERS, key));
@@ -343,6 +345,7 @@ impl Clients {
         self.client_pause.note_timers(due);
         due.maybe(self.accounts.unauthenticated.next_timer());
         due.maybe(self.accounts.admission.next_timer());
+        due.maybe(self.accounts.acl_files.retry_at);
     }
 }
 

@@ -1,7 +1,7 @@
 //! ACL, which shows and changes the users of the cluster.
 
 use super::call::{Call, Outcome, Reply, fail, ok};
-use crate::conn::Connection;
+use crate::{accounts::acl_file::AclCommand, conn::Connection};
 use base::{proto::Args, record::KEY_SIZE_MAX};
 use data::acl::Edit;
 use data::command::{
@@ -91,14 +91,12 @@ pub(super) fn list<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -
     Ok(())
 }
 
-/// ACL LOAD and ACL SAVE only wait for the disk, because users are stored when they are set.
-pub(super) fn load_or_save<'a>(
-    call: &mut Call<'_>,
-    _: Args<'a>,
-    reply: Reply<'_, '_>,
-) -> Outcome<'a> {
-    call.wait_for_log();
-    ok(reply)
+pub(super) fn load<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    use_file(call, AclCommand::Load, reply)
+}
+
+pub(super) fn save<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    use_file(call, AclCommand::Save, reply)
 }
 
 pub(super) fn log<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
@@ -153,4 +151,15 @@ pub(super) fn who_am_i<'a>(
 fn change_users(call: &mut Call<'_>, edit: Edit) {
     let caller = call.defer_alone();
     call.node.change_users(call.now, caller, edit, None);
+}
+
+/// Without a file, ACL LOAD and ACL SAVE only wait for the disk, because users are stored when they are set.
+fn use_file<'a>(call: &mut Call<'_>, command: AclCommand, reply: Reply<'_, '_>) -> Outcome<'a> {
+    if call.node.clients.accounts.acl_files.path().is_none() {
+        call.wait_for_log();
+        return ok(reply);
+    }
+    let caller = call.defer_alone();
+    call.node.clients.accounts.acl_files.begin(caller, command);
+    Ok(())
 }

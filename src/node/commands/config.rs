@@ -170,7 +170,13 @@ fn parameters_at(node: &mut Node, address: std::net::SocketAddr) -> Parameters<'
     let Observer { settings, tuning, .. } = &mut node.monitoring.observer;
     let unix_socket = node.clients.unix_socket.as_ref();
     let unix_socket = unix_socket.map(|socket| (socket.path.as_path(), socket.mode));
-    Parameters { settings, tuning, address, unix_socket }
+    Parameters {
+        settings,
+        tuning,
+        address,
+        unix_socket,
+        acl_file: node.clients.accounts.acl_files.path(),
+    }
 }
 
 /// Returns the change that `requirepass` makes to the default user. An empty password means that none is needed.

@@ -352,6 +352,9 @@ impl Node {
     pub(crate) fn run_admission(&mut self, now: Now) {
         let (votes, is_first) = (self.votes(), self.configuration().is_first());
         let Clients { accounts, table, .. } = &mut self.clients;
+        if accounts.admission.awaits_acl_file {
+            accounts.admission.awaits_acl_file = accounts.awaits_acl_file(self.members.me());
+        }
         let data = accounts.own_data(votes, &self.cluster, is_first);
         if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
             self.read_changed_users(now);

@@ -131,6 +131,12 @@ impl Node {
         if self.clients.accounts.logged.stamp() > 0 {
             self.complete_logged_users(now);
         }
+        if self.clients.accounts.acl_files.is_used() {
+            self.follow_acl_files(now);
+        }
+        if self.clients.accounts.declared_events.is_some() {
+            self.maybe_declare_events(now);
+        }
         if self.shards.is_some() {
             self.log_users(now);
             self.begin_turn_of_shards(now);

@@ -2,7 +2,11 @@
 
 use crate::{
     LinkId, Node, Proof,
-    accounts::catalog_writer::Change,
+    accounts::{
+        acl_file::{self, AclCommand, AclFiles, AclTask},
+        catalog_writer::{Change, LOAD_NEEDS_UPGRADE},
+        events,
+    },
     client::user_changes::{NOT_READY, Spread},
     commands::{NOT_ALONE, finish_config_set},
     conn::{After, Submission},
@@ -14,16 +18,19 @@ use base::{
     protocol::Feature,
     record::Version,
     shards::Catalog,
-    time::Now,
+    time::{Millis, Now},
 };
 use data::{
-    acl::{DEFAULT_USER, Edit},
+    acl::{AclFile, DEFAULT_USER, Edit, EditTarget, FileHistory},
     command::{Spec, op::Answer},
+    messages::Events,
     tx::{Context, UserRequest},
 };
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 const NO_MAJORITY: &str = "NOREPLICAS a change of users needs a majority; nothing changed";
+/// How often a node without other timers looks whether it can apply its ACL file, while clients wait for that.
+const ACL_FILE_RETRY: Millis = Millis(5);
 
 macro_rules! catalog_writer {
     ($node:ident, $now:ident) => {
@@ -80,13 +87,16 @@ impl Node {
     }
 
     /// Passes the changes of this node's clients to the strong engine. The first change brings the users of this node's
-    /// records into the log, so it waits until no connected member has other records (U3).
+    /// records into the log, so it waits until no connected member has other records (U3). It also waits for the ACL
+    /// file, which would undo it.
     #[cold]
     pub(crate) fn submit_user_changes(&mut self, now: Now) {
         self.read_changed_users(now);
         let accounts = &self.clients.accounts;
         let is_ready = if accounts.logged.stamp() == 0 {
-            self.peers.have_quorum() && accounts.agrees_with(&self.peers)
+            self.peers.have_quorum()
+                && accounts.agrees_with(&self.peers)
+                && !accounts.has_starting_users()
         } else {
             !accounts.logged.resets(accounts.logged.users())
         };
@@ -239,5 +249,172 @@ impl Node {
         observer.settings.has_password = clients.accounts.has_password();
         clients.enforce_rules(now, &mut self.strong, &observer.monitors);
         self.forget_closed();
+    }
+}
+
+/// The users and keyspace events that a node's settings declare: the methods that drivers call.
+impl Node {
+    /// Gives a starting node the users of its ACL file. Without a `path`, ACL LOAD and ACL SAVE do nothing.
+    pub fn set_acl_file(&mut self, now: Now, path: Option<PathBuf>, file: AclFile) {
+        self.clients.accounts.acl_files = AclFiles::new(path, file.clone());
+        self.clients.accounts.admission.await_acl_file();
+        self.set_starting_users(now, Some(file));
+    }
+
+    /// Reports the current content of the ACL file.
+    pub fn handle_acl_file(&mut self, file: AclFile) {
+        self.clients.accounts.acl_files.on_content(file, false);
+    }
+
+    /// Reports why the password file, the ACL file or the TLS files are refused, as one line, or that none is.
+    pub fn set_file_problem(&mut self, problem: Option<String>) {
+        self.clients.accounts.file_problem = problem;
+    }
+
+    #[inline]
+    pub fn poll_acl_task(&mut self) -> Option<AclTask> {
+        let accounts = &mut self.clients.accounts;
+        Some(match accounts.acl_files.poll_command()? {
+            AclCommand::Load => AclTask::Load,
+            AclCommand::Save => AclTask::Save(accounts.lines_to_save(&self.replica.store)),
+        })
+    }
+
+    /// Reports what the ACL file holds after the last [`AclTask`], or why that has failed.
+    pub fn handle_acl_task_done(&mut self, now: Now, outcome: Result<AclFile, String>) {
+        let (now, files) =
+            (self.replica.wall_clock.read(now), &mut self.clients.accounts.acl_files);
+        let Some((caller, command)) = files.take_running() else { return };
+        if let Ok(file) = &outcome {
+            files.on_content(file.clone(), command == AclCommand::Save);
+            self.report_acl_file(now);
+        }
+        let Some(caller) = caller else { return };
+        let client = self.clients.table.get(caller.0);
+        let may_load = client.is_some_and(|client| client.connection.may_run("acl|load"));
+        let error = match (outcome, command) {
+            (Ok(_), AclCommand::Load) if !may_load => {
+                "NOPERM the user may no longer run ACL LOAD".to_owned()
+            }
+            (Ok(file), AclCommand::Load) if self.logs_users() => {
+                return self.change_users(now, caller, Edit::Load(file), None);
+            }
+            (Ok(_), AclCommand::Load) => LOAD_NEEDS_UPGRADE.to_owned(),
+            (Ok(_), AclCommand::Save) => {
+                return self.answer_when_replicated(now, caller, Answer::Ok);
+            }
+            (Err(why), _) => format!("ERR {why}"),
+        };
+        self.clients.table.reply(caller, |reply| reply.error(error));
+    }
+
+    /// Gives a starting node its setting `notify-keyspace-events`.
+    pub fn declare_events(&mut self, now: Now, events: Events) {
+        let accounts = &mut self.clients.accounts;
+        accounts.declared_events = Some(events::Declared { events, started_ms: now.wall_ms });
+        self.monitoring.observer.settings.events = events::current(accounts, &self.replica.store);
+    }
+}
+
+/// The users and keyspace events that a node's settings declare: the work of a turn.
+impl Node {
+    /// Applies the setting `notify-keyspace-events` once this node has the records of its cluster.
+    #[cold]
+    pub(crate) fn maybe_declare_events(&mut self, now: Now) {
+        if self.clients.accounts.catalog().is_some() {
+            self.clients.accounts.declared_events = None;
+        } else if self.votes() && !self.monitoring.observer.is_catching_up {
+            let is_standby = self.standby.needs_feeder(self.store().strong.following());
+            catalog_writer!(self, now).declare_events(is_standby);
+        }
+    }
+
+    /// Reports this node's ACL file, and on the leader applies those of all members. Must run after
+    /// [`Node::complete_logged_users`], and before the requests of a turn.
+    pub(crate) fn follow_acl_files(&mut self, now: Now) {
+        self.read_changed_users(now);
+        let following = self.replica.store.strong.following();
+        // A cluster can become a standby only while it is unused.
+        let may_log = !self.standby.is_pending(following);
+        if self.standby.needs_feeder(following) && self.clients.accounts.has_starting_users() {
+            self.set_starting_users(now, None);
+        }
+        self.report_acl_file(now);
+        if may_log && self.clients.accounts.catalog().is_none() && self.is_in_first_shard() {
+            self.log_acl_files(now);
+        }
+        let accounts = &mut self.clients.accounts;
+        let is_awaited = accounts.admission.awaits_acl_file
+            || (accounts.has_starting_users() && !self.clients.user_changes.is_empty());
+        accounts.acl_files.retry_at = is_awaited.then_some(now.mono + ACL_FILE_RETRY);
+    }
+
+    fn set_starting_users(&mut self, now: Now, file: Option<AclFile>) {
+        let (clients, observer) = (&mut self.clients, &mut self.monitoring.observer);
+        clients.accounts.set_starting_users(now, file, &self.replica, &mut clients.table);
+        observer.settings.has_password = clients.accounts.has_password();
+        clients.enforce_rules(now, &mut self.strong, &observer.monitors);
+        self.forget_closed();
+    }
+
+    fn report_acl_file(&mut self, now: Now) {
+        if self.votes() && self.clients.accounts.catalog().is_none() {
+            let accounts = &mut self.clients.accounts;
+            accounts.acl_files.report(now, &accounts.logged, &mut self.replica);
+        }
+    }
+
+    /// On the leader, logs what is new in the members' reports. A standby logs only the history, so that its files
+    /// don't count as changed after a promotion.
+    fn log_acl_files(&mut self, now: Now) {
+        let Some(term) = self.raft().leads() else { return };
+        let (accounts, store) = (&self.clients.accounts, &self.replica.store);
+        let stamp = store.strong.users().catalog.number;
+        let is_ready = || {
+            let may_convert = || self.logs_users() && accounts.agrees_with(&self.peers);
+            self.strong.is_serving()
+                && self.strong.takes_writes()
+                && stamp >= accounts.logged.stamp()
+                && (stamp > 0 || may_convert())
+        };
+        if accounts.acl_files.checked == Some((term.0, stamp)) || !is_ready() {
+            return;
+        }
+        let users = match stamp {
+            0 => Arc::new(accounts.unlogged_users(store)),
+            _ => Arc::clone(&store.strong.users().catalog),
+        };
+        let mut history = FileHistory::of(&users);
+        let next = acl_file::read_reports(&mut history, &self.members, store)
+            .filter(|_| store.strong.following().standby_source().is_none());
+        self.clients.accounts.acl_files.checked = Some((term.0, stamp));
+        if history == FileHistory::of(&users) {
+            return;
+        }
+        let is_sharded = self.has_several_shards();
+        let target = EditTarget { users: &users, initial: &[], by_certificate: false, is_sharded };
+        let mut updates = match next.as_ref().map(|(_, file)| target.replace(file)).transpose() {
+            Ok(updates) => updates.unwrap_or_default(),
+            Err(error) => return tracing::error!("the ACL file is not applied: {error}"),
+        };
+        let (changed, requested) =
+            (updates.len(), Version::at_unix_ms(now.wall_ms, self.members.me()));
+        updates.push((FileHistory::KEY, Some(history.encode())));
+        let logged = self.with_strong(now, |strong, turn| {
+            strong.change_users(turn, |tx| {
+                if tx.users().number != stamp {
+                    return None;
+                }
+                if stamp == 0 {
+                    tx.set_users(&users);
+                }
+                Some(tx.update_users(&updates, requested))
+            })
+        });
+        self.clients.accounts.acl_files.checked = None;
+        if let (Some(_), Some((member, _))) = (logged.flatten(), &next) {
+            tracing::info!(member = self.members.name(*member), changed, "applying the ACL file");
+        }
+        acl_file::delete_reports_of_former_members(now, &self.members, &mut self.replica);
     }
 }

@@ -34,11 +34,13 @@ pub(crate) enum Kind {
     LeaderBusy,
     ArchiveForeign,
     StandbyBehind,
+    FileRefused,
+    AclFileDiffers,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 27] = [
+    pub(crate) const NAMES: [&str; 29] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -66,6 +68,8 @@ impl Kind {
         "leader_busy",
         "archive_foreign",
         "standby_behind",
+        "file_refused",
+        "acl_file_differs",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -87,6 +91,7 @@ impl Kind {
             Self::ArchiveBehind | Self::ArchiveForeign => Some("archive"),
             Self::LeaderBusy => Some("busy"),
             Self::StandbyBehind => Some("standby"),
+            Self::FileRefused | Self::AclFileDiffers => Some("files"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")

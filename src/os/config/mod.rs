@@ -3,14 +3,19 @@
 //! Invariants: a node with peers has a fixed port, which they know. A node that other machines can reach requires
 //! authentication, unless its operator has declared the network trusted.
 
+mod acl;
 mod password;
 mod protection;
+mod watched;
+pub(crate) mod watcher;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+pub use acl::DeclaredUsers;
 pub use password::Password;
 pub use protection::Protection;
+pub use watched::WatchedFiles;
 
 use base::members::{MemberAddress, Members, MembersError};
 

@@ -1,7 +1,7 @@
 //! What the sockets of a node need for TLS.
 
 use rustls::pki_types::UnixTime;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::handshakes::Handshakes;
 use crate::tls::{ExpiryWarnings, Link, Tls, TlsError, TlsOptions};
@@ -77,18 +77,12 @@ impl Encryption {
         }
     }
 
-    /// Reloads the TLS files for new links. If they can't be used, the previous settings stay in effect.
-    pub(crate) fn reload(&mut self) {
-        match Tls::read(&self.options, &self.members) {
-            Ok(tls) => {
-                tls.set_shard_hosts(&self.options, &self.shards);
-                self.tls = tls;
-                info!("reloaded the TLS files; new connections use them");
-            }
-            Err(error) => {
-                error!("can't reload the TLS files, so the previous ones stay in use: {error}")
-            }
-        }
+    /// Uses reloaded TLS files for new links.
+    pub(crate) fn set_tls(&mut self, tls: Tls) {
+        tls.set_members(&self.members);
+        tls.set_shard_hosts(&self.options, &self.shards);
+        self.tls = tls;
+        info!("reloaded the TLS files; new connections use them");
     }
 }
 

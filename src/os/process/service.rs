@@ -1,5 +1,7 @@
 //! What a node that runs as a service needs: a reloadable configuration, and notifications to systemd.
 
+use std::path::PathBuf;
+
 use sd_notify::NotifyState;
 use tracing::debug;
 
@@ -14,6 +16,9 @@ pub trait Configuration: Send {
 
     /// Reloads the settings on SIGHUP.
     fn reload(&mut self, node: &mut Node);
+
+    /// Returns the path of the password file, which a reload may have changed.
+    fn password_file(&self) -> Option<PathBuf>;
 
     /// Saves the settings for CONFIG REWRITE.
     ///

@@ -1,6 +1,10 @@
 //! Who may connect to a node, and how they prove who they are.
 
-use crate::{config::Password, tls::TlsOptions};
+use crate::{
+    config::{DeclaredUsers, Password, WatchedFiles, watcher::Sources},
+    tls::TlsOptions,
+};
+use base::time::Now;
 use node::{Access, ClusterOptions, Node, SentinelOptions, UnixSocketOptions};
 
 #[derive(Debug, Default)]
@@ -8,6 +12,9 @@ pub struct AccessOptions {
     pub access: Access,
     /// The password of the user `default`.
     pub password: Option<Password>,
+    /// The file of that password, as it was before it was read.
+    pub password_file: WatchedFiles,
+    pub users: Option<DeclaredUsers>,
     /// See [`Node::reset_default_user`].
     pub resets_default_user: bool,
     /// The TLS options. With TLS, a node must prove that it is a member ([`Access::members_prove`]).
@@ -22,8 +29,11 @@ pub struct AccessOptions {
 
 impl AccessOptions {
     /// Gives the node its credentials and its additional ports, before the log is replayed.
-    pub(crate) fn prepare(&self, node: &mut Node, seed: [u8; 32]) {
+    pub(crate) fn prepare(&self, node: &mut Node, now: Now, seed: [u8; 32]) {
         node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
+        if let Some(DeclaredUsers { path, users }) = self.users.clone() {
+            node.set_acl_file(now, path, users);
+        }
         if self.resets_default_user {
             node.reset_default_user();
         }
@@ -35,6 +45,21 @@ impl AccessOptions {
         }
         if let Some(options) = &self.unix_socket {
             node.set_unix_socket(options.clone());
+        }
+    }
+
+    /// Whether a client without a certificate needs a password.
+    #[must_use]
+    pub fn needs_password(&self) -> bool {
+        self.password.is_some() || self.users.as_ref().is_some_and(DeclaredUsers::require_login)
+    }
+
+    pub(crate) fn files(&self) -> Sources {
+        Sources {
+            acl_file: self.users.as_ref().and_then(|users| users.path.clone()),
+            password: self.password.clone(),
+            password_file: self.password_file.clone(),
+            tls: self.tls.clone(),
         }
     }
 

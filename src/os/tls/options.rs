@@ -43,6 +43,15 @@ pub enum ClientAuth {
     Required,
 }
 
+impl TlsFiles {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        match self.clone() {
+            Self::Secret(path) => vec![path],
+            Self::Provided { certificate, key, authorities } => vec![certificate, key, authorities],
+        }
+    }
+}
+
 impl TlsOptions {
     /// Whether a client can prove who it is by a certificate.
     #[must_use]

@@ -11,8 +11,9 @@ use std::{
 use base::{
     members::ClusterIdentity,
     record::{Db, Record, Version},
+    shards::{Catalog, is_user},
 };
-use data::store::strong::Change;
+use data::{acl::FileHistory, store::strong::Change};
 use log::{Entry, Fault, Finding, Home, Listing, Origin, ReadError, Seq, header::Kind};
 use node::{
     backup::{HistoryError, Point, Replay, Stamp},
@@ -131,7 +132,7 @@ impl LogCopy {
                     Entry::Record(record) => has_data |= record.db != Db::USERS,
                     Entry::Strong(part) => {
                         let taken = strong.take(part, &mut |change| has_data |= is_data(change));
-                        has_data |= taken.is_err() || strong.users().catalog.number > 0;
+                        has_data |= taken.is_err() || has_changed_users(&strong.users().catalog);
                     }
                     _ => {}
                 }
@@ -266,4 +267,12 @@ fn no_origin(source: &Source, listing: &Listing) -> String {
 
 pub(super) fn named(source: &Source, why: impl Display) -> String {
     format!("{}: {}", source.name(), escape_controls(why))
+}
+
+/// Whether a log has other users than those of the ACL file with which its cluster was founded, which have no stamp.
+fn has_changed_users(users: &Catalog) -> bool {
+    let is_changed = |name: &[u8]| is_user(name) && users.version(name).tag() > 0;
+    users.number > 0
+        && (users.value(FileHistory::KEY).is_none()
+            || users.entries.keys().any(|name| is_changed(name)))
 }

@@ -4,17 +4,20 @@ use std::{env, net::SocketAddr, path::PathBuf};
 
 use base::{address::Address, members::MemberAddress};
 use clap::Args;
+use data::acl::AclFile;
 use node::Access;
 use os::{
     AccessOptions, OwnMembers,
-    config::{AddressOptions, Config, ConfigError, Password, Protection},
+    config::{
+        AddressOptions, Config, ConfigError, DeclaredUsers, Password, Protection, WatchedFiles,
+    },
     listen_addresses, own_members,
     tls::TlsOptions,
 };
 use tool::Failure;
 use tracing::warn;
 
-use super::{node::NodeFlags, tls::TlsFlags};
+use super::{node::NodeFlags, standby::StandbyFlags, tls::TlsFlags};
 use crate::cli::config_file::PASSWORD_VARIABLE;
 
 #[derive(Debug, Args)]
@@ -39,9 +42,20 @@ pub(crate) struct NetworkFlags {
 
     /// Require the password in this file from clients
     ///
-    /// It is ignored once a command has changed the default user.
+    /// It is read again when it changes, and ignored once a command or the ACL file has changed the default user.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
+
+    /// Take the users from this file, in Redis' format
+    ///
+    /// It replaces the users of the cluster at the first start, when its content changes, and on ACL LOAD. Give all
+    /// nodes the same file.
+    #[arg(long, value_name = "FILE")]
+    acl_file: Option<PathBuf>,
+
+    /// The users of a redis.conf.
+    #[arg(skip)]
+    pub(crate) user_lines: Option<AclFile>,
 
     /// Let anyone who can reach this node read and change all data
     ///
@@ -62,7 +76,11 @@ pub(crate) struct NetworkFlags {
 
 impl NetworkFlags {
     /// Returns the node's addresses and peers, and the options that control who may connect to it.
-    pub(crate) fn resolve(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
+    pub(crate) fn resolve(
+        &self,
+        node: &NodeFlags,
+        standby: &StandbyFlags,
+    ) -> Result<(Config, AccessOptions), Failure> {
         let (port, peers) = (node.port, &node.peers[..]);
         let others: Vec<String> =
             peers.iter().cloned().chain(node.join.iter().map(ToString::to_string)).collect();
@@ -75,12 +93,16 @@ impl NetworkFlags {
                 error.to_string(),
             )
         })?;
+        let password_file = WatchedFiles::new(Vec::from_iter(self.password_file.clone()));
         let password = self.password()?;
+        let users = self.users(password.is_some()).map_err(Failure::Refused)?;
         warn_of_password_variable(password.as_ref());
         let tls = self.tls.options()?;
         let protection = Protection {
             members: tls.is_some(),
             clients: password.is_some()
+                || (users.as_ref().is_some_and(DeclaredUsers::require_login)
+                    && standby.source()?.is_none())
                 || tls.as_ref().is_some_and(TlsOptions::requests_client_certificates),
             trusts_network: self.trust_network,
         };
@@ -98,6 +120,8 @@ impl NetworkFlags {
             AccessOptions {
                 access,
                 password,
+                password_file,
+                users,
                 resets_default_user,
                 tls,
                 sentinel: None,
@@ -110,6 +134,17 @@ impl NetworkFlags {
     pub(crate) fn password(&self) -> Result<Option<Password>, Failure> {
         let password = self.password_file.as_deref().map(Password::read).transpose();
         password.map_err(Failure::refused)
+    }
+
+    fn users(&self, has_password: bool) -> Result<Option<DeclaredUsers>, String> {
+        match (&self.acl_file, self.user_lines.clone()) {
+            (Some(_), Some(_)) => {
+                Err("users can be in an ACL file or in user lines, but not in both".into())
+            }
+            (Some(path), None) => DeclaredUsers::read(path, has_password).map(Some),
+            (None, Some(users)) => DeclaredUsers::without_file(users, has_password).map(Some),
+            (None, None) => Ok(None),
+        }
     }
 
     pub(crate) fn http(&self, config: &Config) -> Result<Option<SocketAddr>, Failure> {
@@ -216,8 +251,16 @@ mod tests {
         let peers: Vec<String> = peers.iter().map(|peer| (*peer).to_owned()).collect();
         let advertise = advertise.map(str::to_owned);
         let (password_file, trust_network, tls) = (None, false, TlsFlags::default());
-        let network =
-            NetworkFlags { listen, advertise, password_file, trust_network, http: None, tls };
+        let network = NetworkFlags {
+            listen,
+            advertise,
+            password_file,
+            trust_network,
+            acl_file: None,
+            user_lines: None,
+            http: None,
+            tls,
+        };
         network.own_address(9000, &addresses, &peers).map_err(|failure| failure.to_string())
     }
 

@@ -9,6 +9,7 @@ use base::{
     time::Millis,
 };
 use clap::{Args, ValueEnum};
+use data::messages::Events;
 use os::{DataOptions, config::Fsync};
 
 #[derive(Debug, Args)]
@@ -63,6 +64,13 @@ pub(crate) struct NodeFlags {
     /// If the cluster has already stored this setting, the stored value overrides the flag. auto is recommended.
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
+
+    /// Publish these keyspace events, such as Ex
+    ///
+    /// The letters are those of Redis, and apply to the whole cluster. They override a CONFIG SET only if they differ
+    /// from those with which a node has last started. An empty value turns the events off.
+    #[arg(long, value_name = "LETTERS", value_parser = events)]
+    pub(crate) notify_keyspace_events: Option<Events>,
 
     /// Consider a node down after this much silence
     ///
@@ -165,6 +173,10 @@ impl NodeFlags {
             ..timing.with_progress(Millis(self.progress_timeout))
         }
     }
+}
+
+fn events(letters: &str) -> Result<Events, &'static str> {
+    Events::parse(letters.as_bytes()).ok_or("it must consist of the letters Ag$lshzxeKEtmdn")
 }
 
 /// Parses the duration of the read lease, in milliseconds.

@@ -13,7 +13,7 @@ pub(super) struct TlsFlags {
     /// Use TLS, with the cluster secret in this file
     ///
     /// It encrypts the links between nodes, and offers TLS to clients. The file is the same on all nodes. Create it
-    /// with: quorate secret > FILE. SIGHUP reloads it.
+    /// with: quorate secret > FILE. A change reloads it.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     #[arg(conflicts_with_all = ["tls_cert", "tls_key", "tls_ca"])]
     secret_file: Option<PathBuf>,
@@ -27,7 +27,7 @@ pub(super) struct TlsFlags {
     /// Use TLS, with this certificate instead of a secret
     ///
     /// This PEM file has the node's certificate, then any intermediates. It must name the host at which other nodes
-    /// reach this one. SIGHUP reloads it, with its key and the CA.
+    /// reach this one. A change reloads it, with its key and the CA.
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
 

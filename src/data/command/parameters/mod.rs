@@ -39,9 +39,15 @@ enum Parameter {
 type Getter = fn(&Parameters<'_>) -> String;
 
 /// The parameters that describe the node, and are not fields of [`Settings`].
-static OTHERS: [(&str, Parameter); 16] = {
+static OTHERS: [(&str, Parameter); 17] = {
     use Parameter::{Fixed, Immutable, Password};
     [
+        (
+            "aclfile",
+            Immutable(|all| {
+                all.acl_file.map(|path| path.display().to_string()).unwrap_or_default()
+            }),
+        ),
         ("activedefrag", Fixed(|_| "no".into())),
         (
             "appendfsync",
@@ -81,6 +87,7 @@ pub struct Parameters<'a> {
     pub address: SocketAddr,
     /// The path and the permissions of the node's Unix socket.
     pub unix_socket: Option<(&'a Path, u32)>,
+    pub acl_file: Option<&'a Path>,
 }
 
 impl Parameters<'_> {
@@ -226,7 +233,8 @@ mod tests {
         let (mut settings, mut tuning) = (Settings::new(&Limits::DEFAULT, true), Tuning::default());
         let address = SocketAddr::from(([127, 0, 0, 1], 6379));
         let (settings, tuning) = (&mut settings, &mut tuning);
-        let mut parameters = Parameters { settings, tuning, address, unix_socket: None };
+        let mut parameters =
+            Parameters { settings, tuning, address, unix_socket: None, acl_file: None };
         let fine = [
             "slowlog-max-len 0",
             "slowlog-log-slower-than -1",
@@ -278,7 +286,8 @@ mod tests {
         let (mut settings, mut tuning) = (Settings::new(&Limits::DEFAULT, true), Tuning::default());
         let address = SocketAddr::from(([127, 0, 0, 1], 6379));
         let (settings, tuning) = (&mut settings, &mut tuning);
-        let mut parameters = Parameters { settings, tuning, address, unix_socket: None };
+        let mut parameters =
+            Parameters { settings, tuning, address, unix_socket: None, acl_file: None };
         for letters in ["xE", "xe"] {
             assert_eq!(set(&mut parameters, &format!("notify-keyspace-events {letters}")), Ok(()));
             assert_eq!(parameters.settings.events.to_string(), letters);

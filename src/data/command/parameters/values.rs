@@ -32,10 +32,15 @@ fn within<T: TryFrom<i64>>(number: i64, range: RangeInclusive<i64>) -> Result<T,
     })
 }
 
-/// Parses a number of bytes with an optional Redis unit, such as `mb`, or binary unit, such as `mib`.
+/// Parses a number of bytes with an optional Redis unit, such as `mb`, or binary unit, such as `mib`. Only
+/// the units of Kubernetes, such as `Mi`, may follow a fraction.
 #[must_use]
 pub fn bytes(text: &[u8]) -> Option<i64> {
     let text = text.to_ascii_lowercase();
+    if let [number @ .., prefix, b'i'] = &text[..] {
+        let power = b"kmgt".iter().position(|known| known == prefix)? + 1;
+        return multiply(number.trim_ascii_end(), 1 << (10 * power));
+    }
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (number, unit) = text.split_at(digits);
     let unit = match unit.trim_ascii_start() {
@@ -49,6 +54,18 @@ pub fn bytes(text: &[u8]) -> Option<i64> {
         _ => return None,
     };
     proto::integer(number)?.checked_mul(unit)
+}
+
+/// Multiplies `unit` by a decimal number, and rounds down.
+fn multiply(number: &[u8], unit: u128) -> Option<i64> {
+    let number = str::from_utf8(number).ok()?;
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = format!("{whole}{fraction}");
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    (digits.parse::<u128>().ok()?.checked_mul(unit)? / divisor).try_into().ok()
 }
 
 pub(crate) fn boolean(text: &[u8]) -> Result<bool, Reason> {

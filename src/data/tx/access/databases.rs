@@ -13,7 +13,7 @@ use crate::store::{
 use base::{
     protocol::Feature,
     record::Version,
-    shards::{Catalog, SlotSet, creation_key},
+    shards::{Catalog, SlotSet, creation_key, is_user},
 };
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
@@ -317,6 +317,7 @@ impl Tx<'_> {
         let edited = requested.with_tag(stamp);
         for (name, rules) in updates {
             match (self.users().value(name), rules) {
+                _ if !is_user(name) => {}
                 (None, Some(_)) => self.change_user(edited, &creation_key(name), b"created"),
                 (Some(_), None) => self.change_user(edited, &creation_key(name), &[]),
                 (None, None) | (Some(_), Some(_)) => {}

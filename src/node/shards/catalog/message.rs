@@ -6,7 +6,7 @@ use base::{
     record::{KEY_SIZE_MAX, Version},
 };
 use data::{
-    acl::Edit,
+    acl::{AclFile, Edit},
     command::{op::Answer, script::Hash},
     messages::Events,
 };
@@ -55,6 +55,8 @@ net::messages! {
 
 /// Keyspace events as in `notify-keyspace-events`.
 struct EventFlags;
+/// The users of an ACL file.
+struct FileUsers;
 /// The answers that a change can have.
 struct ChangeResult;
 
@@ -67,6 +69,7 @@ net::codec! {
         5 (name as Long<KEY_SIZE_MAX> where !<Box<[u8]>>::as_ref(&name).contains(&0), rules as Counted<Long>)
             => Change::Users(Edit::Set { name, rules }),
         6 (all) => Change::StrongDatabases(all),
+        7 (file as FileUsers) => Change::Users(Edit::Load(file)),
     }
 
     enum Answer<'static> as ChangeResult {
@@ -87,6 +90,9 @@ net::encodings! {
     Events as EventFlags:
         |events, out| out.long(events.to_string().as_bytes()),
         |fields| Events::parse(fields.long()?);
+    AclFile as FileUsers:
+        |file, out| file.encode(out),
+        |fields| AclFile::decode(fields);
 }
 
 fn has_code(error: &str) -> bool {

@@ -8,7 +8,7 @@ use mio::{Token, event::Event};
 use super::{LinkEvent, Read, Sockets, key, link_of};
 use crate::{
     network::socket::{Layer, ReadOutcome, State},
-    tls::{Link, LinkError, NO_TLS, TLS_BYTE},
+    tls::{Link, LinkError, NO_TLS, TLS_BYTE, Tls},
 };
 use base::record::NodeId;
 use node::{LinkId, wire::PEER_BYTE};
@@ -180,10 +180,10 @@ impl Sockets {
         self.on_dial_failed(peer)
     }
 
-    /// Reloads the TLS files, if TLS is enabled, and fails the links that the new files would refuse.
-    pub(crate) fn reload(&mut self) {
+    /// Switches to reloaded TLS files, and fails the links that they would refuse.
+    pub(crate) fn set_tls(&mut self, tls: Tls) {
         let Some(encryption) = &mut self.encryption else { return };
-        encryption.reload();
+        encryption.set_tls(tls);
         for (key, socket) in &mut self.slab {
             let Layer::Tls(tls) = &socket.layer else { continue };
             // If the node dialed this link, it will dial again.

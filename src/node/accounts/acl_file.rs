@@ -1,0 +1,206 @@
+//! This node's copy of the ACL file, and the reports that members make of theirs.
+//!
+//! The driver reads and writes the file. Each member keeps the content in a record of its own in the users database,
+//! and the leader passes these records to the [`FileHistory`], which decides whether the users are replaced.
+
+use std::{
+    collections::VecDeque,
+    path::{Path, PathBuf},
+};
+
+use super::logged::LoggedCopy;
+use crate::{LinkId, connections::state::Caller};
+use base::{
+    members::Members,
+    record::{
+        Db, NodeId,
+        fields::{Body, Fields},
+    },
+    time::{Instant, Millis, Now},
+};
+use data::{
+    acl::{AclFile, FileHistory, FileReport},
+    command::op::{Action, Answer, Op},
+    store::Store,
+};
+use leaderless::Replica;
+
+/// The start of the key of a member's record. Its id follows.
+const PREFIX: &[u8] = b"\0acl-file ";
+/// A copy that is not in force for this long is a problem. Kubernetes updates a mounted file within about 90 seconds.
+const DIFFERENCE_MAX: Millis = Millis(120_000);
+
+/// What the driver must do for ACL LOAD or ACL SAVE. It answers with [`crate::Node::handle_acl_task_done`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum AclTask {
+    Load,
+    /// Replace the file's content by these lines.
+    Save(Vec<u8>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum AclCommand {
+    Load,
+    Save,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct AclFiles {
+    /// `None` also if the users were declared without a file of their own.
+    path: Option<PathBuf>,
+    own: Option<AclFile>,
+    /// Whether ACL SAVE has written `own`.
+    is_saved: bool,
+    /// Whether this node or another member has a file.
+    is_used: bool,
+    /// The stamp of the users when this node's record was last found to be up to date.
+    reported: Option<u64>,
+    /// On the leader: the term and the stamp with which the records were last found to bring nothing new.
+    pub(crate) checked: Option<(u64, u64)>,
+    differs_since: Option<Instant>,
+    /// When to try again, because clients wait for the file to be applied.
+    pub(crate) retry_at: Option<Instant>,
+    /// Commands that wait for the driver. A connection has at most one.
+    waiting: VecDeque<(Caller, AclCommand)>,
+    /// The command that the driver works on, with its client unless that has left.
+    running: Option<(Option<Caller>, AclCommand)>,
+}
+
+/// The file and the records.
+impl AclFiles {
+    pub(crate) fn new(path: Option<PathBuf>, file: AclFile) -> Self {
+        Self { path, own: Some(file), is_used: true, ..Self::default() }
+    }
+
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
+    }
+
+    #[inline]
+    pub(crate) const fn is_used(&self) -> bool {
+        self.is_used
+    }
+
+    pub(crate) fn on_content(&mut self, file: AclFile, is_saved: bool) {
+        if self.own.as_ref() != Some(&file) {
+            (self.own, self.is_saved, self.reported) = (Some(file), is_saved, None);
+        }
+    }
+
+    pub(crate) fn on_record_changed(&mut self, key: &[u8]) {
+        if key.starts_with(PREFIX) {
+            (self.is_used, self.reported, self.checked) = (true, None, None);
+        }
+    }
+
+    /// Whether this node's file is about to replace the users.
+    pub(crate) fn is_pending(&self, me: NodeId, logged: &LoggedCopy) -> bool {
+        let Some(own) = self.own.as_ref().filter(|own| !own.is_empty()) else { return false };
+        FileHistory::of(logged.users()).would_apply(me, own.digest())
+    }
+
+    /// Writes this node's record if it is outdated. A file without users may be half written, so it counts only after
+    /// ACL LOAD or ACL SAVE.
+    pub(crate) fn report(&mut self, now: Now, logged: &LoggedCopy, replica: &mut Replica) {
+        let Some(own) = self.own.as_ref().filter(|_| self.reported != Some(logged.stamp())) else {
+            return;
+        };
+        let current = FileHistory::of(logged.users()).current();
+        let is_in_force = current == Some(own.digest());
+        if is_in_force || (own.is_empty() && current.is_none()) {
+            self.differs_since = None;
+        } else {
+            self.differs_since.get_or_insert(now.mono);
+        }
+        let stored = read(&replica.store, replica.me()).map(|(report, _)| report.digest);
+        if stored != Some(own.digest()) && (!own.is_empty() || is_in_force || self.is_saved) {
+            if replica.write_refusal().is_some() {
+                return;
+            }
+            let (key, mut value) = (key_of(replica.me()), Vec::new());
+            own.encode(Body::of(&mut value).flag(self.is_saved));
+            if replica.perform(now, Db::USERS, &Op::set(&key, &value)) != Answer::Ok {
+                return;
+            }
+        }
+        (self.reported, self.checked) = (Some(logged.stamp()), None);
+    }
+
+    pub(crate) fn problem(&self, now: Instant) -> Option<&'static str> {
+        self.differs_since.filter(|since| *since + DIFFERENCE_MAX <= now).map(|_| {
+            "this node's ACL file is not the one that the users came from; give all nodes the same file, or send \
+             ACL LOAD to this node"
+        })
+    }
+}
+
+/// ACL LOAD and ACL SAVE.
+impl AclFiles {
+    pub(crate) fn begin(&mut self, caller: Caller, command: AclCommand) {
+        self.waiting.push_back((caller, command));
+    }
+
+    /// Returns the next command, unless one is running.
+    #[inline]
+    pub(crate) fn poll_command(&mut self) -> Option<AclCommand> {
+        if self.running.is_some() {
+            return None;
+        }
+        let (caller, command) = self.waiting.pop_front()?;
+        self.running = Some((Some(caller), command));
+        Some(command)
+    }
+
+    pub(crate) const fn take_running(&mut self) -> Option<(Option<Caller>, AclCommand)> {
+        self.running.take()
+    }
+
+    pub(crate) fn forget(&mut self, link: LinkId) {
+        self.waiting.retain(|(caller, _)| caller.0 != link);
+        if let Some((caller, _)) = &mut self.running {
+            *caller = caller.filter(|caller| caller.0 != link);
+        }
+    }
+}
+
+/// Adds the members' reports to `history`, the oldest first. Returns the file that must replace the users, if any,
+/// with its member.
+pub(crate) fn read_reports(
+    history: &mut FileHistory,
+    members: &Members,
+    store: &Store,
+) -> Option<(NodeId, AclFile)> {
+    history.retain_members(|id| members.ids().any(|member| member == id));
+    let mut reports = Vec::from_iter(members.ids().filter_map(|member| read(store, member)));
+    reports.sort_by_key(|(report, _)| report.version);
+    let mut next = None;
+    for (report, encoded) in reports {
+        if history.on_report(report) {
+            next = AclFile::decode(&mut Fields::of(encoded)).map(|file| (report.member, file));
+        }
+    }
+    next
+}
+
+pub(crate) fn delete_reports_of_former_members(now: Now, members: &Members, replica: &mut Replica) {
+    let is_former =
+        |key: &&[u8]| key.starts_with(PREFIX) && members.ids().all(|id| key_of(id) != *key);
+    let live = replica.store.records(Db::USERS).filter(|record| record.value.is_some());
+    let keys = Vec::from_iter(live.map(|record| record.key).filter(is_former).map(Vec::from));
+    for key in keys {
+        replica.perform(now, Db::USERS, &Op::new(&key, Action::Delete));
+    }
+}
+
+/// Returns a member's report, and its encoded file, which begins with the digest.
+fn read(store: &Store, member: NodeId) -> Option<(FileReport, &[u8])> {
+    let record = store.get(Db::USERS, &key_of(member))?;
+    let mut fields = Fields::of(record.value?);
+    let (is_saved, encoded) = (fields.flag()?, fields.rest()?);
+    let digest = Fields::of(encoded).u128()?;
+    Some((FileReport { member, version: record.version, digest, is_saved }, encoded))
+}
+
+fn key_of(member: NodeId) -> Vec<u8> {
+    [PREFIX, &member.0.to_le_bytes()].concat()
+}
