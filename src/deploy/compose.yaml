@@ -37,12 +37,8 @@ services:
   # Makes the files that are missing, and ends.
   secrets:
     <<: *confined
-    # Only this service needs a shell, which the image of the nodes lacks.
-    build:
-      context: .
-      dockerfile_inline: |
-        FROM quorate
-        COPY --from=docker.io/library/busybox:1.37-musl /bin /bin
+    image: quorate
+    pull_policy: never
     network_mode: none
     healthcheck: { disable: true }
     # A new volume gets the owner that the image has at this path.

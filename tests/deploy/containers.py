@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from nodes import PATIENCE_S, run
+from nodes import DEPLOY, PATIENCE_S, run
 
 # Reserved for documentation, and no route leads out of it.
 NETWORK = "198.51.100"
@@ -123,6 +123,7 @@ class Container:
             "mount -t proc proc proc; mount -t tmpfs -o size=64m shm dev/shm; mount -t tmpfs bin usr/local/bin",
             "for file in dev/null dev/urandom; do : >$file; mount --bind /$file $file; done",
             f": >usr/local/bin/quorate; mount --bind -o ro {shlex.quote(program)} usr/local/bin/quorate",
+            f"install {shlex.quote(str(DEPLOY))}/image/* usr/local/bin",
             f"mount -o remount,bind,{'ro' if self.spec.is_read_only else 'rw'} {self.root}",
             f"exec chroot . {shlex.join(self.as_user(self.spec.command))}",
         ]

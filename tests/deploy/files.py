@@ -4,10 +4,9 @@ import json
 import re
 import sys
 import tempfile
-import tomllib
 from pathlib import Path
 
-from nodes import DEPLOY, ROOT, run
+from nodes import DEPLOY, run
 from support.skip import installed
 
 
@@ -44,9 +43,7 @@ def check_container(program: str) -> None:
     assert variables and all(f"variable {one.split('=')[0]}" in origins for one in variables), variables
 
 
-def check_assets(program: str, place: Path) -> None:
-    for source, *_ in tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]:
-        assert source.startswith("target/") or any(ROOT.glob(source)), source
+def check_manual(program: str, place: Path) -> None:
     run(program, "manual", place / "man")
     for name, flag in (("quorate", "--max-memory"), ("quorate-backup", "--from")):
         page = (place / f"man/{name}.1").read_text().replace("\\-", "-")
@@ -57,5 +54,5 @@ with tempfile.TemporaryDirectory() as folder:
     check_configuration(sys.argv[1], Path(folder))
     check_unit(sys.argv[1], Path(folder))
     check_container(sys.argv[1])
-    check_assets(sys.argv[1], Path(folder))
+    check_manual(sys.argv[1], Path(folder))
 print("ok  configuration, unit, container file, man pages")

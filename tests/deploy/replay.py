@@ -59,7 +59,7 @@ class Cluster:
         container = self.running[node] = self.platform.engine.start(self.platform.spec(node), address)
         wait(f"{node} runs", lambda: container.has_ended() or "listening" in container.log.read_text())
         assert not container.has_ended(), f"{node} has ended"
-        assert container.spec.command[0] == "quorate", "the image has no other command"
+        assert container.spec.command[0] in ("quorate", "quorate-entrypoint"), container.spec.command
         # Caches differ. At worst the node that an update stops next is the only one that knows the new address.
         nodes = self.platform.nodes
         for asker in nodes:

@@ -25,7 +25,9 @@ FILES = {
 
 def pack(binary: str, output: Path, umask: int) -> Path:
     before = os.umask(umask)
-    run("env", f"SOURCE_DATE_EPOCH={TIME}", SCRIPT, "--binary", binary, "--output", output)
+    # An empty base saves a download. The test `image` runs the real one.
+    with tempfile.TemporaryDirectory() as base:
+        run("env", f"SOURCE_DATE_EPOCH={TIME}", SCRIPT, "--binary", binary, "--output", output, "--base", base)
     os.umask(before)
     (tarball,) = output.glob("*.tar.gz")
     return tarball
@@ -53,7 +55,8 @@ def check_image(context: Path) -> None:
     root = context / "root"
     files = {str(path.relative_to(root)) for path in root.rglob("*") if path.is_file()}
     licences = {f"usr/local/share/doc/quorate/{name}" for name in LICENCES}
-    assert files == {"etc/group", "etc/passwd", "usr/local/bin/quorate", *licences}, files
+    scripts = {f"usr/local/bin/{script.name}" for script in (DEPLOY / "image").iterdir()}
+    assert files == {"etc/group", "etc/passwd", "usr/local/bin/quorate", *scripts, *licences}, files
     modes = [stat.S_IMODE((context / name).stat().st_mode) for name in ("root/tmp", "owned/data")]
     assert modes == [0o1777, 0o750], modes
     steps = [line.split() for line in (context / "Containerfile").read_text().splitlines() if line[:1].isupper()]
