@@ -21,6 +21,7 @@ mod restore;
 pub use backup::{
     Backup, Before,
     archive::{Founder, NodeArchive},
+    copy_keys,
     verify::Verify,
 };
 pub use history::{History, undo::Undo};

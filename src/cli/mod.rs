@@ -4,6 +4,7 @@
 //!
 //! | module | has |
 //! |---|---|
+//! | [`redis_server`] | Redis' command line and redis.conf, translated into a node's settings |
 //! | [`server`] | `quorate PORT` and `demo`: starting a node |
 //! | [`settings`] | a node's flags, variables and configuration file; `config` |
 //! | [`compare`], [`import`], [`standby`] | the flags for the crate [`migration`] |
@@ -33,6 +34,7 @@ mod login;
 mod logs;
 mod manual;
 mod paths;
+mod redis_server;
 mod restore;
 mod server;
 mod settings;
@@ -121,6 +123,7 @@ enum Command {
     Members(admin::members::Members),
     /// Opens a standby for writes, and makes its source the standby
     Promote(standby::PromoteFlags),
+    RedisServer(redis_server::RedisServer),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::RestoreFlags),
     /// Creates a cluster secret, which encrypts the links between nodes
@@ -170,6 +173,9 @@ fn with_own_node(cli: Cli, matches: &clap::ArgMatches, words: &[OsString]) -> Re
 /// Runs the command that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
     os::exit_on_signals()?;
+    if let Some(server) = redis_server::RedisServer::of(&Vec::from_iter(std::env::args_os())) {
+        return server.run();
+    }
     let arguments = arguments::normalize(std::env::args_os());
     let is_node =
         arguments.get(1).is_some_and(|first| !Command::has_subcommand(&first.to_string_lossy()));
@@ -221,6 +227,7 @@ fn run_subcommand(command: Command) -> Result<(), Failure> {
         Command::Manual(manual) => manual.run(command_line()),
         Command::Members(members) => members.run(),
         Command::Promote(promote) => promote.run(),
+        Command::RedisServer(server) => server.run(),
         Command::Restore(restore) => restore.run(),
         Command::Secret(secret) => secret.run(),
         Command::Shards(shards) => shards.run(),

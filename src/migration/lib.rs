@@ -5,7 +5,7 @@
 //! | folder | does | rules in `docs/internals` |
 //! |---|---|---|
 //! | `import` | copies an RDB file or a running server once, or starts one of the next two | |
-//! | `follow` | acts as a replica of the source, and writes what it receives | `following.md` |
+//! | `follow` | acts as a replica of the source, or reads its files, and writes what it receives | `following.md` |
 //! | `cut_over` | stops the source's writes, and opens the target | `cut-over.md` |
 //! | `standby` | runs those two for a standby, and changes the roles of clusters | `standby.md` |
 //! | `compare` | compares two running servers | `compare.md` |
@@ -13,6 +13,7 @@
 //! The single files are what these share: the keys, state, users and cluster of a source, and the list of what is left
 //! out. [`redis_names`] says what replaces a setting of Redis.
 
+mod append_only_file;
 mod cluster;
 mod compare;
 mod cut_over;
@@ -27,6 +28,10 @@ mod users;
 
 pub use compare::Compare;
 pub use cut_over::CutOverOptions;
-pub use follow::{Observer, source::SentinelAccess};
+pub use follow::{
+    Observer,
+    files::{Loaded, RedisFiles},
+    source::SentinelAccess,
+};
 pub use import::Import;
 pub use standby::{Demote, Feeder, Promote};

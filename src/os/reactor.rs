@@ -143,6 +143,7 @@ impl Reactor {
         let tls = Encryption::of(access.tls.as_ref(), &members)?;
         let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);
         sockets.http_port = access.access.http_port;
+        sockets.ignores_certificate_names = access.ignores_certificate_names;
         let config = node_config(&members, links_max, timing, &access, options.fsync)?;
         let limits = config.limits;
         let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));

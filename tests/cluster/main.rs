@@ -66,6 +66,7 @@ mod partial_restores;
 mod program;
 mod rdb_files;
 mod redis_crate;
+mod redis_server;
 mod replicas;
 mod resuming;
 mod retention;

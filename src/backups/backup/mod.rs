@@ -36,10 +36,11 @@ use std::{
 use base::record::{Db, hlc_ms};
 use client::{LazyOptions, Targets};
 use log::{
-    Entry,
-    backup::{self, Sizes, Writer},
+    CheckpointWriter, Entry,
+    backup::{self, Extension, Sizes, Writer},
 };
 use node::lineage;
+use os::Directory;
 use serde_json::json;
 use tool::{
     Failure,
@@ -254,6 +255,22 @@ impl Backup<'_> {
     }
 }
 
+/// Writes the keys and libraries of a stopped node as the first checkpoint of `to`, which must have no data. The
+/// checkpoint appears only when it is complete and durable.
+pub fn copy_keys(from: &Path, to: &Path) -> Result<(), Failure> {
+    let scratch = OutputFile::temporary(from)?;
+    let (replayer, read) = replay_directory(from, &scratch)?;
+    let mut directory = Directory::own(to)?;
+    let mut checkpoint =
+        CheckpointWriter::begin_restored(&mut directory, Some(Extension::FieldExpiryOrLibraries))?;
+    let push = |entry: Entry<'_>| checkpoint.push(&mut directory, entry).map_err(io::Error::other);
+    let replay =
+        (&read.strong, read.verified.owner.map_or(0, |owner| owner.slots), read.has_lost());
+    write_replayed(&from.display().to_string(), replayer, replay, &scratch, push)?;
+    checkpoint.finish(&mut directory)?;
+    Ok(())
+}
+
 fn replay_directory<'a>(
     dir: &Path,
     output: &'a OutputFile,
@@ -291,7 +308,7 @@ fn completeness(dir: &Path, read: &DirectoryScan) -> String {
     let node = format!("this node {end}{written}");
     let others = verified.home.as_ref().map_or(0, |home| home.others());
     let part = read.part().map(|part| format!("only a part of the cluster: {part}\n"));
-    let names = os::Directory::open_read_only(dir).and_then(|mut dir| log::Disk::names(&mut dir));
+    let names = Directory::open_read_only(dir).and_then(|mut dir| log::Disk::names(&mut dir));
     if names.is_ok_and(|names| log::archive::is_archive(&names)) {
         let last = last_written_ms(dir).map_or(0, ago);
         return format!(

@@ -74,7 +74,7 @@ pub(super) fn explain(text: &str) -> Option<String> {
     }
     let mut lines = vec![
         "is a redis.conf, but quorate reads TOML, with lines like fsync = \"always\". \
-         In place of its directives:"
+         `quorate redis-server FILE` takes it as it is. In place of its directives:"
             .to_owned(),
     ];
     let rows = known.into_iter().map(|(name, advice)| [format!("  {name}"), advice]);

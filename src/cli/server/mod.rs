@@ -27,27 +27,50 @@ use super::{
 };
 use membership::{MembershipOptions, listed_by_peers};
 
+/// How far the start of a node has come.
+pub(super) enum Stage {
+    /// It has its ports, and has not opened its data directory.
+    Listening,
+    Ready,
+}
+
+type OnStage<'a> = &'a mut dyn FnMut(Stage) -> Result<(), Failure>;
+
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
     os::defer_sighup()?;
-    let loaded = LoadedSettings::load(arguments)?;
+    run_with(arguments, LoadedSettings::load(arguments)?, &mut |_| Ok(()))
+}
+
+/// Runs a node whose settings have been loaded from `arguments`.
+pub(super) fn run_with(
+    arguments: &[OsString],
+    loaded: LoadedSettings,
+    on_stage: OnStage<'_>,
+) -> Result<(), Failure> {
     let (logs, _flushes_when_dropped) = Logs::start(&loaded.flags.logs)?;
     let logs_elsewhere = loaded.flags.logs.bypasses_stderr();
-    serve(arguments, loaded, logs).inspect_err(|failure| {
+    serve(arguments, loaded, logs, on_stage).inspect_err(|failure| {
         if logs_elsewhere {
             tracing::error!("{failure}");
         }
     })
 }
 
-fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(), Failure> {
+fn serve(
+    arguments: &[OsString],
+    loaded: LoadedSettings,
+    logs: Logs,
+    on_stage: OnStage<'_>,
+) -> Result<(), Failure> {
     loaded.warn_of_mistakes();
     let Flags { node, network, .. } = &loaded.flags;
     let (config, mut access) = network.resolve(node, &loaded.flags.standby)?;
     let initial_members = config.initial_members().filter(|_| node.join.is_empty());
     let listed = initial_members
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
-    let mut listeners = Listeners::bind(config.port(), config.listen())?;
+    let bind = if network.redis.skips_localhost { Listeners::bind_only } else { Listeners::bind };
+    let mut listeners = bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
     loaded.flags.add_client_ports(&config, port, &mut access)?;
     let (from_flags, mut options, advertises) =
@@ -80,6 +103,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     access.access.http_ip = http.as_ref().map(SocketAddr::ip);
     let pages =
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
+    on_stage(Stage::Listening)?;
     let alone = members.len() == 1;
     let first = connect_hint(port, &access);
     let tls = access.tls.clone();
@@ -101,6 +125,7 @@ fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(
     reactor.catch_signals(Some(Box::new(LiveSettings::new(arguments, loaded, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
     print(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
+    on_stage(Stage::Ready)?;
     Ok(reactor.run()?)
 }
 

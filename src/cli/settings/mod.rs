@@ -46,7 +46,7 @@ pub(super) fn usage_error(error: clap::Error) -> Failure {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let (flag, value) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidValue));
     if flag == "<PORT>" && (value.ends_with(".conf") || value.ends_with(".toml")) {
-        let advice = "settings are read from a TOML file with --config FILE";
+        let advice = "settings are read from a TOML file with --config FILE, or by `quorate redis-server FILE`";
         return Failure::Refused(format!("{value:?} is neither a command nor a port; {advice}"));
     }
     let advice = match flag.trim_start_matches('-') {
@@ -74,7 +74,7 @@ impl LoadedSettings {
     }
 
     /// Like `load`, with a fallback `port` for when no setting names one.
-    fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
+    pub(super) fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
         let command = Flags::add_to(Command::new("quorate")).no_binary_name(true);
         // Ignore errors in this first pass: an argument that a flag requires may come from a variable or the file.
         let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
@@ -121,6 +121,13 @@ impl LoadedSettings {
         let matches = command.clone().try_get_matches_from(words);
         let flags = matches.and_then(|matches| Flags::from_arg_matches(&matches));
         Ok(Self { flags: flags.map_err(|error| error_with_origin(error, &all))?, all })
+    }
+
+    /// Whether a flag, a variable or the file has given this setting a value, or turned this switch on.
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        self.all
+            .iter()
+            .any(|it| it.name == name && it.origin != Origin::Default && it.value != "false")
     }
 
     /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other

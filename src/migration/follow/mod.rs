@@ -11,6 +11,7 @@ mod checks;
 mod commands;
 mod copy;
 mod deletions;
+pub(crate) mod files;
 mod halt;
 pub(crate) mod link;
 mod loss;

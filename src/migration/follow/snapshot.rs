@@ -100,7 +100,7 @@ impl Snapshot<'_, '_> {
         Ok((db, self.library_commands(&libraries, too_large)?))
     }
 
-    fn take(&mut self, key: &Key<'_>) -> Result<(), Halt> {
+    pub(super) fn take(&mut self, key: &Key<'_>) -> Result<(), Halt> {
         let leave_out = |reason: &str| Ok(self.report.leave_out(reason, key.db, key.name)?);
         let Some(db) = self.selection.destination(key.db).map_err(Halt::refused)? else {
             return leave_out(&format!("database {} not in --db", key.db));
@@ -158,7 +158,11 @@ impl Snapshot<'_, '_> {
         }
     }
 
-    fn library_commands(&self, codes: &rdb::Strings, too_large: u64) -> Result<Vec<u8>, Halt> {
+    pub(super) fn library_commands(
+        &self,
+        codes: &rdb::Strings,
+        too_large: u64,
+    ) -> Result<Vec<u8>, Halt> {
         let mut commands = Vec::new();
         let count = codes.len() as u64 + too_large;
         if count == 0 {

@@ -1,6 +1,6 @@
 //! Detects, from the files next to an RDB file, whether append-only files contain later writes.
 //!
-//! Append-only files are never read: they hold commands for all data types, which only Redis can replay.
+//! The import does not read append-only files: their commands can only be replayed into empty databases.
 
 use std::{
     fs,

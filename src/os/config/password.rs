@@ -1,4 +1,4 @@
-//! The password of a user, read from a file.
+//! The password of a user, and its file.
 
 use std::{fmt, path::Path};
 
@@ -14,6 +14,10 @@ const SECRET: (&str, usize) = ("quorate-", 80);
 pub struct Password(String);
 
 impl Password {
+    pub fn new(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+
     /// Reads a file that holds only the password, on one line. Warns if there is white space around it.
     ///
     /// # Errors

@@ -106,17 +106,7 @@ impl Listeners {
         let first = Listener::bind(SocketAddr::new(v4.into(), port))?;
         let port = first.address.port();
         let mut listeners = vec![first];
-        let mut more = more.to_vec();
-        more.sort_by_key(|address| !address.ip().is_unspecified());
-        for address in more {
-            let own_port = if address.port() == 0 { port } else { address.port() };
-            let address = SocketAddr::new(address.ip(), own_port);
-            let has =
-                |other: &Listener| other.address.port() == own_port && other.covers(address.ip());
-            if !listeners.iter().any(has) {
-                listeners.push(Listener::bind(address)?);
-            }
-        }
+        bind_more(&mut listeners, port, more)?;
         if !all_v6 && !listeners.iter().any(|listener| listener.address.ip() == Ipv6Addr::LOCALHOST)
         {
             match Listener::bind(SocketAddr::new(Ipv6Addr::LOCALHOST.into(), port)) {
@@ -125,6 +115,20 @@ impl Listeners {
                 Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
             }
         }
+        Self::new(listeners, port)
+    }
+
+    /// Like [`Listeners::bind`], but only on `addresses`, of which there may be none. `port` must not be 0.
+    ///
+    /// # Errors
+    /// If an address can't be listened on.
+    pub fn bind_only(port: u16, addresses: &[SocketAddr]) -> Result<Self, BindError> {
+        let mut listeners = Vec::new();
+        bind_more(&mut listeners, port, addresses)?;
+        Self::new(listeners, port)
+    }
+
+    fn new(listeners: Vec<Listener>, port: u16) -> Result<Self, BindError> {
         // Each address may also get a sentinel port and a cluster port. HTTP and the Unix socket take one each.
         let most = (LISTENERS_MAX - 2) / 3;
         if let Some(Listener { address, .. }) = listeners.get(most) {
@@ -285,6 +289,25 @@ impl Listeners {
         let waiting = self.listeners.iter().any(|listener| listener.ready);
         waiting.then(|| self.paused_until.unwrap_or(Instant::ZERO))
     }
+}
+
+/// Adds a listener for each address that none covers yet.
+fn bind_more(
+    listeners: &mut Vec<Listener>,
+    port: u16,
+    more: &[SocketAddr],
+) -> Result<(), BindError> {
+    let mut more = more.to_vec();
+    more.sort_by_key(|address| !address.ip().is_unspecified());
+    for address in more {
+        let own_port = if address.port() == 0 { port } else { address.port() };
+        let address = SocketAddr::new(address.ip(), own_port);
+        let has = |other: &Listener| other.address.port() == own_port && other.covers(address.ip());
+        if !listeners.iter().any(has) {
+            listeners.push(Listener::bind(address)?);
+        }
+    }
+    Ok(())
 }
 
 /// Makes the system probe a connection after `seconds` of silence, and close it after twice that time. 0 turns that

@@ -19,6 +19,8 @@ pub struct AccessOptions {
     pub resets_default_user: bool,
     /// The TLS options. With TLS, a node must prove that it is a member ([`Access::members_prove`]).
     pub tls: Option<TlsOptions>,
+    /// Whether a client's certificate is only verified, and does not log it in as a user.
+    pub ignores_certificate_names: bool,
     /// The options of the Sentinel port. The listeners must include that port.
     pub sentinel: Option<SentinelOptions>,
     /// The options of the cluster port. The listeners must include that port.
@@ -74,8 +76,8 @@ impl AccessOptions {
     /// Returns the access settings that the node needs, including those that TLS implies.
     pub(crate) fn of_node(&self) -> Access {
         let members_prove = self.access.members_prove || self.tls.is_some();
-        let asks_certificates =
-            self.tls.as_ref().is_some_and(TlsOptions::requests_client_certificates);
+        let asks_certificates = !self.ignores_certificate_names
+            && self.tls.as_ref().is_some_and(TlsOptions::requests_client_certificates);
         Access { members_prove, asks_certificates, ..self.access }
     }
 }

@@ -22,6 +22,7 @@ use tool::Failure;
 use crate::cli::{logs::LogFlags, paths};
 use cluster::ClusterFlags;
 use network::NetworkFlags;
+pub(crate) use network::RedisAccess;
 use node::NodeFlags;
 use sentinel::SentinelFlags;
 use standby::StandbyFlags;

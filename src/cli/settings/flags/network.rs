@@ -72,6 +72,23 @@ pub(crate) struct NetworkFlags {
 
     #[command(flatten)]
     tls: TlsFlags,
+
+    #[arg(skip)]
+    pub(crate) redis: RedisAccess,
+}
+
+/// What a redis.conf can say about access, and no flag can.
+#[derive(Debug, Default)]
+pub(crate) struct RedisAccess {
+    /// The value of `requirepass`.
+    pub(crate) password: Option<Password>,
+    /// Whether the node listens only on the addresses of `--listen`.
+    pub(crate) skips_localhost: bool,
+    /// Whether other nodes are refused unless TLS proves that they are members. The node may then listen anywhere,
+    /// because it also refuses clients on other machines for as long as they would need no password.
+    pub(crate) refuses_plain_nodes: bool,
+    /// See [`AccessOptions::ignores_certificate_names`].
+    pub(crate) ignores_certificate_names: bool,
 }
 
 impl NetworkFlags {
@@ -98,9 +115,11 @@ impl NetworkFlags {
         let users = self.users(password.is_some()).map_err(Failure::Refused)?;
         warn_of_password_variable(password.as_ref());
         let tls = self.tls.options()?;
+        let members_prove = self.redis.refuses_plain_nodes;
         let protection = Protection {
-            members: tls.is_some(),
-            clients: password.is_some()
+            members: tls.is_some() || members_prove,
+            clients: self.redis.refuses_plain_nodes
+                || password.is_some()
                 || (users.as_ref().is_some_and(DeclaredUsers::require_login)
                     && standby.source()?.is_none())
                 || tls.as_ref().is_some_and(TlsOptions::requests_client_certificates),
@@ -113,7 +132,8 @@ impl NetworkFlags {
         if self.trust_network {
             warn!("--trust-network: anyone who can reach this node can read and change all data");
         }
-        let access = Access { trusts_network: self.trust_network, ..Access::default() };
+        let access =
+            Access { members_prove, trusts_network: self.trust_network, ..Access::default() };
         let resets_default_user = node.reset_default_user;
         Ok((
             config,
@@ -124,6 +144,7 @@ impl NetworkFlags {
                 users,
                 resets_default_user,
                 tls,
+                ignores_certificate_names: self.redis.ignores_certificate_names,
                 sentinel: None,
                 cluster: None,
                 unix_socket: None,
@@ -133,7 +154,7 @@ impl NetworkFlags {
 
     pub(crate) fn password(&self) -> Result<Option<Password>, Failure> {
         let password = self.password_file.as_deref().map(Password::read).transpose();
-        password.map_err(Failure::refused)
+        Ok(password.map_err(Failure::refused)?.or_else(|| self.redis.password.clone()))
     }
 
     fn users(&self, has_password: bool) -> Result<Option<DeclaredUsers>, String> {
@@ -259,6 +280,7 @@ mod tests {
             acl_file: None,
             user_lines: None,
             http: None,
+            redis: RedisAccess::default(),
             tls,
         };
         network.own_address(9000, &addresses, &peers).map_err(|failure| failure.to_string())

@@ -11,7 +11,7 @@ use crate::{
     tls::{Link, LinkError, NO_TLS, TLS_BYTE, Tls},
 };
 use base::record::NodeId;
-use node::{LinkId, wire::PEER_BYTE};
+use node::{LinkId, Proof, wire::PEER_BYTE};
 
 /// Maximum size of one read during a handshake. Data that follows the handshake in the same read must fit into a
 /// buffer.
@@ -116,7 +116,8 @@ impl Sockets {
         if opens {
             socket.unread = true;
             encryption.handshakes.end(link);
-            return Read::Encrypted(proof);
+            let counts = |proof: &Proof| *proof == Proof::Member || !self.ignores_certificate_names;
+            return Read::Encrypted(proof.filter(counts));
         }
         if !encryption.plain.is_empty() {
             socket.unread |= ended || has_rest;

@@ -71,6 +71,8 @@ pub(crate) struct Sockets {
     warnings: WarningLimiter,
     /// The HTTP port. Connections to it are never encrypted.
     pub(crate) http_port: Option<u16>,
+    /// See [`crate::AccessOptions::ignores_certificate_names`].
+    pub(crate) ignores_certificate_names: bool,
     /// When this turn began.
     now: Instant,
     scratch: Box<[u8]>,
@@ -127,6 +129,7 @@ impl Sockets {
             keepalive: None,
             warnings: WarningLimiter::default(),
             http_port: None,
+            ignores_certificate_names: false,
             now: Instant::ZERO,
             scratch: vec![0; SCRATCH_SIZE].into_boxed_slice(),
         }

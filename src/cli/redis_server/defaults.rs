@@ -1,0 +1,109 @@
+//! Adds Redis' defaults for all that no directive, variable or `--config` file has set.
+
+use std::ffi::OsString;
+
+use log::Home;
+use os::Directory;
+use tool::Failure;
+
+use super::{
+    storage::Storage,
+    translation::{DEFAULT_BIND, DEFAULT_PORT, Translation, hosts},
+};
+use crate::cli::settings::{LoadedSettings, flags::RedisAccess};
+
+/// The settings with which a node has data that others depend on, whatever `save` says.
+const PERSISTENT: [&str; 4] = ["archive", "join", "peers", "standby-of"];
+/// The settings with which a node may accept other nodes from the network.
+const OPEN_TO_NODES: [&str; 3] = ["secret-file", "tls-cert", "trust-network"];
+
+/// Returns the node's arguments, the settings that they lead to, and its data directory.
+pub(super) fn complete(
+    plan: &mut Translation,
+) -> Result<(Vec<OsString>, LoadedSettings, Storage), Failure> {
+    let given = LoadedSettings::with_port(&arguments(plan), Some(&DEFAULT_PORT.to_string()))?;
+    if plan.password.is_some() && given.is_set("password-file") {
+        return Err(Failure::refused("requirepass and password-file are both set; remove one"));
+    }
+    let (port, storage) = (given.flags.node.port, storage(plan, &given)?);
+    let home = Directory::open_read_only(&storage.path).ok().and_then(|mut it| Home::read(&mut it));
+    let is_alone = !given.is_set("peers")
+        && !given.is_set("join")
+        && home.as_ref().is_none_or(|it| it.others() == 0);
+    let has_login = plan.password.is_some() || given.is_set("password-file");
+    let has_users = plan.users.is_some() || given.is_set("acl-file");
+    // In a cluster, trust-network also lets anybody pose as a member, which would bypass the users.
+    let trusts_network = !plan.is_protected && !has_login && (is_alone || !has_users);
+    let is_open = is_alone || trusts_network || OPEN_TO_NODES.iter().any(|name| given.is_set(name));
+    let mut listen = plan
+        .bind
+        .clone()
+        .unwrap_or_else(|| hosts(if is_open { DEFAULT_BIND } else { "localhost" }));
+    if listen.is_empty() && !is_alone {
+        return Err(Failure::refused(
+            "a member of a cluster needs a TCP port; change port 0 or bind",
+        ));
+    }
+    if let Some(second) = plan.second_port {
+        if given.is_set("listen") {
+            return Err(Failure::refused(
+                "with both port and tls-port, use bind in place of listen",
+            ));
+        }
+        listen.extend(listen.clone().iter().map(|host| format!("{host}:{second}")));
+    }
+    let own = format!("localhost:{port}");
+    let has_new_port =
+        home.is_some_and(|it| it.name().starts_with("localhost:") && it.name() != own);
+    for (applies, name, value) in [
+        (true, "data", &*storage.path.to_string_lossy()),
+        (true, "strong-databases", "auto"),
+        (true, "max-memory-databases", "0,1,2"),
+        (true, "extended-redis-compatibility", "yes"),
+        (!listen.is_empty(), "listen", &listen.join(",")),
+        (is_alone, "fsync", "everysec"),
+        (is_alone && has_new_port, "advertise", &own),
+        (storage.is_temporary(), "keep-history", "0"),
+        (plan.daemonizes, "log-file", "/dev/null"),
+    ] {
+        if applies && !given.is_set(name) {
+            plan.settings.insert(name.to_owned(), Some(value.to_owned()));
+        }
+    }
+    if trusts_network {
+        plan.settings.insert("trust-network".to_owned(), None);
+    }
+    plan.port = Some(port);
+    let arguments = arguments(plan);
+    let mut loaded = LoadedSettings::load(&arguments)?;
+    loaded.flags.network.user_lines = plan.users.take();
+    loaded.flags.network.redis = RedisAccess {
+        password: plan.password.take(),
+        skips_localhost: is_alone && !given.is_set("listen") && port != 0,
+        refuses_plain_nodes: is_alone && !given.is_set("trust-network"),
+        ignores_certificate_names: plan.ignores_certificate_names,
+    };
+    Ok((arguments, loaded, storage))
+}
+
+fn storage(plan: &mut Translation, given: &LoadedSettings) -> Result<Storage, Failure> {
+    let (port, files) = (given.flags.node.port, &plan.files);
+    if given.is_set("data") {
+        return Storage::at(given.flags.node.directory(port), port);
+    }
+    if !plan.persists && !PERSISTENT.iter().any(|name| given.is_set(name)) {
+        if files.find().is_none() && !Storage::exists(files, port) {
+            return Storage::temporary(&files.dir, port);
+        }
+        plan.warnings.push("dir has data, so writes are kept although save is off".to_owned());
+    }
+    Storage::in_dir(files, port, &mut plan.warnings)
+}
+
+fn arguments(plan: &Translation) -> Vec<OsString> {
+    let flags = plan.settings.iter().map(|(name, value)| match value {
+        Some(value) => format!("--{name}={value}"),
+        None => format!("--{name}"),
+    });
+    plan.port.iter().map(u16::to_string).chain(flags).map(OsString::from).collect()
+}

@@ -1,0 +1,136 @@
+//! What becomes of each directive of Redis 6.2 to 8.8 and of Valkey 9.1.
+
+use data::command::{parameters::SETTINGS, tuning::ignored_parameters};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It only tunes Redis, or belongs to a feature that another directive must turn on.
+    Ignored,
+    /// It has the meaning of our setting with this name.
+    Setting(&'static str),
+    /// The translation has a rule for it.
+    Translated,
+    /// It stops the start, unless it has the value that turns it off.
+    Unsupported { off: Option<&'static str>, advice: &'static str },
+}
+
+/// The directives that take several words. Redis also accepts these in one quoted word.
+pub(super) const LISTS: &str = "bind client-output-buffer-limit cluster-slot-stats-enabled \
+    latency-tracking-info-percentiles oom-score-adj-values rdma-bind replicaof save shutdown-on-sigint \
+    shutdown-on-sigterm slaveof";
+
+/// The ignored directives, besides the [`ignored_parameters`] of CONFIG.
+const IGNORED: &str = "\
+    active-defrag-cycle-us activedefrag always-show-logo aof-disable-auto-gc aof-load-broken \
+    aof-load-broken-max-size aof-load-corrupt-tail-max-size aof-rewrite-cpulist aof-timestamp-enabled \
+    aof_rewrite_cpulist array-slice-size array-sparse-kmax array-sparse-kmin availability-zone bgsave-cpulist \
+    bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist cluster-allow-pubsubshard-when-down \
+    cluster-allow-reads-when-down cluster-allow-replica-migration cluster-announce-bus-port \
+    cluster-announce-client-ipv4 cluster-announce-client-ipv6 cluster-announce-client-port \
+    cluster-announce-client-tls-port cluster-announce-hostname cluster-announce-human-nodename cluster-announce-ip \
+    cluster-announce-port cluster-announce-tls-port cluster-blacklist-ttl cluster-compatibility-sample-ratio \
+    cluster-config-file cluster-config-save-behavior cluster-databases cluster-link-sendbuf-limit \
+    cluster-manual-failover-timeout cluster-message-gossip-perc cluster-migration-barrier cluster-node-timeout \
+    cluster-ping-interval cluster-preferred-endpoint-type cluster-replica-no-failover \
+    cluster-replica-validity-factor cluster-require-full-coverage cluster-slave-no-failover \
+    cluster-slave-validity-factor cluster-slot-migration-handoff-max-lag-bytes cluster-slot-migration-log-max-len \
+    cluster-slot-migration-max-archived-tasks cluster-slot-migration-sync-buffer-drain-timeout \
+    cluster-slot-migration-write-pause-timeout cluster-slot-stats-enabled commandlog-large-reply-max-len \
+    commandlog-large-request-max-len commandlog-reply-larger-than commandlog-request-larger-than crash-log-enabled \
+    crash-memcheck-enabled debug-context disable-thp dual-channel-replication-enabled enable-debug-assert \
+    enable-debug-command enable-module-command enable-protected-configs events-per-io-thread hash-seed \
+    hide-user-data-from-log ignore-warnings io-threads io-threads-always-active io-threads-do-reads key-load-delay \
+    key-memory-histograms latency-tracking-info-percentiles lazyexpire-nested-arbitrary-keys \
+    list-max-ziplist-entries list-max-ziplist-value loading-process-events-interval-bytes locale-collate \
+    log-timestamp-format lookahead lua-enable-deprecated-api lua-enable-insecure-api lua-replicate-commands \
+    masterauth masteruser max-new-connections-per-cycle max-new-tls-connections-per-cycle \
+    min-io-threads-avoid-copy-reply min-replicas-max-lag min-slaves-max-lag min-string-size-avoid-copy-reply \
+    min-string-size-avoid-copy-reply-threaded mptcp oom-score-adj oom-score-adj-values prefetch-batch-max-size \
+    primaryauth primaryuser proc-title-template propagation-error-behavior rdb-del-sync-files rdb-key-save-delay \
+    rdb-version-check rdbchecksum rdma-bind rdma-completion-vector rdma-rx-size repl-diskless-load repl-mptcp \
+    repl-rdb-channel replica-announce-ip replica-announce-port replica-announced replica-full-sync-buffer-limit \
+    replica-ignore-disk-write-errors sanitize-dump-payload server-cpulist server_cpulist set-proc-title \
+    shutdown-on-sigint shutdown-on-sigterm shutdown-timeout slave-announce-ip slave-announce-port \
+    slot-migration-max-failover-repl-bytes slowlog-entry-max-argc slowlog-entry-max-string-len socket-mark-id \
+    stop-writes-on-bgsave-error stream-idmp-duration stream-idmp-maxsize syslog-enabled syslog-facility syslog-ident \
+    tcp-backlog tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file \
+    tls-client-key-file-pass tls-cluster tls-dh-params-file tls-prefer-server-ciphers tls-replication \
+    tls-session-cache-size tls-session-cache-timeout tls-session-caching use-exit-on-panic \
+    vset-force-single-threaded-execution watchdog-period";
+
+pub(super) fn is_in(names: &str, name: &str) -> bool {
+    names.split(' ').any(|known| known == name)
+}
+
+pub(super) fn kind_of(name: &str) -> Option<Kind> {
+    use Kind::{Ignored, Setting, Translated};
+    Some(match name {
+        "aclfile" => Setting("acl-file"),
+        "appendfsync" => Setting("fsync"),
+        "commandlog-execution-slower-than" => Setting("slowlog-log-slower-than"),
+        "commandlog-slow-execution-max-len" => Setting("slowlog-max-len"),
+        "logfile" => Setting("log-file"),
+        "loglevel" => Setting("log"),
+        "notify-keyspace-events" => Setting("notify-keyspace-events"),
+        "unixsocket" => Setting("unix-socket"),
+        "unixsocketperm" => Setting("unix-socket-perm"),
+
+        "aof-load-truncated"
+        | "appenddirname"
+        | "appendfilename"
+        | "appendonly"
+        | "bind"
+        | "daemonize"
+        | "databases"
+        | "dbfilename"
+        | "pidfile"
+        | "port"
+        | "protected-mode"
+        | "requirepass"
+        | "save"
+        | "supervised"
+        | "tls-auth-clients"
+        | "tls-auth-clients-user"
+        | "tls-ca-cert-dir"
+        | "tls-ca-cert-file"
+        | "tls-cert-file"
+        | "tls-key-file"
+        | "tls-key-file-pass"
+        | "tls-port"
+        | "tls-protocols"
+        | "user" => Translated,
+
+        _ if is_in(IGNORED, name) || ignored_parameters().any(|(known, _)| known == name) => {
+            Ignored
+        }
+        _ => match SETTINGS.iter().find(|spec| spec.name == name) {
+            Some(spec) => Setting(spec.flag),
+            None => unsupported(name)?,
+        },
+    })
+}
+
+fn unsupported(name: &str) -> Option<Kind> {
+    let (off, advice) = match name {
+        "acl-pubsub-default" => (Some("resetchannels"), "give each user the rule allchannels"),
+        "cluster-enabled" => {
+            (Some("no"), "use peers, and cluster-port for clients in cluster mode")
+        }
+        "gopher-enabled" => (Some("no"), "there is no Gopher server"),
+        "import-mode" => (Some("no"), "use `quorate import --follow`"),
+        "loadmodule" => (None, "there are no modules"),
+        "min-replicas-to-write" | "min-slaves-to-write" => {
+            (Some("0"), "with peers, every write waits for a majority")
+        }
+        "rdma-port" => (Some("0"), "use TCP"),
+        "rename-command" => (None, "deny the command in a user's rules, as with -flushall"),
+        "replicaof" | "slaveof" => (
+            Some("no one"),
+            "use join to add a member, or `quorate import --follow` to copy a Redis",
+        ),
+        "sentinel" => (None, "give the nodes a sentinel-port"),
+        "unixsocketgroup" => (Some(""), "give the socket's folder that group and the setgid bit"),
+        _ => return None,
+    };
+    Some(Kind::Unsupported { off, advice })
+}

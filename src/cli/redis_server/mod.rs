@@ -1,0 +1,159 @@
+//! `quorate redis-server`, or this program under that name: starts a node from Redis' command line and redis.conf.
+//!
+//! ```text
+//!   arguments, files -> input -> translation -> defaults -> the flags of `quorate PORT`
+//! ```
+//! The node does not know how it was started. `docs/operate/redis-server.md` has the rules.
+
+mod defaults;
+mod directives;
+mod first_start;
+mod input;
+mod process;
+mod storage;
+mod translation;
+mod words;
+
+use std::{ffi::OsString, io::ErrorKind, path::Path};
+
+use clap::{Args, Command};
+use data::command::about::REDIS_VERSION;
+use tool::{
+    Failure,
+    output::{escape_controls, print},
+};
+use tracing::{info, warn};
+
+use super::{
+    server::{self, Stage},
+    settings::Flags,
+};
+use input::Input;
+use process::{PidFile, READY};
+use translation::{Translation, flag_of, translate};
+
+const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
+/// Maximum number of problems that are listed. A file with more is hardly a redis.conf.
+const PROBLEMS_MAX: usize = 100;
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate redis-server                                 port 6379; imports ./dump.rdb once
+  quorate redis-server /etc/redis/redis.conf           a file; - reads standard input
+  quorate redis-server --port 7777 --save ''           keep nothing, as for tests
+  quorate redis-server redis.conf --http 9121          with a setting of quorate's own
+
+A link to this program with the name redis-server or valkey-server does the same. Directives that
+only tune Redis are ignored. One that matters and can't be honoured stops the start.";
+
+/// Runs a node from the command line and redis.conf of Redis
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct RedisServer {
+    /// A redis.conf, then directives like --port 6379
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+impl RedisServer {
+    /// Recognises the command line, before any of it is parsed by our rules.
+    pub(super) fn of(command_line: &[OsString]) -> Option<Self> {
+        let is_named = |program| NAMES.iter().any(|name| Path::new(program).ends_with(name));
+        let arguments = match command_line {
+            [_, command, rest @ ..] if command == NAMES[0] => rest,
+            [program, rest @ ..] if is_named(program) => rest,
+            _ => return None,
+        };
+        Some(Self { arguments: arguments.to_vec() })
+    }
+
+    pub(super) fn run(self) -> Result<(), Failure> {
+        let arguments: Result<Vec<_>, _> =
+            self.arguments.into_iter().map(OsString::into_string).collect();
+        let arguments = arguments.map_err(|_| Failure::refused("an argument is not UTF-8"))?;
+        match arguments.first().map(String::as_str) {
+            Some("--help" | "-h") => {
+                let mut command = Self::augment_args(Command::new("quorate redis-server"));
+                print(format_args!("{}", command.render_help()));
+            }
+            Some("--version" | "-v") => print(format_args!(
+                "Redis server v={REDIS_VERSION} sha=00000000:0 malloc=mimalloc bits={} build=quorate\n",
+                usize::BITS
+            )),
+            _ => return start(&arguments),
+        }
+        Ok(())
+    }
+}
+
+fn start(arguments: &[String]) -> Result<(), Failure> {
+    os::defer_sighup()?;
+    let (input, plan) = read(arguments)?;
+    if plan.daemonizes && !process::detach_if_daemon() {
+        return process::start_daemon(&input.to_text());
+    }
+    serve(plan).inspect_err(|failure| {
+        // Fixtures look for these words on stdout.
+        if let Failure::Bind(bind) = failure
+            && bind.error.kind() == ErrorKind::AddrInUse
+        {
+            print(format_args!("{}: Address already in use\n", bind.address));
+        }
+    })
+}
+
+fn read(arguments: &[String]) -> Result<(Input, Translation), Failure> {
+    let flags = Flags::add_to(Command::new("quorate"));
+    let is_switch =
+        |name: &str| flag_of(&flags, name).is_some_and(|it| !it.get_action().takes_values());
+    let input = Input::read(arguments, &is_switch);
+    let plan = translate(&input, &flags).map_err(|problems| {
+        let mut lines = Vec::from_iter(problems.iter().take(PROBLEMS_MAX).map(escape_controls));
+        if problems.len() > PROBLEMS_MAX {
+            lines.push(format!("and {} more", problems.len() - PROBLEMS_MAX));
+        }
+        Failure::Refused(format!("can't start with this configuration:\n  {}", lines.join("\n  ")))
+    })?;
+    Ok((input, plan))
+}
+
+fn serve(mut plan: Translation) -> Result<(), Failure> {
+    // Declared first, so that the file goes only when the next server can have the data directory.
+    let mut pid_file = Vec::new();
+    let (arguments, loaded, storage) = defaults::complete(&mut plan)?;
+    let is_filled_otherwise =
+        ["join", "peers", "restore-if-empty", "standby-of"].iter().any(|name| loaded.is_set(name));
+    let logs_to_file = loaded.is_set("log-file");
+    let transport = match (loaded.is_set("listen"), loaded.is_set("tls-only")) {
+        (false, _) => "unix",
+        (true, false) => "tcp",
+        (true, true) => "tls",
+    };
+    server::run_with(&arguments, loaded, &mut |stage| match stage {
+        // No earlier: while the port is taken, Redis may still be writing its files.
+        Stage::Listening => {
+            pid_file.extend(plan.pid_file.as_deref().and_then(PidFile::write));
+            if !plan.ignored.is_empty() {
+                let names = Vec::from_iter(plan.ignored.iter().map(String::as_str));
+                info!("ignored, because they only tune Redis: {}", names.join(", "));
+            }
+            plan.warnings.iter().for_each(|text| warn!("{text}"));
+            first_start::import(&plan.files, &storage.path, is_filled_otherwise)
+        }
+        Stage::Ready => {
+            if storage.is_temporary() {
+                print(format_args!(
+                    "temporary  the data is deleted at the end, because save is off\n"
+                ));
+            }
+            if logs_to_file {
+                info!("{READY} {transport}");
+            }
+            print(format_args!("{}:M * {READY} {transport}\n", std::process::id()));
+            Ok(())
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,284 @@
+//! quorate in place of `redis-server`: its defaults, its data, and the first import.
+
+use std::{
+    fs, net::TcpListener, os::unix::process::CommandExt as _, path::PathBuf, process::Command,
+};
+
+use tempfile::TempDir;
+
+use super::common::{
+    Client, Process, free_ports, installed, private_file, program_in, quorate, run_with_input,
+    wait_until,
+};
+
+/// A folder and a port for servers.
+struct Place {
+    folder: TempDir,
+    port: u16,
+}
+
+impl Place {
+    fn new() -> Self {
+        Self { folder: tempfile::tempdir().expect("a place for tests"), port: free_ports(1)[0] }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) -> String {
+        private_file(self.folder.path(), name, text)
+    }
+
+    fn entries(&self) -> usize {
+        fs::read_dir(&self.folder).expect("a folder").count()
+    }
+
+    fn spawn_program(&self, program: &str, flags: &str) -> Process {
+        let mut command = Command::new(program);
+        command.arg0("redis-server").current_dir(&self.folder).env("TMPDIR", self.folder.path());
+        command.args(format!("--bind 127.0.0.1 --port {} {flags}", self.port).split_whitespace());
+        Process::spawn(command)
+    }
+
+    fn spawn(&self, flags: &str) -> Process {
+        self.spawn_program(env!("CARGO_BIN_EXE_quorate"), flags)
+    }
+
+    fn start(&self, flags: &str) -> Process {
+        ready(self.spawn(flags))
+    }
+
+    fn expect_refusal(&self, flags: &str, why: &str) {
+        let mut server = self.spawn(flags);
+        assert_eq!(server.wait().code(), Some(2));
+        wait_until(why, || server.logged().contains(why));
+    }
+
+    /// Sends requests that are separated by semicolons, and returns the replies in the same form.
+    fn ask(&self, requests: &str) -> String {
+        let mut client = Client::connect(self.port);
+        Vec::from_iter(requests.split("; ").map(|request| client.ask(request))).join("; ")
+    }
+
+    fn redis_cli(&self, flags: &str, input: &str) -> String {
+        let flags = format!("-p {} {flags}", self.port);
+        run_with_input("redis-cli", &Vec::from_iter(flags.split_whitespace()), input.as_bytes())
+    }
+}
+
+fn ready(server: Process) -> Process {
+    wait_until("the ready line", || server.printed().contains("* Ready to accept connections"));
+    server
+}
+
+fn stop(mut server: Process) {
+    server.signal("TERM");
+    assert!(server.wait().success());
+}
+
+fn append_only(requests: &str) -> String {
+    let mut bytes = Vec::new();
+    requests
+        .split("; ")
+        .for_each(|it| client::append_request(&Vec::from_iter(it.split(' ')), &mut bytes));
+    String::from_utf8(bytes).expect("text")
+}
+
+#[test]
+fn without_save_nothing_is_kept() {
+    let place = Place::new();
+    for signal in ["KILL", "INT"] {
+        let mut server = place.start("--save --hz 5");
+        assert_eq!(place.ask("SELECT 1; LPUSH jobs a; SELECT 2; LPUSH jobs a"), "OK; 1; OK; 1");
+        wait_until("the ignored directives", || server.logged().contains("tune Redis: hz\n"));
+        wait_until("the removal of the killed server's folder", || place.entries() == 1);
+        server.signal(signal);
+        server.wait();
+    }
+    assert_eq!(place.entries(), 0);
+    assert!(quorate(&["redis-server", "-v"]).stdout.starts_with("Redis server v=7."));
+}
+
+#[test]
+fn data_follows_a_change_of_port_and_a_second_server_gets_its_own() {
+    let mut place = Place::new();
+    let ports = free_ports(3);
+    for (count, at, flags) in [("1", 0, ""), ("2", 1, "--save"), ("3", 1, ""), ("4", 0, "")] {
+        place.port = ports[at];
+        let _first = place.start(flags);
+        assert_eq!(place.ask("INCR starts"), count);
+        place.expect_refusal("", "another server uses");
+        place.port = ports[2];
+        let _second = place.start("");
+        assert_eq!(place.ask("INCRBY starts 10"), format!("{count}0"));
+    }
+}
+
+#[test]
+fn a_daemon_listens_only_on_its_socket_and_ends_with_shutdown() {
+    struct Daemon(PathBuf);
+    impl Drop for Daemon {
+        fn drop(&mut self) {
+            if let Ok(id) = fs::read_to_string(&self.0) {
+                run_with_input("sh", &["-c", &format!("kill {id}")], b"");
+            }
+        }
+    }
+    let place = Place::new();
+    let daemon = Daemon(place.path("pid"));
+    let text = format!(
+        "daemonize yes\nport 0\nunixsocket socket\npidfile pid\nlogfile log\nrequirepass 'a b'\ndir {:?}",
+        place.folder.path()
+    );
+    let start =
+        || run_with_input(env!("CARGO_BIN_EXE_quorate"), &["redis-server", "-"], text.as_bytes());
+    assert_eq!(start(), "");
+    assert!(daemon.0.exists());
+    place.expect_refusal("--daemonize yes --port 0 --unixsocket other", "another server uses");
+    let mut client =
+        Client::try_connect_unix(&place.path("socket").to_string_lossy()).expect("it is ready");
+    assert!(client.ask("PING").contains("NOAUTH"));
+    assert_eq!(client.ask("AUTH 'a b'"), "OK");
+    client.send(b"SHUTDOWN NOSAVE\r\n");
+    wait_until("the removal of the pid file", || !daemon.0.exists());
+    assert!(
+        fs::read_to_string(place.path("log")).unwrap().contains("Ready to accept connections unix")
+    );
+}
+
+#[test]
+fn a_single_server_listens_only_where_it_is_told_and_accepts_no_node() {
+    let place = Place::new();
+    let elsewhere = place.start("--save --bind 127.0.0.2");
+    assert!(Client::try_connect(place.port).is_none());
+    stop(elsewhere);
+    let (server, other) = (place.start("--protected-mode no"), Place::new());
+    let _joining = other.spawn(&format!("--join localhost:{}", place.port));
+    wait_until("a refusal", || server.logged().contains("node connection refused"));
+}
+
+#[test]
+fn users_and_the_password_follow_the_configuration() {
+    let place = Place::new();
+    place.write("appendonly.aof", &append_only("SET key value"));
+    for (password, old) in [("one", "two"), ("two", "one")] {
+        let _server =
+            place.start(&format!("--requirepass {password} --user ann on >{password} ~* +get"));
+        assert_eq!(
+            place.ask(&format!("AUTH ann {password}; GET key; AUTH {password}")),
+            "OK; value; OK"
+        );
+        assert_eq!(
+            place.ask(&format!("AUTH ann {old}; AUTH {old}")).matches("WRONGPASS").count(),
+            2
+        );
+    }
+}
+
+#[test]
+fn a_client_certificate_names_a_user_only_on_request() {
+    if !installed("redis-cli") {
+        return;
+    }
+    let (place, key) = (Place::new(), rcgen::KeyPair::generate().unwrap());
+    let mut parameters = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    parameters.distinguished_name.push(rcgen::DnType::CommonName, "ann");
+    let cert = place.write("cert", &parameters.self_signed(&key).unwrap().pem());
+    let login = format!(
+        "--tls --insecure --cert {cert} --key {}",
+        place.write("key", &key.serialize_pem())
+    );
+    for (field, user) in [("off", "default"), ("CN", "ann")] {
+        let _server = place.start(&format!(
+            "--port 0 --tls-port {} --tls-cert-file cert --tls-key-file key --tls-ca-cert-file cert \
+             --tls-auth-clients-user {field} --user ann on >sesame +@all",
+            place.port
+        ));
+        assert_eq!(place.redis_cli(&login, "ACL WHOAMI").trim(), user);
+        assert!(place.ask("PING").contains("TLS only"));
+    }
+}
+
+#[test]
+fn an_import_is_whole_and_happens_once() {
+    let place = Place::new();
+    place.write("appendonly.aof", &append_only("SET stale 1"));
+    let taken = TcpListener::bind(("127.0.0.1", place.port)).unwrap();
+    place.expect_refusal("", "is in use");
+    drop(taken);
+
+    let start =
+        append_only("SET kept 1 PXAT 1; INCR kept; PERSIST kept; SET gone 1 PXAT 1; INCR gone")
+            + &append_only("INCR count").repeat(50_000);
+    for (end, why) in [
+        ("damage".to_owned(), "damaged"),
+        (append_only("JSON.SET a $ 1"), "lacks JSON.SET"),
+        (append_only("SELECT 16; SET a 1"), "database 16"),
+        (append_only("MULTI; DEL count"), "ends inside"),
+    ] {
+        place.write("appendonly.aof", &format!("{start}{end}"));
+        place.expect_refusal("--aof-load-truncated no", why);
+    }
+    let (before, killed) = (fs::read(place.path("appendonly.aof")).unwrap(), place.spawn(""));
+    wait_until("the import", || killed.logged().contains("data directory created"));
+    drop(killed);
+
+    let server = place.start("");
+    assert_eq!(place.ask("GET count; GET kept; EXISTS gone stale; FLUSHALL"), "50000; 2; 0; OK");
+    stop(server);
+    let _server = place.start("");
+    assert_eq!(place.ask("DBSIZE"), "0");
+    assert_eq!(fs::read(place.path("appendonly.aof")).unwrap(), before);
+}
+
+#[test]
+fn the_files_and_directives_of_redis_and_valkey_are_taken() {
+    const WRITES: &str = "INCR n\nEXPIRE n 9999\nSELECT 1\nRPUSH l a b\nHSET h f v\nHEXPIRE h 9999 FIELDS 1 f\n\
+        SELECT 2\nZINCRBY z 1.5 m\nSADD s 1\nXADD x MAXLEN ~ 9 * f v\nXGROUP CREATE x g 0\n\
+        XREADGROUP GROUP g c STREAMS x >\nSELECT 15\n\
+        FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', function() return 7 end)\"\n\
+        MULTI\nAPPEND a b\nPFADD p q\nEXEC\n";
+    let programs = ["QUORATE_REDIS_SERVER", "QUORATE_VALKEY_SERVER"].map(program_in);
+    for program in programs.iter().flatten().filter(|_| installed("redis-cli")) {
+        for flags in [
+            "",
+            "--appendonly yes --aof-timestamp-enabled yes",
+            "--appendonly yes --aof-use-rdb-preamble no",
+        ] {
+            let mut place = Place::new();
+            let _redis = ready(place.spawn_program(program, flags));
+            place.redis_cli("", &format!("{WRITES}SAVE\nBGREWRITEAOF\n"));
+            wait_until("the rewrite", || {
+                place.redis_cli("INFO", "").contains("aof_rewrite_in_progress:0")
+            });
+            place.redis_cli(
+                "",
+                &format!("{WRITES}{}\n", if flags.is_empty() { "SAVE" } else { "WAITAOF 1 0 0" }),
+            );
+            let all = place.redis_cli("CONFIG GET *", "");
+            let all = Vec::from_iter(all.lines());
+            let lines = all.as_chunks().0.iter().map(|[name, value]| format!("{name} {value:?}\n"));
+            place.write(
+                "all",
+                &String::from_iter(lines.filter(|line| !line.ends_with("of \"\"\n"))),
+            );
+
+            let source = format!("redis://127.0.0.1:{}", place.port);
+            place.port = free_ports(1)[0];
+            let _server = place.start(&format!("--include all --port {}", place.port));
+            assert_eq!(
+                place.ask("GET n; FCALL f 0; SELECT 1; LLEN l; SELECT 2; XLEN x"),
+                "2; 7; OK; 4; OK; 2"
+            );
+            let compared = quorate(&["compare", &source, &format!("127.0.0.1:{}", place.port)]);
+            assert_eq!(
+                compared.code,
+                Some(0),
+                "{program} {flags}: {}{}",
+                compared.stdout,
+                compared.stderr
+            );
+        }
+    }
+}
