@@ -22,7 +22,7 @@ const COMMANDS: &[(Feature, &str)] = &[
     (Feature::Fields, "hpexpire hsetex"),
     (Feature::Following, "follow|apply"),
     (Feature::Functions, "fcall fcall_ro"),
-    (Feature::Members, "members|add members|remove members|replace"),
+    (Feature::Members, "members|add members|remove members|replace members|set"),
     (Feature::PubSub, "client|tracking psubscribe ssubscribe subscribe"),
     (Feature::Queues, "blmove blpop bzpopmin"),
     (Feature::ReadOnly, "readonly"),

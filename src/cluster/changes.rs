@@ -3,7 +3,7 @@
 //! The node that receives a request computes the next configuration, and suggests it to the leader until it is chosen.
 //! Members then report their progress, until the leader can propose the following step.
 
-use crate::{cluster::Cluster, rollback::has_moved, status::Event};
+use crate::{cluster::Cluster, peers::NotVoting, rollback::has_moved, status::Event};
 use base::{
     members::{
         Change, ClusterIdentity, Configuration, Intent, Member, MemberAddress, Quorums, Stage,
@@ -15,6 +15,9 @@ use base::{
 
 const NO_LEADER: &str = "no leader is elected: during a change or a disaster recovery start that takes more than a \
     majority. Start what is down. If that is gone for good: members rescue";
+const LOST_DISKS: &str = "A RESCUE CAN LOSE ACKNOWLEDGED WRITES: all that only the lost disks had; and deletes may \
+    be undone. If one of those disks can be read, start its node from it instead. Otherwise repeat this with \
+    --accept-loss";
 
 /// What the databases of this node know about a membership change.
 #[derive(Clone, Copy, Debug, Default)]
@@ -271,6 +274,11 @@ impl Cluster {
         if progress.finds_no_leader && !matches!(change, Change::Rescue { .. }) {
             return Err(Objection::Unavailable(NO_LEADER.to_owned()));
         }
+        let has_majority = reached >= needed && !progress.finds_no_leader;
+        let keeps_all = matches!(change, Change::Rescue { dead, .. } if dead.is_empty());
+        if keeps_all && (has_majority || self.is_being_rescued()) {
+            return Ok(None);
+        }
         let answers = |id| self.peers.reachable().contains(id);
         let Some(next) =
             change.apply(members.configuration(), answers).map_err(Objection::Refused)?
@@ -286,10 +294,11 @@ impl Cluster {
                     members.name(id)
                 )
             }
-            (_, Change::Rescue { .. }) if reached >= needed && !progress.finds_no_leader => {
+            (_, Change::Rescue { .. }) if has_majority => {
                 "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
                  writes to database 2 that no other member has".to_owned()
             }
+            (_, Change::Rescue { accepts_loss: false, .. }) if keeps_all => LOST_DISKS.to_owned(),
             (_, Change::Rescue { accepts_loss: false, .. }) => format!(
                 "A RESCUE CAN LOSE ACKNOWLEDGED WRITES: all, of any key, that did not reach {}; and deletes may \
                  be undone. If the others still run, there are two clusters afterwards. If any of their disks can \
@@ -299,6 +308,11 @@ impl Cluster {
             ),
             _ => return Ok(Some(self.with_identity(next))),
         }))
+    }
+
+    fn is_being_rescued(&self) -> bool {
+        self.configuration().stage == Stage::Rescued
+            && self.status().reason() == Some(NotVoting::Requested)
     }
 
     /// Fills in `formed` on the first membership change. The field identifies the bootstrap of the cluster that the

@@ -203,7 +203,8 @@ impl Cluster {
         if !voting.is_empty() {
             return Some(format!(
                 "{stuck}; if their directories are the right ones, restart {voting} with --cold-start to go on \
-                 from all disks, without the writes that none of them has"
+                 from all disks, without the writes that none of them has. This does the same without a \
+                 restart: quorate members rescue"
             ));
         }
         let advice = disaster::blockers(peers, own)

@@ -10,6 +10,7 @@
 //!
 //! | module | what it owns |
 //! |---|---|
+//! | [`discovery`] | whether a node without a cluster founds one, joins one or waits |
 //! | `status` | the status, and its transitions |
 //! | `startup` | what was found in the data directory |
 //! | `peers` | what the other members have reported, and the queue of outputs |
@@ -41,6 +42,7 @@ mod changes;
 mod cluster;
 mod diagnosis;
 mod disaster;
+pub mod discovery;
 mod identity;
 mod membership;
 mod peers;

@@ -48,6 +48,7 @@ mod recover;
 // Public because the tests in `sim/disk` change a file in the middle of a scan.
 pub mod scan;
 mod tail;
+mod unused;
 mod verify;
 
 /// The number of a batch of entries, which becomes durable as a whole. Each incarnation counts from
@@ -72,4 +73,5 @@ pub use loss::ended;
 pub use recover::{Mode, OpenError, Opened, Report, Salvaged, open};
 pub use scan::{Cut, Fault, Finding, Progress};
 pub use tail::Tail;
+pub use unused::{clear, is_unused};
 pub use verify::{Verified, verify};

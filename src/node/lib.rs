@@ -56,6 +56,7 @@ pub use crate::{
     numbering::StrongDatabases,
     standby::FeederTask,
 };
+pub use cluster::discovery;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;

@@ -13,9 +13,6 @@ pub const KEY: &[u8] = b"\0restored from ";
 /// The limit on the value, which has room for all shards of the largest cluster after several restores.
 const SIZE_MAX: usize = 256 * 1024;
 
-/// What a node without a cluster and without restored data adds to its configuration, when another node asks for that.
-pub const HAS_NO_DATA: &str = "this node has no data";
-
 pub fn encode(clusters: &[ClusterIdentity]) -> String {
     Vec::from_iter(clusters.iter().map(ToString::to_string)).join(",")
 }

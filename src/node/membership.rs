@@ -19,7 +19,8 @@ pub(crate) struct Membership {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Request {
     pub(crate) place: (LinkId, Ticket),
-    pub(crate) change: Change,
+    /// `None` once this node has forced a rescue, which it must not do twice.
+    pub(crate) change: Option<Change>,
     pub(crate) until: Instant,
     pub(crate) is_suggested: bool,
 }

@@ -26,7 +26,7 @@ pub use bucket::{Bucket, S3Archive, S3Files};
 pub use disk::directory::{Directory, PRIVATE_DIR_MODE, PRIVATE_FILE_MODE};
 pub use feeder::{Feed, OwnNode};
 pub use network::{
-    join::{JoinResponse, send_join_request},
+    join::{JoinResponse, query_state, send_join_request},
     listener::{BindError, Listeners},
     own_address::{ListenError, OwnMembers, listen_addresses, own_members},
     unix_socket::{UnixSocketError, check_socket_path},
@@ -35,13 +35,17 @@ pub use process::{
     memory::avoid_huge_pages,
     open_files::links_max,
     service::Configuration,
-    stop::{Stopper, catch_stop_signals, defer_sighup, exit_on_signals, on_signals_caught},
+    stop::{
+        Restarter, Stopper, catch_stop_signals, defer_sighup, exit_on_signals, on_signals_caught,
+    },
 };
 pub use reactor::Reactor;
 pub use startup::{
     access::AccessOptions,
     archived::ArchiveReader,
+    idle::idle_while,
     recovery::{DataOptions, NodeError, Recovered, Recovering},
+    waiting::Waiting,
 };
 
 #[cfg(test)]

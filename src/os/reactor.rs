@@ -163,7 +163,7 @@ impl Reactor {
         };
         let recover = || {
             let mut on_progress = loading.track_progress(report);
-            recovery::open(options, &members, now, &mut node, &mut on_progress)
+            recovery::open(options, &members, now, &mut node, &loading.waiting, &mut on_progress)
         };
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
         let opened = opened?;

@@ -26,6 +26,7 @@ mod demo;
 mod differential;
 mod directory;
 mod disasters;
+mod discovery;
 mod encrypted;
 mod encrypted_shards;
 mod exit_codes;

@@ -21,6 +21,9 @@ pub struct Config {
     /// Number of nodes that bootstrap the cluster. `None` if the membership does not change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founders: Option<usize>,
+    /// Whether empty nodes use discovery, and the operator uses MEMBERS SET.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_discovery: bool,
     pub clients: usize,
     /// Slots per database.
     pub slots: u32,
@@ -194,7 +197,8 @@ impl fmt::Display for Config {
         let Self { nodes, slots, clients, span_ms, latency_ms: (least, most), .. } = self;
         write!(f, "{nodes} nodes, {slots} slots, {clients} clients, {span_ms} ms; ")?;
         if let Some(founders) = self.founders {
-            write!(f, "{founders} founders; ")?;
+            let how = if self.has_discovery { " with discovery" } else { "" };
+            write!(f, "{founders} founders{how}; ")?;
         }
         write!(f, "latency {least}-{most} ms")?;
         if let Some((a, b, latency)) = self.slow_link {

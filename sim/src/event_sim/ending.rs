@@ -92,6 +92,10 @@ impl World<'_> {
             }
         }
         let core = if self.case.changes_members() { self.complete_changes()? } else { core };
+        if self.case.config.has_discovery {
+            self.check_removed_idle(core[0])?;
+            self.maybe_lose_majority(&core)?;
+        }
         let quiet_ms = self.net.now_us / 1000;
         let settle_ms = self.case.settle_ms() + self.case.saving_ms();
         let mut probes = self.probes(&core);

@@ -5,7 +5,10 @@ use super::{
     address::{MEMBERS_MAX, MemberAddress, MembersError},
     configuration::{Configuration, IDS_MAX, Intent, Member, Stage},
 };
-use crate::record::NodeId;
+use crate::{
+    probe::{Mutant, planted},
+    record::NodeId,
+};
 
 /// A rescue skips this many epochs, to get past those that only the lost majority knew of.
 const RESCUE_EPOCHS: u32 = 1 << 10;
@@ -20,9 +23,12 @@ pub enum Change {
         successor: Option<MemberAddress>,
     },
     Move(NodeId, MemberAddress),
+    /// Adds and removes members in one step, so that exactly these remain.
+    Set(Vec<MemberAddress>),
     /// Cancels the change in progress.
     Stop,
-    /// Continues without the `dead` members, although they are a majority.
+    /// Continues without the `dead` members, although they are a majority. If there are none, all members stay,
+    /// and continue from the disks that are left.
     Rescue {
         dead: Vec<NodeId>,
         accepts_loss: bool,
@@ -49,7 +55,11 @@ impl Change {
             ["replace", old, new] | ["replace", old, new, "dead"] => {
                 Self::Remove { id: id(old)?, is_dead, successor: Some(address(new)?) }
             }
+            ["set", wanted] => Self::Set(parse_list(wanted).map_err(|error| error.to_string())?),
             ["stop"] => Self::Stop,
+            ["rescue", "none"] | ["rescue", "none", "accept-loss"] => {
+                Self::Rescue { dead: Vec::new(), accepts_loss }
+            }
             ["rescue", dead] | ["rescue", dead, "accept-loss"] => Self::Rescue {
                 dead: dead.split(',').map(id).collect::<Result<_, _>>()?,
                 accepts_loss,
@@ -81,6 +91,7 @@ impl Change {
                     (member.name, member.address) = (address.to_string(), address.clone());
                 }
             }
+            Self::Set(wanted) => set(&mut next, wanted, &answers)?,
             Self::Stop => {
                 for member in &mut next.members {
                     member.intent = match (member.is_voter, answers(member.id)) {
@@ -92,8 +103,55 @@ impl Change {
             }
             Self::Rescue { dead, .. } => rescue(&mut next, dead, &answers)?,
         }
-        Ok((next.members != configuration.members).then_some(next))
+        Ok((next.members != configuration.members || next.stage == Stage::Rescued).then_some(next))
     }
+}
+
+/// Parses the addresses of distinct members, separated by commas.
+pub fn parse_list(list: &str) -> Result<Vec<MemberAddress>, MembersError> {
+    let count = list.split(',').count();
+    if count > MEMBERS_MAX {
+        return Err(MembersError::TooMany { count });
+    }
+    let mut addresses = Vec::new();
+    for text in list.split(',') {
+        let address = MemberAddress::parse(text)?;
+        if addresses.contains(&address) {
+            return Err(MembersError::Duplicate {
+                peer: text.to_owned(),
+                name: address.to_string(),
+            });
+        }
+        addresses.push(address);
+    }
+    Ok(addresses)
+}
+
+fn set(
+    configuration: &mut Configuration,
+    wanted: &[MemberAddress],
+    answers: impl Fn(NodeId) -> bool,
+) -> Result<(), String> {
+    for member in &mut configuration.members {
+        if member.is_voter && wanted.contains(&member.address) {
+            member.intent = Intent::Stays;
+        }
+    }
+    wanted.iter().try_for_each(|address| add(configuration, address))?;
+    let mut unwanted = configuration.members.clone();
+    unwanted.retain(|member| member.stays() && !wanted.contains(&member.address));
+    for Member { id, name, is_voter, .. } in unwanted {
+        // A learner that is down may never have started, so it is dropped, as by `Change::Stop`.
+        if is_voter && !answers(id) && !planted(Mutant::SetDropsAbsent) {
+            return Err(format!(
+                "{name} is not in reach, so it can't hand over its data; start it. If it never comes back: \
+                 members remove {} --dead",
+                id.0
+            ));
+        }
+        remove(configuration, id, !answers(id), &answers)?;
+    }
+    Ok(())
 }
 
 /// Returns the member with this id, or `None` if it was removed. Fails if the id was never assigned.
@@ -198,7 +256,7 @@ fn rescue(
     answers: impl Fn(NodeId) -> bool,
 ) -> Result<(), String> {
     dead.iter().try_for_each(|id| find(configuration, *id).map(drop))?;
-    if dead.iter().all(|id| configuration.get(*id).is_none()) {
+    if !dead.is_empty() && dead.iter().all(|id| configuration.get(*id).is_none()) {
         return Ok(());
     }
     for Member { id, name, .. } in &configuration.members {
@@ -255,6 +313,8 @@ mod tests {
             ("remove n1", &[], "a:1 c:1"),
             ("remove 2 DEAD", &[2], "a:1 b:1"),
             ("replace 0 d:1 dead", &[0], "b:1 c:1 d:1"),
+            ("set a:1,b:1,c:1,d:1,e:1", &[2, 3, 4], "a:1 b:1 c:1 d:1 e:1"),
+            ("set d:1,a:1", &[], "a:1 d:1"),
             ("rescue 0,1", &[0, 1], "c:1"),
         ] {
             let mut configuration = changed(&three(), words, away);
@@ -283,6 +343,11 @@ mod tests {
             ("remove 1", &[2], "no majority without c:1"),
             ("replace 2 c:1 dead", &[2], "needs no change"),
             ("replace 2 a:1", &[], "a member already"),
+            ("set a:1,b:1", &[2], "members remove 2 --dead"),
+            ("set a:1,c:1", &[2], "no majority without c:1"),
+            ("set a:1,A:1", &[], "listed twice"),
+            ("set a:1,", &[], "bad address"),
+            ("rescue none", &[2], "c:1 is not in reach"),
             ("rescue 1,2", &[2], "b:1 answers"),
             ("rescue 2", &[1, 2], "name 1 as dead"),
         ] {
@@ -299,6 +364,7 @@ mod tests {
         let stopped = changed(&joint, "stop", &[3]);
         assert_eq!(stopped.stage, Stage::Steady);
         assert_eq!(stopped.advanced().advanced().members, three().members);
+        assert_eq!(changed(&joint, "set a:1,b:1,c:1", &[3]), stopped);
     }
 
     #[test]

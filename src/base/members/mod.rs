@@ -15,7 +15,7 @@ mod identity;
 mod votes;
 
 pub use address::{MEMBERS_MAX, MemberAddress, MembersError, NAME_SIZE_MAX};
-pub use change::Change;
+pub use change::{Change, parse_list};
 pub use configuration::{CONFIGURATION_SIZE_MAX, Configuration, IDS_MAX, Intent, Member, Stage};
 pub use identity::{ClusterIdentity, Provenance};
 pub use votes::{Ids, Quorums, Votes};

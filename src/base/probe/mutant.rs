@@ -221,6 +221,14 @@ named! {
         ServesRevokedUser => "serves_revoked_user",
         /// A node accepts a member at a new address without having tried the old one again.
         TakesCloneForMove => "takes_clone_for_move",
+        /// An empty node founds a cluster although a node on its list does not answer.
+        FoundsDespiteSilence => "founds_despite_silence",
+        /// An empty node asks only the nodes on its list, and not the members that have contacted it.
+        IgnoresCallers => "ignores_callers",
+        /// A removed node asks to be added again.
+        RemovedAddsItself => "removed_adds_itself",
+        /// MEMBERS SET removes a voter as dead because it is down.
+        SetDropsAbsent => "set_drops_absent",
         /// A node does not notice that its disk has stalled.
         StallUnnoticed => "stall_unnoticed",
         /// A leader sends an entry from its disk that a later leader had replaced.

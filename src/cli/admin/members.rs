@@ -1,9 +1,14 @@
 //! `quorate members`: shows the members of a cluster, and changes them with the command MEMBERS.
 
-use base::members::MemberAddress;
+use std::collections::BTreeSet;
+
+use base::members::{MemberAddress, parse_list};
 use clap::{Args, Subcommand};
 use client::{ConnectOptions, Remote, Retry, Target, replies::MemberList};
-use tool::{Failure, output::print};
+use tool::{
+    Failure,
+    output::{print, warn},
+};
 
 use super::{
     request::{ClusterFlags, call, call_json, choose_node, with_json_error},
@@ -15,6 +20,7 @@ Examples:
   quorate members localhost:9000                      show the members, and the progress of a change
   quorate 9003 --join localhost:9000                  add a node
   quorate members remove 2 --at db1:9000 --wait       remove member 2, and wait until it is gone
+  quorate members set db1:9000,db2:9000,db3:9000      add and remove members, so that these remain
   quorate members replace 2 --with db4:9000 --dead    replace a dead one; then start db4 with --join
 
 Any member can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the
@@ -55,6 +61,19 @@ enum Change {
         #[arg(long, value_name = "HOST:PORT")]
         with: String,
     },
+    /// Adds and removes members, so that exactly these remain
+    ///
+    /// Here --wait waits only for the removals, because new nodes may be started later.
+    Set {
+        /// The addresses of all wanted members
+        #[arg(value_name = "HOST:PORT,...")]
+        wanted: String,
+        /// If this list is the same, don't wait, and only warn of a failure
+        ///
+        /// This is for a script that runs at every deployment, and must not block one that repairs the cluster.
+        #[arg(long, value_name = "HOST:PORT,...")]
+        previous: Option<String>,
+    },
     /// Cancels the change that is in progress
     Stop,
     /// Continues without a majority that is permanently lost. Acknowledged writes may be lost
@@ -62,8 +81,8 @@ enum Change {
         /// Ask one of these survivors
         #[arg(value_name = "HOST:PORT,...")]
         survivor: Option<String>,
-        /// The members that will never come back
-        #[arg(long, value_name = "ID,...", required = true)]
+        /// The members that will never come back; none if they run with empty disks
+        #[arg(long, value_name = "ID,...")]
         dead: Vec<String>,
         /// Proceed, accepting the loss that is described without this flag
         #[arg(long)]
@@ -96,9 +115,24 @@ impl Change {
                 let id = leaving.id.trim_start_matches(['n', 'N']).parse().ok();
                 members.any(|member| Some(member.id) == id)
             }
+            Self::Set { .. } => !self.is_accepted(after),
             Self::Rescue { .. } | Self::Stop => false,
         };
         is_missing && after.epoch != before.epoch
+    }
+
+    /// Whether this is `set`, and the members that stay are the wanted ones.
+    fn is_accepted(&self, list: &MemberList) -> bool {
+        let Self::Set { wanted, .. } = self else { return false };
+        let wanted = parse_list(wanted).unwrap_or_default();
+        let staying = list.members.iter().filter(|member| stays(&member.state));
+        BTreeSet::from_iter(staying.map(|member| member.address.clone()))
+            == wanted.iter().map(ToString::to_string).collect()
+    }
+
+    /// Whether --wait ends although a change is in progress.
+    fn leaves_the_rest(&self, list: &MemberList) -> bool {
+        matches!(self, Self::Set { .. }) && list.members.iter().all(|member| stays(&member.state))
     }
 
     fn request(&self) -> Vec<String> {
@@ -111,9 +145,10 @@ impl Change {
             Self::Replace { member: LeavingMember { id, dead }, with } => {
                 (vec!["REPLACE", id, with], dead.then_some("DEAD"))
             }
+            Self::Set { wanted, .. } => (vec!["SET", wanted], None),
             Self::Stop => (vec!["STOP"], None),
             Self::Rescue { dead, accept_loss, .. } => {
-                list = dead.join(",");
+                list = if dead.is_empty() { "NONE".to_owned() } else { dead.join(",") };
                 (vec!["RESCUE", &list], accept_loss.then_some("ACCEPT-LOSS"))
             }
         };
@@ -123,10 +158,29 @@ impl Change {
 
 impl Members {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        with_json_error(self.cluster.json, self.change_and_show())
+        with_json_error(self.cluster.json, self.run_change())
     }
 
-    fn change_and_show(&self) -> Result<(), Failure> {
+    fn run_change(&self) -> Result<(), Failure> {
+        let Some(Change::Set { wanted, previous }) = &self.change else {
+            return self.change_and_show(self.wait);
+        };
+        let parse =
+            |list: &str| parse_list(list).map(BTreeSet::from_iter).map_err(Failure::refused);
+        let previous =
+            previous.as_deref().filter(|list| !list.is_empty()).map(parse).transpose()?;
+        if previous != Some(parse(wanted)?) {
+            return self.change_and_show(self.wait);
+        }
+        if let Err(failure) = with_json_error(self.cluster.json, self.change_and_show(false)) {
+            warn(format_args!(
+                "the list has not changed, and the cluster did not confirm it: {failure}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn change_and_show(&self, waits: bool) -> Result<(), Failure> {
         let nodes = match &self.change {
             Some(Change::Rescue { survivor: Some(survivor), .. }) => survivor,
             _ => self.cluster.nodes(),
@@ -138,7 +192,7 @@ impl Members {
         }
         let Remote { address: node, options, .. } = choose_node(nodes, &self.cluster.login)?;
         // List the members first: the node may leave the cluster before it can be asked again.
-        let before = self.wait.then(|| list(&node, &options)).transpose()?;
+        let before = waits.then(|| list(&node, &options)).transpose()?;
         if let Some(change) = &self.change {
             call(
                 &node,
@@ -170,14 +224,15 @@ impl Members {
         let (before, mut retry) = (last.clone(), Retry::within(SILENCE_MAX, POLL_INTERVAL));
         let mut printer = ProgressPrinter::new(self.cluster.json);
         let (mut failures, mut epoch_min) = (0, last.epoch);
-        let mut is_first = self.change.is_some();
+        let mut is_first = self.change.as_ref().is_some_and(|it| !it.is_accepted(&before));
         loop {
             match list(&node, options) {
                 Ok(next) if next.epoch >= epoch_min || retry.is_over() => {
                     epoch_min = next.epoch;
                     last = next;
                     retry.on_progress();
-                    let Some(change) = &last.change else {
+                    let is_done = self.change.as_ref().is_some_and(|it| it.leaves_the_rest(&last));
+                    let Some(change) = last.change.as_ref().filter(|_| !is_done) else {
                         if self.change.as_ref().is_some_and(|it| it.was_cancelled(&before, &last)) {
                             return Err(Failure::refused("the change was cancelled meanwhile"));
                         }
@@ -197,6 +252,10 @@ impl Members {
             retry.pause();
         }
     }
+}
+
+fn stays(state: &str) -> bool {
+    matches!(state, "active" | "joining")
 }
 
 fn members_of(list: &MemberList) -> Result<Vec<Target>, Failure> {

@@ -6,11 +6,15 @@ use std::{path::Path, sync::mpsc, thread, time::Duration};
 use base::members::{MemberAddress, Members};
 use client::Retry;
 use log::{Disk as _, Home, OpenError};
+use node::discovery::{Discovery, State};
 use os::{
-    DataOptions, Directory, JoinResponse, NodeError, send_join_request,
+    AccessOptions, DataOptions, Directory, JoinResponse, Listeners, NodeError, idle_while,
+    send_join_request,
     tls::{Tls, TlsFiles, TlsOptions},
 };
 use tool::{Failure, output::print};
+
+use super::discovery;
 
 /// How long a joining node waits for the cluster, which may be starting too.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,8 +32,7 @@ pub(super) fn listed_by_peers(
     data: &Path,
     tls: Option<&TlsOptions>,
 ) -> Option<Members> {
-    let names = Directory::open_read_only(data).and_then(|mut directory| directory.names());
-    if names.is_ok_and(|names| names.iter().any(|name| name == "identity" || is_data(name))) {
+    if !is_empty(data) {
         return None;
     }
     let mut tls = tls.map(|tls| Tls::read(tls, from_flags)).transpose().ok()?;
@@ -54,6 +57,13 @@ pub(super) fn listed_by_peers(
     listed.recv_timeout(PEERS_TIMEOUT).ok()?
 }
 
+/// Whether a directory is missing, has none of a node's files, or is unused.
+fn is_empty(data: &Path) -> bool {
+    let Ok(mut directory) = Directory::open_read_only(data) else { return true };
+    let names = directory.names().unwrap_or_default();
+    !names.iter().any(|name| name == "identity" || is_data(name)) || log::is_unused(&mut directory)
+}
+
 fn is_data(file: &str) -> bool {
     file.starts_with("checkpoint-") || file.starts_with("log-")
 }
@@ -63,6 +73,8 @@ pub(super) struct MembershipOptions<'a> {
     /// This node and its `--peers`.
     pub(super) from_flags: Members,
     pub(super) join: &'a [MemberAddress],
+    /// Whether `--peers` and `--join` name the same nodes.
+    pub(super) discovers: bool,
     /// Whether `--advertise` is given, so that the node's address may differ from the stored one.
     pub(super) advertises: bool,
     pub(super) data: &'a DataOptions,
@@ -70,10 +82,65 @@ pub(super) struct MembershipOptions<'a> {
 }
 
 impl MembershipOptions<'_> {
-    pub(super) fn members(&self) -> Result<Members, Failure> {
-        let home = Directory::open_read_only(&self.data.path)
-            .ok()
-            .and_then(|mut directory| Home::read(&mut directory));
+    /// Returns the members, and makes the directory ready for them. `listed` is the result of [`listed_by_peers`].
+    /// Returns `None` if `has_new_list` became true while the node was waiting.
+    pub(super) fn resolve(
+        &self,
+        listed: Option<Members>,
+        listeners: &mut Listeners,
+        access: &AccessOptions,
+        has_new_list: impl Fn() -> bool,
+    ) -> Result<Option<Members>, Failure> {
+        let removed_by = discovery::removed_by(&self.data.path);
+        let members = if self.discovers && (removed_by.is_some() || is_empty(&self.data.path)) {
+            let mut directory = self.own_directory()?;
+            let search = Discovery { founders: &self.from_flags, removed_by: removed_by.as_ref() };
+            let found = idle_while(listeners, &self.from_flags, access, |waiting| {
+                discovery::run(search, self.tls, waiting, has_new_list)
+            })?;
+            let Some(members) = found else { return Ok(None) };
+            if removed_by.is_some() {
+                let folder = directory.set_aside()?;
+                tracing::info!(
+                    "this node joins again; its earlier data is in {}",
+                    folder.display()
+                );
+            }
+            members
+        } else {
+            listed.map_or_else(|| self.members(), Ok)?
+        };
+        self.clear_if_unused(&members)?;
+        Ok(Some(members))
+    }
+
+    /// Clears the directory if this node has only waited in it, as another member than it is now.
+    fn clear_if_unused(&self, members: &Members) -> Result<(), Failure> {
+        let is_outdated = self.home().is_some_and(|home| {
+            (home.cluster, home.node) != (members.cluster_id(), members.me())
+                && (home.name() == members.own().name || !self.join.is_empty())
+        });
+        if is_outdated {
+            let mut directory = self.own_directory()?;
+            if log::is_unused(&mut directory) {
+                log::clear(&mut directory)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn own_directory(&self) -> Result<Directory, NodeError> {
+        let path = self.data.path.clone();
+        Directory::own(&path)
+            .map_err(|error| NodeError::Data { path, error: OpenError::Disk(error) })
+    }
+
+    fn home(&self) -> Option<Home> {
+        Home::read(&mut Directory::open_read_only(&self.data.path).ok()?)
+    }
+
+    fn members(&self) -> Result<Members, Failure> {
+        let home = self.home().filter(|_| self.join.is_empty() || !is_empty(&self.data.path));
         let is_of_other_release = || {
             Directory::open_read_only(&self.data.path)
                 .is_ok_and(|mut directory| Home::has_unknown_format(&mut directory))
@@ -86,6 +153,8 @@ impl MembershipOptions<'_> {
             {
                 self.resume(&home)
             }
+            // Data without an identity is a restored backup, or is damaged.
+            None if self.discovers && !self.data.repair => Ok(self.from_flags.clone()),
             None if !self.join.is_empty() && !is_of_other_release() => self.join(),
             // Opening the directory later detects whether it belongs to another node or another release.
             Some(_) | None => Ok(self.from_flags.clone()),
@@ -135,13 +204,20 @@ impl MembershipOptions<'_> {
                 members.names().join(", ")
             );
         }
+        if self.discovers {
+            // A listed node with a wrong directory must not keep this one from starting.
+            return Ok(members);
+        }
         let mut tls = self.tls()?;
         for member in self.join.iter().filter(|member| *member != own) {
-            let Ok(JoinResponse::Configuration { configuration, from, .. }) =
+            let Ok(JoinResponse::Configuration { configuration, from, delay }) =
                 send_join_request(member, own, false, tls.as_mut())
             else {
                 continue;
             };
+            if State::parse(&delay).is_waiting() {
+                continue;
+            }
             if configuration.cluster != home.cluster {
                 return Err(self.refuse(format_args!(
                     "it has the data of another cluster than {member}; keep it, and join with another, empty directory"
@@ -171,11 +247,9 @@ impl MembershipOptions<'_> {
 
     fn join(&self) -> Result<Members, Failure> {
         // This also checks that the directory is usable, before the cluster depends on this node.
-        let names = Directory::own(&self.data.path).and_then(|mut directory| directory.names());
-        let path = self.data.path.clone();
-        let names =
-            names.map_err(|error| NodeError::Data { path, error: OpenError::Disk(error) })?;
-        if names.iter().any(|name| is_data(name)) && !self.data.repair {
+        let names = self.own_directory()?.names()?;
+        if names.iter().any(|name| is_data(name)) && !is_empty(&self.data.path) && !self.data.repair
+        {
             return Err(self.refuse(format_args!(
                 "it has data, but no readable identity. If it is a restored backup, start a new cluster with \
                  --peers instead of --join. If it is damaged, add --repair. Otherwise join with another, empty \

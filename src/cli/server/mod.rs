@@ -4,6 +4,7 @@
 //! recovery that takes more than a second prints its progress.
 
 pub(crate) mod demo;
+mod discovery;
 mod membership;
 mod standby;
 
@@ -14,7 +15,7 @@ use base::members::Members;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
     AccessOptions, ArchiveReader, DataOptions, Listeners, Reactor, Recovered, Recovering,
-    config::Fsync, links_max, tls::TlsFiles,
+    Restarter, config::Fsync, links_max, tls::TlsFiles,
 };
 use tool::{
     Failure,
@@ -48,13 +49,27 @@ pub(super) fn run_with(
     loaded: LoadedSettings,
     on_stage: OnStage<'_>,
 ) -> Result<(), Failure> {
-    let (logs, _flushes_when_dropped) = Logs::start(&loaded.flags.logs)?;
+    let (logs, flushes_when_dropped) = Logs::start(&loaded.flags.logs)?;
     let logs_elsewhere = loaded.flags.logs.bypasses_stderr();
-    serve(arguments, loaded, logs, on_stage).inspect_err(|failure| {
+    let restarter = loaded.flags.node.discovers().then(Restarter::new).transpose()?;
+    let ending = serve(arguments, loaded, logs, on_stage).inspect_err(|failure| {
         if logs_elsewhere {
             tracing::error!("{failure}");
         }
-    })
+    })?;
+    drop(flushes_when_dropped);
+    match (ending, restarter) {
+        (Ending::NewList | Ending::Removed, Some(restarter)) => Ok(restarter.restart()?),
+        (Ending::Stopped, _) | (_, None) => Ok(()),
+    }
+}
+
+/// Why a node has stopped serving its ports.
+enum Ending {
+    /// Its list of nodes has changed while it was looking for its cluster.
+    NewList,
+    Removed,
+    Stopped,
 }
 
 fn serve(
@@ -62,7 +77,7 @@ fn serve(
     loaded: LoadedSettings,
     logs: Logs,
     on_stage: OnStage<'_>,
-) -> Result<(), Failure> {
+) -> Result<Ending, Failure> {
     loaded.warn_of_mistakes();
     let Flags { node, network, .. } = &loaded.flags;
     let (config, mut access) = network.resolve(node, &loaded.flags.standby)?;
@@ -73,36 +88,25 @@ fn serve(
     let mut listeners = bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
     loaded.flags.add_client_ports(&config, port, &mut access)?;
+    let listening = Vec::from_iter(listeners.addresses());
+    let ports = open_other_ports(&mut listeners, &mut access, http)?;
     let (from_flags, mut options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     let membership = MembershipOptions {
         from_flags,
         join: &node.join,
+        discovers: node.discovers(),
         advertises,
         data: &options,
         tls: access.tls.as_ref(),
     };
-    let members = listed.map_or_else(|| membership.members(), Ok)?;
+    let has_new_list =
+        || LoadedSettings::load(arguments).is_ok_and(|new| new.flags.node.join != node.join);
+    let Some(members) = membership.resolve(listed, &mut listeners, &access, has_new_list)? else {
+        return Ok(Ending::NewList);
+    };
     options.archive_reader = archive_reader(&loaded.flags, &options, &members, &access)?;
-    let cluster = cluster_lines(&listeners, &members);
-    let mut ports = String::new();
-    if let Some(SentinelOptions { port, name, .. }) = &mut access.sentinel {
-        *port = listeners.add_port(*port)?;
-        ports += &format!("sentinel   port {port}, for clients that ask for {name}\n");
-    }
-    if let Some(ClusterOptions { port, .. }) = &mut access.cluster {
-        *port = listeners.add_port(*port)?;
-        ports += &format!("cluster    port {port}, for clients in cluster mode\n");
-    }
-    if let Some(options) = &access.unix_socket {
-        listeners.add_unix(options).map_err(Failure::refused)?;
-        ports += &format!("socket     {}, for clients on this machine\n", options.path.display());
-    }
-    let http = http.map(|address| listeners.add(address)).transpose()?;
-    access.access.http_port = http.as_ref().map(SocketAddr::port);
-    access.access.http_ip = http.as_ref().map(SocketAddr::ip);
-    let pages =
-        http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
+    let cluster = cluster_lines(&listening, &members);
     on_stage(Stage::Listening)?;
     let alone = members.len() == 1;
     let first = connect_hint(port, &access);
@@ -124,9 +128,41 @@ fn serve(
     reactor.start_seed_queries(&node.join, tls)?;
     reactor.catch_signals(Some(Box::new(LiveSettings::new(arguments, loaded, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
-    print(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
+    print(format_args!("{cluster}{data}{ports}{first}"));
     on_stage(Stage::Ready)?;
-    Ok(reactor.run()?)
+    reactor.run()?;
+    Ok(if discovery::removed_by(&options.path).is_some() {
+        Ending::Removed
+    } else {
+        Ending::Stopped
+    })
+}
+
+/// Opens the ports besides the main one. Returns their lines of the startup output.
+fn open_other_ports(
+    listeners: &mut Listeners,
+    access: &mut AccessOptions,
+    http: Option<SocketAddr>,
+) -> Result<String, Failure> {
+    let mut ports = String::new();
+    if let Some(SentinelOptions { port, name, .. }) = &mut access.sentinel {
+        *port = listeners.add_port(*port)?;
+        ports += &format!("sentinel   port {port}, for clients that ask for {name}\n");
+    }
+    if let Some(ClusterOptions { port, .. }) = &mut access.cluster {
+        *port = listeners.add_port(*port)?;
+        ports += &format!("cluster    port {port}, for clients in cluster mode\n");
+    }
+    if let Some(options) = &access.unix_socket {
+        listeners.add_unix(options).map_err(Failure::refused)?;
+        ports += &format!("socket     {}, for clients on this machine\n", options.path.display());
+    }
+    let http = http.map(|address| listeners.add(address)).transpose()?;
+    access.access.http_port = http.as_ref().map(SocketAddr::port);
+    access.access.http_ip = http.as_ref().map(SocketAddr::ip);
+    let pages =
+        http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
+    Ok(ports + &pages.unwrap_or_default())
 }
 
 fn archive_reader(
@@ -138,7 +174,8 @@ fn archive_reader(
     if let Some(root) = options.archive.as_ref().filter(|root| s3::Address::is_s3(root)) {
         s3::Address::parse(root).map_err(|why| Failure::Usage(format!("--archive: {why}")))?;
     }
-    let may_restore = node.restore_if_empty && node.join.is_empty() && !options.disaster_start;
+    let may_found = node.join.is_empty() || node.discovers();
+    let may_restore = node.restore_if_empty && may_found && !options.disaster_start;
     let is_standby = standby.source()?.is_some();
     let founder = may_restore.then(|| Founder {
         data: options.path.clone(),
@@ -204,8 +241,8 @@ fn connect_hint(port: u16, access: &AccessOptions) -> String {
 }
 
 /// Returns the first two lines of the startup output: the addresses, and the members of the cluster.
-fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
-    let listening: Vec<String> = listeners.addresses().map(|at| at.to_string()).collect();
+fn cluster_lines(listening: &[SocketAddr], members: &Members) -> String {
+    let listening: Vec<String> = listening.iter().map(ToString::to_string).collect();
     let listening = listening.join(" and ");
     let peers: Vec<String> =
         members.peers().map(|peer| format!("{peer} {}", members.name(peer))).collect();
@@ -238,8 +275,8 @@ mod tests {
     #[test]
     fn the_first_lines_describe_the_cluster_and_the_data() {
         let listeners = Listeners::bind(0, &[]).expect("some port is free");
-        let port = listeners.port();
-        let text = cluster_lines(&listeners, &Members::single(port));
+        let (port, listening) = (listeners.port(), Vec::from_iter(listeners.addresses()));
+        let text = cluster_lines(&listening, &Members::single(port));
         assert!(text.contains(&format!("127.0.0.1:{port}")));
         assert!(text.contains(&format!("peers      none; this node is n0 localhost:{port};")));
         let report = Report { records: 3, bytes: 99, ..Report::default() };
@@ -262,7 +299,7 @@ mod tests {
 
         let cluster = |peers: &[&str]| {
             let peers: Vec<String> = peers.iter().map(|peer| (*peer).to_owned()).collect();
-            cluster_lines(&listeners, &Members::form("localhost:1", &peers).expect("valid"))
+            cluster_lines(&listening, &Members::form("localhost:1", &peers).expect("valid"))
         };
         let two = cluster(&["localhost:2"]);
         assert!(two.contains("; a majority is 2 of 2: while one node is down"), "{two}");

@@ -222,7 +222,8 @@ const fn is_audited(name: &str) -> bool {
             | b"function|delete" | b"function|flush" | b"function|restore" | b"script|flush"
             | b"acl|deluser" | b"acl|load" | b"acl|save" | b"acl|setuser"
             | b"config|rewrite" | b"config|set" | b"strongdatabases"
-            | b"members|add" | b"members|remove" | b"members|replace" | b"members|rescue" | b"members|stop"
+            | b"members|add" | b"members|remove" | b"members|replace" | b"members|rescue"
+            | b"members|set" | b"members|stop"
             | b"shards|add" | b"shards|balance" | b"shards|recover" | b"shards|remove" | b"shards|stop"
             | b"cluster|failover" | b"failover" | b"follow|start" | b"follow|stop" | b"shutdown"
     )

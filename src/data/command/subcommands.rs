@@ -211,8 +211,10 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "members|replace" -4 Server [] "admin noscript loading stale" ""
         "MEMBERS REPLACE id host:port [DEAD]" "Add a node and remove a member in one step";
     "members|rescue" -3 Server [] "admin noscript loading stale" ""
-        "MEMBERS RESCUE id,... [ACCEPT-LOSS]"
+        "MEMBERS RESCUE id,...|NONE [ACCEPT-LOSS]"
         "Continue with the surviving members after a majority is permanently lost";
+    "members|set" 3 Server [] "admin noscript loading stale" ""
+        "MEMBERS SET host:port,..." "Add and remove members, so that exactly these remain";
     "members|stop" 2 Server [] "admin noscript loading stale" ""
         "MEMBERS STOP" "Cancel the membership change in progress";
     "memory|doctor" 2 Server [] "" ""

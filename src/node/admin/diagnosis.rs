@@ -188,8 +188,21 @@ fn member_problem(node: &Node) -> Option<(Kind, String)> {
                 node.members.name(peer.id)
             );
         }
+        text.extend(outage_warning(node).map(|warning| format!("; {warning}")));
         (!down.is_empty()).then_some((Kind::MemberDown, text))
     }
+}
+
+/// Returns a warning if voters are down, and the others are only just a majority.
+pub(super) fn outage_warning(node: &Node) -> Option<&'static str> {
+    let (reached, _, needed) = node.peers.tally(node.cluster.votes());
+    let voters = node.peers.quorums.voters();
+    let misses_voter =
+        node.peers.iter().any(|peer| voters.contains(peer.id) && !peer.links.is_live());
+    (misses_voter && reached == needed).then_some(
+        "if one more node stops or restarts, there is an outage. Remove members that are gone for good: \
+         quorate members remove ID --dead",
+    )
 }
 
 fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {

@@ -2,7 +2,11 @@
 
 use std::fmt::Write as _;
 
-use super::{diagnosis::problems, leader::leader, shards::shard_report};
+use super::{
+    diagnosis::{outage_warning, problems},
+    leader::leader,
+    shards::shard_report,
+};
 use crate::{Node, monitoring::lag::Behind, peers::Peer};
 
 use base::time::{Millis, Now};
@@ -75,6 +79,9 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     };
     line(format_args!("node       {me} {}, {}", members.name(me), own.name()));
     line(format_args!("majority   {reach}: {reached} of {count} nodes vote, {needed} needed"));
+    if let Some(warning) = outage_warning(node) {
+        line(format_args!("warning    {warning}"));
+    }
     for problem in problems(node, now) {
         if let Some(label) = problem.kind.label() {
             line(format_args!("{label:<10} {}", problem.text));

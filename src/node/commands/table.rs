@@ -169,6 +169,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("members|remove",          OnNode(topology::change_members),         0),
     ("members|replace",         OnNode(topology::change_members),         0),
     ("members|rescue",          OnNode(topology::change_members),         0),
+    ("members|set",             OnNode(topology::change_members),         0),
     ("members|stop",            OnNode(topology::change_members),         0),
     ("memory|doctor",           OnNode(monitoring::memory_doctor),        IN_MULTI),
     ("memory|purge",            OnConnection(connection::do_nothing),     IN_MULTI),

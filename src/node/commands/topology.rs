@@ -27,7 +27,7 @@ pub(super) fn members_json<'a>(
     Ok(())
 }
 
-/// MEMBERS ADD, REMOVE, REPLACE, RESCUE and STOP.
+/// MEMBERS ADD, REMOVE, REPLACE, RESCUE, SET and STOP.
 pub(super) fn change_members<'a>(
     call: &mut Call<'_>,
     args: Args<'a>,

@@ -7,7 +7,6 @@
 use crate::{
     Action, LinkId, Node, capacity,
     conn::Ticket,
-    lineage,
     membership::Request,
     monitoring::problems::size,
     peers::{Peer, Service},
@@ -19,7 +18,7 @@ use base::{
     shards::USERS_KEY,
     time::Now,
 };
-use cluster::{NotVoting, Objection, Pending, Report};
+use cluster::{NotVoting, Objection, Pending, Report, discovery::State};
 use log::{Batch, Entry};
 use net::wire::Frame;
 use raft::DataLoss;
@@ -33,7 +32,12 @@ impl Node {
     /// Queues a client's request for a change. `place` identifies the reply.
     pub(crate) fn begin_change(&mut self, now: Now, place: (LinkId, Ticket), change: Change) {
         let until = now.mono + self.setup.timing.request;
-        self.membership.requests.push(Request { place, change, until, is_suggested: false });
+        self.membership.requests.push(Request {
+            place,
+            change: Some(change),
+            until,
+            is_suggested: false,
+        });
         self.membership.due_at = Some(now.mono);
     }
 
@@ -74,7 +78,7 @@ impl Node {
                 self.strong.suggest(next);
                 ""
             }
-            Ok(None) if !add && self.cluster.is_new() => lineage::HAS_NO_DATA,
+            Ok(None) if !add => self.discovery_state().text(),
             Ok(None) => "",
             Err(Objection::Unavailable(why)) => why,
             Err(Objection::Refused(why)) => {
@@ -97,10 +101,23 @@ impl Node {
         );
     }
 
+    /// Returns what this node tells one that is looking for its cluster.
+    #[must_use]
+    pub fn discovery_state(&self) -> State {
+        if self.cluster.is_new() {
+            State::Empty
+        } else if self.fence_reason().is_some() {
+            State::Fenced
+        } else {
+            State::Member
+        }
+    }
+
     /// Takes the next step for a request. Returns its outcome once it has one.
     fn advance_request(&mut self, now: Now, request: &mut Request) -> Option<Result<(), String>> {
         let is_late = request.until <= now.mono;
-        match self.cluster.plan(&request.change, &self.change_progress()) {
+        let plan = |change| self.cluster.plan(change, &self.change_progress());
+        match request.change.as_ref().map_or(Ok(None), plan) {
             Ok(None) if self.membership.unsaved.is_none() || is_late => return Some(Ok(())),
             _ if is_late && request.is_suggested => return Some(Err(IN_DOUBT.to_owned())),
             Err(Objection::Refused(why)) if !request.is_suggested => {
@@ -111,7 +128,8 @@ impl Node {
             }
             // A rescue needs no majority.
             Ok(Some(configuration)) if configuration.stage == Stage::Rescued => {
-                self.adopt(now, configuration)
+                request.change = None;
+                self.adopt(now, configuration);
             }
             Ok(Some(configuration)) => {
                 request.is_suggested = true;

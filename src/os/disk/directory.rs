@@ -21,6 +21,9 @@ use log::{
 /// The name of the lock file. The process that holds its lock owns the directory. The file is never removed, because a
 /// lock on a removed file would keep nobody out.
 const LOCK: &str = "lock";
+/// The folder for the data of a removed member, and its name until it is complete.
+const REMOVED: &str = "removed";
+const UNFINISHED_REMOVED: &str = "removed.tmp";
 /// The mode of a new file with keys, values or passwords: only its owner may use it.
 pub const PRIVATE_FILE_MODE: u32 = 0o600;
 /// The mode of a new directory for such private files: only its owner may use it.
@@ -93,6 +96,32 @@ impl Directory {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Moves the data of a removed member to a subfolder, in place of any earlier such data, and deletes its history.
+    /// Returns that folder. If this is interrupted, the identity file is still there, and it can be repeated.
+    pub fn set_aside(&mut self) -> Result<PathBuf, DiskError> {
+        let (unfinished, folder) = (self.path.join(UNFINISHED_REMOVED), self.path.join(REMOVED));
+        let current = Vec::from_iter(kept::list(self)?.into_iter().filter(|file| !file.is_old));
+        let move_files = || {
+            create_private(&unfinished)?;
+            for file in &current {
+                fs::rename(self.path.join(&file.name), unfinished.join(&file.name))?;
+            }
+            let identity = unfinished.join("identity");
+            fs::copy(self.path.join("identity"), &identity)?;
+            File::open(identity)?.sync_all()?;
+            sync_directory(&unfinished)?;
+            if folder.exists() {
+                fs::remove_dir_all(&folder)?;
+            }
+            fs::rename(&unfinished, &folder)
+        };
+        if !current.is_empty() || unfinished.exists() {
+            move_files().map_err(|e| self.error("move the data to", REMOVED, &e))?;
+        }
+        log::clear(self)?;
+        Ok(folder)
     }
 
     /// Returns a clone whose writes wait for space while the disk is full.

@@ -13,7 +13,10 @@ use base::{
     members::{Configuration, MemberAddress},
     record::NodeId,
 };
-use node::wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE};
+use node::{
+    discovery::State,
+    wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE},
+};
 
 /// The timeout for connecting, and for each read of the response.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,6 +72,20 @@ pub fn send_join_request(
             FrameStep::Incomplete { .. } | FrameStep::Broken(_) => None,
         };
         return response.ok_or_else(|| io::Error::other(NOT_A_MEMBER));
+    }
+}
+
+/// Asks `node` for its state and its configuration. The error says why there is no response.
+pub fn query_state(
+    node: &MemberAddress,
+    own: &MemberAddress,
+    tls: Option<&mut Tls>,
+) -> Result<(State, Configuration), String> {
+    match send_join_request(node, own, false, tls).map_err(|error| error.to_string())? {
+        JoinResponse::Configuration { configuration, delay, .. } => {
+            Ok((State::parse(&delay), configuration))
+        }
+        JoinResponse::Refused(why) => Err(why),
     }
 }
 

@@ -218,14 +218,15 @@ impl Listeners {
     /// Registers the first socket with token `first` and each further one with the next lower token.
     pub(crate) fn register(&mut self, registry: &Registry, first: Token) -> io::Result<()> {
         for (at, listener) in self.listeners.iter_mut().enumerate() {
-            let token = Token(first.0 - at);
-            let source: &mut dyn Source = match &mut listener.socket {
-                Listening::Tcp(socket) => socket,
-                Listening::Unix(socket) => &mut socket.listener,
-            };
-            registry.register(source, token, Interest::READABLE)?;
+            registry.register(listener.source(), Token(first.0 - at), Interest::READABLE)?;
         }
         Ok(())
+    }
+
+    /// Frees the sockets for another event loop, which has its own clock.
+    pub(crate) fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
+        (self.paused_until, self.warned_at) = (None, None);
+        self.listeners.iter_mut().try_for_each(|listener| registry.deregister(listener.source()))
     }
 
     pub(crate) fn on_event(&mut self, at: usize) {
@@ -336,6 +337,13 @@ pub(crate) fn refuse(mut stream: &TcpStream) {
 }
 
 impl Listener {
+    fn source(&mut self) -> &mut dyn Source {
+        match &mut self.socket {
+            Listening::Tcp(socket) => socket,
+            Listening::Unix(socket) => &mut socket.listener,
+        }
+    }
+
     fn accept(&self) -> io::Result<Accepted> {
         Ok(match &self.socket {
             Listening::Tcp(socket) => Accepted::tcp(socket.accept()?.0),

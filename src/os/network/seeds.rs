@@ -24,6 +24,7 @@ use base::{
     members::{Configuration, MEMBERS_MAX, MemberAddress, Members},
     record::NodeId,
 };
+use node::discovery::State;
 
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -103,8 +104,9 @@ impl SeedWorker {
     fn query_all(&self, tls: &mut Option<Tls>) {
         let own = self.members.address(self.members.me());
         for seed in &self.seeds {
-            if let Ok(JoinResponse::Configuration { configuration, from, .. }) =
+            if let Ok(JoinResponse::Configuration { configuration, from, delay }) =
                 send_join_request(seed, own, false, tls.as_mut())
+                && !State::parse(&delay).is_waiting()
                 && configuration.cluster == self.members.cluster_id()
                 && self.found.try_send((from, configuration)).is_ok()
             {

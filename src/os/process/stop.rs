@@ -5,11 +5,11 @@
 //!
 //! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`exit_on_signals`].
 
-use std::io;
 use std::sync::{
     Arc, LazyLock,
     atomic::{AtomicBool, Ordering},
 };
+use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
 
 use mio::{Interest, Registry, Token, Waker};
 use signal_hook::{
@@ -56,6 +56,36 @@ pub fn catch_stop_signals() -> io::Result<Arc<AtomicBool>> {
 /// may have been read before it arrived.
 pub fn defer_sighup() -> io::Result<()> {
     flag::register(SIGHUP, Arc::clone(&GOT_SIGHUP)).map(drop)
+}
+
+/// Starts the program again in the same process, unless it was told to stop.
+#[derive(Debug)]
+pub struct Restarter {
+    program: PathBuf,
+    is_signalled: Arc<AtomicBool>,
+}
+
+impl Restarter {
+    /// From now on, SIGTERM and SIGINT end the process successfully while no reactor catches them.
+    pub fn new() -> io::Result<Self> {
+        let is_signalled = Arc::default();
+        for signal in [SIGTERM, SIGINT] {
+            flag::register(signal, Arc::clone(&is_signalled))?;
+            flag::register_conditional_shutdown(signal, 0, Arc::clone(&UNCAUGHT))?;
+        }
+        Ok(Self { program: env::current_exe()?, is_signalled })
+    }
+
+    /// Returns only if SIGTERM or SIGINT was received, or with an error.
+    pub fn restart(self) -> io::Result<()> {
+        UNCAUGHT.store(true, Ordering::SeqCst);
+        if self.is_signalled.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        let mut arguments = env::args_os();
+        let name = arguments.next().unwrap_or_default();
+        Err(Command::new(self.program).arg0(name).args(arguments).exec())
+    }
 }
 
 /// Stops one reactor, from any thread. Clones stop the same one.

@@ -7,6 +7,8 @@
 //! For a short grace period no client gets a reply, so that a short recovery goes unnoticed. Connections from members
 //! are accepted, and their first message is left for the node. Connections to the sentinel port are closed without a
 //! reply, which every client takes as the signal to ask the next sentinel.
+//!
+//! While an empty node waits for other nodes, this thread also answers their join requests (`waiting`).
 
 use std::{collections::BTreeMap, io, panic, thread, time::Duration};
 
@@ -79,6 +81,8 @@ struct EarlyLink {
     /// None for a member, and for a client before its first byte.
     connection: Option<Box<Connection>>,
     is_member: bool,
+    /// What was read from a member. The node can take the link over only if that is nothing.
+    received: Vec<u8>,
     proof: Option<Proof>,
 }
 
@@ -136,6 +140,10 @@ impl EarlyClients<'_> {
             // Events are edge-triggered, so all of them must be recorded before the node takes over.
             events.iter().for_each(|event| self.on_event(event));
             if self.loading.is_over() {
+                let begun = self.links.open.iter().filter(|(_, early)| !early.received.is_empty());
+                for link in Vec::from_iter(begun.map(|(link, _)| *link)) {
+                    self.close(link);
+                }
                 return Ok(self.links.take());
             }
             if self.loading.took() >= GRACE {
@@ -192,7 +200,8 @@ impl EarlyClients<'_> {
                 }
                 Ok((link, addresses)) => {
                     let (connection, is_member, proof) = (None, false, None);
-                    let early = EarlyLink { addresses, connection, is_member, proof };
+                    let early =
+                        EarlyLink { addresses, connection, is_member, received: Vec::new(), proof };
                     self.links.open.insert(link, early);
                 }
                 Err(error) => debug!("can't accept a connection: {error}"),
@@ -204,11 +213,15 @@ impl EarlyClients<'_> {
     fn read(&mut self, link: LinkId) {
         let Some(early) = self.links.open.get_mut(&link) else { return };
         let only_pages = self.sockets.http_port == Some(early.addresses.to.port());
-        if early.connection.is_none() && !only_pages && !early.addresses.is_unix {
+        if early.connection.is_none() && !early.is_member && !only_pages && !early.addresses.is_unix
+        {
             match self.sockets.first_byte(link) {
                 Some(TLS_BYTE) => return self.continue_handshake(link),
                 first => early.is_member |= first == Some(PEER_BYTE),
             }
+        }
+        if early.is_member && self.loading.waiting.answers_nodes() {
+            return self.answer_node(link);
         }
         if early.is_member {
             // A member that has waited for too long closes its link and dials again.
@@ -246,6 +259,28 @@ impl EarlyClients<'_> {
             return self.close(link);
         }
         self.write(link);
+    }
+
+    /// Reads from another node, and ends its link after the first frame.
+    fn answer_node(&mut self, link: LinkId) {
+        let Some(early) = self.links.open.get_mut(&link) else { return };
+        match self.sockets.read(link) {
+            Read::Bytes(bytes) => early.received.extend_from_slice(bytes),
+            Read::End => return self.close(link),
+            Read::Gone => return self.links.remove(link),
+            Read::Encrypted(_) | Read::Nothing => return,
+        }
+        if self.access.of_node().members_prove && early.proof != Some(Proof::Member) {
+            return self.close(link);
+        }
+        if let Some(response) = self.loading.waiting.respond(&early.received) {
+            // The response fits into the buffer of a new socket. Otherwise the other node asks again.
+            if !response.is_empty() {
+                self.sockets.send(link, &response);
+            }
+            self.links.remove(link);
+            self.sockets.hang_up(link);
+        }
     }
 
     /// Continues the TLS handshake of a link.
@@ -296,7 +331,7 @@ impl EarlyClients<'_> {
             let early = self.links.open.get(link);
             early.is_some_and(|early| match &early.connection {
                 Some(connection) => can_read_more(connection),
-                None => !early.is_member,
+                None => !early.is_member || self.loading.waiting.answers_nodes(),
             })
         };
         if self.sockets.all_ready().iter().any(wants_read) || self.sockets.has_failures() {

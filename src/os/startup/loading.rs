@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use super::recovery::Recovering;
+use super::{recovery::Recovering, waiting::Waiting};
 use crate::process::clock::Clock;
 use base::{
     limits::Limits,
@@ -29,6 +29,7 @@ pub(crate) struct Loading {
     bytes: AtomicU64,
     bytes_total: AtomicU64,
     is_over: AtomicBool,
+    pub(crate) waiting: Waiting,
 }
 
 impl Loading {
@@ -41,6 +42,7 @@ impl Loading {
             bytes: AtomicU64::new(0),
             bytes_total: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
+            waiting: Waiting::default(),
         }
     }
 
@@ -122,6 +124,9 @@ impl Loading {
     }
 
     fn refusal(&self) -> String {
+        if let Some(reason) = self.waiting.reason() {
+            return format!("LOADING {reason}");
+        }
         let (bytes, total) = self.progress();
         let percent = percent(bytes, total);
         format!("LOADING quorate is loading its data ({percent} %); try again soon")

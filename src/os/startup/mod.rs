@@ -3,5 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod archived;
 pub(crate) mod early_clients;
+pub(crate) mod idle;
 pub(crate) mod loading;
 pub(crate) mod recovery;
+pub(crate) mod waiting;

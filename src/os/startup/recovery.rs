@@ -9,7 +9,7 @@ use std::{
 
 use tracing::{info, warn};
 
-use super::archived::ArchiveReader;
+use super::{archived::ArchiveReader, waiting::Waiting};
 use crate::{
     config::Fsync,
     disk::{directory::Directory, log_end::LogEnd},
@@ -130,6 +130,7 @@ pub(crate) fn open(
     members: &Members,
     now: Now,
     node: &mut Node,
+    waiting: &Waiting,
     on_progress: &mut dyn FnMut(Recovering),
 ) -> Result<OpenedLog, NodeError> {
     let failed = |error| NodeError::Data { path: options.path.clone(), error };
@@ -137,7 +138,8 @@ pub(crate) fn open(
         return Err(failed(OpenError::Empty));
     }
     if let Some(reader) = &options.archive_reader {
-        reader.prepare_directory().map_err(NodeError::Restore)?;
+        reader.prepare_directory(waiting).map_err(NodeError::Restore)?;
+        waiting.end();
     }
     let mut directory = Directory::own(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
     let home = Home::of(members, SLOTS);

@@ -100,6 +100,7 @@ impl Config {
         let mut config = Self {
             nodes,
             founders: None,
+            has_discovery: false,
             clients,
             slots,
             span_ms,

@@ -45,6 +45,7 @@ pub(super) fn draw(seed: u64) -> Draft {
     let has_no_faults = !has_scenario && chance.percent(20);
     let mut config = Config::draw(ordinary, &plan, Some(nodes));
     config.founders = Some(founders);
+    config.has_discovery = Chance::new(seed, "discovery", 0).percent(50);
     adapt(&mut config, &mut chance, has_no_faults || has_scenario);
     if has_scenario {
         scenarios::adapt(&mut config);
@@ -278,7 +279,8 @@ impl<'a> Changes<'a> {
     fn newcomer(&mut self) -> Option<u16> {
         let id = Some(self.next_id).filter(|id| *id < self.schedule.config.nodes)?;
         let former = (0..id).find(|id| !self.members.contains(id));
-        let former = former.filter(|_| self.schedule.chance.percent(10));
+        let percent = if self.schedule.config.has_discovery { 40 } else { 10 };
+        let former = former.filter(|_| self.schedule.chance.percent(percent));
         self.next_id += 1;
         self.members.push(id);
         Some(FIRST_PORT + former.unwrap_or(id) as u16)

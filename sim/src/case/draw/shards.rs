@@ -147,6 +147,7 @@ pub(super) fn plain_config(nodes: usize) -> Config {
     Config {
         nodes,
         founders: None,
+        has_discovery: false,
         clients: 0,
         slots: 4,
         span_ms: SPAN_MS,

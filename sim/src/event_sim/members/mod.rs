@@ -21,6 +21,7 @@ use node::Node;
 use operator::OperatorCommand;
 
 mod checks;
+mod discovery;
 mod operator;
 
 /// The first of the ports that are assigned to nodes that move.
@@ -32,6 +33,10 @@ pub(super) struct Membership {
     commands: Vec<OperatorCommand>,
     /// For each (sender, receiver), the sender's epoch when its last repair pass began.
     passes: BTreeMap<(usize, usize), u32>,
+    /// With discovery, the configuration that last removed a member at each address.
+    removals: BTreeMap<MemberAddress, Configuration>,
+    /// The member that has kept its disk when a majority has lost theirs.
+    rescuer: Option<usize>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,6 +74,8 @@ impl Membership {
             machines,
             commands: Vec::new(),
             passes: BTreeMap::new(),
+            removals: BTreeMap::new(),
+            rescuer: None,
         };
         if case.shards.is_some() {
             (0..case.config.nodes).for_each(|id| membership.install(id, founder(case, id)));
@@ -181,6 +188,9 @@ impl World<'_> {
             self.scrap(id);
             return None;
         }
+        if self.case.config.has_discovery && !has_moved {
+            return self.discover(id, &own);
+        }
         let mut chance = Chance::new(self.case.seed, "join", self.hosts[id].incarnation);
         // A node that was given no peers would found another cluster.
         let by_list = self.membership.configurations.newest().is_first()
@@ -235,6 +245,10 @@ impl World<'_> {
             self.provide_machines(&before, &configuration);
             let judged = self.check_step(&before, &configuration);
             self.note_claim(judged);
+            if self.case.config.has_discovery {
+                let judged = self.check_removals(&before, &configuration);
+                self.note_claim(judged);
+            }
         }
     }
 

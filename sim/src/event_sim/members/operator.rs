@@ -1,7 +1,12 @@
 //! The simulated operator, who issues the commands of a case and, at the end of the run, deals with lost machines as
 //! the documentation prescribes.
 
-use base::members::{Configuration, Intent, Stage};
+use std::collections::BTreeSet;
+
+use base::{
+    members::{Change, Configuration, Intent, Stage},
+    record::NodeId,
+};
 use node::{Addresses, Node, Origin};
 
 use super::{hosts, is_quorum};
@@ -26,6 +31,30 @@ pub(super) struct OperatorCommand {
     reply: String,
 }
 
+impl OperatorCommand {
+    fn change(&self) -> Option<Change> {
+        Change::parse(&Vec::from_iter(self.line.split(' ').skip(1).map(str::to_owned))).ok()
+    }
+
+    pub(super) fn declares_dead(&self, member: NodeId) -> bool {
+        matches!(self.change(), Some(Change::Remove { id, is_dead: true, .. }) if id == member)
+    }
+
+    /// Returns the MEMBERS SET that asks for the same under `configuration`, if there is one.
+    fn as_set(&self, configuration: &Configuration) -> Option<String> {
+        let (removed, added) = match self.change()? {
+            Change::Add(address) => (None, Some(address)),
+            Change::Remove { id, is_dead: false, successor } => (Some(id), successor),
+            _ => return None,
+        };
+        let staying =
+            configuration.members.iter().filter(|it| it.stays() && Some(it.id) != removed);
+        let wanted = BTreeSet::from_iter(staying.map(|it| &it.address).chain(&added));
+        let names = Vec::from_iter(wanted.iter().map(ToString::to_string));
+        (!names.is_empty()).then(|| format!("MEMBERS SET {}", names.join(",")))
+    }
+}
+
 impl World<'_> {
     pub(in crate::event_sim) fn command(&mut self, node: usize, line: String, for_ms: u64) {
         let until_us = self.net.now_us + for_ms * 1000;
@@ -37,6 +66,10 @@ impl World<'_> {
     pub(in crate::event_sim) fn run_command(&mut self, index: usize) {
         let (now_us, config) = (self.net.now_us, &self.case.config);
         let next_us = now_us + config.timing.heartbeat.0 * 1000;
+        // Two lists at a time would undo each other.
+        let mut commands = self.membership.commands.iter().enumerate();
+        let sets =
+            config.has_discovery && commands.all(|(at, it)| at == index || it.attempt.is_none());
         let command = &mut self.membership.commands[index];
         if let Some((end, until_us)) = command.attempt {
             command.reply += &String::from_utf8_lossy(&self.net.read(end, usize::MAX));
@@ -59,7 +92,9 @@ impl World<'_> {
         let (here, there) = self.net.connect(config.nodes + config.clients, node);
         command.attempt = Some((here, now_us + config.timeout_ms() * 1000));
         (command.node, command.reply) = (node + 1, String::new());
-        self.net.transmit(here, Segment::Bytes(format!("{}\n", command.line).into_bytes()));
+        let set = command.as_set(self.membership.configurations.newest()).filter(|_| sets);
+        let line = set.as_ref().unwrap_or(&command.line);
+        self.net.transmit(here, Segment::Bytes(format!("{line}\n").into_bytes()));
         self.open(node, there, Origin::Accepted(Addresses::UNKNOWN));
     }
 
@@ -93,6 +128,10 @@ impl World<'_> {
             if self.has_quorum(&configuration) {
                 quorate_ms = now_ms;
                 self.remove_dead(&configuration);
+            } else if let Some(node) = self.membership.rescuer {
+                if configuration.stage != Stage::Rescued {
+                    self.command(node, "MEMBERS RESCUE NONE ACCEPT-LOSS".to_owned(), 0);
+                }
             } else if now_ms > quorate_ms + settle_ms / 4 {
                 quorate_ms = now_ms;
                 self.restore_quorum(&configuration);

@@ -1,8 +1,9 @@
 //! What a starting node does about its archive (`docs/reference/archive.md#empty-nodes`).
 //!
-//! Only the first of the initial members can bootstrap a cluster, so only that one restores. The others wait for it as
-//! they always do, and get its data. It restores only when every other member has said that it has no data: a member
-//! that does not answer may have all of it. Any member whose archive lacks most members' copies holds the others up.
+//! A member restores only when every other member has said that it has no data: one that does not answer may have all
+//! of it. The first member says so only after it has decided, so normally it alone restores, and the others get its
+//! data. If it starts empty, as it does without the setting, the others decide for themselves. Any member whose archive
+//! lacks most members' copies holds the others up.
 
 use std::{
     path::{Path, PathBuf},
@@ -17,9 +18,9 @@ use base::{
     shards::Phase,
 };
 use log::{Disk as _, header::Kind};
-use node::lineage::HAS_NO_DATA;
+use node::discovery::State;
 use os::{
-    ArchiveReader, Directory, JoinResponse, NodeError, send_join_request,
+    ArchiveReader, Directory, NodeError, Waiting, query_state,
     tls::{Tls, TlsOptions},
 };
 use tool::Failure;
@@ -59,9 +60,9 @@ impl NodeArchive {
 }
 
 impl ArchiveReader for NodeArchive {
-    fn prepare_directory(&self) -> Result<(), String> {
+    fn prepare_directory(&self, waiting: &Waiting) -> Result<(), String> {
         if let Some(founder) = &self.founder {
-            founder.restore_if_empty(&self.path).map_err(|failure| failure.to_string())?;
+            founder.restore_if_empty(&self.path, waiting).map_err(|failure| failure.to_string())?;
         }
         let (path, oldest) = (self.path.clone(), Arc::clone(&self.oldest));
         let look = move || {
@@ -93,7 +94,7 @@ impl ArchiveReader for NodeArchive {
 }
 
 impl Founder {
-    fn restore_if_empty(&self, path: &Path) -> Result<(), Failure> {
+    fn restore_if_empty(&self, path: &Path, waiting: &Waiting) -> Result<(), Failure> {
         if !self.members.configuration().is_first() {
             return Ok(());
         }
@@ -103,9 +104,10 @@ impl Founder {
         }
         let tls = self.tls.as_ref().map(|tls| Tls::read(tls, &self.members));
         let mut tls = tls.transpose().map_err(NodeError::Tls)?;
+        waiting.set_state(State::Undecided, &self.members);
         self.wait_for_copies(path, &mut tls);
         if self.members.me() != NodeId(0) {
-            return Ok(());
+            waiting.set_state(State::Empty, &self.members);
         }
         let Some(archive) = self.wait(path, &mut tls) else { return Ok(()) };
         self.restore(&archive, tls)
@@ -239,10 +241,10 @@ impl Founder {
     }
 
     fn has_data(&self, member: &MemberAddress, tls: &mut Option<Tls>) -> Result<bool, String> {
-        match send_join_request(member, &self.members.own().address, false, tls.as_mut()) {
-            Ok(JoinResponse::Configuration { delay, .. }) => Ok(delay != HAS_NO_DATA),
-            Ok(JoinResponse::Refused(why)) => Err(why),
-            Err(error) => Err(error.to_string()),
+        match query_state(member, &self.members.own().address, tls.as_mut())?.0 {
+            State::Member | State::Fenced => Ok(true),
+            State::Empty => Ok(false),
+            State::Undecided | State::Removed => Err("it has not decided how to start".to_owned()),
         }
     }
 

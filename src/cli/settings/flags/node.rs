@@ -1,6 +1,6 @@
 //! The basic flags of a node: its port, peers, data directory and timeouts.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use base::{
     duration::{self, DurationError, Unit},
@@ -32,7 +32,8 @@ pub(crate) struct NodeFlags {
 
     /// Join a running cluster through these nodes [default: none]
     ///
-    /// Naming one member is enough. The data directory must be empty at the first start.
+    /// Naming one member is enough. The data directory must be empty at the first start. With the same list as
+    /// --peers, an empty node joins the cluster if there is one, and otherwise forms it.
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = MemberAddress::parse)]
     pub(crate) join: Vec<MemberAddress>,
 
@@ -141,6 +142,13 @@ enum StrongDatabases {
 }
 
 impl NodeFlags {
+    /// Whether `--join` names the same nodes as `--peers`, so that the node may either found a cluster or join one.
+    pub(crate) fn discovers(&self) -> bool {
+        let peers =
+            BTreeSet::from_iter(self.peers.iter().flat_map(|peer| MemberAddress::parse(peer)));
+        !self.join.is_empty() && peers == self.join.iter().cloned().collect()
+    }
+
     /// Returns the data directory. `port` is the port that the node actually listens on.
     pub(crate) fn directory(&self, port: u16) -> PathBuf {
         self.data.clone().unwrap_or_else(|| PathBuf::from(format!("./quorate-{port}")))
