@@ -143,6 +143,22 @@ groups:
           summary: "The standby of which {{ $labels.instance }} is a node has an old copy, or none"
           runbook: docs/operate/disasters.md#keep-a-standby
 
+      - alert: QuorateFileRefused
+        expr: quorate_problem{problem="file_refused"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses a changed password, ACL or TLS file, and would not start with it"
+          runbook: docs/operate/security.md#changed-files
+
+      - alert: QuorateAclFileDiffers
+        expr: quorate_problem{problem="acl_file_differs"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The ACL file of {{ $labels.instance }} is not the one in force"
+          runbook: docs/operate/security.md#keep-users-in-a-file
+
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1
         labels: { severity: critical }
