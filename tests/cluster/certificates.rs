@@ -319,3 +319,21 @@ fn errors_name_the_file_and_the_cause() {
     }
     assert!(wrong.is_empty(), "{}", wrong.concat());
 }
+
+#[test]
+fn changed_files_need_no_signal_and_wrong_ones_are_not_used() {
+    let nodes = Nodes::prepare(1, &[]);
+    let [old, new] = ["old", "new"].map(|name| authority(name, YEAR, None));
+    let _node = start_own(&nodes, &sign(&old, "db", YEAR), &(old.pem() + &new.pem()));
+    let is_from = |root: &Authority| {
+        ask(&mut connect(&nodes, &client(&root.pem(), None), "localhost"), "PING").is_ok()
+    };
+    let has_problem =
+        || quorate(&["status", &nodes.ports[0].to_string()]).stdout.contains("can't reload");
+    let renewed = sign(&new, "db", YEAR);
+    private_file(nodes.data.path(), "own.pem", &renewed[..renewed.len() / 2]);
+    wait_until("a problem", has_problem);
+    assert!(is_from(&old) && !is_from(&new));
+    private_file(nodes.data.path(), "own.pem", &renewed);
+    wait_until("the new certificate", || is_from(&new) && !has_problem());
+}

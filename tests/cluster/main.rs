@@ -5,6 +5,7 @@
 //! skip it; other tests cover the same behaviour without the tool.
 
 mod absences;
+mod acl_files;
 mod addresses;
 mod admission;
 mod archive_restores;

@@ -332,3 +332,22 @@ fn a_history_that_may_be_meant_in_months_is_warned_of() {
     wait_until("the warning", || warns("3M"));
     assert!(warns("1M") && !warns("2m"));
 }
+
+#[test]
+fn a_node_and_its_tools_take_the_settings_of_a_pod() {
+    let nodes = Nodes::start_with(1, &["--max-memory", "1.5Gi", "--notify-keyspace-events", "xE"]);
+    let mut client = nodes.client(0);
+    assert_eq!(parameter(&mut client, "notify-keyspace-events"), "xE");
+    assert_eq!(parameter(&mut client, "maxmemory"), "1610612736");
+    assert_eq!(client.ask("CONFIG SET maxmemory 512Mi"), "OK");
+    for wrong in ["Mi", "-1Mi", "1.2.3Gi", "1Xi", "99999999999Ti"] {
+        assert_ne!(client.ask(&format!("CONFIG SET maxmemory {wrong}")), "OK");
+    }
+    assert_eq!(parameter(&mut client, "maxmemory"), "536870912");
+    for args in [&["status"][..], &["members"], &["shards"], &["cli", "PING"]] {
+        let run = |port: &str| {
+            program(args).env("QUORATE_PORT", port).output().expect("it runs").status.code()
+        };
+        assert_eq!([run(&nodes.ports[0].to_string()), run("x")], [Some(0), Some(2)], "{args:?}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Real nodes on a network and on logs in memory. `tests/cluster` has the tests with processes.
 
 mod access;
+mod acl_files;
 mod audit;
 mod bounded;
 mod busy_deadlines;

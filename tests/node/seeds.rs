@@ -26,6 +26,11 @@ fn run(target: &str, body: fn(&[u8])) {
 }
 
 #[test]
+fn acl_file() {
+    run("acl", fuzzing::acl_file);
+}
+
+#[test]
 fn resp() {
     run("resp", fuzzing::resp);
 }
@@ -134,6 +139,16 @@ proptest! {
         let (_, mut bytes) = seed;
         edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
         fuzzing::shard(&bytes);
+    }
+
+    #[test]
+    fn changed_acl_files(
+        seed in proptest::sample::select(seeds("acl")),
+        edits in proptest::collection::vec((any::<Index>(), prop_oneof![32..64_u8, any::<u8>()]), 1..4),
+    ) {
+        let (_, mut bytes) = seed;
+        edits.into_iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = byte);
+        fuzzing::acl_file(&bytes);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The parser targets include their file by path, so that they build only what they fuzz. Such a file must not use
 //! anything else from this crate.
 
+mod acl_file;
 mod backup;
 mod connection;
 mod directory;
@@ -16,6 +17,7 @@ mod s3_archive;
 mod shard;
 mod strong;
 
+pub use acl_file::acl_file;
 pub use backup::backup;
 pub use connection::connection;
 pub use directory::log;

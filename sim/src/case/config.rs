@@ -77,6 +77,9 @@ pub struct Config {
     /// For each node, how many of its first incarnations speak only the oldest supported protocol. If empty, none do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_incarnations: Vec<u64>,
+    /// For each node, when its copy of the ACL file changes. If empty, there is no such file. Event simulator only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub acl_file_changes_ms: Vec<Vec<u64>>,
 }
 
 /// Read leases, and what endangers them. Both lists repeat if they are too short.

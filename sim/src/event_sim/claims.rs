@@ -92,6 +92,7 @@ impl World<'_> {
             self.note_users_at_start(id);
         }
         self.follow_users(id);
+        self.check_acl_file(id)?;
         let deaf = begins_to_vote && std::mem::take(&mut self.hosts[id].log_end_unknown);
         let Some(node) = &self.hosts[id].node else { return Ok(()) };
         if begins_to_vote {

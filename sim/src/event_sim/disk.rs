@@ -481,6 +481,9 @@ impl World<'_> {
             settings.backlog_size = following.backlog_size;
             node.set_settings(settings);
         }
+        if let Some(file) = self.acl_file(id) {
+            node.set_acl_file(self.now(id), None, file);
+        }
         if self.case.config.has_sentinel_ports {
             node.set_sentinel(SentinelOptions::new(port_of(Port::Sentinel, id), MASTER_NAME));
         }

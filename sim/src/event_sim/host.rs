@@ -481,6 +481,9 @@ impl World<'_> {
             return;
         }
         let Some(mut node) = self.hosts[id].node.take() else { return };
+        if let Some(file) = self.acl_file(id) {
+            node.handle_acl_file(file);
+        }
         node.handle_inputs_received(self.hosts[id].mono(self.net.now_us));
         if let Some(request) = self.run_into_fatal_request(id, &mut node) {
             self.check_turn(id, node, TurnEnd::default());

@@ -43,6 +43,7 @@ use sessions::{NodeView, Sessions, View};
 use stop::Phase;
 
 mod absences;
+mod acl_files;
 mod archives;
 mod backup;
 mod busy;
@@ -128,6 +129,7 @@ struct World<'c> {
     repair_passes: RepairPasses,
     /// The first wrong claim of a node.
     false_claim: Option<Failure>,
+    acl_files: acl_files::AclFiles,
     users_at_start: Option<users::UsersAtStart>,
     /// The keys that replicas hold while clients list them, for checking SCAN and KEYS.
     watches: Watches,
@@ -221,6 +223,7 @@ impl<'c> World<'c> {
             directory_ids: DirectoryIds::default(),
             repair_passes: RepairPasses::default(),
             false_claim: None,
+            acl_files: acl_files::AclFiles::new(&case.config),
             users_at_start: None,
             watches: Watches::default(),
             passed: vec![vec![0; Hook::ALL.len()]; config.nodes],

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base::record::{Db, Version};
 use node::Node;
 
-use super::{World, queue_state::USER_PREFIX, sessions::SESSION_USER_PREFIX};
+use super::{World, acl_files::FILE_USER, queue_state::USER_PREFIX, sessions::SESSION_USER_PREFIX};
 use crate::{
     case::Op,
     history::Outcome,
@@ -136,7 +136,7 @@ impl World<'_> {
             let consumer = format!("user {USER_PREFIX}");
             let of_session = format!("user {SESSION_USER_PREFIX}");
             let is_other = |line: &str| {
-                ["user default ", &consumer, &of_session]
+                ["user default ", &consumer, &of_session, &format!("user {FILE_USER} ")]
                     .iter()
                     .any(|start| line.starts_with(start))
             };

@@ -125,6 +125,7 @@ impl Config {
             leases: None,
             has_cluster_ports: false,
             has_sentinel_ports: false,
+            acl_file_changes_ms: Vec::new(),
             old_incarnations: Vec::new(),
         };
         config.adapt(seed, plan);

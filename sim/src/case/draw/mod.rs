@@ -119,6 +119,9 @@ impl Case {
         if features.has(Feature::Leases) {
             leases::add(&mut case);
         }
+        if features.has(Feature::Users) {
+            users::add_file(&mut case);
+        }
         sessions::limit_heartbeat(&mut case);
         case
     }

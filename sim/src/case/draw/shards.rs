@@ -172,6 +172,7 @@ pub(super) fn plain_config(nodes: usize) -> Config {
         leases: None,
         has_cluster_ports: false,
         has_sentinel_ports: false,
+        acl_file_changes_ms: Vec::new(),
         old_incarnations: Vec::new(),
     }
 }
