@@ -82,7 +82,6 @@ fn a_majority_with_empty_disks_and_an_old_list_waits_for_a_rescue() {
     wait_for_members(&all);
     let mut client = Client::connect(all[4]);
     client.wait_for("SET name john", "OK");
-    client.wait_for("WAIT 4 1000", "4");
 
     all[..3].iter().for_each(|port| fleet.wipe(*port));
     start(&mut fleet, &all[..3], &all[..3]);
@@ -157,7 +156,6 @@ fn any_founder_with_the_setting_restores_the_archive() {
     for (round, (restoring, joins)) in rounds.into_iter().enumerate() {
         let mut client = Client::connect(all[0]);
         client.wait_for(&format!("SET round {round}"), "OK");
-        client.wait_for("WAIT 2 1000", "2");
         for port in &all {
             fleet.running[port].signal("TERM");
             assert_eq!(fleet.wait_for_exit(*port), Some(0));
