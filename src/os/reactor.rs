@@ -633,14 +633,20 @@ fn node_config(
     access: &AccessOptions,
     fsync: Fsync,
 ) -> Result<NodeConfig, NodeError> {
-    let (clients_max, buffers_total) =
-        (clients_max(links_max, members), memory::client_buffers_limit(memory::limits().1));
+    let (_, allowed) = memory::limits();
+    let limits = Limits {
+        clients_max: clients_max(links_max, members),
+        buffers_total: memory::client_buffers_limit(allowed),
+        entries_kept_for_snapshot: memory::snapshot_entries_limit(allowed),
+        held_max: HELD_MAX,
+        ..Limits::DEFAULT
+    };
     Ok(NodeConfig {
         members: members.clone(),
         incarnation: 0,
         protocol: Protocol::NEWEST,
         slots: SLOTS,
-        limits: Limits { clients_max, buffers_total, held_max: HELD_MAX, ..Limits::DEFAULT },
+        limits,
         timing,
         access: access.of_node(),
         synced: fsync == Fsync::Always,

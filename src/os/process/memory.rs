@@ -103,6 +103,13 @@ pub(crate) fn client_buffers_limit(allowed: Option<u64>) -> usize {
     half.unwrap_or(usize::MAX).clamp(LIMIT_MIN, Limits::DEFAULT.buffers_total)
 }
 
+/// The limit on the entries that a leader keeps for a follower that gets a snapshot: an eighth of the memory that this
+/// process may use, within bounds. With more, copying a node under load could get a small container killed.
+pub(crate) fn snapshot_entries_limit(allowed: Option<u64>) -> u64 {
+    let Limits { entries_kept, entries_kept_for_snapshot, .. } = Limits::DEFAULT;
+    (allowed.unwrap_or(u64::MAX) / 8).clamp(entries_kept, entries_kept_for_snapshot)
+}
+
 /// Finds a line like `Name:   123 kB`, and returns its value in bytes.
 fn parse_kib_field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -143,6 +150,13 @@ mod tests {
         let gib = [Some(0), Some(2), Some(64), None]
             .map(|gib: Option<u64>| client_buffers_limit(gib.map(|gib| gib << 30)));
         assert_eq!(gib, [512 << 20, 1 << 30, 3 << 30, 3 << 30]);
+    }
+
+    #[test]
+    fn a_small_machine_keeps_fewer_entries_for_a_snapshot() {
+        let gib = [Some(0), Some(2), Some(64), None]
+            .map(|gib: Option<u64>| snapshot_entries_limit(gib.map(|gib| gib << 30)));
+        assert_eq!(gib, [64 << 20, 256 << 20, 1 << 30, 1 << 30]);
     }
 
     #[test]
