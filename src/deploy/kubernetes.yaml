@@ -1,13 +1,40 @@
-# Three nodes in any namespace. They need your image, and the secret `quorate`: see docs/operate/install.md.
-
+# Three nodes in any namespace. They need your image, and the secret "quorate": see docs/operate/kubernetes.md.
+# src/deploy/build-manifest generates this file from the Helm chart.
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quorate
+  labels:
+    app.kubernetes.io/name: quorate
+spec:
+  # Unlike maxUnavailable, this still protects the majority after `kubectl scale` has deleted the pods of members.
+  minAvailable: 2
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "quorate"
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: quorate
+  labels:
+    app.kubernetes.io/name: quorate
+data:
+  quorate.toml: |
+    max-memory-databases = "1,2"
+---
 # For clients: the nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate
-  labels: { app.kubernetes.io/name: quorate }
+  labels:
+    app.kubernetes.io/name: quorate
 spec:
-  selector: { app.kubernetes.io/name: quorate }
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: "quorate"
   ports:
     - { name: redis, port: 9000, targetPort: redis }
     - { name: sentinel, port: 26379, targetPort: sentinel }
@@ -17,99 +44,132 @@ apiVersion: v1
 kind: Service
 metadata:
   name: quorate-nodes
-  labels: { app.kubernetes.io/name: quorate }
+  labels:
+    app.kubernetes.io/component: nodes
+    app.kubernetes.io/name: quorate
 spec:
   clusterIP: None
   # A node is not ready until others have found it.
   publishNotReadyAddresses: true
-  selector: { app.kubernetes.io/name: quorate }
+  selector:
+    app.kubernetes.io/name: "quorate"
   ports:
     - { name: redis, port: 9000, targetPort: redis }
     - { name: sentinel, port: 26379, targetPort: sentinel }
     - { name: http, port: 9121, targetPort: http }
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: quorate
-  labels: { app.kubernetes.io/name: quorate }
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: { app.kubernetes.io/name: quorate }
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: quorate
-  labels: { app.kubernetes.io/name: quorate }
+  labels:
+    app.kubernetes.io/name: quorate
 spec:
   serviceName: quorate-nodes
-  # Those of QUORATE_PEERS. Another number does not change the members.
+  # `kubectl scale` changes only the pods, and not the members of the cluster.
   replicas: 3
   # The first node is not ready without the others. Updates still take one pod at a time.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
   selector:
-    matchLabels: { app.kubernetes.io/name: quorate }
+    matchLabels:
+      app.kubernetes.io/name: "quorate"
   template:
     metadata:
-      labels: { app.kubernetes.io/name: quorate }
+      labels:
+        app.kubernetes.io/name: quorate
+      annotations:
+        checksum/config: f6f6a684f95ce1342ca7a897e28c089cba6be5d3156c0889bae3cab4c9af040f
     spec:
       automountServiceAccountToken: false
       # The variables of services would begin with QUORATE_, as settings do.
       enableServiceLinks: false
-      # A node finishes its running request before it stops. That takes at most 260 s plus twice script-timeout.
-      terminationGracePeriodSeconds: 360
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
-      # A machine each, unless there are fewer than three; a zone each if possible.
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 360
       topologySpreadConstraints:
+        # A machine each, unless there are fewer machines than pods.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
           labelSelector:
-            matchLabels: { app.kubernetes.io/name: quorate }
+            matchLabels:
+              app.kubernetes.io/name: "quorate"
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: { app.kubernetes.io/name: quorate }
+            matchLabels:
+              app.kubernetes.io/name: "quorate"
       containers:
         - name: quorate
-          image: registry.example/quorate
+          image: "registry.example/quorate"
+          imagePullPolicy: IfNotPresent
+          command: [quorate]
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          args: [$(QUORATE_PORT)]
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            - { name: DOMAIN, value: quorate-nodes.$(NAMESPACE).svc }
-            # A volume belongs to the list that it was first started with.
             - name: QUORATE_PEERS
-              value: quorate-0.$(DOMAIN):9000,quorate-1.$(DOMAIN):9000,quorate-2.$(DOMAIN):9000
-            - { name: QUORATE_ADVERTISE, value: $(POD).$(DOMAIN) }
-            - { name: QUORATE_SECRET_FILE, value: /secrets/cluster.secret }
-            - { name: QUORATE_PASSWORD_FILE, value: /secrets/client.password }
-            - { name: QUORATE_TLS_NAMES, value: "quorate,quorate.$(NAMESPACE),quorate.$(NAMESPACE).svc" }
-            # Clients in Sentinel mode learn the leader's name here, without a login.
-            - { name: QUORATE_SENTINEL_PORT, value: "26379" }
-            # For the probes and Prometheus, without a login. No page shows a key or a value.
-            - { name: QUORATE_HTTP, value: "0.0.0.0:9121" }
-            - { name: QUORATE_STRONG_DATABASES, value: auto }
-            # Change these together with the memory and the storage below.
-            - { name: QUORATE_MAX_MEMORY, value: 512mb }
-            - { name: QUORATE_MAX_MEMORY_CLIENTS, value: 512mb }
-            - { name: QUORATE_PROTO_MAX_BULK_LEN, value: 64mb }
-            - { name: QUORATE_CLIENT_QUERY_BUFFER_LIMIT, value: 128mb }
-            - { name: QUORATE_MAX_REPLY_SIZE, value: 128mb }
+              value: quorate-0.quorate-nodes.$(NAMESPACE).svc:9000,quorate-1.quorate-nodes.$(NAMESPACE).svc:9000,quorate-2.quorate-nodes.$(NAMESPACE).svc:9000
+            - name: QUORATE_JOIN
+              value: $(QUORATE_PEERS)
+            - name: QUORATE_ADVERTISE
+              value: "$(POD).quorate-nodes.$(NAMESPACE).svc"
+            - name: QUORATE_CLIENT_QUERY_BUFFER_LIMIT
+              value: "128mb"
+            - name: QUORATE_CONFIG
+              value: "/config/quorate.toml"
+            - name: QUORATE_DATA
+              value: "/data"
+            - name: QUORATE_HTTP
+              value: "0.0.0.0:9121"
+            - name: QUORATE_LISTEN
+              value: "0.0.0.0"
+            - name: QUORATE_MAX_MEMORY
+              value: "512mb"
+            - name: QUORATE_MAX_MEMORY_CLIENTS
+              value: "512mb"
+            - name: QUORATE_MAX_REPLY_SIZE
+              value: "128mb"
+            - name: QUORATE_PASSWORD_FILE
+              value: "/secrets/client.password"
+            - name: QUORATE_PORT
+              value: "9000"
+            - name: QUORATE_PROTO_MAX_BULK_LEN
+              value: "64mb"
+            - name: QUORATE_SECRET_FILE
+              value: "/secrets/cluster.secret"
+            - name: QUORATE_SENTINEL_NAME
+              value: "mymaster"
+            - name: QUORATE_SENTINEL_PORT
+              value: "26379"
+            - name: QUORATE_STRONG_DATABASES
+              value: "auto"
+            - name: QUORATE_TLS_NAMES
+              value: "quorate,quorate.$(NAMESPACE),quorate.$(NAMESPACE).svc,quorate.$(NAMESPACE).svc.cluster.local"
           resources:
-            requests: { cpu: 250m, memory: 2Gi }
-            limits: { memory: 2Gi }
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 250m
           ports:
             - { name: redis, containerPort: 9000 }
             - { name: sentinel, containerPort: 26379 }
@@ -131,21 +191,33 @@ spec:
             # The service stops sending new clients before the node stops taking them.
             preStop:
               sleep: { seconds: 5 }
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: tmp, mountPath: /tmp }
+            - { name: config, mountPath: /config, readOnly: true }
             - { name: secrets, mountPath: /secrets, readOnly: true }
       volumes:
+        - { name: tmp, emptyDir: {} }
+        - { name: config, configMap: { name: quorate } }
         - name: secrets
-          # 288 is the mode 0440.
-          secret: { secretName: quorate, defaultMode: 288 }
+          projected:
+            defaultMode: 288
+            sources:
+              - secret:
+                  name: "quorate"
+                  optional: false
+                  items:
+                    - key: "client.password"
+                      path: client.password
+              - secret:
+                  name: "quorate"
+                  optional: false
+                  items:
+                    - { key: cluster.secret, path: cluster.secret }
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
-        accessModes: [ReadWriteOnce]
+        accessModes: ["ReadWriteOnce"]
         resources:
-          requests: { storage: 10Gi }
+          requests: { storage: "10Gi" }

@@ -110,7 +110,7 @@ class Container:
 
     def start(self, program: str) -> None:
         for folder in ("usr", "etc", "proc", "dev/shm", "tmp", *(mount.target[1:] for mount in self.spec.mounts)):
-            (self.root / folder).mkdir(parents=True)
+            (self.root / folder).mkdir(parents=True, exist_ok=True)
         for name in ("bin", "sbin", "lib", "lib64"):
             (self.root / name).symlink_to(f"usr/{name}")
         (self.root / "tmp").chmod(0o1777)

@@ -1,4 +1,4 @@
-"""What Compose and Kubernetes make of the files in src/deploy: containers, volumes, names and probes.
+"""What Compose makes of the files in src/deploy: containers, volumes, names and probes.
 
 A key that is neither replayed nor listed as without effect here is an error, so a change of the files is noticed.
 """
@@ -6,16 +6,12 @@ A key that is neither replayed nor listed as without effect here is an error, so
 import json
 import os
 import re
-import shutil
-from abc import ABC, abstractmethod
-from contextlib import closing, suppress
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
 import yaml
 from containers import Container, Engine, Mount, Spec
-from nodes import DEPLOY, PATIENCE_S, run
+from nodes import DEPLOY, PATIENCE_S
 
 Yaml = dict[str, Any]
 Address = tuple[str, int]
@@ -45,57 +41,13 @@ class Image:
         return (entrypoint or self.entrypoint) + (arguments or ([] if entrypoint else self.arguments))
 
 
-class Platform(ABC):
+class Compose:
     """Nodes are known by the names of their containers."""
-
-    nodes: list[str]
-    grace_s: int
-    # The name and the port that clients are given.
-    service: tuple[str, int]
-    # How long an old answer of DNS may be kept, and how long a node runs on before it gets SIGTERM.
-    name_cache_s = 0
-    stop_delay_s = 0
-    # A node is started only when those before it are ready.
-    starts_in_order = False
-    # A node has its name in DNS before it is ready.
-    names_unready = True
 
     def __init__(self, engine: Engine) -> None:
         self.engine, self.image = engine, Image()
         self.volumes = engine.place / "volumes"
         self.volumes.mkdir()
-
-    @abstractmethod
-    def prepare(self) -> Path:
-        """Runs what precedes the nodes at each `up` or `apply`. Returns the folder with secret and password."""
-
-    @abstractmethod
-    def spec(self, node: str) -> Spec:
-        """Also makes the volumes that are missing."""
-
-    @abstractmethod
-    def dns_name(self, node: str) -> str: ...
-
-    @abstractmethod
-    def routes(self, node: str) -> dict[Address, int]:
-        """The addresses at which clients reach this node, and the port of its container to which each leads."""
-
-    def sentinel(self, node: str) -> Address:
-        """The address that the manual gives to clients in Sentinel mode."""
-        (address,) = (address for address in self.routes(node) if address[1] in SENTINEL_PORTS)
-        return address
-
-    @abstractmethod
-    def is_ready(self, container: Container) -> bool: ...
-
-    @abstractmethod
-    def is_alive(self, container: Container) -> bool:
-        """Whether the platform's liveness check would leave the node running."""
-
-
-class Compose(Platform):
-    def __init__(self, engine: Engine) -> None:
-        super().__init__(engine)
         self.file: Yaml = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
         self.services: Yaml = self.file["services"]
         assert "$" not in json.dumps(self.services), "the replay does not interpolate"
@@ -108,6 +60,7 @@ class Compose(Platform):
         assert len({port for _, port, _ in published}) == len(published)
 
     def prepare(self) -> Path:
+        """Runs what precedes the nodes at each `up`. Returns the folder with secret and password."""
         for name, wanted in self.services[self.nodes[0]]["depends_on"].items():
             assert wanted == {"condition": "service_completed_successfully"}
             assert self.engine.start(self.spec(name)).process.wait(PATIENCE_S) == 0
@@ -142,10 +95,13 @@ class Compose(Platform):
                 volume.chmod(0o750)
         return Mount(volume, target, mode == "ro")
 
-    def dns_name(self, node: str) -> str:
-        return node
+    def sentinel(self, node: str) -> Address:
+        """The address that the manual gives to clients in Sentinel mode."""
+        (address,) = (address for address in self.routes(node) if address[1] in SENTINEL_PORTS)
+        return address
 
     def routes(self, node: str) -> dict[Address, int]:
+        """The addresses at which clients reach this node, and the port of its container to which each leads."""
         published = (port.split(":") for port in self.services[node]["ports"])
         return {(host, int(outer)): int(inner) for host, outer, inner in published}
 
@@ -156,129 +112,3 @@ class Compose(Platform):
 
     def is_alive(self, container: Container) -> bool:
         return container.execute(*self.image.health_check).returncode == 0
-
-
-class Kubernetes(Platform):
-    NAMESPACE = "shop"
-    # As kubeadm configures CoreDNS.
-    name_cache_s = 30
-
-    def __init__(self, engine: Engine) -> None:
-        super().__init__(engine)
-        documents = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
-        objects = {(one["kind"], one["metadata"]["name"]): one["spec"] for one in documents}
-        self.set = only(
-            objects["StatefulSet", "quorate"],
-            "serviceName replicas podManagementPolicy selector template volumeClaimTemplates",
-        )
-        self.pod = only(
-            self.set["template"]["spec"],
-            "containers volumes securityContext terminationGracePeriodSeconds enableServiceLinks",
-            ignored="automountServiceAccountToken topologySpreadConstraints",
-        )
-        (container,) = self.pod["containers"]
-        self.container = only(
-            container,
-            "command args env ports livenessProbe readinessProbe lifecycle securityContext volumeMounts",
-            ignored="name image resources",
-        )
-        self.ports = {port["name"]: port["containerPort"] for port in container["ports"]}
-        self.nodes = [f"quorate-{number}" for number in range(self.set["replicas"])]
-        self.stop_delay_s = only(container["lifecycle"], "preStop")["preStop"]["sleep"]["seconds"]
-        self.grace_s = self.pod["terminationGracePeriodSeconds"] - self.stop_delay_s
-        self.starts_in_order = self.set.get("podManagementPolicy") != "Parallel"
-        clients, headless = objects["Service", "quorate"], objects["Service", self.set["serviceName"]]
-        self.names_unready = headless.get("publishNotReadyAddresses", False)
-        self.service = (f"quorate.{self.NAMESPACE}.svc", self.ports[clients["ports"][0]["targetPort"]])
-        budget, labels = objects["PodDisruptionBudget", "quorate"], self.set["template"]["metadata"]["labels"]
-        assert clients["selector"] == headless["selector"] == budget["selector"]["matchLabels"] == labels
-        assert all(self.ports[port["targetPort"]] == port["port"] for port in clients["ports"] + headless["ports"])
-        assert headless["clusterIP"] == "None" and self.pod["enableServiceLinks"] is False
-        assert 0 < budget["maxUnavailable"] < len(self.nodes) / 2, "a drain leaves a majority"
-
-    def prepare(self) -> Path:
-        if not (self.volumes / "secrets").exists():
-            self.project({"cluster.secret": run(self.engine.program, "secret"), "client.password": "sesame\n"})
-        return self.volumes / "secrets"
-
-    def project(self, files: dict[str, str]) -> None:
-        """Writes a secret as the kubelet does: links lead through `..data` to a folder that is replaced as a whole."""
-        (volume,) = self.pod["volumes"]
-        secret = only(volume["secret"], "defaultMode", ignored="secretName")
-        group = self.pod["securityContext"].get("fsGroup")
-        folder = self.volumes / volume["name"]
-        old = list(folder.glob("..version-*"))
-        new = folder / f"..version-{os.urandom(4).hex()}"
-        new.mkdir(parents=True)
-        for name, text in files.items():
-            (new / name).write_text(text)
-            (new / name).chmod(secret.get("defaultMode", 0o644) | (0o440 if group else 0))
-            os.chown(new / name, 0, group or 0)
-            with suppress(FileExistsError):
-                (folder / name).symlink_to(f"..data/{name}")
-        (folder / "..next").symlink_to(new.name)
-        (folder / "..next").replace(folder / "..data")
-        for version in old:
-            shutil.rmtree(version)
-
-    def spec(self, node: str) -> Spec:
-        pod = only(
-            self.pod["securityContext"],
-            "runAsUser runAsGroup fsGroup",
-            ignored="runAsNonRoot fsGroupChangePolicy seccompProfile",
-        )
-        own = only(self.container["securityContext"], "readOnlyRootFilesystem allowPrivilegeEscalation capabilities")
-        domains = f"{self.NAMESPACE}.svc.cluster.local svc.cluster.local cluster.local"
-        return Spec(
-            name=node,
-            command=self.image.command(self.container.get("command"), self.container.get("args")),
-            environment=self.image.environment | self.variables(node),
-            user=pod["runAsUser"],
-            groups=[pod[key] for key in ("runAsGroup", "fsGroup") if key in pod],
-            is_read_only=own.get("readOnlyRootFilesystem", False),
-            is_confined=own["capabilities"] == {"drop": ["ALL"]} and not own["allowPrivilegeEscalation"],
-            mounts=[self.mount(node, mount) for mount in self.container["volumeMounts"]],
-            resolver_options=f"search {domains}\noptions ndots:5\n",
-        )
-
-    def variables(self, node: str) -> dict[str, str]:
-        fields = {"metadata.name": node, "metadata.namespace": self.NAMESPACE}
-        known: dict[str, str] = {}
-        for one in self.container["env"]:
-            value = one["value"] if "value" in one else fields[one["valueFrom"]["fieldRef"]["fieldPath"]]
-            known[one["name"]] = re.sub(r"\$\((\w+)\)", lambda name: known[name[1]], value)
-        return known
-
-    def mount(self, node: str, mount: Yaml) -> Mount:
-        name = only(mount, "name mountPath readOnly")["name"]
-        if all(claim["metadata"]["name"] != name for claim in self.set["volumeClaimTemplates"]):
-            return Mount(self.volumes / name, mount["mountPath"], True)
-        volume = self.volumes / f"{name}-{node}"
-        if not volume.exists():
-            # A new ext4 file system, which belongs to root.
-            (volume / "lost+found").mkdir(0o700, parents=True)
-            if group := self.pod["securityContext"].get("fsGroup"):
-                run("chgrp", "-R", group, volume)
-                run("chmod", "-R", "g+rwxs", volume)
-        return Mount(volume, mount["mountPath"], mount.get("readOnly", False))
-
-    def dns_name(self, node: str) -> str:
-        return f"{node}.{self.set['serviceName']}.{self.NAMESPACE}.svc.cluster.local"
-
-    def routes(self, node: str) -> dict[Address, int]:
-        # A headless service translates no ports.
-        return {(self.dns_name(node).removesuffix(".cluster.local"), port): port for port in self.ports.values()}
-
-    def probe(self, container: Container, kind: str) -> bool:
-        request = self.container[kind]["httpGet"]
-        http = HTTPConnection(container.address, self.ports[request["port"]], self.container[kind]["timeoutSeconds"])
-        with suppress(OSError, HTTPException), closing(http):
-            http.request("GET", request["path"], headers={"User-Agent": "kube-probe/1.34", "Connection": "close"})
-            return 200 <= http.getresponse().status < 400
-        return False
-
-    def is_ready(self, container: Container) -> bool:
-        return self.probe(container, "readinessProbe")
-
-    def is_alive(self, container: Container) -> bool:
-        return self.probe(container, "livenessProbe")

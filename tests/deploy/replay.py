@@ -1,6 +1,6 @@
-"""Three nodes live through what Compose or Kubernetes does to them, started as the files in src/deploy say.
+"""Three nodes live through what Compose does to them, started as the files in src/deploy say.
 
-    python3 -B tests/deploy/replay.py PROGRAM compose|kubernetes
+    python3 -B tests/deploy/replay.py PROGRAM
 """
 
 import itertools
@@ -23,11 +23,9 @@ from typing import Any, BinaryIO
 
 from containers import Container, Engine, NameServer
 from nodes import PATIENCE_S, run, wait
-from platforms import Address, Compose, Kubernetes, Platform
+from platforms import Address, Compose
 from support.skip import skip
 
-# The platform's waits pass so much faster. A name is then still late for longer than a request waits for a leader.
-HASTE = 10
 # No name leads to a container at once.
 NAME_DELAY_S = 0.5
 WRITE_PAUSE_S = 0.01
@@ -38,19 +36,14 @@ ALONE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mo
 class Cluster:
     """Starts and stops nodes as the platform's controller would, and keeps their names."""
 
-    def __init__(self, platform: Platform) -> None:
+    def __init__(self, platform: Compose) -> None:
         self.platform = platform
         self.secrets = platform.prepare()
         self.running: dict[str, Container] = {}
-        # The address that a node is told for a name.
-        self.names: dict[tuple[str, str], str] = {}
+        self.names: dict[str, str] = {}
         # The addresses to which new clients are sent.
         self.endpoints: dict[str, str] = {}
-        NameServer(self.find)
-
-    def find(self, asker: str, name: str) -> str | None:
-        node = next(one.spec.name for one in reversed(self.platform.engine.started) if one.address == asker)
-        return self.names.get((node, name))
+        NameServer(lambda _asker, name: self.names.get(name))
 
     def password(self) -> str:
         return (self.secrets / "client.password").read_text().strip()
@@ -60,23 +53,15 @@ class Cluster:
         wait(f"{node} runs", lambda: container.has_ended() or "listening" in container.log.read_text())
         assert not container.has_ended(), f"{node} has ended"
         assert container.spec.command[0] in ("quorate", "quorate-entrypoint"), container.spec.command
-        # Caches differ. At worst the node that an update stops next is the only one that knows the new address.
-        nodes = self.platform.nodes
-        for asker in nodes:
-            cached_s = 0 if asker == nodes[nodes.index(node) - 1] else self.platform.name_cache_s / HASTE
-            threading.Timer(max(NAME_DELAY_S, cached_s), self.publish, [asker, container]).start()
+        threading.Timer(NAME_DELAY_S, self.publish, [container]).start()
 
-    def publish(self, asker: str, container: Container) -> None:
-        if not self.platform.names_unready:
-            wait("a node without a name is ready", lambda: self.platform.is_ready(container))
+    def publish(self, container: Container) -> None:
         if self.running.get(container.spec.name) is container:
-            self.names[asker, self.platform.dns_name(container.spec.name)] = container.address
+            self.names[container.spec.name] = container.address
 
     def start_all(self, addresses: list[str] | None = None) -> None:
         for number, node in enumerate(self.platform.nodes):
             self.start(node, addresses[number] if addresses else None)
-            if self.platform.starts_in_order:
-                self.await_ready(node)
         self.await_ready(*self.platform.nodes)
 
     def await_ready(self, *nodes: str) -> None:
@@ -87,7 +72,6 @@ class Cluster:
     def stop(self, node: str) -> None:
         self.endpoints.pop(node, None)
         container = self.running.pop(node)
-        time.sleep(self.platform.stop_delay_s / HASTE)
         assert container.end(signal.SIGTERM, self.platform.grace_s) == 0, f"{node} stops in order"
         container.unplug()
 
@@ -286,18 +270,8 @@ def all_at_once(cluster: Cluster) -> None:
     cluster.start_all(addresses[1:] + addresses[:1])
 
 
-def new_password(cluster: Cluster, platform: Kubernetes) -> None:
-    secret = (cluster.secrets / "cluster.secret").read_text()
-    platform.project({"cluster.secret": secret, "client.password": "another\n"})
-    for node, container in cluster.running.items():
-        os.kill(container.pid(), signal.SIGHUP)
-        wait("the files are read again", lambda: "configuration reloaded" in container.log.read_text())
-        assert "3 of 3 nodes vote" in cluster.quorate(node, "status")
-
-
-def replay(engine: Engine, kind: str) -> None:
-    platform = {"compose": Compose, "kubernetes": Kubernetes}[kind](engine)
-    cluster = Cluster(platform)
+def replay(engine: Engine) -> None:
+    cluster = Cluster(Compose(engine))
     first_start(cluster)
     check_protection(cluster)
     with writes(cluster) as writers:
@@ -305,18 +279,16 @@ def replay(engine: Engine, kind: str) -> None:
         lost_volume(cluster)
         all_at_once(cluster)
     check_sentinels(cluster)
-    if isinstance(platform, Kubernetes):
-        new_password(cluster, platform)
     count = sum(len(writer.acknowledged) for writer in writers)
-    print(f"ok  {kind}: start, protection, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
+    print(f"ok  compose: start, protection, rolling restart, lost volume, all killed, sentinels; {count} writes kept")
 
 
-def main(program: str, kind: str, place: str = "") -> int:
+def main(program: str, place: str = "") -> int:
     if place:
         os.umask(0o022)
         engine = Engine(program, Path(place))
         try:
-            replay(engine, kind)
+            replay(engine)
         except BaseException:
             for container in engine.started:
                 print(f"== {container.spec.name} at {container.address}\n{container.log.read_text()}")
@@ -324,11 +296,11 @@ def main(program: str, kind: str, place: str = "") -> int:
         return 0
     probe = [*ALONE, "sh", "-c", "ip link add hub type bridge && ip link add type veth && setpriv --reuid 10001 true"]
     if not shutil.which("unshare") or subprocess.run(probe, capture_output=True).returncode != 0:
-        skip(f"the replay of {kind} needs root, namespaces, iproute2 and util-linux")
+        skip("the replay of Compose needs root, namespaces, iproute2 and util-linux")
         return 0
     # The test is the first process of its namespaces, so whatever it starts ends with it.
     with tempfile.TemporaryDirectory() as folder:
-        inside = [sys.executable, "-B", __file__, os.path.realpath(program), kind, folder]
+        inside = [sys.executable, "-B", __file__, os.path.realpath(program), folder]
         return subprocess.run([*ALONE, *inside], timeout=TEST_MAX_S).returncode
 
 

@@ -1,0 +1,109 @@
+{{/*
+The settings of the nodes. Those that depend on a pod's mounts or memory are variables, so that a pod which restarts
+during an update keeps the ones that fit it. The rest of `config` is in the configuration file.
+*/}}
+
+{{/* Converts a quantity of Kubernetes, or a size of Redis, to bytes. */}}
+{{- define "quorate.bytes" -}}
+{{- if kindIs "string" . }}
+{{- $units := dict "" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 "ki" 0x1p10 "mi" 0x1p20 "gi" 0x1p30 "ti" 0x1p40 }}
+{{- $unit := regexFind "[a-z]*$" (lower .) | replace "b" "i" }}
+{{- mulf (regexFind "^[0-9.]+" .) (get $units $unit) | int64 }}
+{{- else }}
+{{- int64 . }}
+{{- end }}
+{{- end }}
+
+{{/* The limits that follow from the pod's memory. The `memory` scenario of tests/kubernetes/run measures them. */}}
+{{- define "quorate.memoryLimits" -}}
+{{- $mib := div (include "quorate.bytes" .Values.master.resources.limits.memory) 1048576 -}}
+max-memory: {{ div $mib 4 }}mb
+max-memory-clients: {{ div $mib 8 | min 3072 }}mb
+proto-max-bulk-len: {{ div $mib 64 | min 512 }}mb
+client-query-buffer-limit: {{ div $mib 32 | min 1024 }}mb
+max-reply-size: {{ div $mib 32 | min 1088 }}mb
+{{- end }}
+
+{{- define "quorate.configFile" -}}
+{{- /* As in Redis, an eviction policy applies to all databases. */}}
+{{- $config := mergeOverwrite (dict "max-memory-databases" "0,1,2") (omit .Values.config "strong-databases") }}
+{{- $variables := include "quorate.memoryLimits" . | fromYaml }}
+{{- range $name, $value := $config }}
+{{- if not (hasKey $variables $name) }}
+{{ $name }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The settings that nodes and tools both read. */}}
+{{- define "quorate.loginSettings" -}}
+{{- if .Values.auth.enabled }}
+password-file: /secrets/client.password
+{{- end }}
+{{- if .Values.tls.existingSecret }}
+tls-cert: /secrets/tls.crt
+tls-key: /secrets/tls.key
+tls-ca: /secrets/ca.crt
+{{- else }}
+secret-file: /secrets/cluster.secret
+{{- end }}
+{{- if .Values.tls.authClients }}
+cert: /secrets/tls.crt
+key: /secrets/tls.key
+{{- end }}
+{{- end }}
+
+{{- define "quorate.nodeSettings" -}}
+{{- $name := include "quorate.fullname" . }}
+{{- $any := .Values.ipv6 | ternary "[::]" "0.0.0.0" }}
+{{- include "quorate.loginSettings" . }}
+config: /config/quorate.toml
+data: /data
+port: {{ .Values.master.containerPorts.redis }}
+listen: "{{ $any }}"
+http: "{{ $any }}:9121"
+advertise: $(POD).{{ include "quorate.domain" . }}
+strong-databases: {{ get .Values.config "strong-databases" | default "auto" }}
+{{- range $setting, $size := include "quorate.memoryLimits" . | fromYaml }}
+{{ $setting }}: {{ dig $setting $size $.Values.config | toJson }}
+{{- end }}
+{{- if not (or .Values.auth.enabled .Values.tls.authClients) }}
+trust-network: true
+{{- end }}
+{{- if .Values.auth.acl.enabled }}
+acl-file: /users/.acl
+{{- end }}
+{{- if not .Values.tls.existingSecret }}
+{{- $service := printf "%s.%s" $name (include "quorate.namespace" .) }}
+{{- $names := list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) }}
+tls-names: {{ concat $names .Values.tls.extraNames | join "," | quote }}
+{{- end }}
+{{- if .Values.tls.enabled }}
+tls-only: true
+{{- end }}
+{{- if .Values.tls.authClients }}
+tls-clients: required
+{{- end }}
+{{- if .Values.sentinel.enabled }}
+sentinel-port: 26379
+sentinel-name: {{ quote .Values.sentinel.masterSet }}
+{{- end }}
+{{- if .Values.archive.url }}
+archive: {{ quote .Values.archive.url }}
+restore-if-empty: {{ .Values.archive.restore }}
+{{- end }}
+{{- with .Values.standby.of }}
+standby-of: {{ join "," . | quote }}
+{{- end }}
+{{- if or .Values.standby.existingSecret .Values.tls.authClients }}
+standby-config: /config/standby.toml
+{{- end }}
+{{- end }}
+
+{{/* Turns settings, given as YAML text, into a container's variables. */}}
+{{- define "quorate.variables" -}}
+{{- range $name, $value := fromYaml . }}
+- name: QUORATE_{{ upper $name | replace "-" "_" }}
+  value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,44 @@
+{{- define "quorate.allowedPods" -}}
+{{- if or .ingressNSMatchLabels .ingressNSPodMatchLabels -}}
+- namespaceSelector: { matchLabels: {{ toJson .ingressNSMatchLabels }} }
+  podSelector: { matchLabels: {{ toJson .ingressNSPodMatchLabels }} }
+{{- end }}
+{{- end }}
+
+{{- $policy := .Values.networkPolicy }}
+{{- if $policy.enabled -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "quorate.metadata" (dict "root" .) }}
+spec:
+  podSelector:
+    matchLabels: {{- include "quorate.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - port: {{ .Values.master.containerPorts.redis }}
+        {{- if .Values.sentinel.enabled }}
+        - port: 26379
+        {{- end }}
+      {{- if not $policy.allowExternal }}
+      from:
+        - podSelector:
+            matchLabels: {{- include "quorate.selector" . | nindent 14 }}
+        - podSelector:
+            matchLabels: {{- include "quorate.hookSelector" . | nindent 14 }}
+        - podSelector:
+            matchLabels: { {{ include "quorate.fullname" . }}-client: "true" }
+        {{- include "quorate.allowedPods" $policy | nindent 8 }}
+      {{- end }}
+    {{- $scrapers := include "quorate.allowedPods" $policy.metrics }}
+    {{- if and .Values.metrics.enabled (or $policy.metrics.allowExternal $scrapers) }}
+    - ports:
+        - port: 9121
+      {{- with $scrapers }}
+      from: {{- nindent 8 . }}
+      {{- end }}
+    {{- end }}
+    {{- with $policy.extraIngress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,10 @@
+{{- if .Values.pdb.create -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+{{ include "quorate.metadata" (dict "root" .) }}
+spec:
+  # Unlike maxUnavailable, this still protects the majority after `kubectl scale` has deleted the pods of members.
+  minAvailable: {{ sub (include "quorate.size" .) .Values.pdb.maxUnavailable }}
+  selector:
+    matchLabels: {{- include "quorate.selector" . | nindent 6 }}
+{{- end }}

@@ -1,0 +1,38 @@
+{{- $service := .Values.master.service -}}
+# For clients: the nodes that are ready.
+apiVersion: v1
+kind: Service
+{{ include "quorate.metadata" (dict "root" . "annotations" $service.annotations) }}
+spec:
+  type: {{ $service.type }}
+  {{- if .Values.ipv6 }}
+  ipFamilies: [IPv6]
+  {{- end }}
+  {{- with $service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector: {{- include "quorate.selector" . | nindent 4 }}
+  ports:
+    - { name: redis, port: {{ $service.ports.redis }}, targetPort: redis }
+    {{- if .Values.sentinel.enabled }}
+    - { name: sentinel, port: 26379, targetPort: sentinel }
+    {{- end }}
+---
+# Gives each node a name.
+apiVersion: v1
+kind: Service
+{{ include "quorate.metadata" (dict "root" . "suffix" "-nodes" "labels" (dict "app.kubernetes.io/component" "nodes")) }}
+spec:
+  clusterIP: None
+  {{- if .Values.ipv6 }}
+  ipFamilies: [IPv6]
+  {{- end }}
+  # A node is not ready until others have found it.
+  publishNotReadyAddresses: true
+  selector: {{- include "quorate.selector" . | nindent 4 }}
+  ports:
+    - { name: redis, port: {{ .Values.master.containerPorts.redis }}, targetPort: redis }
+    {{- if .Values.sentinel.enabled }}
+    - { name: sentinel, port: 26379, targetPort: sentinel }
+    {{- end }}
+    - { name: http, port: 9121, targetPort: http }

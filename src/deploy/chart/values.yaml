@@ -1,0 +1,192 @@
+# Where Bitnami's Redis chart has a value for the same purpose, it has the same name here. Unknown values are refused.
+# The guide is docs/operate/kubernetes.md.
+
+# Of the values that charts share, these are used: imageRegistry, imagePullSecrets, storageClass, defaultStorageClass,
+# redis.password and compatibility.openshift.adaptSecurityContext.
+global: {}
+
+nameOverride: ""
+# The name of the service, and the prefix of other names. The default is RELEASE-quorate.
+fullnameOverride: ""
+commonLabels: {}
+commonAnnotations: {}
+clusterDomain: cluster.local
+# Listen on IPv6 too, and give the services IPv6 addresses.
+ipv6: false
+
+image:
+  registry: ""
+  repository: quorate
+  # The default is the chart's appVersion.
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# `standalone` means one pod.
+architecture: replication
+
+replica:
+  # The number of all pods. Three survive one failure, and five survive two.
+  replicaCount: 3
+
+auth:
+  enabled: true
+  # The password of the user `default`, who may do everything. If none is given, it is generated once.
+  password: ""
+  existingSecret: ""
+  existingSecretPasswordKey: redis-password
+  acl:
+    enabled: false
+    # Only the name is required. The password is generated once, and the other fields have these defaults:
+    #   { username: app, enabled: "on", commands: "+@all -@admin", keys: "~*", channels: "&*" }
+    users:
+      - username: app
+    # An existing secret that has each user's password under the user's name.
+    userSecret: ""
+
+# Nodes derive their certificates from this secret. Whoever has it may do everything.
+clusterSecret:
+  # The output of `quorate secret`, or two such lines during a rotation. If none is given, it is generated once.
+  value: ""
+  # An existing secret with the key cluster.secret.
+  existingSecret: ""
+
+# Traffic between nodes is always encrypted, and clients can always choose TLS.
+tls:
+  # Refuse clients without TLS.
+  enabled: false
+  # Further names for the certificates that are derived from the cluster secret.
+  extraNames: []
+  # Your own certificate, which replaces the cluster secret.
+  existingSecret: ""
+  certFilename: tls.crt
+  certKeyFilename: tls.key
+  certCAFilename: ca.crt
+  # Require certificates from clients. This needs existingSecret.
+  authClients: false
+
+# Settings of the nodes, such as `notify-keyspace-events: Ex`. See docs/reference/settings.md.
+config: {}
+
+# Any pod can be the leader, so these apply to all pods.
+master:
+  # max-memory is a quarter of the memory limit, and the limits of buffers follow from it too.
+  resources:
+    requests: { cpu: 250m }
+    limits: { memory: 2Gi }
+  persistence:
+    # Without persistence, a pod's data is deleted with the pod.
+    enabled: true
+    size: 10Gi
+    # "-" means no class.
+    storageClass: ""
+    accessModes: [ReadWriteOnce]
+    annotations: {}
+  containerPorts: { redis: 6379 }
+  service:
+    type: ClusterIP
+    ports: { redis: 6379 }
+    annotations: {}
+    loadBalancerSourceRanges: []
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+  # `hard` leaves a pod pending if it would make the zones uneven.
+  zoneSpread: soft
+  # These replace the default constraints for machines and zones.
+  topologySpreadConstraints: []
+  # A node finishes its running request before it stops. That takes at most 260 s plus twice script-timeout.
+  terminationGracePeriodSeconds: 360
+  podSecurityContext:
+    enabled: true
+    runAsNonRoot: true
+    runAsUser: 10001
+    runAsGroup: 10001
+    fsGroup: 10001
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: { type: RuntimeDefault }
+  containerSecurityContext:
+    enabled: true
+    readOnlyRootFilesystem: true
+    allowPrivilegeEscalation: false
+    capabilities: { drop: [ALL] }
+  extraEnvVars: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Port 26379, for clients that are configured for Sentinel. Failover does not need it.
+sentinel:
+  enabled: false
+  masterSet: mymaster
+
+# The pods never use the API of Kubernetes. An account can give them a role for S3.
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
+
+pdb:
+  create: true
+  maxUnavailable: 1
+
+networkPolicy:
+  enabled: false
+  # If false, clients need the label FULLNAME-client=true in this namespace, or must match the labels below.
+  allowExternal: true
+  ingressNSMatchLabels: {}
+  ingressNSPodMatchLabels: {}
+  extraIngress: []
+  # The same for port 9121, which is open only with metrics.enabled.
+  metrics:
+    allowExternal: true
+    ingressNSMatchLabels: {}
+    ingressNSPodMatchLabels: {}
+
+# Nodes always serve /metrics on port 9121.
+metrics:
+  # Annotate the pods for Prometheus, and allow the two objects below.
+  enabled: false
+  serviceMonitor:
+    enabled: false
+    namespace: ""
+    interval: 15s
+    additionalLabels: {}
+  # The rules of alerts.yml, for the targets of the ServiceMonitor.
+  prometheusRule:
+    enabled: false
+    namespace: ""
+    additionalLabels: {}
+
+archive:
+  # s3://BUCKET/PREFIX. Each cluster needs a prefix of its own.
+  url: ""
+  # Restore the archive when all volumes are empty.
+  restore: true
+  region: ""
+  # The URL of a server other than Amazon's.
+  endpoint: ""
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. A role of the service account needs none.
+  existingSecret: ""
+  # A secret whose ca.crt has the CAs of the server.
+  caSecret: ""
+
+standby:
+  # Follow the cluster at these HOST:PORT addresses, until `quorate promote`.
+  of: []
+  # A secret with that cluster's redis-password and ca.crt. It is not needed if both clusters have the same secrets.
+  existingSecret: ""
+
+# The job that sets the members before each upgrade and rollback.
+hook:
+  timeoutSeconds: 240
+  podAnnotations: {}
+
+# cold-start, repair or reset-default-user. While this is set, only the pods that you delete restart, with that flag.
+recovery: ""
+
+# Render for `kubectl apply` in any namespace: without the hook, and without the labels of a release.
+plainManifest: false
