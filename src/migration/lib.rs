@@ -2,7 +2,7 @@
 //!
 //! [`Import`] and [`Compare`] are structs of options, whose `run` does the work and prints the result.
 //!
-//! | folder | does | rules in `docs/internals` |
+//! | folder | does | rules in `docs/reference` |
 //! |---|---|---|
 //! | `import` | copies an RDB file or a running server once, or starts one of the next two | |
 //! | `follow` | acts as a replica of the source, or reads its files, and writes what it receives | `following.md` |
