@@ -130,12 +130,14 @@ impl CatalogLeader {
                 Query::Change(number, _) if self.changes.len() >= CHANGES_MAX => {
                     Reply::Changed(number, Answer::Error(TOO_MANY.into()))
                 }
-                Query::Change(number, Change::StrongDatabases(_))
-                    if let Some(name) = missing_member(assignment, origins, |_| true) =>
-                {
-                    Reply::Changed(number, Answer::Error(numbering::needs_member(name).into()))
-                }
                 Query::Change(number, change) => {
+                    if matches!(change, Change::StrongDatabases(_))
+                        && let Some(name) = missing_member(assignment, origins, |_| true)
+                    {
+                        let error = Answer::Error(numbering::needs_member(name).into());
+                        origins.send(origin, &ShardAnswer::Catalog(Reply::Changed(number, error)));
+                        continue;
+                    }
                     let answer = catalog_writer.carry_out(&change);
                     let keys = change.keys().into_iter();
                     let entries =
