@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use base::record::{Db, Version};
+use data::acl::AclFile;
 use node::Node;
 
 use super::{World, acl_files::FILE_USER, queue_state::USER_PREFIX, sessions::SESSION_USER_PREFIX};
@@ -158,5 +159,31 @@ impl World<'_> {
                 users.iter().map(|line| String::from_utf8_lossy(line).into_owned()).collect(),
             ))
         })
+    }
+}
+
+/// The ACL file.
+impl World<'_> {
+    /// Returns what a node's copy of the file holds now.
+    pub(super) fn acl_file(&self, id: usize) -> Option<AclFile> {
+        let times = self.case.config.acl_file_changes_ms.get(id)?;
+        let changes = times.iter().filter(|ms| **ms <= self.net.now_us / 1000).count();
+        self.acl_files.contents.get(changes).cloned()
+    }
+
+    /// Checks the users of a node after its turn, if they are the newest committed ones.
+    pub(super) fn check_acl_file(&mut self, id: usize) -> Result<(), Failure> {
+        let Some(node) = &self.hosts[id].node else { return Ok(()) };
+        let users = &node.store().strong.users().catalog;
+        if self.case.config.acl_file_changes_ms.is_empty()
+            || self.disaster_loss.last_start_us().is_some()
+            || users.number != node.claims().users_stamp()
+            || users.number <= self.acl_files.users.number
+        {
+            return Ok(());
+        }
+        self.acl_files
+            .on_committed(users)
+            .map_err(|why| Failure::new(Kind::Safety, "acl file", &why))
     }
 }

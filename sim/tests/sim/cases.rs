@@ -294,6 +294,8 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::SwitchesWithoutAll, "switch"),
         (Mutant::UsersOutsideLog, "revoked"),
         (Mutant::TrustsOutdatedUsers, "revoked"),
+        (Mutant::ReloadsAclFile, "acl file"),
+        (Mutant::FollowsLateAclFile, "acl file"),
         (Mutant::PausesAlone, "pause"),
         (Mutant::ReadOnlyStays, "counter"),
         (Mutant::NamesFirstMember, "sentinel"),

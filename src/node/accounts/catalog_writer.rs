@@ -138,7 +138,7 @@ impl CatalogWriter<'_> {
             || self.write(&Op::set(events::DECLARED_KEY, letters.as_bytes())) == Answer::Ok
         {
             self.accounts.declared_events = None;
-            self.settings.events = events::current(self.accounts, &self.replica.store);
+            self.settings.events = self.accounts.events(&self.replica.store);
         }
     }
 
@@ -225,7 +225,7 @@ impl CatalogWriter<'_> {
         let (before, flushed) = (self.accounts.catalog().cloned(), catalog.version(FLUSHED));
         self.accounts.follow(self.now, catalog, table);
         self.settings.has_password = self.accounts.has_password();
-        self.settings.events = events::current(self.accounts, &self.replica.store);
+        self.settings.events = self.accounts.events(&self.replica.store);
         if before.is_some_and(|before| before.version(FLUSHED) < flushed) {
             self.flush_scripts_of(hlc_ms(flushed.hlc()));
         }

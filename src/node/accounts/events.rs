@@ -3,8 +3,10 @@
 //! The setting is a record in the users database, under a key that can't be a user name. So it is logged, sent to all
 //! members and repaired like a script. Its value holds the letters of `notify-keyspace-events`.
 
-use super::Accounts;
-use base::record::{Db, hlc_ms};
+use base::{
+    record::{Db, hlc_ms},
+    shards::Catalog,
+};
 use data::{messages::Events, store::Store};
 
 /// The key of the setting's record.
@@ -32,8 +34,12 @@ impl Declared {
     }
 }
 
-pub(crate) fn current(accounts: &Accounts, store: &Store) -> Events {
-    let letters = match (accounts.catalog(), accounts.declared_events) {
+pub(super) fn current(
+    catalog: Option<&Catalog>,
+    declared: Option<Declared>,
+    store: &Store,
+) -> Events {
+    let letters = match (catalog, declared) {
         (Some(catalog), _) => catalog.value(KEY),
         (None, Some(declared)) if declared.overrides(store) => return declared.events,
         (None, _) => store.get(Db::USERS, KEY).and_then(|record| record.value),

@@ -38,6 +38,7 @@ use data::{
         Users,
     },
     command::{op::Answer, parameters::Settings},
+    messages::Events,
     store::Store,
 };
 use default_user::Pending;
@@ -186,6 +187,11 @@ impl Accounts {
     /// Returns the catalog that this node takes its users from, or `None` in the first shard.
     pub(crate) const fn catalog(&self) -> Option<&Arc<Catalog>> {
         self.catalog.as_ref()
+    }
+
+    /// Returns the keyspace events that the cluster publishes.
+    pub(crate) fn events(&self, store: &Store) -> Events {
+        events::current(self.catalog.as_deref(), self.declared_events, store)
     }
 
     /// Whether all members use the same catalog.

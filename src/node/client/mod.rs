@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
     Access, Addresses, LinkId, Proof, UnixSocketOptions,
-    accounts::{Accounts, admission::Admission, events, is_local, is_user},
+    accounts::{Accounts, admission::Admission, is_local, is_user},
     conn::{Connection, Ticket},
     connections::buffers::Counted,
     connections::{
@@ -263,7 +263,7 @@ impl Clients {
         replica: &Replica,
         settings: &mut Settings,
     ) {
-        settings.events = events::current(&self.accounts, &replica.store);
+        settings.events = self.accounts.events(&replica.store);
         changed.retain(|key| !self.accounts.scripts.on_changed(&replica.store, key));
         changed.iter().for_each(|key| self.accounts.acl_files.on_record_changed(key));
         self.accounts.is_dirty |= !changed.is_empty();

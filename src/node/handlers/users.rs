@@ -312,7 +312,7 @@ impl Node {
     pub fn declare_events(&mut self, now: Now, events: Events) {
         let accounts = &mut self.clients.accounts;
         accounts.declared_events = Some(events::Declared { events, started_ms: now.wall_ms });
-        self.monitoring.observer.settings.events = events::current(accounts, &self.replica.store);
+        self.monitoring.observer.settings.events = accounts.events(&self.replica.store);
     }
 }
 

@@ -82,21 +82,19 @@ impl Config {
         let turn_us = draw_turn_us(seed, latency_ms.1);
         let slowest_ms = latency_ms.1 + slow_link.map_or(0, |link| link.2) + turn_us.div_ceil(1000);
         let timing = draw_timing(seed, nodes, (loses_nodes, plan.scenario.is_some()), slowest_ms);
-        let disks = draw_disks(seed, plan);
+        let (disks, skew) = (draw_disks(seed, plan), timing.skew_max.0.min(4000) / 3);
         // In most cases the cluster bootstraps and elects a leader before the first fault.
         let formed_ms = 8 * slowest_ms + 4 * disks.batch_us.1 / 1000 + 400;
         let start_ms = if chance.percent(85) { formed_ms } else { 200 };
         let span_ms = chance.between(1, 7) * 1000;
         let span_ms = start_ms + if brief { brief::span_ms(seed) } else { span_ms };
-        let skew = timing.skew_max.0.min(4000) / 3;
         let (skewed, half) = (chance.percent(60), (skew / 2) as i64);
         let offset = |by: &mut Chance| if skewed { by.between(0, skew) as i64 - half } else { 0 };
         // An operation takes many round trips through a narrow window, so only fast networks get one. At the end of a
         // run every database must serve requests, whichever ones the clients used.
-        let quick = slowest_ms <= 50;
+        let (quick, wide) = (slowest_ms <= 50, 64 << 10);
         let (tight, limits) = (chance.percent(12) && quick, draw_limits(seed, latency_ms.1));
-        let windows: &[usize] =
-            if quick { &[200, 2000, 64 << 10, 64 << 10] } else { &[4000, 64 << 10] };
+        let windows: &[usize] = if quick { &[200, 2000, wide, wide] } else { &[4000, wide] };
         let mut config = Self {
             nodes,
             founders: None,
