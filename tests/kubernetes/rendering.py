@@ -43,6 +43,7 @@ WRONG = """
     config.maxmemory=1gb
     config.max-memory=2gb
     config.max-memory-policy=lru
+    config.sentinel-replicas=true
     pdb.maxUnavailable=2
     networkPolicy.allowExternal=false
     metrics.serviceMonitor.enabled=true

@@ -29,6 +29,10 @@ max-reply-size: {{ div $mib 32 | min 1088 }}mb
 {{- $config := mergeOverwrite (dict "max-memory-databases" "0,1,2") (omit .Values.config "strong-databases") }}
 {{- $variables := include "quorate.memoryLimits" . | fromYaml }}
 {{- range $name, $value := $config }}
+{{- /* YAML reads yes and no as booleans, but these settings need the words. */}}
+{{- if and (kindIs "bool" $value) (has $name (list "extended-redis-compatibility" "latency-tracking")) }}
+{{- $value = ternary "yes" "no" $value }}
+{{- end }}
 {{- if not (hasKey $variables $name) }}
 {{ $name }} = {{ toJson $value }}
 {{- end }}

@@ -47,6 +47,8 @@
     (gt ((.master.resources.requests).memory | include "quorate.bytes" | int64) $memory)
   "config.max-memory must be above 0, and at most three quarters of master.resources.limits.memory"
     (or (eq $data 0) (gt (mul $data 4) (mul $memory 3)))
+  "config.sentinel-replicas needs sentinel.enabled"
+    (and (get .config "sentinel-replicas") (not .sentinel.enabled))
   "master.persistence.size must be at least 1Gi"
     (lt (include "quorate.bytes" .master.persistence.size | int64) 1000000000)
   "master.zoneSpread has no effect with master.topologySpreadConstraints"
