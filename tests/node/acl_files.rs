@@ -169,6 +169,19 @@ fn late_copies_change_nothing() {
 }
 
 #[test]
+fn a_machine_from_an_old_image_changes_nothing() {
+    holds_but_not_with(Mutant::FollowsLateAclFile, || {
+        let mut three = founded_with(ANN);
+        (0..3).for_each(|node| change(&mut three, node, BOB));
+        three.cluster.crash(three.nodes[2]);
+        three.cluster.start(three.nodes[2]);
+        mount(&mut three.cluster, three.nodes[2], ANN);
+        three.cluster.advance(Millis(5000));
+        users(&mut three) == "bob default"
+    });
+}
+
+#[test]
 fn a_change_waits_for_a_majority_and_for_the_end_of_an_upgrade() {
     let mut three = founded_with(ANN);
     three.isolate(0);

@@ -43,6 +43,8 @@ pub struct FileReport {
     pub digest: u128,
     /// Whether ACL SAVE has written it.
     pub is_saved: bool,
+    /// Whether the member has started with it on a new disk. The machine may come from an old image.
+    pub is_on_new_disk: bool,
 }
 
 impl FileHistory {
@@ -62,12 +64,15 @@ impl FileHistory {
 
     /// Notes a report, and returns whether its content must replace the users.
     pub fn on_report(&mut self, report: FileReport) -> bool {
-        let FileReport { member, version, digest, is_saved } = report;
+        let FileReport { member, version, digest, is_saved, is_on_new_disk } = report;
         let before = self.copies.get(&member);
         if before.is_some_and(|copy| version <= copy.version || digest == copy.digest) {
             return false;
         }
-        let is_next = is_saved || self.would_apply(member, digest);
+        let is_outdated = is_on_new_disk
+            && self.contents.contains(&digest)
+            && !planted(Mutant::FollowsLateAclFile);
+        let is_next = is_saved || !is_outdated && self.would_apply(member, digest);
         if is_next {
             self.set_current(digest);
         }

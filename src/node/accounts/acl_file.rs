@@ -51,6 +51,8 @@ pub(crate) struct AclFiles {
     own: Option<AclFile>,
     /// Whether ACL SAVE has written `own`.
     is_saved: bool,
+    /// Whether the node has started with `own`, and without a record of an earlier content.
+    is_on_new_disk: bool,
     /// Whether this node or another member has a file.
     is_used: bool,
     /// The stamp of the users when this node's record was last found to be up to date.
@@ -68,8 +70,9 @@ pub(crate) struct AclFiles {
 
 /// The file and the records.
 impl AclFiles {
-    pub(crate) fn new(path: Option<PathBuf>, file: AclFile) -> Self {
-        Self { path, own: Some(file), is_used: true, ..Self::default() }
+    pub(crate) fn new(path: Option<PathBuf>, file: AclFile, replica: &Replica) -> Self {
+        let is_on_new_disk = read(&replica.store, replica.me()).is_none();
+        Self { path, own: Some(file), is_on_new_disk, is_used: true, ..Self::default() }
     }
 
     pub(crate) fn path(&self) -> Option<&Path> {
@@ -84,6 +87,7 @@ impl AclFiles {
     pub(crate) fn on_content(&mut self, file: AclFile, is_saved: bool) {
         if self.own.as_ref() != Some(&file) {
             (self.own, self.is_saved, self.reported) = (Some(file), is_saved, None);
+            self.is_on_new_disk = false;
         }
     }
 
@@ -118,7 +122,7 @@ impl AclFiles {
                 return;
             }
             let (key, mut value) = (key_of(replica.me()), Vec::new());
-            own.encode(Body::of(&mut value).flag(self.is_saved));
+            own.encode(Body::of(&mut value).flag(self.is_saved).flag(self.is_on_new_disk));
             if replica.perform(now, Db::USERS, &Op::set(&key, &value)) != Answer::Ok {
                 return;
             }
@@ -196,9 +200,12 @@ pub(crate) fn delete_reports_of_former_members(now: Now, members: &Members, repl
 fn read(store: &Store, member: NodeId) -> Option<(FileReport, &[u8])> {
     let record = store.get(Db::USERS, &key_of(member))?;
     let mut fields = Fields::of(record.value?);
-    let (is_saved, encoded) = (fields.flag()?, fields.rest()?);
+    let (is_saved, is_on_new_disk, encoded) = (fields.flag()?, fields.flag()?, fields.rest()?);
     let digest = Fields::of(encoded).u128()?;
-    Some((FileReport { member, version: record.version, digest, is_saved }, encoded))
+    Some((
+        FileReport { member, version: record.version, digest, is_saved, is_on_new_disk },
+        encoded,
+    ))
 }
 
 fn key_of(member: NodeId) -> Vec<u8> {

@@ -256,7 +256,7 @@ impl Node {
 impl Node {
     /// Gives a starting node the users of its ACL file. Without a `path`, ACL LOAD and ACL SAVE do nothing.
     pub fn set_acl_file(&mut self, now: Now, path: Option<PathBuf>, file: AclFile) {
-        self.clients.accounts.acl_files = AclFiles::new(path, file.clone());
+        self.clients.accounts.acl_files = AclFiles::new(path, file.clone(), &self.replica);
         self.clients.accounts.admission.await_acl_file();
         self.set_starting_users(now, Some(file));
     }
