@@ -174,8 +174,10 @@ class Pod(threading.Thread):
             return
         if lifecycle := self.declared.get("lifecycle"):
             time.sleep(only(lifecycle, "preStop")["preStop"]["sleep"]["seconds"])
+        # A node that does not serve, such as a removed one, ends at once with exit code 143.
+        is_serving = self.is_ready and self.probe("readinessProbe")
         code = self.send(signal.SIGTERM)
-        assert code == 0 or not self.is_ready, f"{self.name} has stopped with exit code {code}"
+        assert code == 0 or not is_serving, f"{self.name} has stopped with exit code {code}"
         self.container.unplug()
 
     def send(self, how: signal.Signals) -> int:
