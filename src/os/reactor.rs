@@ -140,10 +140,7 @@ impl Reactor {
         let (now, stopper) = (clock.now(), Stopper::new(poll.registry(), WAKER)?);
         listeners.register(poll.registry(), LISTENERS)?;
         let watcher = Watcher::start(access.files(), &members, &stopper)?;
-        let tls = Encryption::of(access.tls.as_ref(), &members)?;
-        let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);
-        sockets.http_port = access.access.http_port;
-        sockets.ignores_certificate_names = access.ignores_certificate_names;
+        let mut sockets = new_sockets(&poll, &members, &stopper, &access)?;
         let config = node_config(&members, links_max, timing, &access, options.fsync)?;
         let limits = config.limits;
         let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));
@@ -609,6 +606,19 @@ impl Reactor {
         // The system sleeps in whole milliseconds. Round up, or the loop would spin through the last one.
         Duration::from_millis(left.div_ceil(1000))
     }
+}
+
+fn new_sockets(
+    poll: &Poll,
+    members: &Members,
+    stopper: &Stopper,
+    access: &AccessOptions,
+) -> Result<Sockets, NodeError> {
+    let tls = Encryption::of(access.tls.as_ref(), members)?;
+    let mut sockets = Sockets::new(poll.registry().try_clone()?, members, stopper, tls);
+    sockets.http_port = access.access.http_port;
+    sockets.ignores_certificate_names = access.ignores_certificate_names;
+    Ok(sockets)
 }
 
 /// Starts the threads for the log, the checkpoints and the archive.

@@ -207,6 +207,7 @@ fn an_import_is_whole_and_happens_once() {
     let taken = TcpListener::bind(("127.0.0.1", place.port)).unwrap();
     place.expect_refusal("", "is in use");
     drop(taken);
+    place.expect_refusal(&format!("--join localhost:{}", free_ports(1)[0]), "can't be imported");
 
     let start =
         append_only("SET kept 1 PXAT 1; INCR kept; PERSIST kept; SET gone 1 PXAT 1; INCR gone")

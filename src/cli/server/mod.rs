@@ -30,7 +30,7 @@ use membership::{MembershipOptions, listed_by_peers};
 
 /// How far the start of a node has come.
 pub(super) enum Stage {
-    /// It has its ports, and has not opened its data directory.
+    /// It has its ports, and has neither joined a cluster nor opened its data directory.
     Listening,
     Ready,
 }
@@ -90,6 +90,7 @@ fn serve(
     loaded.flags.add_client_ports(&config, port, &mut access)?;
     let listening = Vec::from_iter(listeners.addresses());
     let ports = open_other_ports(&mut listeners, &mut access, http)?;
+    on_stage(Stage::Listening)?;
     let (from_flags, mut options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     let membership = MembershipOptions {
@@ -107,7 +108,6 @@ fn serve(
     };
     options.archive_reader = archive_reader(&loaded.flags, &options, &members, &access)?;
     let cluster = cluster_lines(&listening, &members);
-    on_stage(Stage::Listening)?;
     let alone = members.len() == 1;
     let first = connect_hint(port, &access);
     let tls = access.tls.clone();
