@@ -51,7 +51,7 @@ pub(crate) struct AclFiles {
     own: Option<AclFile>,
     /// Whether ACL SAVE has written `own`.
     is_saved: bool,
-    /// Whether the node has started with `own`, and without a record of an earlier content.
+    /// Whether the node has had `own` since before it recovered its record.
     is_on_new_disk: bool,
     /// Whether this node or another member has a file.
     is_used: bool,
@@ -70,9 +70,8 @@ pub(crate) struct AclFiles {
 
 /// The file and the records.
 impl AclFiles {
-    pub(crate) fn new(path: Option<PathBuf>, file: AclFile, replica: &Replica) -> Self {
-        let is_on_new_disk = read(&replica.store, replica.me()).is_none();
-        Self { path, own: Some(file), is_on_new_disk, is_used: true, ..Self::default() }
+    pub(crate) fn new(path: Option<PathBuf>, file: AclFile) -> Self {
+        Self { path, own: Some(file), is_used: true, ..Self::default() }
     }
 
     pub(crate) fn path(&self) -> Option<&Path> {
@@ -89,6 +88,10 @@ impl AclFiles {
             (self.own, self.is_saved, self.reported) = (Some(file), is_saved, None);
             self.is_on_new_disk = false;
         }
+    }
+
+    pub(crate) fn on_recovering(&mut self, replica: &Replica) {
+        self.is_on_new_disk |= read(&replica.store, replica.me()).is_none();
     }
 
     pub(crate) fn on_record_changed(&mut self, key: &[u8]) {

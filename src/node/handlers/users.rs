@@ -256,7 +256,7 @@ impl Node {
 impl Node {
     /// Gives a starting node the users of its ACL file. Without a `path`, ACL LOAD and ACL SAVE do nothing.
     pub fn set_acl_file(&mut self, now: Now, path: Option<PathBuf>, file: AclFile) {
-        self.clients.accounts.acl_files = AclFiles::new(path, file.clone(), &self.replica);
+        self.clients.accounts.acl_files = AclFiles::new(path, file.clone());
         self.clients.accounts.admission.await_acl_file();
         self.set_starting_users(now, Some(file));
     }
@@ -358,7 +358,9 @@ impl Node {
     }
 
     fn report_acl_file(&mut self, now: Now) {
-        if self.votes() && self.clients.accounts.catalog().is_none() {
+        if !self.votes() {
+            self.clients.accounts.acl_files.on_recovering(&self.replica);
+        } else if self.clients.accounts.catalog().is_none() {
             let accounts = &mut self.clients.accounts;
             accounts.acl_files.report(now, &accounts.logged, &mut self.replica);
         }
