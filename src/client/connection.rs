@@ -150,7 +150,7 @@ impl Connection {
     pub fn hello(&mut self, resp3: bool) -> io::Result<Value> {
         let version: &[u8] = if resp3 { b"3" } else { b"2" };
         // Old servers answer HELLO with an error, and then speak RESP2.
-        let hello = self.call_first(&[b"HELLO", version])?;
+        let hello = self.call_first(&[&b"HELLO"[..], version])?;
         let server = hello.field("server").and_then(Value::text);
         self.server = server.map(|name| String::from_utf8_lossy(name).into_owned());
         Ok(hello)

@@ -315,7 +315,7 @@ fn select(connection: &mut Connection, database: &[u8]) -> io::Result<Option<Str
     if database == b"0" {
         return Ok(None);
     }
-    let reply = connection.call(&[b"SELECT", database])?;
+    let reply = connection.call(&[&b"SELECT"[..], database])?;
     let error = reply.error();
     Ok(error.map(|error| format!("SELECT {}: {error}", database.escape_ascii())))
 }

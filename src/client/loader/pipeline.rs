@@ -360,7 +360,7 @@ impl Pipeline {
             }
             Err(WriteError::Refused(error)) => {
                 // If DEL is refused too, the next run replaces the temporary key.
-                self.connection.call(&[b"DEL", &name[..]])?;
+                self.connection.call(&[&b"DEL"[..], &name[..]])?;
                 if error.starts_with("CROSSSLOT") && !std::mem::replace(&mut self.has_shards, true)
                 {
                     return self.set_large(key, expires_at, value, pending);
@@ -508,7 +508,7 @@ impl Pipeline {
         keys: impl ExactSizeIterator<Item = &'k [u8]>,
     ) -> io::Result<Vec<Result<bool, String>>> {
         let count = keys.len();
-        keys.for_each(|key| append_request(&[b"EXISTS", key], &mut self.out));
+        keys.for_each(|key| append_request(&[&b"EXISTS"[..], key], &mut self.out));
         self.send()?;
         let read = |_| match self.connection.read_reply()? {
             Value::Error(error) => Ok(Err(error.escape_debug().to_string())),

@@ -113,7 +113,7 @@ impl Side {
             return Ok(None);
         };
         let position = cursor.position.take().unwrap_or_else(|| b"0".to_vec());
-        let reply = link.ask(&[b"SCAN", &position[..], b"COUNT", SCAN_COUNT])?;
+        let reply = link.ask(&[&b"SCAN"[..], &position[..], b"COUNT", SCAN_COUNT])?;
         let page = || {
             let [next, names] = list(&reply)? else { return None };
             let names = list(names)?.iter().map(|name| Some(name.text()?.to_vec()));

@@ -161,7 +161,7 @@ impl<'a> Translator<'a> {
             && self.selection.skips_unsupported
             && let Some((to, copy)) = to.zip(args.get(2))
         {
-            self.push(self.shard_of(copy)?, to, &[b"DEL", copy]);
+            self.push(self.shard_of(copy)?, to, &[&b"DEL"[..], copy]);
         }
         match (from, to, at) {
             (Some(db), Some(_), None) => return self.route(spec, db, args, raw),
@@ -170,7 +170,9 @@ impl<'a> Translator<'a> {
                 words[at] = to.as_bytes();
                 self.push(self.only_shard(args)?, db, &words);
             }
-            (Some(db), None, _) if is_move => self.push(self.shard_of(key)?, db, &[b"DEL", key]),
+            (Some(db), None, _) if is_move => {
+                self.push(self.shard_of(key)?, db, &[&b"DEL"[..], key])
+            }
             (_, None, _) => {}
             (None, Some(_), _) => {
                 return Err(self.cannot(args, "it reads a database that is not in --db"));
