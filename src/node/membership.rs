@@ -1,7 +1,10 @@
 //! The membership changes that a node's clients have requested, and the timers of the change in progress.
 
 use crate::{LinkId, conn::Ticket};
-use base::{members::Change, time::Instant};
+use base::{
+    members::{Change, Configuration},
+    time::Instant,
+};
 use log::Batch;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -19,13 +22,24 @@ pub(crate) struct Membership {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Request {
     pub(crate) place: (LinkId, Ticket),
-    /// `None` once this node has forced a rescue, which it must not do twice.
+    /// `None` once a change has been made that must not be made twice. The reply then only waits for the disk.
     pub(crate) change: Option<Change>,
     pub(crate) until: Instant,
     pub(crate) is_suggested: bool,
 }
 
 impl Membership {
+    /// Ends the work on each MEMBERS SET that `configuration` fulfils. Otherwise it and a later command would keep
+    /// undoing each other.
+    pub(crate) fn on_adopted(&mut self, configuration: &Configuration) {
+        for request in &mut self.requests {
+            request.change.take_if(|change| {
+                matches!(change, Change::Set(_))
+                    && change.apply(configuration, |_| true) == Ok(None)
+            });
+        }
+    }
+
     /// Extends the deadlines of all requests to at least `until`.
     pub(crate) fn postpone(&mut self, until: Instant) {
         self.requests.iter_mut().for_each(|request| request.until = request.until.max(until));

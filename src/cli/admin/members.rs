@@ -63,7 +63,7 @@ enum Change {
     },
     /// Adds and removes members, so that exactly these remain
     ///
-    /// Here --wait waits only for the removals, because new nodes may be started later.
+    /// Here --wait waits only for the removals. Those wait for any new nodes, so start these meanwhile.
     Set {
         /// The addresses of all wanted members
         #[arg(value_name = "HOST:PORT,...")]
@@ -227,6 +227,13 @@ impl Members {
         let mut is_first = self.change.as_ref().is_some_and(|it| !it.is_accepted(&before));
         loop {
             match list(&node, options) {
+                Ok(next) if self.change.is_none() && lacks_majority(&next) => {
+                    let why = format!("{node} reaches no majority that votes");
+                    printer.print(format!("{why}\n"));
+                    if retry.is_over() {
+                        return Err(Failure::Remote(why));
+                    }
+                }
                 Ok(next) if next.epoch >= epoch_min || retry.is_over() => {
                     epoch_min = next.epoch;
                     last = next;
@@ -252,6 +259,12 @@ impl Members {
             retry.pause();
         }
     }
+}
+
+/// Whether no change is in progress, and at most half of the members vote.
+fn lacks_majority(list: &MemberList) -> bool {
+    let voting = list.members.iter().filter(|member| member.votes).count();
+    list.change.is_none() && voting * 2 <= list.members.len()
 }
 
 fn stays(state: &str) -> bool {

@@ -196,6 +196,7 @@ impl Node {
         if configuration.epoch <= self.configuration().epoch {
             return;
         }
+        self.membership.on_adopted(&configuration);
         self.strong.learn_configuration(&configuration);
         self.announce_configuration(now, &configuration);
         let Some(members) = self.peers.members_under(&self.members, &configuration) else {
