@@ -73,6 +73,16 @@ pub struct Access {
     pub http_port: Option<u16>,
     /// The address that the HTTP port is bound to.
     pub http_ip: Option<IpAddr>,
+    pub refusals: Refusals,
+}
+
+/// Requests that a node refuses, because it would not do what they ask for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Refusals {
+    /// CONFIG SET bind, even with the address of the client's connection.
+    pub bind: bool,
+    /// Commands that ask to keep the data, and links of other nodes. The data directory is temporary.
+    pub persistence: bool,
 }
 
 /// Options of the port on which a node emulates Redis Sentinel.

@@ -44,7 +44,7 @@ pub use crate::{
     connections::state::Connected,
     driver::{
         Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, NodeConfig, Origin,
-        Proof, SentinelOptions, UnixSocketOptions,
+        Proof, Refusals, SentinelOptions, UnixSocketOptions,
     },
     monitoring::{
         expiry::{CertificateEnds, expiry_warning},

@@ -165,6 +165,7 @@ impl Reactor {
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
         let opened = opened?;
         sockets.set_members(node.members());
+        access.enforce_login(&mut node, clock.now())?;
         early.hand_over(&mut node, clock.now());
         let disk = start_disk(&opened.directory, opened.appender, options, &stopper, clock)?;
         let keepalive = Keepalive::start(clock, timing, &stopper)?;

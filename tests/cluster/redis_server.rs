@@ -177,6 +177,64 @@ fn users_and_the_password_follow_the_configuration() {
 }
 
 #[test]
+fn requirepass_replaces_the_stored_default_user() {
+    let (place, declared) = (Place::new(), "--user default on >old ~* +@all");
+    let server = place.start(declared);
+    assert_eq!(place.ask("AUTH old; ACL SETUSER ann on >hers +@all"), "OK; OK");
+    stop(server);
+    for (password, next) in [("one", "''"), ("one", "old"), ("two", "''")] {
+        let server = place.start(&format!("--requirepass {password}"));
+        assert!(place.ask("GET key").contains("NOAUTH"));
+        assert!(place.ask("AUTH old").contains("WRONGPASS"));
+        let requests = format!("AUTH ann hers; AUTH {password}; CONFIG SET requirepass {next}");
+        assert_eq!(place.ask(&requests), "OK; OK; OK");
+        stop(server);
+    }
+    let mut open = place.spawn(declared);
+    wait_until("a refusal", || open.logged().contains("needs no password"));
+    assert!(!open.wait().success());
+}
+
+#[test]
+fn requests_that_would_have_no_effect_are_refused() {
+    let place = Place::new();
+    let _server = place.start("--save --bind 127.0.0.1 127.0.0.2");
+    for request in [
+        "SAVE",
+        "BGSAVE",
+        "BGREWRITEAOF",
+        "SHUTDOWN SAVE",
+        "CONFIG SET appendonly yes",
+        "CONFIG SET save '1 1'",
+    ] {
+        assert!(place.ask(request).contains("deletes its data"), "{request}");
+    }
+    assert!(place.ask("CONFIG SET bind 127.0.0.1").contains("only at the start"));
+    assert_eq!(place.ask("CONFIG SET save ''; DEBUG RELOAD"), "OK; OK");
+}
+
+#[test]
+fn a_server_that_accepts_members_keeps_and_syncs_its_data() {
+    let place = Place::new();
+    place.write("secret", &quorate(&["secret"]).stdout);
+    for (count, flags) in [("1", "--save --secret-file secret"), ("2", "--save --trust-network")] {
+        let _server = place.start(flags);
+        assert_eq!(place.ask("INCR starts"), count);
+        assert!(place.ask("CONFIG SET appendfsync everysec").contains("immutable"));
+    }
+}
+
+#[test]
+fn servers_with_different_append_only_files_share_no_data() {
+    let place = Place::new();
+    for flags in ["", "--appendfilename other", "--appenddirname other"] {
+        let server = place.start(&format!("--appendonly yes {flags}"));
+        assert_eq!(place.ask("INCR starts"), "1", "{flags}");
+        stop(server);
+    }
+}
+
+#[test]
 fn a_client_certificate_names_a_user_only_on_request() {
     if !installed("redis-cli") {
         return;

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use log::Home;
+use node::Refusals;
 use os::Directory;
 use tool::Failure;
 
@@ -12,8 +13,9 @@ use super::{
 };
 use crate::cli::settings::{LoadedSettings, flags::RedisAccess};
 
-/// The settings with which a node has data that others depend on, whatever `save` says.
-const PERSISTENT: [&str; 4] = ["archive", "join", "peers", "standby-of"];
+/// The settings with which a node has data that others may depend on, whatever `save` says.
+const PERSISTENT: [&str; 6] =
+    ["archive", "join", "peers", "secret-file", "standby-of", "trust-network"];
 /// The settings with which a node may accept other nodes from the network.
 const OPEN_TO_NODES: [&str; 3] = ["secret-file", "tls-cert", "trust-network"];
 
@@ -34,7 +36,8 @@ pub(super) fn complete(
     let has_users = plan.users.is_some() || given.is_set("acl-file");
     // In a cluster, trust-network also lets anybody pose as a member, which would bypass the users.
     let trusts_network = !plan.is_protected && !has_login && (is_alone || !has_users);
-    let is_open = is_alone || trusts_network || OPEN_TO_NODES.iter().any(|name| given.is_set(name));
+    let accepts_nodes = OPEN_TO_NODES.iter().any(|name| given.is_set(name));
+    let is_open = is_alone || trusts_network || accepts_nodes;
     let mut listen = plan
         .bind
         .clone()
@@ -61,7 +64,7 @@ pub(super) fn complete(
         (true, "max-memory-databases", "0,1,2"),
         (true, "extended-redis-compatibility", "yes"),
         (!listen.is_empty(), "listen", &listen.join(",")),
-        (is_alone, "fsync", "everysec"),
+        (storage.is_temporary() || (is_alone && !accepts_nodes), "fsync", "everysec"),
         (is_alone && has_new_port, "advertise", &own),
         (storage.is_temporary(), "keep-history", "0"),
         (plan.daemonizes, "log-file", "/dev/null"),
@@ -82,6 +85,8 @@ pub(super) fn complete(
         skips_localhost: is_alone && !given.is_set("listen") && port != 0,
         refuses_plain_nodes: is_alone && !given.is_set("trust-network"),
         ignores_certificate_names: plan.ignores_certificate_names,
+        enforces_login: is_alone && !given.is_set("standby-of") && !given.is_set("password-file"),
+        refusals: Refusals { bind: true, persistence: storage.is_temporary() },
     };
     Ok((arguments, loaded, storage))
 }

@@ -116,10 +116,16 @@ pub(super) fn has_data(path: &Path) -> bool {
 
 /// Returns the usual data directory, and the one for a second server.
 fn paths(files: &RedisFiles, port: u16) -> [PathBuf; 2] {
-    let name = match files.snapshot.trim_end_matches(".rdb") {
+    let mut name = match files.snapshot.trim_end_matches(".rdb") {
         "dump" => "quorate-data".to_owned(),
         other => format!("quorate-data-{other}"),
     };
+    if files.append_file != "appendonly.aof" {
+        name = format!("{name}-aof-{}", files.append_file);
+    }
+    if files.append_dir != "appendonlydir" {
+        name = format!("{name}-in-{}", files.append_dir);
+    }
     [files.dir.join(&name), files.dir.join(format!("{name}-port-{port}"))]
 }
 

@@ -17,6 +17,15 @@ pub(crate) struct Pending {
     pub(crate) password: Option<PasswordHash>,
 }
 
+/// Deletes the stored rules of the default user. Returns false if there are none.
+pub(super) fn delete_rules(now: Now, logged: &LoggedCopy, replica: &mut Replica) -> bool {
+    if logged.stamp() > 0 {
+        logged.reset_default_user(now, replica)
+    } else {
+        replica.delete(now, Db::USERS, DEFAULT_USER).is_some()
+    }
+}
+
 impl Pending {
     /// Carries out `--reset-default-user`, and returns whether this call has reset the user. The reset waits until the
     /// node has the users, because it applies to the rules that the node knows.
@@ -31,11 +40,7 @@ impl Pending {
             return false;
         }
         self.reset = false;
-        let is_deleted = if logged.stamp() > 0 {
-            logged.reset_default_user(now, replica)
-        } else {
-            replica.delete(now, Db::USERS, DEFAULT_USER).is_some()
-        };
+        let is_deleted = delete_rules(now, logged, replica);
         if is_deleted {
             tracing::warn!(
                 "the user default was reset at all nodes: it may do everything, with the password of \

@@ -308,6 +308,34 @@ impl Accounts {
         }
     }
 
+    /// See [`crate::Node::enforce_login`].
+    pub(crate) fn enforce_login(
+        &self,
+        now: Now,
+        replica: &mut Replica,
+    ) -> Result<(), &'static str> {
+        if self.starting_users.as_ref().is_some_and(|file| file.rules(DEFAULT_USER).is_some()) {
+            if self.users.default_user().is_open() && !self.awaits_acl_file(replica.me()) {
+                return Err(
+                    "the stored user default needs no password, and the declared users apply only when they \
+                    change; change one of them",
+                );
+            }
+        } else if self.is_default_user_stored(&replica.store) {
+            if replica.write_refusal().is_some()
+                || !default_user::delete_rules(now, &self.logged, replica)
+            {
+                return Err(
+                    "the password can't replace the stored user default; start once with --reset-default-user",
+                );
+            }
+            tracing::warn!(
+                "the user default was reset: it has the configured password, and may do everything"
+            );
+        }
+        Ok(())
+    }
+
     pub(crate) const fn reset_default_user(&mut self) {
         self.pending.reset = true;
         self.admission.trust_disk();

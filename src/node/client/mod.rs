@@ -198,6 +198,10 @@ impl Clients {
             reached(Hook::MemberRefused);
             // The driver logs the warning, because it knows the remote address.
             tracing::debug!("node connection refused: it has not proved to be a member's");
+        } else if self.accounts.access.refusals.persistence {
+            tracing::warn!(
+                "node connection refused: the data directory is temporary, because save is off"
+            );
         } else if !is_apart && has_room {
             self.table.remove(link);
             return true;

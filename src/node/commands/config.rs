@@ -1,6 +1,9 @@
 //! CONFIG and STRONGDATABASES, which show and change settings.
 
-use super::call::{Call, Outcome, Reply, fail, ok};
+use super::{
+    call::{Call, Outcome, Reply, fail, ok},
+    persistence::require_persistence,
+};
 use crate::{
     Addresses, LinkId, Node,
     accounts::catalog_writer::Change,
@@ -25,6 +28,8 @@ use data::{
 
 pub(crate) const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a \
     CONFIG SET of their own; nothing changed";
+const FIXED_BIND: &str =
+    "ERR CONFIG SET failed (possibly related to argument 'bind') - it can be set only at the start";
 const IN_SWITCHED_DATABASE: &str =
     "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
 
@@ -38,6 +43,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     if !pairs.len().is_multiple_of(2) {
         return Err(Syntax);
     }
+    check_refusals(call, pairs)?;
     let observer = &call.node.monitoring.observer;
     let (before, tuning_before) = (observer.settings, observer.tuning.clone());
     let password = match parameters(call).set(pairs) {
@@ -95,6 +101,18 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         call.node.clients.sleeps.begin(call.now.mono, caller, Delayed::Ok);
     } else {
         reply.ok();
+    }
+    Ok(())
+}
+
+fn check_refusals<'a>(call: &Call<'_>, pairs: Args<'a>) -> Outcome<'a> {
+    for (name, value) in pairs.pairs() {
+        match &name.to_ascii_lowercase()[..] {
+            b"appendonly" if value.eq_ignore_ascii_case(b"yes") => require_persistence(call)?,
+            b"bind" if call.node.setup.access.refusals.bind => return Err(Fixed(FIXED_BIND)),
+            b"save" if !value.is_empty() => require_persistence(call)?,
+            _ => {}
+        }
     }
     Ok(())
 }

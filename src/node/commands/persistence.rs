@@ -9,8 +9,16 @@ use data::command::{
 };
 
 const SAVE_IN_PROGRESS: &str = "ERR Background save already in progress";
+const TEMPORARY: &str = "ERR this server was started with save off, and deletes its data when it ends; copy the \
+    data with `quorate backup`, or start the server with save or appendonly yes";
 
-pub(super) fn save<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+pub(super) fn save<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    require_persistence(call)?;
+    reload(call, args, reply)
+}
+
+/// DEBUG RELOAD and DEBUG LOADAOF only write a checkpoint.
+pub(super) fn reload<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     begin_checkpoint(call, SAVE_IN_PROGRESS)?;
     call.wait_for(Wait::Saved(call.node.checkpoint.completed() + 1));
     ok(reply)
@@ -26,6 +34,7 @@ pub(super) fn bg_save<'a>(
     if args.len() > 2 || (args.len() == 2 && !word(args, 1).eq_ignore_ascii_case(b"schedule")) {
         return Err(Syntax);
     }
+    require_persistence(call)?;
     begin_checkpoint(call, SAVE_IN_PROGRESS)?;
     reply.simple("Background saving started");
     Ok(())
@@ -37,6 +46,7 @@ pub(super) fn bg_rewrite_aof<'a>(
     _: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Outcome<'a> {
+    require_persistence(call)?;
     begin_checkpoint(call, "ERR Background append only file rewriting already in progress")?;
     reply.simple("Background append only file rewriting started");
     Ok(())
@@ -65,10 +75,16 @@ pub(super) fn shutdown<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
     } else if abort {
         // A node that is shutting down accepts no requests, so there is never a shutdown to abort.
         return Err(Fixed("ERR No shutdown in progress."));
+    } else if save {
+        require_persistence(call)?;
     }
     call.node.stopping.stops = true;
     call.close_after_reply();
     Ok(())
+}
+
+pub(super) const fn require_persistence<'a>(call: &Call<'_>) -> Outcome<'a> {
+    if call.node.setup.access.refusals.persistence { Err(Fixed(TEMPORARY)) } else { Ok(()) }
 }
 
 /// `in_progress` is the error if a checkpoint is already being written.

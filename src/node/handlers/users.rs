@@ -261,6 +261,21 @@ impl Node {
         self.set_starting_users(now, Some(file));
     }
 
+    /// Lets the password of [`Node::set_password`] replace the stored default user, unless the ACL file has that user.
+    /// For a single node whose settings require a login, after the log is replayed and before it has clients.
+    ///
+    /// # Errors
+    /// If that login can't be put in force.
+    pub fn enforce_login(&mut self, now: Now) -> Result<(), &'static str> {
+        let now = self.replica.wall_clock.read(now);
+        self.read_changed_users(now);
+        if self.clients.accounts.catalog().is_none() {
+            self.clients.accounts.enforce_login(now, &mut self.replica)?;
+            self.read_changed_users(now);
+        }
+        Ok(())
+    }
+
     /// Reports the current content of the ACL file.
     pub fn handle_acl_file(&mut self, file: AclFile) {
         self.clients.accounts.acl_files.on_content(file, false);

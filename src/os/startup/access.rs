@@ -1,5 +1,7 @@
 //! Who may connect to a node, and how they prove who they are.
 
+use std::io;
+
 use crate::{
     config::{DeclaredUsers, Password, WatchedFiles, watcher::Sources},
     tls::TlsOptions,
@@ -17,6 +19,8 @@ pub struct AccessOptions {
     pub users: Option<DeclaredUsers>,
     /// See [`Node::reset_default_user`].
     pub resets_default_user: bool,
+    /// See [`Node::enforce_login`].
+    pub enforces_login: bool,
     /// The TLS options. With TLS, a node must prove that it is a member ([`Access::members_prove`]).
     pub tls: Option<TlsOptions>,
     /// Whether a client's certificate is only verified, and does not log it in as a user.
@@ -48,6 +52,14 @@ impl AccessOptions {
         if let Some(options) = &self.unix_socket {
             node.set_unix_socket(options.clone());
         }
+    }
+
+    /// Must run after the log is replayed, and before the node gets clients.
+    pub(crate) fn enforce_login(&self, node: &mut Node, now: Now) -> io::Result<()> {
+        if self.enforces_login && self.needs_password() && !self.resets_default_user {
+            node.enforce_login(now).map_err(io::Error::other)?;
+        }
+        Ok(())
     }
 
     /// Whether a client without a certificate needs a password.

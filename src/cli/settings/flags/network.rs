@@ -5,7 +5,7 @@ use std::{env, net::SocketAddr, path::PathBuf};
 use base::{address::Address, members::MemberAddress};
 use clap::Args;
 use data::acl::AclFile;
-use node::Access;
+use node::{Access, Refusals};
 use os::{
     AccessOptions, OwnMembers,
     config::{
@@ -79,6 +79,7 @@ pub(crate) struct NetworkFlags {
 
 /// What a redis.conf can say about access, and no flag can.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "directives are independent of each other")]
 pub(crate) struct RedisAccess {
     /// The value of `requirepass`.
     pub(crate) password: Option<Password>,
@@ -89,6 +90,9 @@ pub(crate) struct RedisAccess {
     pub(crate) refuses_plain_nodes: bool,
     /// See [`AccessOptions::ignores_certificate_names`].
     pub(crate) ignores_certificate_names: bool,
+    /// See [`AccessOptions::enforces_login`].
+    pub(crate) enforces_login: bool,
+    pub(crate) refusals: Refusals,
 }
 
 impl NetworkFlags {
@@ -132,8 +136,8 @@ impl NetworkFlags {
         if self.trust_network {
             warn!("--trust-network: anyone who can reach this node can read and change all data");
         }
-        let access =
-            Access { members_prove, trusts_network: self.trust_network, ..Access::default() };
+        let (trusts_network, refusals) = (self.trust_network, self.redis.refusals);
+        let access = Access { members_prove, trusts_network, refusals, ..Access::default() };
         let resets_default_user = node.reset_default_user;
         Ok((
             config,
@@ -143,6 +147,7 @@ impl NetworkFlags {
                 password_file,
                 users,
                 resets_default_user,
+                enforces_login: self.redis.enforces_login,
                 tls,
                 ignores_certificate_names: self.redis.ignores_certificate_names,
                 sentinel: None,
