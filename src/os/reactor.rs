@@ -142,10 +142,9 @@ impl Reactor {
         let watcher = Watcher::start(access.files(), &members, &stopper)?;
         let mut sockets = new_sockets(&poll, &members, &stopper, &access)?;
         let config = node_config(&members, links_max, timing, &access, options.fsync)?;
-        let limits = config.limits;
-        let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));
+        let (limits, mut node) = (config.limits, Node::new(config, now));
         access.prepare(&mut node, now, clock::password_seed()?);
-        let (startup_bytes, _) = memory::resident_bytes();
+        let (loading, (startup_bytes, _)) = (Loading::begin(clock), memory::resident_bytes());
         let early_clients = EarlyClients {
             poll: &mut poll,
             sockets: &mut sockets,
