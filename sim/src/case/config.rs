@@ -195,6 +195,14 @@ impl Config {
     }
 }
 
+impl fmt::Display for Chop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { read_max, write_max, stall_percent, whole_percent } = self;
+        write!(f, "reads cut at {read_max}, writes at {write_max} ")?;
+        write!(f, "(stalls {stall_percent} %, whole {whole_percent} %)")
+    }
+}
+
 impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { nodes, slots, clients, span_ms, latency_ms: (least, most), .. } = self;
@@ -208,13 +216,7 @@ impl fmt::Display for Config {
             write!(f, " (n{a}-n{b} {latency} ms)")?;
         }
         match self.chop {
-            Some(Chop { read_max, write_max, stall_percent, whole_percent }) => {
-                write!(
-                    f,
-                    ", reads cut at {read_max}, writes at {write_max} (stalls {stall_percent} %, \
-                     whole {whole_percent} %)"
-                )?;
-            }
+            Some(chop) => write!(f, ", {chop}")?,
             None => write!(f, ", nothing cut")?,
         }
         if self.turn_us > 0 {

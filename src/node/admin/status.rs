@@ -125,18 +125,21 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         node.strong.waiting_for_leader()
     ));
     for member in members.ids() {
-        let name = members.name(member);
-        let leads = if leader == Some(member) { ", leads" } else { "" };
-        let what = match node.peers.iter().find(|peer| peer.id == member) {
-            Some(peer) => {
-                let lag = lag(now, peer, Behind::of(peer.stream(&node.replica), &node.strong));
-                format!("{}{leads}, {lag}", state(node, now, peer))
-            }
-            None => format!("this node, {}{leads}", own.name()),
-        };
-        line(format_args!("member     {member} {name}: {what}"));
+        let what = describe_member(node, now, member);
+        line(format_args!("member     {member} {}: {what}", members.name(member)));
     }
     text
+}
+
+fn describe_member(node: &Node, now: Now, member: NodeId) -> String {
+    let leads = if leader(node) == Some(member) { ", leads" } else { "" };
+    match node.peers.iter().find(|peer| peer.id == member) {
+        Some(peer) => {
+            let lag = lag(now, peer, Behind::of(peer.stream(&node.replica), &node.strong));
+            format!("{}{leads}, {lag}", state(node, now, peer))
+        }
+        None => format!("this node, {}{leads}", Part::own(&node.cluster).name()),
+    }
 }
 
 /// Describes this node's part in a read lease, if it has one.

@@ -4,19 +4,21 @@
 use super::{
     World,
     net::{EndId, Event, Owner, QueueEvent, Segment},
-    queue_state::{QueueClient, Queues, Topology},
+    queue_state::{QueueClient, Queues, Topology, USER_PREFIX},
     stop::Phase,
 };
 use crate::{
     case::{Dialect, Leaving, QUEUE_DB, QueueConnection, QueueOp},
     dialect::{self, queues},
-    oracle::queue::{Answer, Request},
+    oracle::{
+        Failure, Kind,
+        queue::{Answer, Request},
+    },
     trace::EventKind,
 };
 use node::LinkId;
 
 mod ending;
-mod revocation;
 
 impl World<'_> {
     /// Creates a client for a connection, and schedules its start and its departure. Returns its index.
@@ -229,5 +231,49 @@ impl World<'_> {
             }
             is_held
         });
+    }
+}
+
+/// Consumers whose ACL user is deleted, or loses access to its keys, while they are blocked.
+impl World<'_> {
+    /// Has an operator revoke the user of a consumer, through the node after the consumer's. The operator ignores the
+    /// reply.
+    fn revoke(&mut self, id: usize, how: Leaving) {
+        let user = &format!("{USER_PREFIX}{id}");
+        let mut operator =
+            QueueClient { node: self.queues.clients[id].node + 1, ..QueueClient::default() };
+        let request: &[&str] = match how {
+            Leaving::UserDeleted => &["ACL", "DELUSER", user],
+            _ => &["ACL", "SETUSER", user, "resetkeys"],
+        };
+        dialect::words(Dialect::Resp, request, &mut operator.unsent);
+        self.queues.clients.push(operator);
+        self.connect_queue_client(self.queues.clients.len() - 1);
+    }
+
+    /// Checks, after a turn, that no client of the node is blocked on a key that the node's ACL rules deny it.
+    pub(super) fn check_revoked(&mut self, id: usize) {
+        let host = &self.hosts[id];
+        let Some(node) = &host.node else { return };
+        let is_served = |connection: &&usize| {
+            let client = &self.queues.clients[**connection];
+            let Owner::Node { node: at, link } = self.net.ends[client.node_end].owner else {
+                return false;
+            };
+            let allows = |line: &Vec<u8>| {
+                let line = String::from_utf8_lossy(line);
+                line.starts_with(&format!("user {USER_PREFIX}{connection} ")) && line.contains("~*")
+            };
+            client.has_user
+                && at == id
+                && host.holds(LinkId(link), client.node_end)
+                && node.claims().is_waiting(LinkId(link))
+                && !node.users().iter().any(allows)
+        };
+        if let Some(connection) = self.queues.connected.iter().find(is_served) {
+            let detail =
+                format!("v{connection} still waits on n{id}, though its user is revoked there");
+            self.note_claim(Err(Failure::new(Kind::Safety, "access", &detail)));
+        }
     }
 }
