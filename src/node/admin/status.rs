@@ -9,7 +9,10 @@ use super::{
 };
 use crate::{Node, monitoring::lag::Behind, peers::Peer};
 
-use base::time::{Millis, Now};
+use base::{
+    record::NodeId,
+    time::{Millis, Now},
+};
 use cluster::Cluster;
 
 /// A member is suspected after this many missed heartbeats.
