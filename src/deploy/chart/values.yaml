@@ -138,6 +138,7 @@ networkPolicy:
   # If false, clients need the label FULLNAME-client=true in this namespace, or must match the labels below.
   allowExternal: true
   ingressNSMatchLabels: {}
+  # Without labels of namespaces, these select pods in this namespace only.
   ingressNSPodMatchLabels: {}
   extraIngress: []
   # The same for port 9121, which is open only with metrics.enabled.

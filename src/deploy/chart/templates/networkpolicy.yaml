@@ -1,7 +1,9 @@
 {{- define "quorate.allowedPods" -}}
 {{- if or .ingressNSMatchLabels .ingressNSPodMatchLabels -}}
-- namespaceSelector: { matchLabels: {{ toJson .ingressNSMatchLabels }} }
-  podSelector: { matchLabels: {{ toJson .ingressNSPodMatchLabels }} }
+- podSelector: { matchLabels: {{ toJson .ingressNSPodMatchLabels }} }
+  {{- with .ingressNSMatchLabels }}
+  namespaceSelector: { matchLabels: {{ toJson . }} }
+  {{- end }}
 {{- end }}
 {{- end }}
 
