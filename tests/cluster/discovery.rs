@@ -30,8 +30,8 @@ fn page(port: u16, path: &str) -> Option<String> {
 fn wait_for_reason(port: u16, reason: &str) {
     let ping = || Client::try_connect(port)?.try_ask("PING").ok();
     wait_until(reason, || ping().is_some_and(|reply| reply.contains(reason)));
-    assert!(page(port, "/healthz").unwrap().contains("200"));
-    assert!(page(port, "/readyz").unwrap().contains("503"));
+    assert!(page(port, "/healthz").expect("a page").contains("200"));
+    assert!(page(port, "/readyz").expect("a page").contains("503"));
 }
 
 fn wait_for_status(port: u16, text: &str) {
