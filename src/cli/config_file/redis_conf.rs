@@ -97,9 +97,7 @@ fn looks_like_toml(line: &str) -> bool {
 fn advice(name: &str) -> Option<String> {
     let found = match name {
         "port" => Some(Alternative::Setting("port", "")),
-        "notify-keyspace-events" => Some(Alternative::Nothing(
-            "send CONFIG SET notify-keyspace-events once: the cluster stores it",
-        )),
+        "notify-keyspace-events" => Some(Alternative::Setting("notify-keyspace-events", "")),
         "replica-announce-port" => Some(Alternative::Setting("advertise", "")),
         _ => alternative(name),
     };
@@ -131,7 +129,7 @@ mod tests {
             "port use port",
             "save use fsync",
             "requirepass use password-file",
-            "user users are created with ACL SETUSER",
+            "user use acl-file",
             "tls-key-file-pass has no equivalent",
             "hz not needed",
             "line 10, 11: unknown",
