@@ -71,7 +71,7 @@ enum Change {
         /// If this list is the same, don't wait, and only warn of a failure
         ///
         /// This is for a script that runs at every deployment, and must not block one that repairs the cluster.
-        #[arg(long, value_name = "HOST:PORT,...")]
+        #[arg(long, value_name = "LIST")]
         previous: Option<String>,
     },
     /// Cancels the change that is in progress

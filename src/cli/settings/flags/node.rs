@@ -66,13 +66,6 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
 
-    /// Publish these keyspace events, such as Ex
-    ///
-    /// The letters are those of Redis, and apply to the whole cluster. They override a CONFIG SET only if they differ
-    /// from those with which a node has last started. An empty value turns the events off.
-    #[arg(long, value_name = "LETTERS", value_parser = events)]
-    pub(crate) notify_keyspace_events: Option<Events>,
-
     /// Consider a node down after this much silence
     ///
     /// The range is 100ms to 60s. Five heartbeats are sent in that time.
@@ -114,6 +107,13 @@ pub(crate) struct NodeFlags {
     /// kept.
     #[arg(long, help_heading = FOR_ONE_START)]
     pub(crate) reset_default_user: bool,
+
+    /// Publish these keyspace events, such as Ex
+    ///
+    /// The letters are those of Redis, and apply to the whole cluster. They override a CONFIG SET only if they differ
+    /// from those with which a node has last started. An empty value turns the events off.
+    #[arg(long, value_name = "LETTERS", value_parser = events, help_heading = "Keyspace events")]
+    pub(crate) notify_keyspace_events: Option<Events>,
 }
 
 /// The heading of the flags that can't be set in a variable or the file.
