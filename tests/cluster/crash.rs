@@ -195,8 +195,9 @@ fn run(plan: &Faults) {
     let count = usize::from(plan.nodes);
     let mut writers: Vec<Writer> =
         (0..plan.writers).map(|number| Writer::new(number, number % count, seed)).collect();
-    let mut kills = 0;
-    while Instant::now() < end || kills < 3 {
+    let (mut kills, mut acknowledged) = (0, 0_u64);
+    // On a busy machine, the time may suffice for only one short life.
+    while Instant::now() < end || kills < 3 || (acknowledged <= 100 && kills < 30) {
         let victims =
             if plan.all { (0..count).collect() } else { vec![rng.below(count as u64) as usize] };
         write_until_killed(
@@ -207,6 +208,7 @@ fn run(plan: &Faults) {
             rng.below(KILL_INTERVAL_MAX_MS),
         );
         kills += victims.len();
+        acknowledged = writers.iter().map(|writer| writer.acknowledged).sum();
         for node in &victims {
             // A torn end of the log is not damage.
             let verified = quorate(&["verify".as_ref(), nodes.directory(*node).as_os_str()]);
@@ -221,7 +223,6 @@ fn run(plan: &Faults) {
         }
     }
     check_all(&nodes, &mut writers);
-    let acknowledged: u64 = writers.iter().map(|writer| writer.acknowledged).sum();
     eprintln!("{kills} kills, {acknowledged} acknowledged writes");
     assert!(acknowledged > 100, "only {acknowledged} writes in {kills} lives");
 }
