@@ -41,7 +41,7 @@ const STEPS: [(Section, Option<&str>); 17] = [
     ((FAILURES, "Clock wrong"), Some("db2# set_clock +3600")),
     ((FAILURES, "Slow disk"), None),
     ((SECURITY, "Change a password"), None),
-    ((SECURITY, "Renew a certificate"), None),
+    ((SECURITY, "Renew a certificate"), Some("db1# echo >>/etc/quorate/cluster.secret")),
     ((RESTARTS, "Upgrade"), None),
     ((MEMBERS, "Prepare the new machine"), None),
     ((MEMBERS, "Add a node"), None),
