@@ -57,6 +57,8 @@ pub(crate) struct Run<F> {
     reached: Reached,
     read_at: Instant,
     is_joined: bool,
+    /// Whether settings or scripts from before this run may be only in the node's checkpoint.
+    may_lack_records: bool,
     /// How much was stored before each of the node's newer segments, at which a checkpoint may start.
     boundaries: BTreeMap<Seq, Extent>,
     checkpoint: Option<Source<F>>,
@@ -109,15 +111,11 @@ impl<F> Run<F> {
         now: Now,
     ) -> Result<Self, Error> {
         let files = kept::list(disk)?;
+        let mut may_lack_records = false;
         let (log, checkpoint) = if start == Start::Continues {
-            (
-                Source::log(
-                    &files,
-                    overlap(disk, &files, &manifest)?,
-                    Chain::after(manifest.committed),
-                ),
-                None,
-            )
+            let overlap = overlap(disk, &files, &manifest)?;
+            may_lack_records = !overlap.is_whole;
+            (Source::log(&files, overlap.from, Chain::after(manifest.committed)), None)
         } else {
             let first = newest_checkpoint(&files).map(|file| file.first);
             (manifest.complete_ms, manifest.complete_index) = (0, 0);
@@ -141,6 +139,7 @@ impl<F> Run<F> {
             reached: Reached::Middle,
             read_at: now.mono,
             is_joined: false,
+            may_lack_records,
             boundaries: BTreeMap::new(),
             checkpoint,
             proofs: VecDeque::new(),
@@ -172,7 +171,8 @@ impl<F> Run<F> {
         let generation = self.manifest.generation();
         let size = generation[0].checkpoint.map_or(0, |checkpoint| checkpoint.parts.bytes);
         // The last leader may have lacked records of databases 1 and 2 that this one got long ago.
-        let is_needed = view.has_weak_records && generation[0].run != self.id
+        let is_needed = (view.has_weak_records || self.may_lack_records)
+            && generation[0].run != self.id
             || log_of(generation).objects * REQUEST_BYTES >= self.log_size_max(size);
         // A damaged frame looks like the end of the log, until a new segment follows it.
         let is_overdue = |proof: &Proof| self.read_at >= proof.time.mono + self.limits.check_every;

@@ -40,6 +40,14 @@ pub(crate) enum Reached {
     Segment(Seq),
 }
 
+/// Where a new leader begins to read its log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overlap {
+    pub(crate) from: Seq,
+    /// False if the segment before is gone. It may have had records, whose loss leaves no gap in the Raft log.
+    pub(crate) is_whole: bool,
+}
+
 impl<F> Source<F> {
     pub(crate) fn checkpoint(start: Seq) -> Self {
         Self::new(Tail::new(Kind::Checkpoint, start), Seq(0), Chain::default())
@@ -143,11 +151,15 @@ pub(crate) fn overlap<D: Disk>(
     disk: &mut D,
     files: &[kept::File],
     archive: &Manifest,
-) -> Result<Seq, Error> {
-    let (mut from, mut has_entries) = (None, false);
+) -> Result<Overlap, Error> {
+    let (mut from, mut has_entries, mut is_whole) = (None, false, false);
     for file in files.iter().rev().filter(|file| file.is_segment()) {
         let is_recent = |stat: log::Stat| stat.modified_ms + OVERLAP_MS >= archive.complete_ms;
-        if file.end != from || has_entries && !disk.stat(&file.name).is_ok_and(is_recent) {
+        if file.end != from {
+            break;
+        }
+        if has_entries && !disk.stat(&file.name).is_ok_and(is_recent) {
+            is_whole = true;
             break;
         }
         from = Some(file.first);
@@ -155,7 +167,8 @@ pub(crate) fn overlap<D: Disk>(
             || first_index(disk, file.first)?
                 .is_some_and(|index| index <= archive.committed.at.index.next());
     }
-    from.ok_or_else(|| Error::in_source("it has no log"))
+    let from = from.ok_or_else(|| Error::in_source("it has no log"))?;
+    Ok(Overlap { from, is_whole: is_whole || from == Seq(1) })
 }
 
 /// Returns the index of the first Raft entry in a segment.

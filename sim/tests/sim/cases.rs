@@ -167,6 +167,12 @@ fn a_forced_failover_may_end_a_pause() {
 }
 
 #[test]
+fn the_archive_gets_a_record_whose_segment_was_dropped_before_a_restart() {
+    let case = Case::from_json(include_str!("record_in_a_dropped_segment.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
