@@ -163,9 +163,10 @@ pub(crate) fn overlap<D: Disk>(
             break;
         }
         from = Some(file.first);
+        // The last archived entry is read again, because records may follow it in its segment.
         has_entries = has_entries
             || first_index(disk, file.first)?
-                .is_some_and(|index| index <= archive.committed.at.index.next());
+                .is_some_and(|index| index <= archive.committed.at.index);
     }
     let from = from.ok_or_else(|| Error::in_source("it has no log"))?;
     Ok(Overlap { from, is_whole: is_whole || from == Seq(1) })

@@ -167,8 +167,8 @@ fn a_forced_failover_may_end_a_pause() {
 }
 
 #[test]
-fn the_archive_gets_a_record_whose_segment_was_dropped_before_a_restart() {
-    let case = Case::from_json(include_str!("record_in_a_dropped_segment.json")).expect("a case");
+fn the_archive_gets_a_record_between_its_last_entry_and_the_next_segment() {
+    let case = Case::from_json(include_str!("record_ends_a_segment.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
