@@ -79,7 +79,7 @@
 //! | [`client`] | addresses, TLS, connections, retries, the loader of keys | flags |
 //! | [`backups`] | `backup`, `verify`, `history`, `undo` and `restore` | flags, migration |
 //! | [`migration`] | `import`, following, the cut-over, the feeder, `promote`, `demote`, `compare` | flags, backups |
-//! | this program | flags, the configuration file and the other subcommands, in [`cli`] | |
+//! | this program | flags, the configuration file, `redis-server` and the other subcommands, in [`cli`] | |
 //!
 //! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
 //! search (`sim/explore`), the scripts, simulation and search of Raft alone (`sim/raft`), a disk and a cluster in
