@@ -18,7 +18,7 @@ from kubelet import Pod
 from releases import Release, eventually
 from support.resp import ErrorReply, encode
 
-LIMIT_MIB = int(os.environ.get("MEMORY_LIMIT_MIB", 512))
+LIMIT_MIB = int(os.environ.get("MEMORY_LIMIT_MIB", 1024))
 PHASE_S = 10
 BATCH_SIZE = 256 << 10
 IDLE_CLIENTS = 100
