@@ -113,7 +113,9 @@ impl RaftLog {
         }
         if is_all_committed && let Some(&digest) = self.digests.get(&(tables.version(), lift)) {
             self.check_committed(applied.index, tables.version(), digest)?;
-            if !self.keys.contains_key(&applied) {
+            // After a repair, a single node lacks some keys of its position until it leads in a new term.
+            let may_lack_keys = !leads && self.leaders.is_empty() && node.members().len() == 1;
+            if !may_lack_keys && !self.keys.contains_key(&applied) {
                 self.keys.insert(applied, self.digest_of_keys(digest, tables));
             }
         }

@@ -173,6 +173,12 @@ fn the_archive_gets_a_record_between_its_last_entry_and_the_next_segment() {
 }
 
 #[test]
+fn the_archive_may_have_keys_that_a_repair_has_dropped() {
+    let case = Case::from_json(include_str!("archive_beside_a_repair.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
     let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
