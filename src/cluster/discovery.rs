@@ -12,15 +12,15 @@ use base::{
 /// What a node says about itself when it is asked for its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It knows a cluster, or has a restored directory.
+    /// The node knows a cluster, or has a restored directory.
     Member,
-    /// It has no data, and is ready for a bootstrap.
+    /// The node has no data, and is ready for a bootstrap.
     Empty,
-    /// It has no data, and may still join a cluster or restore one.
+    /// The node has no data, and may still join a cluster or restore one.
     Undecided,
-    /// It has the directory of a removed member.
+    /// The node has the directory of a removed member.
     Removed,
-    /// It has data, which may be that of the wrong cluster.
+    /// The node has data, which may be that of the wrong cluster.
     Fenced,
 }
 

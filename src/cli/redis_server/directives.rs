@@ -4,13 +4,13 @@ use data::command::{parameters::SETTINGS, tuning::ignored_parameters};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It only tunes Redis, or belongs to a feature that another directive must turn on.
+    /// The directive only tunes Redis, or belongs to a feature that another directive must turn on.
     Ignored,
-    /// It has the meaning of our setting with this name.
+    /// The directive has the meaning of our setting with this name.
     Setting(&'static str),
     /// The translation has a rule for it.
     Translated,
-    /// It stops the start, unless it has the value that turns it off.
+    /// The directive stops the start, unless it has the value that turns it off.
     Unsupported { off: Option<&'static str>, advice: &'static str },
 }
 

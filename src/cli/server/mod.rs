@@ -30,7 +30,7 @@ use membership::{MembershipOptions, listed_by_peers};
 
 /// How far the start of a node has come.
 pub(super) enum Stage {
-    /// It has its ports, and has neither joined a cluster nor opened its data directory.
+    /// The node has its ports, and has neither joined a cluster nor opened its data directory.
     Listening,
     Ready,
 }

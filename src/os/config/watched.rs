@@ -43,7 +43,7 @@ impl WatchedFiles {
     }
 
     /// Calls `load` if `is_forced`, or if the files have changed and then stayed the same from one call to the next.
-    /// They may otherwise be half written.
+    /// The files may otherwise be half written.
     pub(super) fn poll<T>(
         &mut self,
         is_forced: bool,
