@@ -1,6 +1,6 @@
 //! An ACL file whose copies change at different times, and the checks of U5 and U6.
 //!
-//! The file has one user, whose key pattern is the number of changes so far. No client deletes users in such a case.
+//! The file has one user, whose key pattern is the number of changes so far. No client deletes users if it changes.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -44,7 +44,8 @@ impl AclFiles {
             return Err(format!("content {next} of the ACL file has come back"));
         }
         let is_lost = |key: &[u8]| is_user(key) && users.value(key).is_none();
-        if before.version(name) == users.version(name)
+        if self.contents.len() > 1
+            && before.version(name) == users.version(name)
             && before.entries.keys().any(|key| is_lost(key))
         {
             return Err("a user was deleted, although the ACL file is unchanged".into());

@@ -46,6 +46,11 @@ impl World<'_> {
         });
         let broken = broken.or_else(|| self.node(id)?.claims().audit());
         self.note_claim(audit::check_rules(id, broken));
+        // A standby gets the users of its source, whatever its own file holds.
+        if id < self.case.cluster_size() && self.case.following.is_none() {
+            let judged = self.check_acl_file(id);
+            self.note_claim(judged);
+        }
     }
 
     /// Returns the oracle for the Raft log of this node's cluster.

@@ -380,3 +380,10 @@ fn a_user_need_not_be_logged_before_all_upgraded_members_have_met() {
         Case::from_json(include_str!("user_created_during_an_upgrade.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
+
+#[test]
+fn nodes_follow_their_acl_files_while_an_upgrade_is_unfinished() {
+    let case =
+        Case::from_json(include_str!("acl_file_changes_during_an_upgrade.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}

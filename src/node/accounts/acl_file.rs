@@ -78,6 +78,11 @@ impl AclFiles {
         self.path.as_deref()
     }
 
+    /// Returns this node's file, unless it has no users.
+    pub(crate) fn content(&self) -> Option<&AclFile> {
+        self.own.as_ref().filter(|own| !own.is_empty())
+    }
+
     #[inline]
     pub(crate) const fn is_used(&self) -> bool {
         self.is_used
@@ -102,7 +107,7 @@ impl AclFiles {
 
     /// Whether this node's file is about to replace the users.
     pub(crate) fn is_pending(&self, me: NodeId, logged: &LoggedCopy) -> bool {
-        let Some(own) = self.own.as_ref().filter(|own| !own.is_empty()) else { return false };
+        let Some(own) = self.content() else { return false };
         FileHistory::of(logged.users()).would_apply(me, own.digest())
     }
 

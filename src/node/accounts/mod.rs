@@ -261,6 +261,13 @@ impl Accounts {
         self.starting_users.is_some() && self.logged.stamp() == 0 && self.catalog.is_none()
     }
 
+    /// Returns the ACL file if it has changed while the users come from it. An upgrade can keep them out of the log
+    /// for days.
+    pub(crate) fn changed_starting_users(&self) -> Option<AclFile> {
+        let before = self.starting_users.as_ref().filter(|_| self.has_starting_users())?;
+        self.acl_files.content().filter(|file| file.digest() != before.digest()).cloned()
+    }
+
     /// Whether a starting node has stored users that its ACL file is about to replace.
     pub(crate) fn awaits_acl_file(&self, me: NodeId) -> bool {
         let has_stored = self.logged.stamp() > 0 || self.hashes.keys().any(|key| is_user(key));

@@ -354,6 +354,9 @@ impl Node {
         if self.standby.needs_feeder(following) && self.clients.accounts.has_starting_users() {
             self.set_starting_users(now, None);
         }
+        if let Some(file) = self.clients.accounts.changed_starting_users() {
+            self.set_starting_users(now, Some(file));
+        }
         self.report_acl_file(now);
         if may_log && self.clients.accounts.catalog().is_none() && self.is_in_first_shard() {
             self.log_acl_files(now);

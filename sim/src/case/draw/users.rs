@@ -7,7 +7,7 @@ use crate::{
 
 /// Percentage of steps that start with ACL SETUSER.
 const STEPS_PERCENT: u64 = 10;
-/// Percentage of the suitable cases that have an ACL file.
+/// Percentage of the cases that have an ACL file.
 const FILE_PERCENT: u64 = 40;
 
 /// Adds changes of users to some steps.
@@ -25,16 +25,21 @@ pub(super) fn add(seed: u64, config: &Config, workload: &mut Workload) {
 }
 
 /// Gives the nodes of some cases an ACL file, whose copies change at different times. A change deletes all other
-/// users, so no client may rely on one.
+/// users, so the file stays as it is if a client relies on one.
 pub(super) fn add_file(case: &mut Case) {
     let mut chance = Chance::new(case.seed, "acl file", 0);
-    let is_suitable =
-        case.shards.is_none() && case.queues.is_empty() && case.config.old_incarnations.is_empty();
-    if !is_suitable || !chance.percent(FILE_PERCENT) {
+    if !chance.percent(FILE_PERCENT) {
         return;
     }
+    let has_consumer_users =
+        case.queues.iter().any(|queue| queue.leaves.is_some_and(|(_, how)| how.is_revocation()));
+    let is_constant = has_consumer_users || (case.shards.is_some() && chance.percent(50));
+    let (changes, config) = (if is_constant { 0 } else { chance.between(1, 4) }, &mut case.config);
+    // With mixed versions, even the first content is applied late.
     case.sessions.retain(|session| !matches!(session.task, Task::Revoke { .. }));
-    let (changes, config) = (chance.between(1, 4), &mut case.config);
+    if let Some(standby) = case.following.as_mut().and_then(|it| it.standby.as_mut()) {
+        standby.changes_users &= is_constant;
+    }
     for _ in 0..config.nodes {
         let times = (0..changes).map(|_| chance.below(config.span_ms + 1)).collect();
         config.acl_file_changes_ms.push(times);

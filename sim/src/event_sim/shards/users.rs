@@ -147,7 +147,10 @@ impl<'a> UserClient<'a> {
             (Some(fresh), 0..10) => Task::Use(fresh),
             (Some(_), _) => Task::List,
             (None, 0..8) if self.items.len() < ITEMS_MAX => {
-                let sort = self.chance.pick(&[Sort::Script, Sort::User]);
+                let sort = match self.setup.changes_acl_file {
+                    true => Sort::Script,
+                    false => self.chance.pick(&[Sort::Script, Sort::User]),
+                };
                 let (exists, changed) = (None, (0, 0));
                 self.items.push(Item { sort, exists, changed, is_confirmed: false, node: 0 });
                 Task::Add(self.items.len() - 1)
