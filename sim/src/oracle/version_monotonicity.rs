@@ -4,7 +4,8 @@
 //! decrease.
 //!
 //! A node that may have lost data has no watermark and uses those of other nodes. Its own watermark may then start
-//! lower than before, and whatever it removed in the meantime must have been covered by the watermark of some node.
+//! lower than before, and whatever it removed in the meantime must have been covered by the watermark of some node. Its
+//! new writes may get versions below a tombstone that it has forgotten, and may take that tombstone's place.
 //!
 //! A horizon allows removals just as a watermark does. A node that is behind a horizon may also go back in database 1,
 //! from a version below the horizon that no majority had.
@@ -44,6 +45,8 @@ pub struct VersionMonotonicity {
     /// at the time when it last got its own back.
     bare: Vec<bool>,
     borrowed: Vec<u64>,
+    /// The number of looks when each node was last known to lack data.
+    lost_at: Vec<u64>,
     removed: Vec<BTreeMap<DbKey, Gone>>,
     /// The removals of each node that its log may not have yet; `removed` has the durable ones. The next incarnation
     /// may have such a record again, but nothing older.
@@ -99,6 +102,7 @@ impl VersionMonotonicity {
             watermark: 0,
             bare: vec![false; nodes],
             borrowed: vec![0; nodes],
+            lost_at: vec![0; nodes],
             removed: vec![BTreeMap::new(); nodes],
             removing: vec![BTreeMap::new(); nodes],
             removed_now: Vec::new(),
@@ -175,6 +179,7 @@ impl VersionMonotonicity {
     /// Notes that a node starts after a loss of data, so its watermark may be lost and removed records may be back. In
     /// a cluster the node has no watermark for a while; a single node gets a new one at once.
     pub fn note_loss(&mut self, node: usize) {
+        self.lost_at[node] = self.looks;
         self.watermarks[node] = 0;
         self.flushed[node] = [0; Db::COUNT];
         self.removed[node].clear();
@@ -251,8 +256,12 @@ impl VersionMonotonicity {
                     Some(old) if *old == (Held { look: old.look, ..held }) => old.look = look,
                     Some(old) => {
                         let old = std::mem::replace(old, held);
-
-                        if version < old.version && old.version > flushed {
+                        // The old record may have been removed between two looks.
+                        let is_replaced = || {
+                            Some(Version::from_bits(old.version).hlc()) <= watermark
+                                && self.is_later_write((db, record.key), version, old.version)
+                        };
+                        if version < old.version && old.version > flushed && !is_replaced() {
                             let now = Some(version);
                             self.went_back(node, incarnation, (db, record.key), old.version, now);
                         }
@@ -295,10 +304,22 @@ impl VersionMonotonicity {
         let logged = self.removed[node].remove(&name);
         let Some(gone) = self.removing[node].remove(&name).or(logged) else { return };
         let known = self.bodies.get(&(name, version)).is_some_and(|(_, first)| *first < gone.look);
-        if version < gone.below && known {
+        if version < gone.below && known && !self.is_later_write((db, key), version, gone.version) {
             let detail = format!("n{node} has {version:x} again, which it had deleted for good");
             self.fail(db, key, detail);
         }
+    }
+
+    /// Whether `version` has appeared after `earlier`, and its writer has lacked data since `earlier` appeared.
+    fn is_later_write(&self, (db, key): (Db, &[u8]), version: u128, earlier: u128) -> bool {
+        let first_look = |version| {
+            self.bodies.get(&((db.number(), key.to_vec()), version)).map(|(_, look)| *look)
+        };
+        let Some(since) = first_look(earlier) else { return false };
+        let writer = usize::from(Version::from_bits(version).node().0);
+        db == Db::EVENTUAL
+            && first_look(version).is_none_or(|look| look > since)
+            && self.lost_at.get(writer).is_some_and(|look| *look >= since)
     }
 
     /// Checks a key that a node has lost since the last look. The record must have been a tombstone that the watermark

@@ -387,3 +387,10 @@ fn nodes_follow_their_acl_files_while_an_upgrade_is_unfinished() {
         Case::from_json(include_str!("acl_file_changes_during_an_upgrade.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
+
+#[test]
+fn a_wiped_node_with_a_slow_clock_may_write_below_a_removed_tombstone() {
+    let case =
+        Case::from_json(include_str!("write_below_a_removed_tombstone.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
