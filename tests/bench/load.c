@@ -1,16 +1,23 @@
-// The client of `tests/bench/network`. It speaks RESP and gRPC, so that all servers face a client of the same weight.
+// The client of `network` and `unpipelined`. It speaks RESP and gRPC, so that all servers face a client of the same
+// weight.
 //
-//     load REQUEST ADDRESS PORT CLIENTS SECONDS    prints the latency of each request in milliseconds, one a line
-//     load serve ADDRESS PORT                      replies OK to everything at once, for one client at a time
+//     load REQUEST ADDRESS PORT,... CLIENTS SECONDS [KEYS [RATE]]
+//         prints the latency of each request in milliseconds, one a line
+//     load serve ADDRESS PORT
+//         replies OK to everything at once, for one client at a time
 //
-// Each client has a connection, and sends its next request when it has a reply. The SECONDS begin when all clients
-// have had their first reply, which is not measured. Every later request that overlaps those seconds is measured to
-// its end, under the full load. An unexpected reply is an error.
+// Each client has a connection to one of the ports, and sends its next request when it has a reply. The SECONDS begin
+// when all clients have had their first reply, which is not measured. Every later request that overlaps those seconds
+// is measured to its end, under the full load. An unexpected reply is an error.
+//
+// With a RATE, that many requests are due each second, and any idle client sends the next one. A latency counts from
+// when its request was due, so it includes the whole of a stall. SIGTERM ends such a run early.
 
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <err.h>
 #include <netinet/tcp.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -20,7 +27,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { CLIENTS_MAX = 1000, BUFFER_BYTES = 4096, SAMPLES_MAX = 1 << 26, KEYS = 1000, TIMEOUT_SECONDS = 30 };
+enum { CLIENTS_MAX = 1000, BUFFER_BYTES = 4096, SAMPLES_MAX = 1 << 26, PORTS_MAX = 9, TIMEOUT_SECONDS = 30 };
 
 // Keys have 16 bytes, and values 64.
 #define KEY "key:%012u"
@@ -60,7 +67,10 @@ static struct client {
 } clients[CLIENTS_MAX];
 
 static const struct request *request;
+static unsigned keys = 1000;
 static float samples[SAMPLES_MAX];
+static int measured;
+static volatile sig_atomic_t is_stopped;
 
 static double now(void) {
     struct timespec time;
@@ -172,7 +182,7 @@ static bool take_grpc(struct client *client) {
 static void send_request(struct client *client) {
     static unsigned sent;
     char bytes[UINT8_MAX];
-    int length = sprintf(bytes, request->format, sent++ % KEYS);
+    int length = sprintf(bytes, request->format, sent++ % keys);
     if (request->method) send_grpc(client, bytes, length);
     else send_all(client->socket, bytes, length);
 }
@@ -192,9 +202,13 @@ static void open_client(struct client *client, struct sockaddr_in address, int p
     if (request->method) open_grpc(client);
 }
 
-static void measure(struct sockaddr_in address, int count, double seconds) {
-    int poll = epoll_create1(0), started = 0, finished = 0, measured = 0;
-    for (int n = 0; n < count; n++) open_client(&clients[n], address, poll);
+static void record(const struct client *client, double time) {
+    if (measured == SAMPLES_MAX) errx(1, "more than %d requests", SAMPLES_MAX);
+    samples[measured++] = (time - client->began) * 1000;
+}
+
+static void run_closed_loop(int poll, int count, double seconds) {
+    int started = 0, finished = 0;
     for (int n = 0; n < count; n++) send_request(&clients[n]);
     double end = 0, limit = now() + seconds + TIMEOUT_SECONDS;
     while (finished < count) {
@@ -206,8 +220,7 @@ static void measure(struct sockaddr_in address, int count, double seconds) {
             if (!receive(client)) continue;
             double time = now();
             if (client->began < end) {
-                if (measured == SAMPLES_MAX) errx(1, "more than %d requests", SAMPLES_MAX);
-                samples[measured++] = (time - client->began) * 1000;
+                record(client, time);
                 finished += time >= end;
             }
             if (client->replies++ == 0 && ++started == count) end = time + seconds;
@@ -215,7 +228,54 @@ static void measure(struct sockaddr_in address, int count, double seconds) {
             send_request(client);
         }
     }
-    for (int n = 0; n < measured; n++) printf("%.4f\n", samples[n]);
+}
+
+static void stop(int number) {
+    is_stopped = number;
+}
+
+static void run_at_rate(int poll, int count, double seconds, double rate) {
+    // The idle clients are a queue, so that all ports get their share.
+    struct client *idle[CLIENTS_MAX];
+    uint64_t first = 0, last = 0;
+    for (int n = 0; n < count; n++) idle[last++] = &clients[n];
+    double due = now(), end = due + seconds, answered = due;
+    signal(SIGTERM, stop);
+    while (due < end || last - first < (uint64_t)count) {
+        double time = now();
+        if (is_stopped && time < end) end = time;
+        if (time > answered + TIMEOUT_SECONDS) errx(1, "a request got no reply");
+        for (; due <= time && due < end && first < last; due += 1 / rate) {
+            struct client *client = idle[first++ % count];
+            client->began = due;
+            send_request(client);
+        }
+        double wait = due < end && first < last ? due - time : 1;
+        struct timespec timeout = {wait, (wait - (time_t)wait) * 1e9};
+        struct epoll_event events[CLIENTS_MAX];
+        int ready = epoll_pwait2(poll, events, count, &timeout, NULL);
+        for (int n = 0; n < ready; n++) {
+            struct client *client = events[n].data.ptr;
+            if (!receive(client)) continue;
+            answered = now();
+            if (client->replies++ > 0) record(client, answered);
+            idle[last++ % count] = client;
+        }
+    }
+}
+
+// Connects the clients to the ports in turn. Returns the epoll instance that watches them.
+static int open_clients(struct sockaddr_in address, char *list, int count) {
+    int ports[PORTS_MAX], found = 0, poll = epoll_create1(0);
+    for (char *port; (port = strsep(&list, ","));) {
+        if (found == PORTS_MAX) errx(2, "there can be at most %d ports", PORTS_MAX);
+        ports[found++] = atoi(port);
+    }
+    for (int n = 0; n < count; n++) {
+        address.sin_port = htons(ports[n % found]);
+        open_client(&clients[n], address, poll);
+    }
+    return poll;
 }
 
 static _Noreturn void serve(struct sockaddr_in address) {
@@ -233,7 +293,7 @@ static _Noreturn void serve(struct sockaddr_in address) {
 }
 
 int main(int count, char **words) {
-    const char *usage = "usage: load REQUEST ADDRESS PORT CLIENTS SECONDS, or load serve ADDRESS PORT";
+    const char *usage = "usage: load REQUEST ADDRESS PORT,... CLIENTS SECONDS [KEYS [RATE]], or load serve ADDRESS PORT";
     struct sockaddr_in address = {.sin_family = AF_INET};
     if (count < 4 || inet_pton(AF_INET, words[2], &address.sin_addr) != 1) errx(2, "%s", usage);
     address.sin_port = htons(atoi(words[3]));
@@ -241,7 +301,14 @@ int main(int count, char **words) {
     for (size_t n = 0; n < sizeof REQUESTS / sizeof *REQUESTS; n++) {
         if (!strcmp(words[1], REQUESTS[n].name)) request = &REQUESTS[n];
     }
-    if (!request || count != 6 || atof(words[5]) <= 0) errx(2, "%s", usage);
+    if (!request || count < 6 || count > 8 || atof(words[5]) <= 0) errx(2, "%s", usage);
+    for (int n = 6; n < count; n++) {
+        if (atoi(words[n]) < 1) errx(2, "KEYS and RATE must be at least 1");
+    }
     if (atoi(words[4]) < 1 || atoi(words[4]) > CLIENTS_MAX) errx(2, "there can be 1 to %d clients", CLIENTS_MAX);
-    measure(address, atoi(words[4]), atof(words[5]));
+    if (count > 6) keys = atoi(words[6]);
+    int connections = atoi(words[4]), poll = open_clients(address, words[3], connections);
+    if (count > 7) run_at_rate(poll, connections, atof(words[5]), atof(words[7]));
+    else run_closed_loop(poll, connections, atof(words[5]));
+    for (int n = 0; n < measured; n++) printf("%.4f\n", samples[n]);
 }

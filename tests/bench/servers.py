@@ -18,6 +18,7 @@ from support.resp import LOOPBACK, ask
 
 KINDS = ("quorate", "redis", "redis-aof", "valkey", "valkey-aof", "pogocache", "etcd")
 START_SECONDS = 300
+KEYS_PER_SCRIPT = 10_000
 CORES = sorted(os.sched_getaffinity(0))
 
 
@@ -171,6 +172,23 @@ class Server:
         """The port of the quorate node that leads the strong databases."""
         return next((port for port in self.ports if re.search(r"slots_led:[1-9]", self.ask(port, "INFO"))), None)
 
+    def leader_first(self) -> list[int]:
+        """The ports, beginning with that of the leader or primary."""
+        if (first := self.leader() if self.program.kind == "quorate" else self.ports[0]) is None:
+            raise SystemExit(f"{self.program.name} has no leader")
+        return sorted(self.ports, key=lambda port: port != first)
+
+    def fill(self, keys: int, value: str) -> None:
+        """Writes the keys that redis-benchmark and `load.c` ask for, so that no GET misses."""
+        script = ("for i = tonumber(ARGV[1]), tonumber(ARGV[2]) do "
+                  "redis.call('set', string.format('key:%012d', i), ARGV[3]) end")
+        port = self.leader_first()[0]
+        for first in range(0, keys, KEYS_PER_SCRIPT):
+            self.ask(port, "EVAL", script, "0", str(first), str(min(keys, first + KEYS_PER_SCRIPT) - 1), value)
+        if (found := self.ask(port, "DBSIZE")) != f":{keys}\r\n":
+            raise SystemExit(f"{self.program.name} answers DBSIZE with {found!r}, not {keys}")
+        self.settle()
+
     def cpu_seconds(self) -> float:
         """Returns the CPU time of all threads, and of child processes that have ended."""
         rows = [Path(f"/proc/{one.pid}/stat").read_text().rsplit(")", 1)[1].split() for one in self.processes]
@@ -184,7 +202,10 @@ class Server:
     def settle(self) -> None:
         """Waits for the end of checkpoints and rewrites, which would slow the next server down."""
         if self.program.logs and self.program.kind != "etcd":
-            for port in self.ports:
-                while "in_progress:1" in self.ask(port, "INFO", "persistence"):
-                    time.sleep(0.02)
+            self.wait_for_checkpoints()
             os.sync()
+
+    def wait_for_checkpoints(self) -> None:
+        for port in self.ports:
+            while "in_progress:1" in self.ask(port, "INFO", "persistence"):
+                time.sleep(0.02)
