@@ -33,6 +33,7 @@ mod moving_levels;
 mod pipelines;
 mod queued;
 mod quorum;
+mod reading_scripts;
 mod redis_replicas;
 mod repair;
 mod replies;

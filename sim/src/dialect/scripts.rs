@@ -8,7 +8,8 @@ use crate::case::{Abort, Dialect, Op, Part};
 /// The start of each lock script. What follows is executed only if the key's value equals the first argument.
 const IF_HELD: &str = "if redis.call('get', KEYS[1]) == ARGV[1] then return ";
 pub(super) const RELEASE: &str = "redis.call('del', KEYS[1])";
-pub(super) const EXTEND: &str = "redis.call('pexpire', KEYS[1], ARGV[2])";
+/// This spelling makes a follower take the script for a read, and forward it only when it comes to the write.
+pub(super) const EXTEND: &str = "redis['call']('pexpire',KEYS[1],ARGV[2])";
 
 /// Appends a script that executes `then` if the value of its key equals its first argument. The script is sent with
 /// EVAL or, if `by_hash` is set, with SCRIPT LOAD followed by EVALSHA.

@@ -11,7 +11,7 @@ use std::{
 
 use crate::LinkId;
 use base::record::{Db, VALUE_SIZE_MAX};
-use data::{command::script::Hash, store::Store};
+use data::{command::script::Hash, lua, store::Store};
 
 /// Size in bytes of the largest script that is cached: what fits into the value of a record. A larger one can only be
 /// run with EVAL.
@@ -23,7 +23,7 @@ const PREFIX: &[u8] = b"\0script ";
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Cached {
     pub(crate) text: Arc<[u8]>,
-
+    pub(crate) seems_to_only_read: bool,
     /// Whether the script came from SCRIPT LOAD. Only another SCRIPT LOAD evicts such a script.
     pub(crate) is_loaded: bool,
     /// Whether the script has a record. Otherwise only this node knows it, until it stops.
@@ -102,8 +102,16 @@ impl Scripts {
         self.uses += 1;
         self.cached.entry(hash).or_insert_with(|| {
             self.size += text.len();
+            let seems_to_only_read = lua::seems_to_only_read(text);
             let (text, used) = (text.into(), self.uses);
-            Cached { text, is_loaded: false, is_stored: false, loaded_ms: None, used }
+            Cached {
+                text,
+                seems_to_only_read,
+                is_loaded: false,
+                is_stored: false,
+                loaded_ms: None,
+                used,
+            }
         })
     }
 

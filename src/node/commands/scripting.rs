@@ -1,5 +1,4 @@
 //! SCRIPT, and the part of EVAL that the client's node does: it compiles, caches and looks up the script.
-//! The leader runs it.
 
 use std::sync::Arc;
 
@@ -110,31 +109,39 @@ pub(super) fn kill<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -
     ok(reply)
 }
 
-/// Caches and stores the script of a request, if it has one. Returns the script if the request contains only its hash.
-/// A malformed request is left for the leader to answer.
+/// What the cache knows about the script of a request.
+#[derive(Default)]
+pub(super) struct Lookup {
+    /// The script, if the request contains only its hash.
+    pub(super) resolved: Option<Resolved>,
+    pub(super) seems_to_only_read: bool,
+}
+
+/// Caches and stores the script of a request, if it has one. A malformed request is left for the leader to answer.
 pub(super) fn script_of(
     call: &mut Call<'_>,
     called: &Spec,
     args: Args<'_>,
-) -> Result<Option<Resolved>, String> {
+) -> Result<Lookup, String> {
     let eval = matches!(called.run, Run::Script).then(|| Eval::parse(called, args));
-    let Some(Ok(Eval { script, .. })) = eval else { return Ok(None) };
+    let Some(Ok(Eval { script, .. })) = eval else { return Ok(Lookup::default()) };
     let hash = match script {
-        Script::Function(_) => return Ok(None),
+        Script::Function(_) => return Ok(Lookup::default()),
         Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
         Script::Text(text) => compile(call, text, false)?,
     };
-    let cached = call.node.clients.accounts.scripts.get(&hash);
-    let cached = cached.map(|cached| (Arc::clone(&cached.text), cached.is_stored));
-    if matches!(cached, Some((_, false))) {
+    let is_by_hash = matches!(script, Script::Hash(_));
+    let Some(cached) = call.node.clients.accounts.scripts.get(&hash) else {
+        return if is_by_hash { Err(script::NO_SCRIPT.to_owned()) } else { Ok(Lookup::default()) };
+    };
+    let resolved = is_by_hash.then(|| (hash, Arc::clone(&cached.text)));
+    let lookup = Lookup { resolved, seems_to_only_read: cached.seems_to_only_read };
+    if !cached.is_stored {
         call.node.catalog_writer(call.now).store_script(&hash);
         let clients = &mut call.node.clients;
         clients.accounts.scripts.unshared.extend(clients.accounts.catalog().map(|_| hash));
     }
-    match script {
-        Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),
-        Script::Function(_) | Script::Text(_) => Ok(None),
-    }
+    Ok(lookup)
 }
 
 /// Like `script_of`, for the requests of a transaction. Errors are ignored here, because each command fails at its own
@@ -145,7 +152,9 @@ pub(super) fn scripts_of_transaction(call: &mut Call<'_>, queued: &Stored) -> Ve
         match Spec::of(args) {
             // SCRIPT LOAD runs after the transaction, which may already use the script.
             Ok(called) if called.name == "script|load" => _ = compile(call, word(args, 2), true),
-            Ok(called) => scripts.extend(script_of(call, called, args).ok().flatten()),
+            Ok(called) => {
+                scripts.extend(script_of(call, called, args).unwrap_or_default().resolved)
+            }
             Err(_) => {}
         }
     }

@@ -245,9 +245,10 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
     {
         return Err(TOO_MANY_SUBSCRIPTIONS.to_owned());
     }
+    let lookup = scripting::script_of(call, request.called, request.args)?;
     let scripts = match queued {
         Some(queued) => scripting::scripts_of_transaction(call, queued),
-        None => Vec::from_iter(scripting::script_of(call, request.called, request.args)?),
+        None => Vec::from_iter(lookup.resolved),
     };
     let node = &mut *call.node;
     let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
@@ -270,6 +271,10 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
         .map(|(queued, watched)| (for_leader.as_ref().unwrap_or(queued), watched));
     let request = Submission { scripts: &scripts, context, transaction, ..request };
     node.strong.submit(call.now.mono, call.link, &request);
+    // Only the leader can track the keys that a script reads.
+    if lookup.seems_to_only_read && request.may_write && !request.is_tracked {
+        node.strong.expect_last_to_read(call.link);
+    }
     if is_announced {
         let slot = node.strong.last_slot(call.link, node.setup.slots);
         node.clients.listeners.subscribers.set_slot(call.link, slot);

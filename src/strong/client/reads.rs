@@ -66,7 +66,9 @@ pub(crate) fn read<'s>(
         _ if !session.replies.is_empty() => {}
         Stop::Done => {}
         Stop::Elsewhere => session.is_routed = true,
-        Stop::NeedsLeader | Stop::Ready | Stop::Waits => batch.class = Class::Write,
+        Stop::NeedsLeader | Stop::Ready | Stop::Waits => {
+            (batch.class, batch.likely_reads) = (Class::Write, 0)
+        }
     }
     &session.replies
 }

@@ -54,7 +54,7 @@ pub(crate) enum Class {
     /// Like `Read`, but never batched with writes, because a cursor is valid on only one node. Without a majority, like
     /// `Copy`.
     Scan,
-    /// At the leader.
+    /// At the leader, unless [`Batch::is_likely_read`] turns out to be right.
     Write,
 }
 
@@ -68,6 +68,8 @@ pub struct Batch {
     pub(crate) class: Class,
     /// Whether the batch is a single blocking command.
     pub(crate) blocks: bool,
+    /// Number of requests that may write, but probably don't. It is reset when one of them needs the leader.
+    pub(crate) likely_reads: u32,
 }
 
 /// The state of a blocking command. The client's node keeps it, so that any leader can continue with it.
@@ -296,6 +298,12 @@ impl Batch {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
     }
 
+    /// Whether some requests may write, but probably none does.
+    fn is_likely_read(&self) -> bool {
+        let writes = (0..self.requests.len()).filter(|at| self.requests.may_write(*at));
+        self.likely_reads > 0 && self.likely_reads as usize == writes.count()
+    }
+
     /// Whether the batch is a transaction that contains SUBSCRIBE or a related command.
     pub(crate) fn subscribes(&self) -> bool {
         let subscribes = |args| Subscribe::of(args).is_some();
@@ -359,6 +367,7 @@ impl Session {
                 spare.requests.context = context;
                 spare.after = after;
                 spare.blocks = blocks;
+                spare.likely_reads = 0;
                 spare
             }
             None => Batch {
@@ -368,6 +377,7 @@ impl Session {
                 after,
                 class: Class::Read,
                 blocks,
+                likely_reads: 0,
             },
         });
     }
@@ -401,6 +411,14 @@ impl Session {
             self.block.get_or_insert_with(|| BlockState::new(now)).is_expired |= self.has_left;
         }
         Some(batch.class)
+    }
+
+    /// Whether the first batch can be tried on a follower's tables, after a read index (L5).
+    #[inline]
+    pub(crate) fn may_read_at_follower(&self) -> bool {
+        self.batches.front().is_some_and(|batch| {
+            matches!(batch.class, Class::Keys | Class::Read | Class::Scan) || batch.is_likely_read()
+        })
     }
 
     /// Resets the first batch for a new attempt. Nothing of its last attempt took effect, or ever will.

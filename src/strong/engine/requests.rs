@@ -62,6 +62,13 @@ impl Engine {
         }
     }
 
+    /// Notes that the request which was just submitted may write, but probably only reads.
+    pub fn expect_last_to_read(&mut self, client: LinkId) {
+        if let Some(batch) = self.sessions.open(client).batches.back_mut() {
+            batch.likely_reads += 1;
+        }
+    }
+
     /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
     /// [`Engine::handle_delivered`] must be called next.
     #[inline]
@@ -365,7 +372,7 @@ impl Engine {
                 let is_behind = !has_all_keys
                     || log.raft.leader_commit() > log.raft.commit()
                     || log.is_held_by_disk();
-                if (is_listing || class == Class::Read) && !is_behind && !session.is_fenced {
+                if session.may_read_at_follower() && !is_behind && !session.is_fenced {
                     session.attempt = Attempt::Asked(log.raft.ask());
                     return;
                 }
