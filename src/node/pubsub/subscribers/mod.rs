@@ -219,9 +219,8 @@ impl Subscribers {
         if self.announced.get(&link).and_then(|of| of.held.as_ref()).is_some_and(Held::is_full) {
             return self.clients.entry(link).or_default().queued = Some(queued);
         }
-        if let held = self.end_holding(link, Some(shard))
-            && !held.is_empty()
-        {
+        let held = self.end_holding(link, Some(shard));
+        if !held.is_empty() {
             table.push(link, |to| to.push_message(&held));
         }
         let (caller, style, mut reply) = ((link, queued.ticket), queued.style, OutBuf::new());

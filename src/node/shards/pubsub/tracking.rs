@@ -228,9 +228,8 @@ impl TrackedShard {
         }
         let changed = std::mem::take(&mut self.changed);
         let unread = changed.iter().map(|key| &**key).filter(|key| !trackers.has_key(key));
-        if let keys = Vec::from_iter(unread)
-            && !keys.is_empty()
-        {
+        let keys = Vec::from_iter(unread);
+        if !keys.is_empty() {
             self.send(shard_link, Interest::Forget(self.serial, keys));
         }
         if self.sent != trackers.number()
