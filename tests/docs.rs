@@ -408,8 +408,8 @@ fn the_readme_stays_short() {
 #[test]
 fn claims_come_with_their_conditions() {
     let readme = read(&readme());
-    let row = readme.lines().find(|line| line.contains("beside Redis with")).expect("a figure");
-    assert!(row.contains("three nodes") && row.contains("everysec"), "{row}");
+    let setup = readme.split("\n\n").find(|text| text.contains("[benchmark]")).expect("a figure");
+    assert!(setup.contains("three nodes") && setup.contains("Every write is synced"), "{setup}");
     // Each page that says what a lost answer means also says that a client may repeat the write.
     for page in ["weaker-databases.md", "scripts.md", "transactions.md"] {
         let text = read(&folder().join("develop").join(page));
