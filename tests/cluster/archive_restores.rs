@@ -160,6 +160,9 @@ fn a_time_is_found_also_in_the_cluster_before_a_restore() {
     let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
     fill(&nodes, 0, 20);
     let time = mark(&nodes);
+    // A shutdown waits for the archive, which could otherwise begin only at the checkpoint of SAVE.
+    stop(&mut nodes, 0);
+    nodes.start_all();
     check(&nodes, 0, &["FLUSHALL", "ACL SETUSER app on >pw ~* +@all", "SAVE"]);
     for _ in 0..2 {
         lose_disks(&mut nodes);
