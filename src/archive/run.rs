@@ -175,9 +175,13 @@ impl<F> Run<F> {
             && generation[0].run != self.id
             || log_of(generation).objects * REQUEST_BYTES >= self.log_size_max(size);
         // A damaged frame looks like the end of the log, until a new segment follows it.
+        (self.is_stuck() || is_needed && self.is_joined) && self.checkpoint.is_none()
+    }
+
+    /// Whether the node's log ends before entries that the node had long ago.
+    fn is_stuck(&self) -> bool {
         let is_overdue = |proof: &Proof| self.read_at >= proof.time.mono + self.limits.check_every;
-        let is_stuck = self.reached == Reached::End && self.proofs.front().is_some_and(is_overdue);
-        (is_stuck || is_needed && self.is_joined) && self.checkpoint.is_none()
+        self.reached == Reached::End && self.proofs.front().is_some_and(is_overdue)
     }
 
     /// Uploads a slice of the log, a manifest and a slice of a checkpoint, as far as they are due. With `is_urgent`,
@@ -265,12 +269,22 @@ impl<F> Run<F> {
         self.manifest.committed = self.log.chain.committed();
         let committed = self.manifest.committed.at;
         let may_join = committed.term >= self.id.term && committed.index >= view.first_commit;
+        let continues = self.own_segment().start == Start::Continues;
         match self.reached {
             Reached::Segment(first) if self.is_joined => {
                 _ = self.boundaries.insert(first, self.log.stored)
             }
             Reached::End if !is_fresh => self.reached = Reached::Middle,
             Reached::End if self.is_joined || may_join => self.on_end_stored(now),
+            // A checkpoint may have replaced the missing entries, and an idle node logs no entry that shows the gap.
+            Reached::End if continues && self.is_stuck() => {
+                let reason = format!("the node's log lacks the entries after {committed}");
+                return Err(Error {
+                    cause: Cause::Source,
+                    subject: store.address(&self.id.name("")),
+                    reason,
+                });
+            }
             Reached::End | Reached::Middle | Reached::Segment(_) => {}
         }
         Ok(())
