@@ -439,6 +439,7 @@ impl World<'_> {
             (Some(archives), Some(node))
                 if node.raft().leads().is_some()
                     && node.raft().is_serving()
+                    && node.raft_applied().is_some()
                     && node.fence_reason().is_none() =>
             {
                 archives.check_current(node, index)

@@ -128,7 +128,11 @@ impl World<'_> {
         if matches!(self.fatal, Fatal::Over) || !has_key(node) {
             return;
         }
-        if let Fatal::Running(FatalRun { leader, is_known: true, .. }) = self.fatal {
+        if let Fatal::Running(FatalRun { leader, term, is_known: true, .. }) = self.fatal {
+            // A deposed leader that wakes up may run the copy that it got first.
+            if self.case.cluster_of(leader).contains(&id) && node.raft().term() < term {
+                return;
+            }
             let detail = format!("n{id} ran the request that was known to have stopped n{leader}");
             self.note_claim(Err(Failure::new(Kind::Safety, ORACLE, &detail)));
         }

@@ -394,3 +394,22 @@ fn a_wiped_node_with_a_slow_clock_may_write_below_a_removed_tombstone() {
         Case::from_json(include_str!("write_below_a_removed_tombstone.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
+
+#[test]
+fn a_cluster_has_nothing_to_archive_before_its_initial_import() {
+    let case = Case::from_json(include_str!("archive_before_the_import.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
+fn an_idle_leader_archives_the_entries_that_only_its_checkpoint_has() {
+    let case = Case::from_json(include_str!("idle_after_a_checkpoint.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
+fn a_deposed_leader_may_run_its_own_copy_of_a_fatal_request() {
+    let case =
+        Case::from_json(include_str!("fatal_request_at_a_deposed_leader.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
