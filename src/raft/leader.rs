@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
+    batching::{BATCH_SIZE_MAX, Batching, Indexes},
     entry::{DataLoss, Index, Payload},
     follower::{end_recovery, has_recovered},
     lease::Lease,
@@ -19,8 +20,8 @@ use base::{
     time::{Earliest, Instant, Millis},
 };
 
-/// A confirmation round first goes only to enough members for a quorum, and a new commit index only to the members that
-/// wait for it. The others get both after this delay, unless an append with entries has carried them.
+/// A confirmation round, and the entries of a busy leader, first go only to enough members for a quorum. A new commit
+/// index goes only to the members that wait for it. The others get all that after at most this delay.
 const BROADCAST_DELAY: Millis = Millis(5);
 /// The maximum number of read index requests that wait for a confirmation round. A follower repeats a request that is
 /// dropped.
@@ -29,6 +30,7 @@ const PENDING_READS_MAX: usize = 1024;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     pub(crate) peers: Vec<Progress>,
+    batching: Timer<Batching>,
     /// The index of the first entry of this leader's term.
     first: Index,
     /// Whether this leader was elected in a disaster recovery start, so that all voters together are a quorum,
@@ -100,6 +102,7 @@ impl Leader {
         let first = local.append(configuration.map_or(Payload::Empty, Payload::Configuration));
         Self {
             peers,
+            batching: Timer::default(),
             first,
             is_disaster_recovery,
             recovery_entry: None,
@@ -142,6 +145,11 @@ impl Leader {
                 && self.announced_to.is_some_and(|(id, _)| id == reader.0));
         let announced = if is_last { self.announced_to_others } else { self.announced };
         if planted(Mutant::ReadIndexBelowAnnounced) { commit } else { commit.max(announced) }
+    }
+
+    /// Returns the index after which the entries wait for the next batch, if any do.
+    pub(crate) fn holds_entries_after(&self) -> Option<Index> {
+        self.batching.0.next_timer().map(|_| self.batching.0.released())
     }
 
     pub(crate) const fn is_transferring(&self) -> bool {
@@ -277,7 +285,9 @@ impl Leader {
         number: u64,
         data_loss: DataLoss,
     ) {
-        if self.pending_reads.len() < PENDING_READS_MAX && self.peer(id).is_some() {
+        let Some(peer) = self.peer_mut(id) else { return };
+        peer.is_awaited.0 = true;
+        if self.pending_reads.len() < PENDING_READS_MAX {
             self.pending_reads.push_back(PendingRead {
                 id,
                 incarnation,
@@ -324,6 +334,7 @@ impl Leader {
 
     pub(crate) fn next_timer(&self) -> Instant {
         let mut due = Earliest::NONE;
+        due.maybe(self.batching.0.next_timer());
         due.maybe(self.broadcast_at.map(|at| at.0));
         due.maybe(self.transfer.map(|transfer| transfer.until.0));
         due.maybe((!self.peers.is_empty()).then_some(self.heartbeat_at.0));
@@ -342,17 +353,49 @@ impl Leader {
         let is_for_all = is_heartbeat && self.schedule_heartbeat(now, local);
         let renewed =
             if is_heartbeat { self.to_renew(local, is_for_all) } else { Votes::default() };
-        let is_late = self.broadcast_at.take_if(|at| at.0 <= now).is_some();
         let mut asked = Votes::default();
         if std::mem::take(&mut self.wants_round) {
             self.round.0 += 1;
             if self.holds_lease(local) {
                 self.confirmed = self.round;
             } else {
-                asked = self.smallest_quorum(local);
+                asked = self.smallest_quorum(local, true, |peer| peer.round);
                 self.advance(local);
             }
         }
+        self.release_entries(now, local);
+        self.send_appends(now, local, asked.with(renewed), is_for_all);
+        self.announce_durable(local);
+        self.run_transfer(now, local);
+        if is_heartbeat {
+            self.renew_lease(local, is_for_all);
+        }
+    }
+
+    fn release_entries(&mut self, now: Instant, local: &Local) {
+        let log = &local.log;
+        let indexes =
+            Indexes { last: log.last().index, durable: log.durable(), commit: log.commit() };
+        let may_wait = !local.is_sole_voter()
+            && !self.is_transferring()
+            && log.size(self.batching.0.released(), indexes.last) < BATCH_SIZE_MAX;
+        self.batching.0.end_turn(now, indexes, may_wait);
+    }
+
+    /// If this leader is busy, returns the followers that commit a batch soonest. The others can sync less often.
+    fn fastest_quorum(&self, now: Instant, local: &Local) -> Option<Votes> {
+        if !self.batching.0.is_busy(now) || self.is_transferring() {
+            return None;
+        }
+        let own_disk_keeps_up = local.log.durable() >= local.log.commit();
+        let rank = |peer: &Progress| (peer.matched, peer.has_waiting_client());
+        Some(self.smallest_quorum(local, own_disk_keeps_up, rank))
+    }
+
+    /// Sends the followers what they lack. Those in `asked` must answer at once, and with `is_for_all` all must.
+    fn send_appends(&mut self, now: Instant, local: &mut Local, asked: Votes, is_for_all: bool) {
+        let is_late = self.broadcast_at.take_if(|at| at.0 <= now).is_some();
+        let (released, fastest) = (self.batching.0.released(), self.fastest_quorum(now, local));
         let (shared, commit) = (self.shared(local), local.log.commit());
         let mut is_owing = self.confirmed < self.round;
         for peer in &mut self.peers {
@@ -362,15 +405,19 @@ impl Leader {
             }
             let is_overdue = is_late && self.confirmed < self.round && peer.asked < self.round;
             let previous = peer.previous(&local.log);
-            let is_urgent = peer.poll_probe()
-                || is_for_all
-                || is_overdue
-                || asked.with(renewed).contains(peer.id);
+            let is_urgent =
+                peer.poll_probe() || is_for_all || is_overdue || asked.contains(peer.id);
+            let is_spare = fastest.is_some_and(|quorum| !quorum.contains(peer.id));
+            if is_spare && !is_urgent && !is_late && peer.can_wait(&local.log, released) {
+                is_owing = true;
+                continue;
+            }
             let mut window = local.config.window;
             if is_for_all {
+                peer.is_awaited.0 = false;
                 window = peer.window_at_heartbeat(&local.log, window);
             }
-            let entries = peer.take_entries(&local.log, window);
+            let entries = peer.take_entries(&local.log, released, window);
             let lacks_commit = peer.is_replicating() && peer.known_commit() < commit;
             if is_urgent
                 || !entries.is_empty()
@@ -387,11 +434,6 @@ impl Leader {
         }
         if is_owing {
             self.broadcast_at.get_or_insert(Timer(now + BROADCAST_DELAY));
-        }
-        self.announce_durable(local);
-        self.run_transfer(now, local);
-        if is_heartbeat {
-            self.renew_lease(local, is_for_all);
         }
     }
 
@@ -542,15 +584,20 @@ impl Leader {
         self.pending_reads = pending_reads;
     }
 
-    /// Picks just enough followers to confirm this leader, preferring those that answered most recently.
-    fn smallest_quorum(&self, local: &Local) -> Votes {
+    /// Picks just enough followers for a quorum, preferring a high `rank`. `with_own` counts this leader.
+    fn smallest_quorum<R: Ord>(
+        &self,
+        local: &Local,
+        with_own: bool,
+        rank: impl Fn(&Progress) -> R,
+    ) -> Votes {
         let mut chosen = Votes::default();
-        while !self.is_quorum(local, self.tally(local, true, |peer| chosen.contains(peer.id))) {
+        while !self.is_quorum(local, self.tally(local, with_own, |peer| chosen.contains(peer.id))) {
             let is_left = |id| {
                 local.connected.without(chosen).contains(id) && local.voters.all().contains(id)
             };
             let left = self.peers.iter().filter(|peer| is_left(peer.id));
-            let Some(next) = left.max_by_key(|peer| (peer.data_loss == DataLoss::None, peer.round))
+            let Some(next) = left.max_by_key(|peer| (peer.data_loss == DataLoss::None, rank(peer)))
             else {
                 break;
             };

@@ -29,6 +29,7 @@
 //! | `voters` | the members that vote, and which answers are a quorum |
 //! | `local` | the state that a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
+//! | `batching` | when a leader writes and sends its new entries |
 //! | `read_requests` | the read indexes that a follower waits for |
 //! | `lease` | the leader's read lease, and the followers' promises on which it rests |
 //! | `bytes` | the bytes of a proposal, which all its pieces share |
@@ -36,6 +37,7 @@
 //!
 //! `sim/raft` has the crate's scripted tests, a random simulation and an exhaustive search.
 
+mod batching;
 mod bytes;
 mod candidate;
 mod codec;

@@ -201,10 +201,11 @@ impl Local {
         self.has_stored_lease |= promise.lease.0 > 0;
     }
 
-    /// Whether a disk write is due: for a changed `Promise`, new entries, or a commit index whose deadline has passed.
-    pub(crate) fn has_unwritten(&self, now: Instant) -> bool {
+    /// Whether a disk write is due: for a changed `Promise`, entries up to `released`, or a commit index whose
+    /// deadline has passed.
+    pub(crate) fn has_unwritten(&self, now: Instant, released: Index) -> bool {
         self.promise != self.writing
-            || self.log.written() < self.log.last().index
+            || self.log.written() < released
             || self.commit_due.is_some_and(|due| due.0 <= now)
     }
 

@@ -1,6 +1,7 @@
 //! What a leader knows about one follower, and which entries it sends to that follower next.
 
 use crate::{
+    batching::BATCH_SIZE_MAX,
     entry::{DataLoss, Entry, Index, Position},
     lease::Renewals,
     log::Log,
@@ -38,6 +39,8 @@ pub(crate) struct Progress {
     pub(crate) commit_sent: Index,
     /// The follower waits for the commit of this index, and is told without delay what brings that closer.
     pub(crate) awaited_commit: Index,
+    /// Whether a read or a WAIT has depended on the follower's log since the last heartbeat.
+    pub(crate) is_awaited: Timer<bool>,
     /// The follower needs the entries up to this index to answer its clients, whether or not its disk stores them.
     pub(crate) needed: Index,
     /// `matched` at the last heartbeat, and for how many heartbeats it has stayed there although entries were needed.
@@ -84,6 +87,7 @@ impl Progress {
             commit_sent: Index(0),
             awaited_commit: last.next(),
             announced: Index(0),
+            is_awaited: Timer(false),
             needed: Index(0),
             stuck: Timer::default(),
             recovery_entry: None,
@@ -102,6 +106,20 @@ impl Progress {
     /// Returns the index up to which the follower has been told of the commit, or has found it out itself (L16).
     pub(crate) fn known_commit(&self) -> Index {
         self.commit_sent.max(self.announced.min(self.matched))
+    }
+
+    /// Whether a client waits for the follower to get entries.
+    pub(crate) fn has_waiting_client(&self) -> bool {
+        self.is_awaited.0 || self.known_commit() < self.awaited_commit
+    }
+
+    /// Whether the follower has some unsent entries up to `last`, which can wait for more if no quorum needs them.
+    pub(crate) fn can_wait(&self, log: &Log, last: Index) -> bool {
+        self.is_replicating()
+            && self.next <= last
+            && !self.has_waiting_client()
+            && !self.lacks_dropped(log)
+            && log.size(self.next.previous(), last) < BATCH_SIZE_MAX
     }
 
     pub(crate) fn needs_snapshot(&self) -> bool {
@@ -260,8 +278,8 @@ impl Progress {
         (unacknowledged + window).min(log.size(self.matched, needed))
     }
 
-    /// Returns the entries to send now: all new ones, until `window` bytes are unacknowledged.
-    pub(crate) fn take_entries(&mut self, log: &Log, window: u64) -> Vec<Entry> {
+    /// Returns the entries to send now: the new ones up to `last`, until `window` bytes are unacknowledged.
+    pub(crate) fn take_entries(&mut self, log: &Log, last: Index, window: u64) -> Vec<Entry> {
         if !self.from_disk.is_empty()
             && self.is_replicating()
             && self.matched >= self.from_disk_after
@@ -272,6 +290,7 @@ impl Progress {
         }
         let mut entries = Vec::new();
         while self.is_replicating()
+            && self.next <= last
             && let Some(entry) = log.entry(self.next)
             && log.size(self.matched, self.next.previous()) < window
         {

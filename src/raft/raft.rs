@@ -436,6 +436,13 @@ impl Raft {
             .for_each(|peer| peer.awaited_commit = last);
     }
 
+    /// In a leader: sends entries without delay to all followers, and not only to a quorum, until the next heartbeat.
+    pub fn await_all(&mut self) {
+        if let Some(leader) = self.as_leader_mut() {
+            leader.peers.iter_mut().for_each(|peer| peer.is_awaited.0 = true);
+        }
+    }
+
     /// In a leader: records that a follower must get all current entries once they are committed, even if its disk
     /// hangs.
     pub fn deliver_to(&mut self, member: NodeId) {

@@ -2,6 +2,7 @@
 
 use crate::{
     entry::{Index, Record},
+    leader::Leader,
     raft::{Raft, Role},
 };
 use base::time::Instant;
@@ -15,7 +16,8 @@ impl Raft {
 
     #[must_use]
     pub fn has_unwritten(&self, now: Instant) -> bool {
-        self.local.has_unwritten(now)
+        let held_after = self.as_leader().and_then(Leader::holds_entries_after);
+        self.local.has_unwritten(now, held_after.unwrap_or_else(|| self.local.log.last().index))
     }
 
     /// Passes the unwritten records to `emit`, with at most `room` bytes of entries. They must become durable together

@@ -297,6 +297,9 @@ impl Waits {
             Some(_) => LocalWait { needed, holds: LocalCondition::Perhaps },
             None => LocalWait::new(needed, wrote, members, strong),
         });
+        if replicas >= members.quorum() as u64 {
+            strong.await_all_followers();
+        }
 
         let until = timeout.map(|timeout| now + timeout);
         let (entry, stream_ends) = (strong.acknowledged(), stream_ends(replica));

@@ -124,6 +124,11 @@ impl Engine {
         }
     }
 
+    /// Notes that a client waits for more followers than a quorum. See [`raft::Raft::await_all`].
+    pub fn await_all_followers(&mut self) {
+        self.log.raft.await_all();
+    }
+
     /// Returns the next `Excerpt` that belonged to a delivered or dropped reply.
     #[inline]
     pub fn poll_dropped(&mut self) -> Option<Excerpt> {
