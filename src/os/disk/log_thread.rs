@@ -27,6 +27,7 @@ use super::{
     directory::Directory,
     free_space::FreeSpace,
     log_end::LogEnd,
+    pacing::LogActivity,
     reports::{Report, Reporter},
 };
 use crate::config::Fsync;
@@ -64,7 +65,7 @@ pub(super) enum LogJob {
     Written,
 }
 
-/// Statistics of the log's syncs, written by the log thread and read by the loop.
+/// Statistics of the log's syncs, written by the log thread and read by the others.
 pub(super) type SyncTimes = Mutex<Syncs>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,6 +75,15 @@ pub(super) struct Syncs {
     /// The sequence number of the running background sync (one that no batch waits for), if there is one.
     pub(super) running: Option<u64>,
     begun: u64,
+    /// When the last sync with something to write has ended, and how many bytes the log had got by then.
+    ended: Option<Instant>,
+    bytes: u64,
+}
+
+impl Syncs {
+    pub(super) fn activity(&self) -> LogActivity {
+        LogActivity { bytes: self.bytes, since_sync: self.ended.map(|at| at.elapsed()) }
+    }
 }
 
 /// Whether the loop has written a batch itself.
@@ -210,7 +220,9 @@ impl LogWriter {
 
     fn end_sync(&mut self, began: Instant) {
         self.record_end();
-        lock(&self.syncs).durations.record(began.elapsed().as_micros() as u64, 1);
+        let (now, mut syncs) = (Instant::now(), lock(&self.syncs));
+        syncs.durations.record((now - began).as_micros() as u64, 1);
+        (syncs.ended, syncs.bytes) = (Some(now), self.appender.written());
     }
 
     fn log_statistics(&self) {

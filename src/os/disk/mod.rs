@@ -19,6 +19,7 @@
 //! ([`archive`] or [`upload`]).
 
 mod archive;
+mod checkpoint_thread;
 pub(crate) mod directory;
 mod free_space;
 pub(crate) mod log_end;
@@ -40,10 +41,7 @@ use std::{
         mpsc::{self, Receiver, Sender},
     },
     thread::{self, JoinHandle},
-    time::Instant,
 };
-
-use tracing::{debug, info};
 
 use self::{archive::ArchiveThread, upload::UploadThread};
 use super::{
@@ -51,16 +49,16 @@ use super::{
     process::{clock::Clock, stop::Stopper},
 };
 use base::{members::Configuration, time::Millis};
+use checkpoint_thread::{CheckpointJob, CheckpointThread};
 use data::command::parameters::HistorySize;
 use directory::Directory;
 use free_space::FreeSpace;
-use log::{Appender, CheckpointWriter, DiskError, Seq};
+use log::{Appender, DiskError, Seq};
 use log_thread::{InlineWrite, LogJob, LogWriter, SyncTimes};
 use node::{
     Append, CheckpointPart, LogRead, Measured,
     turn::{Appended, Storage},
 };
-use pacing::Pacer;
 use reports::{Completion, PanicGuard, Report, Reporter};
 use retention::Retention;
 use unmerged::UnmergedFile;
@@ -92,31 +90,6 @@ pub(super) struct DiskThreads {
     unmerged: UnmergedFile,
     /// Whether saving unmerged writes has failed. The log must then not record their removal.
     has_failed: bool,
-}
-
-#[derive(Debug)]
-enum CheckpointJob {
-    Begin {
-        start: Seq,
-        is_urgent: bool,
-    },
-    Entries(Vec<u8>),
-    End,
-    /// Records that the node has recovered. This and the following jobs are not part of a checkpoint, but run on this
-    /// thread because nothing waits for them either.
-    Recovered,
-    /// Records a new data format.
-    Format(log::Format),
-    /// Saves the cluster configuration.
-    Configuration(Configuration),
-    /// Records a new incarnation number.
-    Incarnation(u64),
-    /// Reads a part of the log, for a follower that is far behind.
-    ReadLog(LogRead),
-    /// Reads for a HISTORY request.
-    Fetch(log::Fetch),
-    /// Removes the history that is too old or in the way.
-    Trim,
 }
 
 impl DiskThreads {
@@ -151,14 +124,11 @@ impl DiskThreads {
         let log_thread = log_thread.spawn(move || {
             log_thread::run(&log_writer, &log_jobs, &panics.0);
         })?;
-        let (disk, waiting_disk) = (directory.clone(), directory.waiting_for_space(&free_space));
+        let checkpoints = CheckpointThread::new(directory, &free_space, &retention, &syncs, owner);
         let checkpoint_thread = thread::Builder::new().name("checkpoint".to_owned());
         let panics = PanicGuard(reporter.clone());
-        let shared = Arc::clone(&retention);
         let checkpoint_thread = checkpoint_thread.spawn(move || {
-            if let Err(error) =
-                write_checkpoints(disk, waiting_disk, &shared, owner, &checkpoint_jobs, &panics.0)
-            {
+            if let Err(error) = checkpoints.run(&checkpoint_jobs, &panics.0) {
                 panics.0.send(Err(error));
             }
         })?;
@@ -361,90 +331,6 @@ impl Storage for DiskThreads {
     fn set_recovered(&mut self) {
         self.send_checkpoint_job(CheckpointJob::Recovered);
     }
-}
-
-/// Writes checkpoints until the event loop ends. A checkpoint that runs out of disk space is abandoned, because the log
-/// needs the space more.
-fn write_checkpoints(
-    mut disk: Directory,
-    mut waiting_disk: Directory,
-    retention: &Retention,
-    owner: log::Owner,
-    jobs: &Receiver<CheckpointJob>,
-    reporter: &Reporter,
-) -> Result<(), DiskError> {
-    let (mut writer, disk, mut pacer) = (None, &mut disk, Pacer::new(false));
-    while let Ok(job) = jobs.recv() {
-        let started = Instant::now();
-        let mut done = if matches!(job, CheckpointJob::End) {
-            Completion::NotSaved
-        } else {
-            Completion::Written
-        };
-        let outcome = match job {
-            CheckpointJob::Begin { start, is_urgent } => {
-                pacer = Pacer::new(is_urgent);
-                let begun = CheckpointWriter::begin(disk, owner, start);
-                begun.and_then(|begun| sync_if_due(writer.insert(begun), disk, &mut pacer))
-            }
-            CheckpointJob::Entries(entries) => writer.as_mut().map_or(Ok(()), |writer| {
-                writer.write(disk, &entries)?;
-                sync_if_due(writer, disk, &mut pacer)
-            }),
-            CheckpointJob::ReadLog(LogRead { from, size }) => {
-                done = Completion::LogRead(log::read_chunk(disk, from, size));
-                Ok(())
-            }
-            CheckpointJob::Fetch(fetch) => {
-                done = Completion::Fetched(fetch.run(disk).map_err(|error| error.to_string()));
-                Ok(())
-            }
-            CheckpointJob::End => writer.take().map_or(Ok(()), |writer| {
-                let saved = writer.finish(disk)?;
-                debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
-                retention.trim(disk);
-                done = Completion::Saved;
-                Ok(())
-            }),
-            CheckpointJob::Trim => {
-                retention.trim(disk);
-                done = Completion::Trimmed;
-                Ok(())
-            }
-            CheckpointJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
-            CheckpointJob::Configuration(configuration) => {
-                Ok(log::save_configuration(&mut waiting_disk, configuration)?)
-            }
-            CheckpointJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, format)?),
-            CheckpointJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
-        };
-        match outcome {
-            Err(error) if error.full => {
-                info!("checkpoint abandoned: {}", error.reason);
-                writer = None;
-                CheckpointWriter::discard(disk)?;
-            }
-            outcome => outcome?,
-        }
-        if matches!(done, Completion::Written) {
-            thread::sleep(pacer.sleep_after(started.elapsed()));
-        }
-        reporter.send(Ok(Report::Checkpoint(done)));
-    }
-    Ok(())
-}
-
-fn sync_if_due(
-    writer: &mut CheckpointWriter<Directory>,
-    disk: &mut Directory,
-    pacer: &mut Pacer,
-) -> Result<(), DiskError> {
-    if pacer.wants_sync(writer.unsynced()) {
-        let began = Instant::now();
-        writer.sync(disk)?;
-        pacer.on_synced(began.elapsed());
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -4,11 +4,26 @@ use std::time::Duration;
 
 /// After each part the writer sleeps this many times as long as the part took.
 const SLEEP_FACTOR: u32 = 2;
+/// While clients wait for syncs of the log, it sleeps this many times as long in addition, up to `BUSY_SLEEP_MAX`.
+const BUSY_SLEEP_FACTOR: u32 = 6;
+const BUSY_SLEEP_MAX: Duration = Duration::from_millis(100);
+/// The log is busy if it was synced during the last part, or this long before it.
+const BUSY_FOR: Duration = Duration::from_millis(5);
+/// A checkpoint gives way to a busy log only while it has written this many times as much. That bounds the log which
+/// piles up meanwhile, and the memory for the old values of changed keys.
+const LEAD_MIN: u64 = 4;
 /// The minimum and maximum number of bytes between two syncs.
 const SYNC_SIZE_MIN: u64 = 1024 * 1024;
 const SYNC_SIZE_MAX: u64 = 32 * 1024 * 1024;
 /// Bytes per millisecond that even a small cloud disk writes.
 const THROUGHPUT: u64 = 64 * 1024;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LogActivity {
+    /// The bytes that the log had got by its last sync.
+    pub(super) bytes: u64,
+    pub(super) since_sync: Option<Duration>,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pacer {
@@ -16,11 +31,18 @@ pub(super) struct Pacer {
     is_urgent: bool,
     /// The duration of this checkpoint's fastest sync. The first sync has only the header to write.
     latency: Option<Duration>,
+    written: u64,
+    /// [`LogActivity::bytes`] when the checkpoint began.
+    logged_before: u64,
 }
 
 impl Pacer {
-    pub(super) const fn new(is_urgent: bool) -> Self {
-        Self { is_urgent, latency: None }
+    pub(super) const fn new(is_urgent: bool, logged_before: u64) -> Self {
+        Self { is_urgent, latency: None, written: 0, logged_before }
+    }
+
+    pub(super) const fn on_written(&mut self, size: usize) {
+        self.written += size as u64;
     }
 
     /// Whether to sync the `unsynced` bytes now. A sync of the log may have to wait for them, so writing them should
@@ -38,8 +60,16 @@ impl Pacer {
 
     /// Returns how long to sleep, leaving the disk and the processor to the log, after a part that took `took` to
     /// write.
-    pub(super) fn sleep_after(&self, took: Duration) -> Duration {
-        if self.is_urgent { Duration::ZERO } else { took * SLEEP_FACTOR }
+    pub(super) fn sleep_after(&self, took: Duration, log: LogActivity) -> Duration {
+        let is_busy = log.since_sync.is_some_and(|since| since < took + BUSY_FOR);
+        let is_ahead = self.written > LEAD_MIN * (log.bytes - self.logged_before);
+        if self.is_urgent {
+            Duration::ZERO
+        } else if is_busy && is_ahead {
+            took * SLEEP_FACTOR + (took * BUSY_SLEEP_FACTOR).min(BUSY_SLEEP_MAX)
+        } else {
+            took * SLEEP_FACTOR
+        }
     }
 }
 
@@ -49,14 +79,14 @@ mod tests {
 
     /// Returns the checkpoint rate in MiB per second on a disk where every sync takes `sync_ms`, whatever its size.
     fn rate(is_urgent: bool, sync_ms: u64) -> f64 {
-        let (mut pacer, sync) = (Pacer::new(is_urgent), Duration::from_millis(sync_ms));
+        let (mut pacer, sync) = (Pacer::new(is_urgent, 0), Duration::from_millis(sync_ms));
         let (mut unsynced, mut elapsed) = (0, Duration::ZERO);
         for _ in 0..1024 {
             unsynced += 1024 * 1024;
             if pacer.wants_sync(unsynced) {
                 pacer.on_synced(sync);
                 unsynced = 0;
-                elapsed += sync + pacer.sleep_after(sync);
+                elapsed += sync + pacer.sleep_after(sync, LogActivity::default());
             }
         }
         1024.0 / elapsed.as_secs_f64()
@@ -68,8 +98,19 @@ mod tests {
     }
 
     #[test]
+    fn a_checkpoint_gives_way_to_a_busy_log_until_that_catches_up() {
+        let mut pacer = Pacer::new(false, 5000);
+        pacer.on_written(1000);
+        let sleep_ms = |bytes, since_ms| {
+            let log = LogActivity { bytes, since_sync: Some(Duration::from_millis(since_ms)) };
+            pacer.sleep_after(Duration::from_millis(1), log).as_millis()
+        };
+        assert_eq!([sleep_ms(5100, 1), sleep_ms(5100, 50), sleep_ms(5300, 1)], [8, 2, 2]);
+    }
+
+    #[test]
     fn a_disk_with_little_throughput_gets_small_syncs() {
-        let mut pacer = Pacer::new(false);
+        let mut pacer = Pacer::new(false, 0);
         [1, 500].into_iter().for_each(|ms| pacer.on_synced(Duration::from_millis(ms)));
         assert!(pacer.wants_sync(SYNC_SIZE_MIN) && !pacer.wants_sync(SYNC_SIZE_MIN - 1));
     }

@@ -1,0 +1,175 @@
+//! The thread that writes checkpoints, and does the other disk work for which no write waits.
+
+use std::{
+    sync::{Arc, mpsc::Receiver},
+    thread,
+    time::Instant,
+};
+
+use tracing::{debug, info};
+
+use super::{
+    directory::Directory,
+    free_space::FreeSpace,
+    log_thread::{SyncTimes, lock},
+    pacing::{LogActivity, Pacer},
+    reports::{Completion, Report, Reporter},
+    retention::Retention,
+};
+use base::members::Configuration;
+use log::{CheckpointWriter, DiskError, Owner, Seq};
+use node::LogRead;
+
+#[derive(Debug)]
+pub(super) enum CheckpointJob {
+    Begin {
+        start: Seq,
+        is_urgent: bool,
+    },
+    Entries(Vec<u8>),
+    End,
+    /// Records that the node has recovered. This and the following jobs are not part of a checkpoint, but run on this
+    /// thread because nothing waits for them either.
+    Recovered,
+    /// Records a new data format.
+    Format(log::Format),
+    /// Saves the cluster configuration.
+    Configuration(Configuration),
+    /// Records a new incarnation number.
+    Incarnation(u64),
+    /// Reads a part of the log, for a follower that is far behind.
+    ReadLog(LogRead),
+    /// Reads for a HISTORY request.
+    Fetch(log::Fetch),
+    /// Removes the history that is too old or in the way.
+    Trim,
+}
+
+pub(super) struct CheckpointThread {
+    disk: Directory,
+    /// A handle whose writes wait for space if the disk is full.
+    waiting_disk: Directory,
+    retention: Arc<Retention>,
+    log_syncs: Arc<SyncTimes>,
+    owner: Owner,
+    /// The checkpoint in progress, unless it was abandoned.
+    writer: Option<CheckpointWriter<Directory>>,
+    pacer: Pacer,
+}
+
+impl CheckpointThread {
+    pub(super) fn new(
+        directory: &Directory,
+        free_space: &Arc<FreeSpace>,
+        retention: &Arc<Retention>,
+        log_syncs: &Arc<SyncTimes>,
+        owner: Owner,
+    ) -> Self {
+        Self {
+            disk: directory.clone(),
+            waiting_disk: directory.waiting_for_space(free_space),
+            retention: Arc::clone(retention),
+            log_syncs: Arc::clone(log_syncs),
+            owner,
+            writer: None,
+            pacer: Pacer::new(false, 0),
+        }
+    }
+
+    /// Runs jobs until the event loop ends.
+    pub(super) fn run(
+        mut self,
+        jobs: &Receiver<CheckpointJob>,
+        reporter: &Reporter,
+    ) -> Result<(), DiskError> {
+        while let Ok(job) = jobs.recv() {
+            let started = Instant::now();
+            let done = self.run_job(job)?;
+            if matches!(done, Completion::Written) {
+                thread::sleep(self.pacer.sleep_after(started.elapsed(), self.log_activity()));
+            }
+            reporter.send(Ok(Report::Checkpoint(done)));
+        }
+        Ok(())
+    }
+
+    fn run_job(&mut self, job: CheckpointJob) -> Result<Completion, DiskError> {
+        match job {
+            CheckpointJob::Begin { start, is_urgent } => {
+                self.begin(start, is_urgent).or_else(|error| self.abandon_if_full(error))?;
+            }
+            CheckpointJob::Entries(entries) => {
+                self.write(&entries).or_else(|error| self.abandon_if_full(error))?;
+            }
+            CheckpointJob::End => return self.finish(),
+            CheckpointJob::ReadLog(LogRead { from, size }) => {
+                return Ok(Completion::LogRead(log::read_chunk(&mut self.disk, from, size)));
+            }
+            CheckpointJob::Fetch(fetch) => {
+                let fetched = fetch.run(&mut self.disk).map_err(|error| error.to_string());
+                return Ok(Completion::Fetched(fetched));
+            }
+            CheckpointJob::Trim => {
+                self.retention.trim(&self.disk);
+                return Ok(Completion::Trimmed);
+            }
+            CheckpointJob::Incarnation(number) => log::renumbered(&mut self.waiting_disk, number)?,
+            CheckpointJob::Configuration(configuration) => {
+                log::save_configuration(&mut self.waiting_disk, configuration)?;
+            }
+            CheckpointJob::Format(format) => log::upgraded(&mut self.waiting_disk, format)?,
+            CheckpointJob::Recovered => log::recovered(&mut self.waiting_disk)?,
+        }
+        Ok(Completion::Written)
+    }
+
+    fn begin(&mut self, start: Seq, is_urgent: bool) -> Result<(), DiskError> {
+        self.pacer = Pacer::new(is_urgent, self.log_activity().bytes);
+        self.writer = Some(CheckpointWriter::begin(&mut self.disk, self.owner, start)?);
+        self.sync_if_due()
+    }
+
+    fn write(&mut self, entries: &[u8]) -> Result<(), DiskError> {
+        let Some(writer) = &mut self.writer else { return Ok(()) };
+        writer.write(&mut self.disk, entries)?;
+        self.pacer.on_written(entries.len());
+        self.sync_if_due()
+    }
+
+    fn sync_if_due(&mut self) -> Result<(), DiskError> {
+        if let Some(writer) = &mut self.writer
+            && self.pacer.wants_sync(writer.unsynced())
+        {
+            let began = Instant::now();
+            writer.sync(&mut self.disk)?;
+            self.pacer.on_synced(began.elapsed());
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<Completion, DiskError> {
+        let Some(writer) = self.writer.take() else { return Ok(Completion::NotSaved) };
+        match writer.finish(&mut self.disk) {
+            Ok(saved) => {
+                debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
+                self.retention.trim(&self.disk);
+                Ok(Completion::Saved)
+            }
+            Err(error) => self.abandon_if_full(error).map(|()| Completion::NotSaved),
+        }
+    }
+
+    /// Abandons a checkpoint that has run out of disk space, which the log needs more. Returns any other error.
+    fn abandon_if_full(&mut self, error: DiskError) -> Result<(), DiskError> {
+        if !error.full {
+            return Err(error);
+        }
+        info!("checkpoint abandoned: {}", error.reason);
+        self.writer = None;
+        CheckpointWriter::discard(&mut self.disk)
+    }
+
+    fn log_activity(&self) -> LogActivity {
+        lock(&self.log_syncs).activity()
+    }
+}
