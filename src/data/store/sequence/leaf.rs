@@ -263,13 +263,24 @@ impl Leaf {
 
     #[inline(always)]
     fn is_large_and_shared(&self) -> bool {
-        self.size() > LEAF_SIZE && Arc::strong_count(&self.room) > 1
+        self.size() > LEAF_SIZE && self.is_shared()
     }
 
     #[inline(always)]
     fn bytes_mut(&mut self) -> &mut [u8] {
         let used = self.used();
         &mut Arc::make_mut(&mut self.room)[used]
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.room) > 1
+    }
+
+    /// Gives a leaf of the usual size memory of its own.
+    pub(super) fn unshare(&mut self) {
+        if self.size() <= LEAF_SIZE {
+            Arc::make_mut(&mut self.room);
+        }
     }
 
     /// Returns a clone without excess capacity.

@@ -11,6 +11,7 @@
 //! | `tree` | any number of elements, in leaves |
 //! | `search` | finding a position among sorted elements |
 //! | `prefetch` | loading the paths to several places into the CPU cache at once |
+//! | `unshare` | copying what a snapshot still shares, so that its memory can return to the system |
 //! | `edit` | changes of a sequence, and their encoding |
 //! | `diff` | the net effect of an edit |
 //! | `view` | reading a pack or a tree |
@@ -22,6 +23,7 @@ mod pack;
 mod prefetch;
 mod search;
 mod tree;
+mod unshare;
 mod view;
 
 pub use diff::{Diff, Piece};

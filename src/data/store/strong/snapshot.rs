@@ -243,7 +243,7 @@ impl Snapshot {
     /// costs a little too. Returns whether all records have been emitted.
     pub(super) fn read(
         &mut self,
-        (databases, pruned): (&Slab<Database>, &mut Pruned),
+        (databases, pruned): (&mut Slab<Database>, &mut Pruned),
         mut budget: usize,
         mut show: impl FnMut(Change<'_>),
     ) -> bool {
@@ -260,8 +260,16 @@ impl Snapshot {
         while taken < budget
             && let Some(first) = self.trees.front_mut()
         {
-            taken += first.step(budget - taken, &mut self.aside, &mut show);
-            if let Some(done) = self.trees.pop_front_if(|first| first.is_done()) {
+            if !first.is_done() {
+                taken += first.step(budget - taken, &mut self.aside, &mut show);
+                if !first.is_done() {
+                    continue;
+                }
+            }
+            let database = &mut databases[self.slab_keys[first.record().0.index()]];
+            if let Some(cost) = first.unshare(&mut database.trees) {
+                taken += cost;
+            } else if let Some(done) = self.trees.pop_front() {
                 pruned.add(done.tree);
             }
         }

@@ -1,11 +1,12 @@
 //! Turns ("unfolds") a large collection into changes of bounded size: a put of an empty collection, followed by edits
 //! that push its elements.
 
+use slab::Slab;
 use smallvec::SmallVec;
 
 use super::{
     change::{Base, Change, StrongDb},
-    collection::{CollectionHeader, Storage},
+    collection::{CollectionHeader, Storage, tree_of},
     large::{LargeChange, PendingLargeChanges},
 };
 use crate::store::sequence::{Edit, Sequence, Steps, Tree};
@@ -13,6 +14,8 @@ use base::record::{Encoded, Record};
 
 /// Approximate size of one edit in bytes, unless a single element is larger.
 const EDIT_SIZE: usize = 16 * 1024;
+/// A smaller tree has few pages of the allocator to itself, so unsharing it would free none.
+const UNSHARED_SIZE_MIN: usize = 256 * 1024;
 
 #[derive(Clone, Debug)]
 pub(super) struct Unfolding {
@@ -22,6 +25,9 @@ pub(super) struct Unfolding {
     pub(super) tree: Tree,
     /// The rank of the next element, or `None` until the put is emitted.
     next: Option<usize>,
+    /// The number of the database's tree of which `tree` is a clone, and the rank up to which that is unshared.
+    original: Option<usize>,
+    unshared: usize,
 }
 
 impl Unfolding {
@@ -32,7 +38,7 @@ impl Unfolding {
             .into_iter()
             .for_each(|(head, _)| head.value(Storage::Packed(&[]), &mut value));
         Record { value: Some(&value), ..*record }.encode(&mut empty);
-        Self { db, empty, tree, next: None }
+        Self { db, empty, tree, next: None, original: tree_of(record), unshared: 0 }
     }
 
     /// Returns the database of the collection, and its record without elements.
@@ -42,6 +48,20 @@ impl Unfolding {
 
     pub(super) fn is_done(&self) -> bool {
         self.next == Some(self.tree.len())
+    }
+
+    /// Runs a step of [`Tree::unshare`] on the original among `trees`. Returns its cost, or `None` if nothing is left.
+    /// Another tree may have taken that number since, which does no harm.
+    pub(super) fn unshare(&mut self, trees: &mut Slab<Tree>) -> Option<usize> {
+        let original = trees.get_mut(self.original?)?;
+        // The bound keeps writers from prolonging the snapshot for ever.
+        let end = original.len().min(2 * self.tree.len());
+        if self.tree.size() < UNSHARED_SIZE_MIN || self.unshared >= end {
+            return None;
+        }
+        let (next, cost) = original.unshare(self.unshared);
+        self.unshared = next;
+        Some(cost)
     }
 
     /// Passes the next change, of at most about `size` bytes, to `show`, and returns its size. The push of a large

@@ -643,7 +643,7 @@ impl Tables {
         size: usize,
         show: impl FnMut(Change<'_>),
     ) -> bool {
-        self.snapshots[snapshot.0].read((&self.databases, &mut self.garbage.pruned), size, show)
+        self.snapshots[snapshot.0].read((&mut self.databases, &mut self.garbage.pruned), size, show)
     }
 
     /// Restricts a snapshot to the keys of one database. Nothing may have changed since the snapshot started.
