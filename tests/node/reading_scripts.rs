@@ -28,3 +28,16 @@ fn a_script_that_writes_after_all_takes_effect_once_and_in_order() {
     assert_eq!(three.ask(1, &format!("{READS}\r\n{HIDES_A_WRITE}\r\n{READS}")), "1 :2 2");
     assert_eq!(three.ask(2, "GET k"), "2");
 }
+
+#[test]
+fn a_script_that_hides_a_command_without_keys_runs_at_the_leader() {
+    let script = "EVAL \"redis.call('get', KEYS[1]) return #redis['call']('time')\" 1 k";
+    let mut three = Three::new();
+    assert_eq!(three.ask(1, &format!("SET k 1\r\n{script}")), "+OK :2");
+    // The leader's reply reaches a follower through the log.
+    (0..3).for_each(|node| three.cluster.stall_disk(node, true));
+    let client = three.wait(1, script);
+    assert_eq!(three.heard(client, 100), "");
+    (0..3).for_each(|node| three.cluster.stall_disk(node, false));
+    assert_eq!(three.heard(client, 100), ":2");
+}

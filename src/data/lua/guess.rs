@@ -1,5 +1,5 @@
 //! Guesses from the text of a script whether it only reads. A follower runs such a script itself, and forwards it after
-//! all if it tries to write. The guess misses a call that is spelled like `redis['call']`.
+//! all if the guess was wrong, as it is for a write that is spelled like `redis['call']`.
 
 use memchr::memmem::find_iter;
 

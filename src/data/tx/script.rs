@@ -63,10 +63,12 @@ pub(super) fn run(
     let review = context.credentials.review(|stamp| tx.users_after(stamp));
     let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
     running.into_iter().for_each(Running::begin_script);
+    let is_guess = tx.is_at_follower() && called.may_write && !called.calls_function();
     let mut caller = Caller {
         tx,
         judge,
         reader: context.reader,
+        is_guess,
         changes,
         own_changes: before.changes,
         out: OutBuf::new(),
@@ -102,6 +104,8 @@ struct Caller<'t, 'a> {
     tx: &'t mut Tx<'a>,
     judge: &'t mut Judge,
     reader: Option<u64>,
+    /// Whether the script runs at a follower only because it [seems to read](lua::seems_to_only_read).
+    is_guess: bool,
     /// The offset in the log entry at which the request's changes start. `own_changes` is where those of the script
     /// start.
     changes: usize,
@@ -172,6 +176,7 @@ impl Commands for Caller<'_, '_> {
         if let Some(reader) = self.reader {
             tx.track(reader, called, request);
         }
+        tx.needs_leader |= self.is_guess && called.keys.is_empty();
         if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
             // The whole request will be undone, so the script must not be able to catch this error.
             return Err(lua::abort());

@@ -314,6 +314,10 @@ impl<'a> Tx<'a> {
         matches!(self.mode, Mode::Copy)
     }
 
+    pub(super) const fn is_at_follower(&self) -> bool {
+        matches!(self.mode, Mode::Follower)
+    }
+
     pub(super) const fn can_forward(&self) -> bool {
         matches!(self.mode, Mode::Follower)
     }
