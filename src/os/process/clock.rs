@@ -4,17 +4,17 @@
 use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use nix::time::ClockId;
 use rand::{TryRng as _, rngs::SysRng};
-use rustix::time::{ClockId, clock_gettime};
 
 use base::time::{Instant, Now};
 
 /// The system's monotonic clock that keeps running while the machine is suspended, as read leases require. On macOS the
 /// ordinary one does.
 #[cfg(any(target_os = "linux", target_os = "android"))]
-const MONOTONIC: ClockId = ClockId::Boottime;
+const MONOTONIC: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-const MONOTONIC: ClockId = ClockId::Monotonic;
+const MONOTONIC: ClockId = ClockId::CLOCK_MONOTONIC;
 
 /// The monotonic and wall clocks of one reactor. The monotonic clock counts from the reactor's start.
 #[derive(Clone, Copy, Debug)]
@@ -47,12 +47,12 @@ pub(crate) fn for_commands() -> base::time::Clock {
 }
 
 fn system_nanos() -> u64 {
-    nanos_of(ClockId::Monotonic)
+    nanos_of(ClockId::CLOCK_MONOTONIC)
 }
 
 fn nanos_of(clock: ClockId) -> u64 {
-    let time = clock_gettime(clock);
-    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+    let time = clock.now().expect("the system has this clock");
+    time.tv_sec() as u64 * 1_000_000_000 + time.tv_nsec() as u64
 }
 
 /// Reads the system's clock about once a millisecond, and in between the processor's time stamp counter, which takes a
