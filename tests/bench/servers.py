@@ -89,18 +89,21 @@ class Server:
     def start(self) -> float:
         """Returns the seconds until it serves."""
         began = time.monotonic()
-        pin = ["taskset", "-c", str(CORES[0])] if self.settings.nodes == 1 else []
-        with open(self.folder / "log", "ab") as log:
-            for node in range(self.settings.nodes):
-                (self.folder / str(node)).mkdir(exist_ok=True)
-                enter = ["ip", "netns", "exec", self.settings.hosts[node].namespace] if self.settings.hosts else []
-                command = [*enter, *pin, self.program.path, *map(str, self.arguments(node))]
-                self.processes.append(subprocess.Popen(command, cwd=self.folder / str(node), stdout=log, stderr=log))
+        for node in range(self.settings.nodes):
+            self.processes.append(self.spawn(node))
         while not self.serves():
             if time.monotonic() > began + START_SECONDS or any(one.poll() is not None for one in self.processes):
                 raise SystemExit(f"{self.program.name} does not serve:\n{(self.folder / 'log').read_text()[-2000:]}")
             time.sleep(0.01)
         return time.monotonic() - began
+
+    def spawn(self, node: int) -> subprocess.Popen[bytes]:
+        (self.folder / str(node)).mkdir(exist_ok=True)
+        enter = ["ip", "netns", "exec", self.settings.hosts[node].namespace] if self.settings.hosts else []
+        pin = ["taskset", "-c", str(CORES[0])] if self.settings.nodes == 1 else []
+        command = [*enter, *pin, self.program.path, *map(str, self.arguments(node))]
+        with open(self.folder / "log", "ab") as log:
+            return subprocess.Popen(command, cwd=self.folder / str(node), stdout=log, stderr=log)
 
     def restart(self) -> float:
         for process in self.processes:
@@ -188,6 +191,12 @@ class Server:
         if (found := self.ask(port, "DBSIZE")) != f":{keys}\r\n":
             raise SystemExit(f"{self.program.name} answers DBSIZE with {found!r}, not {keys}")
         self.settle()
+
+    def configure(self, settings: dict[str, str]) -> None:
+        for port in self.ports:
+            for name, value in settings.items():
+                if (reply := self.ask(port, "CONFIG", "SET", name, value)) != "+OK\r\n":
+                    raise SystemExit(f"{name} is refused: {reply!r}")
 
     def cpu_seconds(self) -> float:
         """Returns the CPU time of all threads, and of child processes that have ended."""
