@@ -103,9 +103,9 @@ impl World<'_> {
             return;
         }
         let trusted = members.peers().filter(|peer| leader == members.me() || leader == *peer);
-        let trusted = Vec::from_iter(
-            trusted.filter_map(|peer| self.membership.host_at(members.address(peer))),
-        );
+        let hosts = trusted.map(|peer| self.membership.host_at(members.address(peer)));
+        // A member whose machine is gone may have been the last one that this node has heard.
+        let Some(trusted) = hosts.collect::<Option<Vec<_>>>() else { return };
         self.note_claim(host.hearing.check(
             id,
             &trusted,

@@ -50,6 +50,11 @@ fn a_node_that_was_cut_off_finds_the_leaders_once_it_reaches_a_majority() {
 }
 
 #[test]
+fn a_busy_leader_may_still_count_on_a_member_whose_machine_was_just_replaced() {
+    assert_eq!(failure(include_str!("busy_leader_and_replaced_member.json")), None);
+}
+
+#[test]
 fn a_leaving_leader_hands_over_although_all_disks_are_full() {
     assert_eq!(failure(include_str!("leader_leaves_a_full_shard.json")), None);
 }
