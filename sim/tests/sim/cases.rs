@@ -48,6 +48,12 @@ fn a_removed_node_of_the_last_release_stops_although_the_log_has_users() {
 }
 
 #[test]
+fn a_transaction_that_begins_while_a_node_loads_does_not_run_in_part() {
+    let case = Case::from_json(include_str!("multi_while_loading.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_freeze_within_a_turn_does_not_shorten_a_client_pause() {
     let case = Case::from_json(include_str!("client_pause_at_a_frozen_node.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);

@@ -41,7 +41,17 @@ where
         let called = Spec::of(args).map_err(|error| cluster::explained(self.connection, error))?;
         self.connection.set_last(called);
         let setup = table::row(called).filter(|row| row.is(table::SETUP));
+        let is_queued = self.connection.multi.is_open()
+            && !setup.is_some_and(|row| row.is(table::NEVER_QUEUED));
         match (called.name, setup.map(|row| row.function)) {
+            ("exec", _) => {
+                self.connection.discard();
+                reply.error(self.refusal);
+            }
+            _ if is_queued => {
+                self.connection.multi.mark_broken();
+                reply.error(self.refusal);
+            }
             (_, Some(Function::Connection(function))) => {
                 return function(self.connection, args, reply);
             }
@@ -76,6 +86,7 @@ where
         let mut written = OutBuf::new();
         let reply = &mut ReplyWriter::new(&mut written, style);
         if let Err(error) = self.run(args, reply) {
+            self.connection.multi.mark_broken();
             error.write(reply);
         }
         self.connection.replies.put(reply.style(), &mut written, Done::Now(None));

@@ -13,7 +13,8 @@ use Function::{Connection as OnConnection, Node as OnNode};
 use base::proto::Args;
 use data::command::Spec;
 
-/// The command is answered even while the node serves no data. Clients send such commands before any other.
+/// The command is answered even while the node serves no data. Clients send such commands before any other. MULTI is
+/// one too, or the rest of its transaction could run as single requests once the node is ready.
 pub(super) const SETUP: u8 = 1;
 /// The command may be part of a transaction in a strong database. That excludes commands which would change how the
 /// other requests run or are answered, because it runs after them.
@@ -142,7 +143,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("debug|reload",            OnNode(persistence::reload),              NO_MULTI),
     ("debug|set-active-expire", OnConnection(connection::do_nothing),     IN_MULTI),
     ("debug|sleep",             OnNode(debug::sleep),                     0),
-    ("discard",                 OnConnection(multi::discard),             NEVER_QUEUED),
+    ("discard",                 OnConnection(multi::discard),             NEVER_QUEUED | SETUP),
     ("echo",                    OnConnection(connection::echo),           0),
     ("failover",                OnNode(topology::failover),               0),
     ("follow|scripts",          OnNode(scripting::show),                  IN_MULTI),
@@ -176,7 +177,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("memory|stats",            OnNode(monitoring::memory_stats),         IN_MULTI),
     ("module|list",             OnConnection(introspection::modules),     IN_MULTI),
     ("monitor",                 OnNode(monitoring::monitor),              0),
-    ("multi",                   OnConnection(multi::multi),               NEVER_QUEUED),
+    ("multi",                   OnConnection(multi::multi),               NEVER_QUEUED | SETUP),
     ("ping",                    OnConnection(connection::ping),           0),
     ("proto",                   OnConnection(connection::proto),          SETUP),
     ("psubscribe",              OnNode(pubsub::subscribe),                IN_MULTI),

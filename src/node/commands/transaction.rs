@@ -42,6 +42,8 @@ enum NotQueued {
     OtherDb,
     /// The request selects a database that is not strong.
     OtherLevel,
+    /// The node serves no data yet, and answers with this error.
+    Unready(&'static str),
     /// quorate does not support the command in a transaction.
     Unsupported,
 }
@@ -70,6 +72,7 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
         Err(NotQueued::OtherLevel) => reply.error(
             "ERR a transaction can select only strong databases; use 0 or 3 to 15, or run quorate strong-databases all",
         ),
+        Err(NotQueued::Unready(refusal)) => reply.error(refusal),
         Err(NotQueued::Unsupported) => {
             let name = request.called.title();
             reply.error(format_args!("ERR {name} is not supported between MULTI and EXEC"));
@@ -87,6 +90,9 @@ pub(super) fn queue(call: &mut Call<'_>, request: Request<'_>) {
 /// Executes EXEC. Returns false if it must wait.
 pub(super) fn exec(call: &mut Call<'_>, request: Request<'_>) -> bool {
     call.watch = None;
+    if access::refusal(call).is_some() {
+        call.connection().discard();
+    }
     let connection = call.connection();
     let is_strong = connection.db() == Db::STRONG || !connection.strong.watched.is_empty();
     if !connection.multi.is_open() || !is_strong {
@@ -149,6 +155,9 @@ fn may_queue(
     call: &mut Call<'_>,
     Request { called, args, .. }: Request<'_>,
 ) -> Result<(), NotQueued> {
+    if let Some(refusal) = access::refusal(call) {
+        return Err(NotQueued::Unready(refusal));
+    }
     let connection = call.connection();
     let db = connection.db();
     if matches!(called.run, Run::Never) {

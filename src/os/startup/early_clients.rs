@@ -432,7 +432,10 @@ mod tests {
             assert_eq!(call(&mut client, b"CLIENT SETNAME joe\r\n"), "+OK\r\n");
             assert_eq!(call(&mut leaves, b"QUIT\r\n"), "+OK\r\n");
             assert_eq!(call(&mut leaves, b""), "", "closed");
-            assert_eq!(call(&mut client, b"MULTI\r\nGE"), REFUSAL);
+            assert_eq!(call(&mut client, b"MULTI\r\n"), "+OK\r\n");
+            assert_eq!(call(&mut client, b"CLIENT SETNAME queued\r\n"), REFUSAL);
+            assert_eq!(call(&mut client, b"EXEC\r\n"), REFUSAL);
+            assert_eq!(call(&mut client, b"MULTI\r\nGE"), "+OK\r\n");
             (client, silent, member)
         };
         let (ends, EarlyConnections { connected, .. }) = during_recovery(None, recover);
