@@ -35,7 +35,7 @@ pub(crate) struct Batching {
     released: Index,
     released_at: Instant,
     next: NextBatch,
-    /// Entries have had to wait within [`DELAY_MAX`] before this time.
+    /// [`DELAY_MAX`] after the last turn in which entries had to wait.
     busy_until: Instant,
     sync: Latency,
     commit: Latency,
@@ -52,7 +52,7 @@ enum NextBatch {
 }
 
 impl Batching {
-    /// Returns the last entry that may be written and sent.
+    /// Returns the last entry that may be sent. Later ones cause no disk write, but may join one that is due.
     pub(crate) const fn released(&self) -> Index {
         self.released
     }
