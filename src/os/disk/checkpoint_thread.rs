@@ -1,7 +1,11 @@
 //! The thread that writes checkpoints, and does the other disk work for which no write waits.
 
 use std::{
-    sync::{Arc, mpsc::Receiver},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+        mpsc::Receiver,
+    },
     thread,
     time::Instant,
 };
@@ -13,6 +17,7 @@ use super::{
     free_space::FreeSpace,
     log_thread::{SyncTimes, lock},
     pacing::{LogActivity, Pacer},
+    removal::PacedRemoval,
     reports::{Completion, Report, Reporter},
     retention::Retention,
 };
@@ -45,10 +50,21 @@ pub(super) enum CheckpointJob {
     Trim,
 }
 
+impl CheckpointJob {
+    /// Whether a removal of files in progress should hurry because of this job.
+    pub(super) const fn hurries_removal(&self) -> bool {
+        !matches!(self, Self::Trim)
+    }
+}
+
 pub(super) struct CheckpointThread {
     disk: Directory,
     /// A handle whose writes wait for space if the disk is full.
     waiting_disk: Directory,
+    /// A handle that removes files without delaying the log.
+    paced_disk: Directory,
+    /// The number of queued jobs that [hurry a removal](CheckpointJob::hurries_removal).
+    pub(super) waiting_jobs: Arc<AtomicUsize>,
     retention: Arc<Retention>,
     log_syncs: Arc<SyncTimes>,
     owner: Owner,
@@ -65,8 +81,12 @@ impl CheckpointThread {
         log_syncs: &Arc<SyncTimes>,
         owner: Owner,
     ) -> Self {
+        let removal =
+            PacedRemoval { log_syncs: Arc::clone(log_syncs), waiting_jobs: Arc::default() };
         Self {
             disk: directory.clone(),
+            waiting_jobs: Arc::clone(&removal.waiting_jobs),
+            paced_disk: directory.freeing_with(removal),
             waiting_disk: directory.waiting_for_space(free_space),
             retention: Arc::clone(retention),
             log_syncs: Arc::clone(log_syncs),
@@ -83,6 +103,9 @@ impl CheckpointThread {
         reporter: &Reporter,
     ) -> Result<(), DiskError> {
         while let Ok(job) = jobs.recv() {
+            if job.hurries_removal() {
+                self.waiting_jobs.fetch_sub(1, Relaxed);
+            }
             let started = Instant::now();
             let done = self.run_job(job)?;
             if matches!(done, Completion::Written) {
@@ -110,7 +133,7 @@ impl CheckpointThread {
                 return Ok(Completion::Fetched(fetched));
             }
             CheckpointJob::Trim => {
-                self.retention.trim(&self.disk);
+                self.retention.trim(&self.paced_disk);
                 return Ok(Completion::Trimmed);
             }
             CheckpointJob::Incarnation(number) => log::renumbered(&mut self.waiting_disk, number)?,
@@ -132,7 +155,7 @@ impl CheckpointThread {
     fn write(&mut self, entries: &[u8]) -> Result<(), DiskError> {
         let Some(writer) = &mut self.writer else { return Ok(()) };
         writer.write(&mut self.disk, entries)?;
-        self.pacer.on_written(entries.len());
+        self.pacer.on_progress(entries.len());
         self.sync_if_due()
     }
 
@@ -152,7 +175,11 @@ impl CheckpointThread {
         match writer.finish(&mut self.disk) {
             Ok(saved) => {
                 debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
-                self.retention.trim(&self.disk);
+                self.retention.trim(if self.pacer.is_urgent() {
+                    &self.disk
+                } else {
+                    &self.paced_disk
+                });
                 Ok(Completion::Saved)
             }
             Err(error) => self.abandon_if_full(error).map(|()| Completion::NotSaved),

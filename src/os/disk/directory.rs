@@ -1,6 +1,7 @@
 //! A data directory on a real [`Disk`], and the lock that keeps a second process out of it.
 
 use std::{
+    fmt::Debug,
     fs::{self, DirBuilder, File, OpenOptions, TryLockError},
     io::{self, ErrorKind, IoSlice},
     os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
@@ -38,6 +39,13 @@ pub struct Directory {
     when_full: WhenFull,
     /// Held while old files are removed.
     trimming: Arc<Mutex<()>>,
+    /// Without this, the file system frees a removed file at once.
+    free_blocks: Option<Arc<dyn FreeBlocks>>,
+}
+
+pub(super) trait FreeBlocks: Debug + Send + Sync {
+    /// Takes a file whose name has been removed. Anyone who still reads it through a [`Directory`] holds a shared lock.
+    fn free(&self, file: File);
 }
 
 /// What a write does that finds the disk full.
@@ -60,7 +68,13 @@ pub struct OpenFile {
 
 impl Directory {
     fn new(path: &Path, when_full: WhenFull) -> Self {
-        Self { path: path.to_owned(), _lock: None, when_full, trimming: Arc::default() }
+        Self {
+            path: path.to_owned(),
+            _lock: None,
+            when_full,
+            trimming: Arc::default(),
+            free_blocks: None,
+        }
     }
 
     /// Opens and locks a directory, creating it if it does not exist.
@@ -132,6 +146,11 @@ impl Directory {
     /// Returns a clone whose writes fail at once if the disk is full. The event loop has no time to remove files.
     pub(super) fn failing_when_full(&self) -> Self {
         Self { when_full: WhenFull::Fail, ..self.clone() }
+    }
+
+    /// Returns a clone that passes the files it removes to `free_blocks`.
+    pub(super) fn freeing_with(&self, free_blocks: impl FreeBlocks + 'static) -> Self {
+        Self { free_blocks: Some(Arc::new(free_blocks)), ..self.clone() }
     }
 
     pub(super) fn trim_history(&self, policy: Policy, now_ms: u64) -> Result<Kept, DiskError> {
@@ -283,8 +302,12 @@ impl Disk for Directory {
         let path = self.path.join(name);
         // Without the lock we only read, and may have no right to write.
         let owned = self._lock.is_some();
-        let file = OpenOptions::new().read(true).write(owned).open(path);
+        let file = OpenOptions::new().read(true).write(owned).open(&path);
         let file = file.map_err(|e| self.error("open", name, &e))?;
+        // The lock protects the file from `FreeBlocks`, and has come in time if the file still has its name. A file
+        // system without locks refuses that of `FreeBlocks` too.
+        let _ = file.try_lock_shared();
+        fs::metadata(&path).map_err(|e| self.error("open", name, &e))?;
         Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
     }
 
@@ -342,7 +365,15 @@ impl Disk for Directory {
     }
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
-        fs::remove_file(self.path.join(name)).map_err(|e| self.error("remove", name, &e))
+        let path = self.path.join(name);
+        let file = self.free_blocks.as_ref().map(|_| OpenOptions::new().write(true).open(&path));
+        fs::remove_file(&path).map_err(|e| self.error("remove", name, &e))?;
+        // The directory is synced first, so that a power failure can't bring the name back with a truncated file.
+        if let (Some(free_blocks), Some(Ok(file))) = (&self.free_blocks, file) {
+            sync_directory(&self.path).map_err(|e| self.error("sync", "", &e))?;
+            free_blocks.free(file);
+        }
+        Ok(())
     }
 
     fn sync_names(&mut self) -> Result<(), DiskError> {

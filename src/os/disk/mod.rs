@@ -15,7 +15,7 @@
 //! The first failure ends both threads. The loop receives the error once, and the node must then stop. A full disk does
 //! not count as a failure ([`free_space`]).
 //!
-//! The checkpoint thread also removes old files ([`retention`]). With `--archive` there is a third thread
+//! The checkpoint thread also removes old files ([`retention`], [`removal`]). With `--archive` there is a third thread
 //! ([`archive`] or [`upload`]).
 
 mod archive;
@@ -27,6 +27,7 @@ mod log_thread;
 mod mount;
 mod pacing;
 mod page_cache;
+mod removal;
 pub(crate) mod reports;
 mod retention;
 mod unmerged;
@@ -37,7 +38,7 @@ use std::{
     path::Path,
     sync::{
         Arc, Mutex, TryLockError,
-        atomic::Ordering,
+        atomic::{AtomicUsize, Ordering},
         mpsc::{self, Receiver, Sender},
     },
     thread::{self, JoinHandle},
@@ -82,6 +83,7 @@ pub(super) struct DiskThreads {
     segment: Option<Seq>,
     /// Number of jobs, mostly checkpoint parts, that the checkpoint thread has not finished.
     parts: usize,
+    waiting_jobs: Arc<AtomicUsize>,
     syncs: Arc<SyncTimes>,
     pub(super) free_space: Arc<FreeSpace>,
     retention: Arc<Retention>,
@@ -125,6 +127,7 @@ impl DiskThreads {
             log_thread::run(&log_writer, &log_jobs, &panics.0);
         })?;
         let checkpoints = CheckpointThread::new(directory, &free_space, &retention, &syncs, owner);
+        let waiting_jobs = Arc::clone(&checkpoints.waiting_jobs);
         let checkpoint_thread = thread::Builder::new().name("checkpoint".to_owned());
         let panics = PanicGuard(reporter.clone());
         let checkpoint_thread = checkpoint_thread.spawn(move || {
@@ -143,6 +146,7 @@ impl DiskThreads {
             spare: Vec::new(),
             segment: None,
             parts: 0,
+            waiting_jobs,
             syncs,
             free_space,
             retention,
@@ -251,6 +255,9 @@ impl DiskThreads {
 
     fn send_checkpoint_job(&mut self, job: CheckpointJob) {
         self.parts += 1;
+        if job.hurries_removal() {
+            self.waiting_jobs.fetch_add(1, Ordering::Relaxed);
+        }
         let _ = self.checkpoint.send(job);
     }
 }

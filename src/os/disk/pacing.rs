@@ -1,4 +1,4 @@
-//! Paces the writing of a checkpoint, so that it finishes soon but does not delay the log on the same disk.
+//! Paces checkpoints and the removal of files, so that they finish soon but do not delay the log on the same disk.
 
 use std::time::Duration;
 
@@ -31,18 +31,19 @@ pub(super) struct Pacer {
     is_urgent: bool,
     /// The duration of this checkpoint's fastest sync. The first sync has only the header to write.
     latency: Option<Duration>,
-    written: u64,
+    /// The bytes that have been written or freed.
+    done: u64,
     /// [`LogActivity::bytes`] when the checkpoint began.
     logged_before: u64,
 }
 
 impl Pacer {
     pub(super) const fn new(is_urgent: bool, logged_before: u64) -> Self {
-        Self { is_urgent, latency: None, written: 0, logged_before }
+        Self { is_urgent, latency: None, done: 0, logged_before }
     }
 
-    pub(super) const fn on_written(&mut self, size: usize) {
-        self.written += size as u64;
+    pub(super) const fn on_progress(&mut self, size: usize) {
+        self.done += size as u64;
     }
 
     /// Whether to sync the `unsynced` bytes now. A sync of the log may have to wait for them, so writing them should
@@ -61,15 +62,27 @@ impl Pacer {
     /// Returns how long to sleep, leaving the disk and the processor to the log, after a part that took `took` to
     /// write.
     pub(super) fn sleep_after(&self, took: Duration, log: LogActivity) -> Duration {
-        let is_busy = log.since_sync.is_some_and(|since| since < took + BUSY_FOR);
-        let is_ahead = self.written > LEAD_MIN * (log.bytes - self.logged_before);
         if self.is_urgent {
             Duration::ZERO
-        } else if is_busy && is_ahead {
+        } else if self.gives_way(took, log) {
             took * SLEEP_FACTOR + (took * BUSY_SLEEP_FACTOR).min(BUSY_SLEEP_MAX)
         } else {
             took * SLEEP_FACTOR
         }
+    }
+
+    /// Returns how long to sleep after freeing a part of a removed file.
+    pub(super) fn sleep_after_freeing(&self, took: Duration, log: LogActivity) -> Duration {
+        if self.gives_way(took, log) { self.sleep_after(took, log) } else { Duration::ZERO }
+    }
+
+    pub(super) const fn is_urgent(&self) -> bool {
+        self.is_urgent
+    }
+
+    fn gives_way(&self, took: Duration, log: LogActivity) -> bool {
+        let is_busy = log.since_sync.is_some_and(|since| since < took + BUSY_FOR);
+        is_busy && self.done > LEAD_MIN * (log.bytes - self.logged_before)
     }
 }
 
@@ -100,7 +113,7 @@ mod tests {
     #[test]
     fn a_checkpoint_gives_way_to_a_busy_log_until_that_catches_up() {
         let mut pacer = Pacer::new(false, 5000);
-        pacer.on_written(1000);
+        pacer.on_progress(1000);
         let sleep_ms = |bytes, since_ms| {
             let log = LogActivity { bytes, since_sync: Some(Duration::from_millis(since_ms)) };
             pacer.sleep_after(Duration::from_millis(1), log).as_millis()
