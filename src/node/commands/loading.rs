@@ -61,6 +61,10 @@ where
                 }
                 _ => reply.error(self.refusal),
             },
+            ("watch", _) => {
+                self.connection.multi.on_refused();
+                reply.error(self.refusal);
+            }
             ("readonly", _) => {
                 self.connection.readonly = !self.connection.speaks_cluster();
                 reply.ok();

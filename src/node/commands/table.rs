@@ -214,7 +214,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("sync",                    OnNode(replication::sync),                NO_MULTI),
     ("time",                    OnNode(monitoring::time),                 0),
     ("unsubscribe",             OnNode(pubsub::subscribe),                IN_MULTI),
-    ("unwatch",                 OnConnection(multi::unwatch),             0),
+    ("unwatch",                 OnConnection(multi::unwatch),             SETUP),
     ("wait",                    OnNode(replication::wait),                IN_MULTI),
     ("waitaof",                 OnNode(replication::wait_aof),            IN_MULTI),
     ("watch",                   OnNode(multi::refuse_watch),              NEVER_QUEUED),

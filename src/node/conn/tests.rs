@@ -121,6 +121,15 @@ fn check(input: &[u8], expected: &str) {
 }
 
 #[test]
+fn a_watch_that_is_refused_while_the_node_loads_makes_the_transaction_fail() {
+    for (requests, may_run) in [("WATCH a\nMULTI\n", false), ("WATCH a\nUNWATCH\nMULTI\n", true)] {
+        let mut pair = Pair::new(LIMITS);
+        pair.send(requests.as_bytes());
+        assert_eq!(pair.connection.multi.is_queuing(), may_run, "{requests}");
+    }
+}
+
+#[test]
 fn people_and_clients_on_one_port() {
     check(b"SET a 1\nGET a", "OK\n1\n");
     check(b"SET a 'two words'\n\nGET a\nGET b\n", "OK\ntwo words\nNot Found\n");
