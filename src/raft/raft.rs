@@ -465,6 +465,12 @@ impl Raft {
         leader.begin_transfer(now, &self.local, to)
     }
 
+    /// Whether this member leads, and is transferring the leadership.
+    #[inline]
+    pub fn is_transferring(&self) -> bool {
+        self.as_leader().is_some_and(Leader::is_transferring)
+    }
+
     /// In a leader: returns a follower that needs a snapshot, and the snapshot's metadata. The application must send
     /// its state at the commit index. A later state won't do, because this follower may be needed to commit it.
     pub fn poll_snapshot(&mut self) -> Option<(NodeId, Snapshot)> {

@@ -122,7 +122,8 @@ impl OutgoingStreams {
         self.follow_term(strong);
         self.notify(strong, origins);
         let seen = (strong.backlog().newest(), strong.backlog().last_release);
-        let sends_progress = self.progress_at <= now;
+        // The next leader may have just joined or restarted, and then can't resume a stream at an older entry.
+        let sends_progress = self.progress_at <= now || strong.raft().is_transferring();
         if seen == self.seen && !sends_progress && !self.has_unconfirmed && self.behind.is_empty() {
             return;
         } else if sends_progress {
