@@ -139,8 +139,10 @@ impl LoadedSettings {
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for name in names.filter(|name| !known.contains(name) && !is_login_variable(name)) {
             let of_redis = name.strip_prefix("QUORATE_");
-            if let Some(intended) =
-                known.iter().find(|known| strsim::osa_distance(known, &name) == 1)
+            // Computing the distance to every setting would slow down a start with many variables.
+            let mut candidates =
+                known.iter().filter(|known| known.len().abs_diff(name.chars().count()) <= 1);
+            if let Some(intended) = candidates.find(|known| strsim::osa_distance(known, &name) == 1)
             {
                 tracing::warn!("the variable {name:?} has no effect; did you mean {intended}?");
             } else if let Some(alternative) = of_redis.and_then(redis_names::alternative) {
