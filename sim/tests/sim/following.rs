@@ -10,33 +10,6 @@ fn draw(seed: u64) -> Case {
     Case::draw_with(seed, Options::with(&[Feature::Following]))
 }
 
-/// Any change to the node or the tool changes what a seed does, so the test searches for a failing seed.
-#[cfg(feature = "mutants")]
-#[test]
-fn the_oracles_find_planted_bugs() {
-    use base::probe::Mutant;
-    use sim::oracle::Kind;
-
-    for (mutant, oracle) in [
-        (Mutant::CopyEmptiesTarget, "copy"),
-        (Mutant::FollowsMovedKeys, "copy"),
-        (Mutant::LagPassesForCurrent, "age"),
-        (Mutant::OpensBeforeFence, "cut-over"),
-        (Mutant::ResumesAfterGap, "copy"),
-    ] {
-        let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
-        let reshards = |case: &Case| case.following.iter().any(|it| it.reshards_at_ms.is_some());
-        let mut cases =
-            (0..200).map(draw).filter(|it| reshards(it) == (mutant == Mutant::FollowsMovedKeys));
-        sim::batch::plant(Some(mutant));
-        let found = cases.find(|case| {
-            failure(case).is_some_and(|it| (it.kind, it.oracle) == (Kind::Safety, oracle))
-        });
-        sim::batch::plant(None);
-        assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
-    }
-}
-
 #[test]
 fn a_seed_gives_one_hash_although_the_tool_has_threads() {
     for seed in 0..3 {

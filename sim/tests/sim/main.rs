@@ -1,12 +1,14 @@
-//! Tests of the simulators and of the exhaustive search.
+//! Tests of the simulators.
 
 mod cases;
 mod determinism;
 mod docs;
-mod explore;
 mod following;
 mod kills;
 mod page;
 mod shards;
 mod standby;
 mod torn;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

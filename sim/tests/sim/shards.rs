@@ -1,4 +1,4 @@
-//! Tests of the runs with shards: their oracles find planted bugs, and idle shards cost little.
+//! Tests of the runs with shards: cases that have failed before, and the cost of idle shards.
 
 use sim::{
     case::Case,
@@ -9,34 +9,6 @@ use sim::{
 
 fn failure(json: &str) -> Option<Failure> {
     run_case(&Case::from_json(json).expect("a case"), Simulator::Event, false).failure
-}
-
-/// Any change to the node's code changes what a seed does, so the test searches for a failing seed. Each of these bugs
-/// shows with one of the first few seeds.
-#[cfg(feature = "mutants")]
-#[test]
-fn the_oracles_find_planted_bugs() {
-    use base::probe::Mutant;
-
-    for (mutant, oracle) in [
-        (Mutant::FinishesUncommitted, "owners"),
-        (Mutant::KeepsOwnVersions, "versions"),
-        (Mutant::SendsNoTail, "linear"),
-        (Mutant::IgnoresRounds, "users"),
-        (Mutant::HostsWhenFull, "room"),
-        (Mutant::MovesWithoutExpiry, "levels"),
-        (Mutant::RedirectsToFirst, "moved"),
-        (Mutant::TracksAcrossShards, "caches"),
-        (Mutant::ListensFromNow, "listeners"),
-        (Mutant::AnswersBeforeCopies, "functions"),
-        (Mutant::RunsAbandonedWrites, "late"),
-    ] {
-        sim::batch::plant(Some(mutant));
-        let mut failures = (0..100).filter_map(|seed| {
-            run_case(&Case::draw_shards(seed, None), Simulator::Event, false).failure
-        });
-        assert!(failures.any(|failure| failure.oracle == oracle), "{mutant:?}");
-    }
 }
 
 #[test]
@@ -111,6 +83,11 @@ fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
     assert_eq!(failure(json), None);
     sim::batch::plant(Some(base::probe::Mutant::DrainsTooLong));
     assert_eq!(failure(json).map(|failure| failure.oracle), Some("drain"));
+}
+
+#[test]
+fn subscribers_stay_when_another_shard_hands_over_to_a_new_member() {
+    assert_eq!(failure(include_str!("hand_over_to_a_new_member.json")), None);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of the exhaustive search: no order of events breaks an invariant, and with a planted bug some order does.
 //!
-//! `cargo test -p sim explore -- --nocapture` prints the number of states of each setup.
+//! `cargo test -p sim --test searches explore -- --nocapture` prints the number of states of each setup.
 //! `cargo run --release -p sim -- --explore --large` searches larger ones.
 
 use explore::{Found, Setup, explore, setups};
