@@ -1,12 +1,12 @@
 //! `quorate undo`: what comes back, what is left, and that it can be interrupted and repeated.
 
-use std::{thread, time::Duration};
+use std::{process::Command, thread, time::Duration};
 
 use serde_json::{Value as Json, json};
 
 use super::{
     backups::{address, json_of},
-    common::{Client, Nodes, Process, quorate, wait_until},
+    common::{Client, Nodes, PATIENCE, Process, quorate, wait_until},
     copies::run,
     directory::expect_refusal,
     history::{listed, repeat},
@@ -175,8 +175,10 @@ fn jobs_that_finish_during_a_repeated_run_stay_finished() {
     check(&mut client, &[("FLUSHALL", "OK")]);
     let report = undo(&nodes, &[]);
     let event = report["event"]["name"].as_str().unwrap();
-    let mut tool =
-        Process::start(&["undo", &address(&nodes), "--yes", "--event", event].map(str::to_owned));
+    let mut tool = Process::start(
+        &["undo", &address(&nodes), "--yes", "--event", event]
+            .map(|request| format!("{request}\n")),
+    );
     let mut left = 5000;
     while left > 0 && tool.is_running() {
         left -= 1;
@@ -251,6 +253,31 @@ fn large_collections_are_listed_and_come_back() {
         &[("SET small v", "OK"), ("DEL small jobs0 jobs2", "3"), ("RENAME jobs1 other", "OK")],
     );
     assert_eq!(counts(&undo(&nodes, &[])), [3, 0, 0, 0]);
+}
+
+#[test]
+fn an_event_that_is_partly_trimmed_after_it_was_listed_is_refused() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    repeat(&mut client, "SET k:# v", 600, "OK");
+    let halves = [deletion("k:", 0..300), deletion("k:", 300..600)];
+    client.pipeline(
+        &[&halves[0], "SAVE", "SET x 1", "DEBUG SLEEP 0.02", &halves[1]]
+            .map(|request| format!("{request}\n")),
+    );
+    let event = listed(&["--from", &address(&nodes)], 1)["events"][0]["position"].to_string();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(["undo", &address(&nodes)]);
+    let patience = Some(PATIENCE.as_millis() as u64);
+    let mut terminal = rexpect::session::spawn_command(command, patience).expect("a terminal");
+    terminal.exp_string("another event: ").expect("a question");
+    wait_until("a history", || !client.info("persistence").contains("history_bytes:0\r"));
+    check(&mut client, &[("CONFIG SET keep-history 0", "OK")]);
+    wait_until("the end of the history", || {
+        client.info("persistence").contains("history_bytes:0\r")
+    });
+    terminal.send_line(&event).expect("it is open");
+    terminal.exp_string("has a gap since the event").expect("a refusal");
 }
 
 #[test]

@@ -45,14 +45,18 @@ impl Coverage {
                 coverage.failures.push(format!("{}: {why}", source.name()));
             }
         }
-        if let Some((oldest, source)) = sources.first().filter(|_| since.is_some()) {
-            coverage.extend_to(*oldest, source);
+        // The node may have removed its oldest files during the walk.
+        if let Some((_, source)) = sources.first().filter(|_| since.is_some())
+            && let Some(oldest) = source.open().ok().and_then(|(_, timeline)| timeline.oldest())
+        {
+            coverage.extend_to(oldest, source);
         }
         coverage
     }
 
-    /// Like [`Self::walk`], but fails if an entry between `since` and the present may be missing.
+    /// Reads the same history again. Fails if an entry between `since` and the present may be missing.
     pub(super) fn walk_to_present(
+        &self,
         group: &Group,
         since: Point,
         visit: Visit<'_>,
@@ -63,8 +67,11 @@ impl Coverage {
             Point::Position(position) => {
                 coverage.spans.last().is_some_and(|last| last.positions.contains(&position))
             }
-            // The shard may have been added later.
-            Point::Time(time_ms) => coverage.spans.len() == 1 || coverage.reaches_back_to(time_ms),
+            // A shard that was added later has a shorter history, which must not have been trimmed since.
+            Point::Time(time_ms) => {
+                coverage.reaches_back_to(time_ms)
+                    || (coverage.spans.len() == 1 && coverage.start() <= self.start())
+            }
         };
         if is_whole { Ok(()) } else { Err(gap(&group.name())) }
     }
@@ -89,6 +96,10 @@ impl Coverage {
         self.spans.last().is_some_and(|last| {
             last.times_ms.as_ref().is_some_and(|times| *times.start() <= time_ms)
         })
+    }
+
+    fn start(&self) -> Option<u64> {
+        self.spans.first().map(|span| *span.positions.start())
     }
 
     fn add_source(

@@ -181,18 +181,18 @@ impl Lost {
     /// include the jobs that an earlier undo has brought back, which workers may finish at any moment.
     pub(super) fn trace(
         &mut self,
-        groups: &[Group],
+        groups: &[(&Group, &Coverage)],
         windows: &[Window],
         first_ms: u64,
     ) -> Result<(), Failure> {
         self.ids.sort_unstable();
         self.are_used = vec![false; self.ids.len()];
-        for (log, group) in groups.iter().enumerate() {
+        for (log, (group, listed)) in groups.iter().enumerate() {
             let mut fates = vec![Fate::Missing; self.ids.len()];
             let window = windows.iter().rfind(|window| window.log == log);
             let since =
                 window.map_or(Point::Time(first_ms), |window| Point::Position(window.first));
-            Coverage::walk_to_present(group, since, &mut |entry| {
+            listed.walk_to_present(group, since, &mut |entry| {
                 let stamp = entry.stamp;
                 if window
                     .map_or_else(|| time_of(stamp) < first_ms, |window| stamp.index < window.first)

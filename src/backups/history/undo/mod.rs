@@ -37,6 +37,7 @@ use super::{
     incidents::{CLIENT_NAME, Incident, name_of},
     is_until,
     report::{self, Report},
+    walk::Coverage,
 };
 use crate::backup::sources::{self, Group};
 use lost::Lost;
@@ -245,6 +246,11 @@ impl Session<'_> {
         })
     }
 
+    /// Returns each group, with the history that it had when the events were listed.
+    fn histories(&self) -> Vec<(&Group, &Coverage)> {
+        self.groups.iter().zip(self.report.shards.iter().map(|(_, coverage)| coverage)).collect()
+    }
+
     /// Finds the keys that an incident has destroyed, and their values.
     fn recover<'i>(
         &self,
@@ -252,7 +258,7 @@ impl Session<'_> {
         filter: &Filter<'_>,
     ) -> Result<Plan<'i>, Failure> {
         let mut tallies = Tallies::new(self.flags.limit as usize);
-        let windows = Window::all(incident, &self.groups, filter, &mut tallies)?;
+        let windows = Window::all(incident, &self.histories(), filter, &mut tallies)?;
         let mut lost = Lost::new(self.flags.into_db)?;
         for window in &windows {
             lost.add(window, &self.groups[window.log], filter)?;
@@ -421,7 +427,7 @@ impl Session<'_> {
     }
 
     fn write_back(&self, plan: &mut Plan<'_>, is_preview: bool) -> Result<Tallies, Failure> {
-        plan.lost.trace(&self.groups, &plan.windows, time_of(plan.incident.first().stamp))?;
+        plan.lost.trace(&self.histories(), &plan.windows, time_of(plan.incident.first().stamp))?;
         let mut loader = None;
         if !is_preview {
             let loader =

@@ -63,7 +63,7 @@ impl Window {
     /// Returns the windows of an incident. Other keys that were deleted at the same time are counted in `tallies`.
     pub(super) fn all(
         incident: &Incident<'_>,
-        groups: &[Group],
+        groups: &[(&Group, &Coverage)],
         filter: &Filter<'_>,
         tallies: &mut Tallies,
     ) -> Result<Vec<Self>, Failure> {
@@ -92,11 +92,11 @@ impl Window {
                 What::Flush { .. } | What::Swap { .. } => {}
             }
         }
-        for (window, group) in all.iter_mut().zip(groups) {
+        for (window, &(group, listed)) in all.iter_mut().zip(groups) {
             if !runs.is_empty() {
-                window.add_deletions(group, &runs, filter, tallies)?;
+                window.add_deletions(group, listed, &runs, filter, tallies)?;
             } else if !window.cuts.is_empty() && !filter.lists_changes {
-                window.add_neighbours(group, filter)?;
+                window.add_neighbours(group, listed, filter)?;
             }
         }
         all.retain(|window| window.first <= window.last);
@@ -147,8 +147,13 @@ impl Window {
     }
 
     /// Adds the deletions directly before and after that of a large collection, since one DEL can name several keys.
-    fn add_neighbours(&mut self, group: &Group, filter: &Filter<'_>) -> Result<(), Failure> {
-        Coverage::walk_to_present(group, Point::Position(self.first), &mut |entry| {
+    fn add_neighbours(
+        &mut self,
+        group: &Group,
+        listed: &Coverage,
+        filter: &Filter<'_>,
+    ) -> Result<(), Failure> {
+        listed.walk_to_present(group, Point::Position(self.first), &mut |entry| {
             if entry.stamp.index != self.first {
                 return;
             }
@@ -169,6 +174,7 @@ impl Window {
     fn add_deletions(
         &mut self,
         group: &Group,
+        listed: &Coverage,
         runs: &[(usize, StrongDb, &Run)],
         filter: &Filter<'_>,
         tallies: &mut Tallies,
@@ -183,7 +189,7 @@ impl Window {
         };
         // The families that were being deleted before the incident.
         let (mut busy, busy_ms) = (HashSet::new(), first_ms.saturating_sub(CALM_MS)..=first_ms);
-        Coverage::walk_to_present(group, Point::Time(*busy_ms.start()), &mut |entry| {
+        listed.walk_to_present(group, Point::Time(*busy_ms.start()), &mut |entry| {
             let is_within = is_within(entry.stamp);
             if !is_within && !busy_ms.contains(&time_of(entry.stamp)) {
                 return;
