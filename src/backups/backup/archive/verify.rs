@@ -13,6 +13,9 @@ use super::{
 };
 use crate::{backup::source::Source, points};
 
+/// How often a copy is checked if its node keeps removing old files.
+const ATTEMPTS_MAX: usize = 5;
+
 impl Archive {
     pub(crate) fn verify(&self, wanted: Wanted, json: bool) -> Result<(), Failure> {
         let (mut found, mut copies) = (self.unreadable.clone(), Vec::new());
@@ -21,10 +24,7 @@ impl Archive {
             text += &format!("cluster     {cluster}\n");
             for source in cluster.copies.iter().map(|copy| &copy.source) {
                 let known = found.len();
-                let spans = check(source, &mut found).unwrap_or_else(|why| {
-                    found.push(why);
-                    Vec::new()
-                });
+                let spans = check_until_stable(source, &mut found)?;
                 let reach = if spans.is_empty() && found.len() > known {
                     "is damaged".to_owned()
                 } else {
@@ -73,6 +73,29 @@ impl Archive {
         }
         Ok(plan)
     }
+}
+
+/// Repeats [`check`] if the node has removed old files meanwhile, because that looks like damage.
+fn check_until_stable(source: &Source, found: &mut Vec<String>) -> Result<Vec<Span>, Failure> {
+    let oldest_files = || {
+        let (_, listing) = list(source).ok()?;
+        Some((listing.origins().first().copied(), listing.segments().first().copied()))
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        let (before, mut damage) = (oldest_files(), Vec::new());
+        let spans = check(source, &mut damage).unwrap_or_else(|why| {
+            damage.push(why);
+            Vec::new()
+        });
+        if damage.is_empty() || oldest_files() == before {
+            found.append(&mut damage);
+            return Ok(spans);
+        }
+    }
+    Err(Failure::Remote(named(
+        source,
+        "its node removes old files faster than they can be checked; try again",
+    )))
 }
 
 /// Adds the damage in a copy to `found`. Returns the ranges that can be recovered.
