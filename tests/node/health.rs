@@ -1,6 +1,7 @@
 //! Stalled disks as the node and its peers report them, and whether a node can be stopped.
 
 use base::{probe::Mutant, time::Millis};
+use node::{Fullness, Measured, Space};
 use serde_json::Value;
 
 use crate::three::{Three, holds_but_not_with};
@@ -48,6 +49,30 @@ fn a_stalled_disk_is_a_problem_at_its_node_and_at_the_others_until_it_works_agai
             assert_eq!([0, 1, 2].map(|node| problems(&mut three, node).len()), [0; 3]);
             is_reported
         });
+    }
+}
+
+#[test]
+fn a_node_that_has_disconnected_because_of_its_full_disk_reconnects_as_soon_as_it_has_room() {
+    let measure = |three: &mut Three, fullness| {
+        let (node, now) = three.cluster.drive(three.nodes[2]).expect("it runs");
+        let space = Space { fullness, bytes: None };
+        node.handle_measured(now, Measured { space, ..Measured::default() });
+    };
+    let mut three = Three::new();
+    measure(&mut three, Fullness::Stalled);
+    stall(&mut three, 2);
+    for _ in 0..10 {
+        assert_eq!(three.ask(0, &format!("SET key {}", "v".repeat(10_000))), "+OK");
+    }
+    measure(&mut three, Fullness::Stalled);
+    three.cluster.advance(Millis(5000));
+    assert!(three.ask(2, "STATUSJSON").contains("has disconnected from its peers"));
+    three.cluster.stall_disk(three.nodes[2], false);
+    measure(&mut three, Fullness::Fine);
+    three.cluster.advance(Millis(10));
+    for node in [0, 1] {
+        assert!(!problems(&mut three, node).contains(&"member_down".to_owned()));
     }
 }
 

@@ -128,11 +128,15 @@ impl Node {
         let entries = self.raft().size_after(self.raft().durable()) as usize;
         let (waiting, is_full) =
             (self.replica.group_commit.gathered() + entries, self.is_log_full());
+        let was_cut_off = self.capacity.disk.is_cut_off;
         self.capacity.disk.on_space(now, measured.space, waiting, is_full);
         if self.capacity.disk.is_cut_off {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.close(now, link));
+        } else if was_cut_off {
+            // The pauses between dials have grown meanwhile, although the peers were not at fault.
+            self.peers.iter_mut().for_each(|peer| peer.links.hurry(now.mono));
         }
         let files = self.checkpoint.files_size(self.replica.group_commit.logged());
         let delay = measured.history.map(|history| history.delay(files)).unwrap_or_default();
