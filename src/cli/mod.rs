@@ -183,6 +183,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         arguments::refuse_passwords(&arguments)?;
     }
     let command = match parse(&arguments) {
+        // Only subcommands need `with_own_node`, which builds the definition of all flags again.
         Ok((Cli { command: None, .. }, _)) => None,
         Ok((cli, matches)) => with_own_node(cli, &matches, &arguments)?.command,
         Err(answer) if !answer.use_stderr() => {

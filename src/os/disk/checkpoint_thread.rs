@@ -61,7 +61,7 @@ pub(super) struct CheckpointThread {
     disk: Directory,
     /// A handle whose writes wait for space if the disk is full.
     waiting_disk: Directory,
-    /// A handle that removes files without delaying the log.
+    /// A handle that frees removed files in small steps.
     paced_disk: Directory,
     /// The number of queued jobs that [hurry a removal](CheckpointJob::hurries_removal).
     pub(super) waiting_jobs: Arc<AtomicUsize>,

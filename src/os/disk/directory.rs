@@ -304,8 +304,8 @@ impl Disk for Directory {
         let owned = self._lock.is_some();
         let file = OpenOptions::new().read(true).write(owned).open(&path);
         let file = file.map_err(|e| self.error("open", name, &e))?;
-        // The lock protects the file from `FreeBlocks`, and has come in time if the file still has its name. A file
-        // system without locks refuses that of `FreeBlocks` too.
+        // `FreeBlocks` truncates a file only after it is unlinked, and only with an exclusive lock. So the file is safe
+        // if it still exists once we hold a shared lock, or if the file system has no locks.
         let _ = file.try_lock_shared();
         fs::metadata(&path).map_err(|e| self.error("open", name, &e))?;
         Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
