@@ -175,10 +175,8 @@ fn jobs_that_finish_during_a_repeated_run_stay_finished() {
     check(&mut client, &[("FLUSHALL", "OK")]);
     let report = undo(&nodes, &[]);
     let event = report["event"]["name"].as_str().unwrap();
-    let mut tool = Process::start(
-        &["undo", &address(&nodes), "--yes", "--event", event]
-            .map(|request| format!("{request}\n")),
-    );
+    let mut tool =
+        Process::start(&["undo", &address(&nodes), "--yes", "--event", event].map(str::to_owned));
     let mut left = 5000;
     while left > 0 && tool.is_running() {
         left -= 1;
