@@ -2,6 +2,7 @@
 //!
 //! A new leader reads its log from some point before the end of the archive. What the archive has as committed is left
 //! out. If a later commit record names an entry that does not descend from that, the logs have a gap or have diverged.
+//! Commit records of later terms are left out too: the run of a leader in between would hide those entries again.
 
 use std::collections::VecDeque;
 
@@ -10,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use base::probe::{Mutant, planted};
 use log::Entry;
 use node::backup::Outline;
-use raft::Position;
+use raft::{Position, Term};
 
 use crate::store::Error;
 
@@ -27,6 +28,9 @@ pub(crate) struct Link {
 
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
+    /// The term of the run.
+    term: Term,
+    has_later_commit: bool,
     committed: Link,
     /// The entries after `committed`.
     open: VecDeque<Link>,
@@ -38,8 +42,17 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    pub(crate) fn after(committed: Link) -> Self {
-        Self { committed, ..Self::default() }
+    pub(crate) fn new(term: Term) -> Self {
+        Self::after(Link::default(), term)
+    }
+
+    pub(crate) fn after(committed: Link, term: Term) -> Self {
+        Self { term, committed, ..Self::default() }
+    }
+
+    /// Whether a commit record of a later term was left out.
+    pub(crate) const fn has_later_commit(&self) -> bool {
+        self.has_later_commit
     }
 
     pub(crate) const fn committed(&self) -> Link {
@@ -80,6 +93,9 @@ impl Chain {
         match Outline::of(part).ok_or_else(|| Error::in_source("its log can't be decoded"))? {
             Outline::Adopted => self.committed.at = self.backup.take().unwrap_or(self.committed.at),
             Outline::Backup(at) => (self.backup, self.loading) = (Some(at), Some(0)),
+            Outline::Begin(at) if at.term > self.term => {
+                return Err(Error::in_source("its checkpoint is of a later term"));
+            }
             Outline::Begin(at) => {
                 (self.committed.at, self.loading, self.has_snapshot) = (at, Some(0), true)
             }
@@ -88,12 +104,16 @@ impl Chain {
             Outline::End { .. } => return Err(incomplete()),
             Outline::Commit(_) if self.loading.is_some() => return Err(incomplete()),
             Outline::Commit(at) if at <= self.committed.at => return Ok(false),
+            Outline::Commit(at) if at.term > self.term => {
+                self.has_later_commit = true;
+                return Ok(false);
+            }
             Outline::Commit(at) => match self.open_up_to(at) {
                 Some(count) => {
                     self.committed = self.open.drain(..count).next_back().unwrap_or(self.committed)
                 }
                 None if planted(Mutant::UploadsAcrossGap) => {
-                    *self = Self::after(Link { at, checksum: 0 })
+                    *self = Self::after(Link { at, checksum: 0 }, self.term)
                 }
                 None => return Err(diverged()),
             },

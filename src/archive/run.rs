@@ -115,13 +115,13 @@ impl<F> Run<F> {
         let (log, checkpoint) = if start == Start::Continues {
             let overlap = overlap(disk, &files, &manifest)?;
             may_lack_records = !overlap.is_whole;
-            (Source::log(&files, overlap.from, Chain::after(manifest.committed)), None)
+            (Source::log(&files, overlap.from, Chain::after(manifest.committed, id.term)), None)
         } else {
             let first = newest_checkpoint(&files).map(|file| file.first);
             (manifest.complete_ms, manifest.complete_index) = (0, 0);
             (
-                Source::log(&files, first.unwrap_or(Seq(1)), Chain::default()),
-                first.map(Source::checkpoint),
+                Source::log(&files, first.unwrap_or(Seq(1)), Chain::new(id.term)),
+                first.map(|first| Source::checkpoint(first, id.term)),
             )
         };
         manifest.segments.push(Segment {
@@ -268,8 +268,13 @@ impl<F> Run<F> {
         stored?;
         self.manifest.committed = self.log.chain.committed();
         let committed = self.manifest.committed.at;
-        let may_join = committed.term >= self.id.term && committed.index >= view.first_commit;
         let continues = self.own_segment().start == Start::Continues;
+        let mut may_join = committed.term >= self.id.term && committed.index >= view.first_commit;
+        if self.log.chain.has_later_commit() {
+            // A checkpoint needs the whole log that was written meanwhile.
+            self.checkpoint = None;
+            may_join &= continues;
+        }
         match self.reached {
             Reached::Segment(first) if self.is_joined => {
                 _ = self.boundaries.insert(first, self.log.stored)
@@ -391,7 +396,7 @@ impl<F> Run<F> {
             || age >= view.keep.min(CHECKPOINT_AGE_MAX)
             || log_of(generation).bytes >= self.log_size_max(size);
         if is_wanted && self.boundaries.contains_key(&file.first) {
-            self.checkpoint = Some(Source::checkpoint(file.first));
+            self.checkpoint = Some(Source::checkpoint(file.first, self.id.term));
         } else {
             self.boundaries.remove(&file.first);
         }

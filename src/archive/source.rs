@@ -3,7 +3,7 @@
 use base::probe::{Mutant, planted};
 use log::{Disk, Entry, PAYLOAD_SIZE_MAX, Seq, Tail, header::Kind, kept};
 use node::backup::Outline;
-use raft::Index;
+use raft::{Index, Term};
 
 use crate::{
     chain::Chain,
@@ -49,8 +49,8 @@ pub(crate) struct Overlap {
 }
 
 impl<F> Source<F> {
-    pub(crate) fn checkpoint(start: Seq) -> Self {
-        Self::new(Tail::new(Kind::Checkpoint, start), Seq(0), Chain::default())
+    pub(crate) fn checkpoint(start: Seq, term: Term) -> Self {
+        Self::new(Tail::new(Kind::Checkpoint, start), Seq(0), Chain::new(term))
     }
 
     /// Reads the log from the frame `from` on.
