@@ -96,6 +96,16 @@ fn elections_do_not_extend_a_stop() {
 }
 
 #[test]
+fn the_archive_does_not_go_back_when_two_deposed_leaders_upload() {
+    assert_eq!(failure(include_str!("uploads_of_two_deposed_leaders.json")), None);
+}
+
+#[test]
+fn a_full_shard_refuses_slots_whose_keys_fit_into_one_message() {
+    assert_eq!(failure(include_str!("small_slots_to_a_full_shard.json")), None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

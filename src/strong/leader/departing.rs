@@ -362,9 +362,11 @@ impl Departure {
             return;
         }
         if shard_state.holding.released.is_none() {
-            // Don't release yet: requests wait for released slots, a large value takes long to send, and the other
-            // shard may refuse it.
-            if self.taken < self.pieces_end || self.has_large_change_ahead(log, turn.tables) {
+            // A full shard can refuse only unreleased slots, so it must first accept some keys and all large values.
+            // Requests wait for released slots, and a large value takes long to send.
+            let may_refuse =
+                (self.sent > 0 && self.taken == Some(0)) || self.taken < self.pieces_end;
+            if may_refuse || self.has_large_change_ahead(log, turn.tables) {
                 return;
             }
             let mut next = shard_state.clone();
