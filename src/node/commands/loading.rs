@@ -44,7 +44,7 @@ where
         let is_queued = self.connection.multi.is_open()
             && !setup.is_some_and(|row| row.is(table::NEVER_QUEUED));
         match (called.name, setup.map(|row| row.function)) {
-            ("exec", _) => {
+            ("exec", _) if self.connection.multi.is_open() => {
                 self.connection.discard();
                 reply.error(self.refusal);
             }

@@ -122,7 +122,11 @@ fn check(input: &[u8], expected: &str) {
 
 #[test]
 fn a_watch_that_is_refused_while_the_node_loads_makes_the_transaction_fail() {
-    for (requests, may_run) in [("WATCH a\nMULTI\n", false), ("WATCH a\nUNWATCH\nMULTI\n", true)] {
+    for (requests, may_run) in [
+        ("WATCH a\nMULTI\n", false),
+        ("WATCH a\nEXEC\nMULTI\n", false),
+        ("WATCH a\nUNWATCH\nMULTI\n", true),
+    ] {
         let mut pair = Pair::new(LIMITS);
         pair.send(requests.as_bytes());
         assert_eq!(pair.connection.multi.is_queuing(), may_run, "{requests}");
