@@ -127,16 +127,29 @@ fn prefixes_and_redirect_cover_all_shards_and_a_move_tells_of_no_key() {
 }
 
 #[test]
-fn an_invalidation_never_overtakes_the_reply_with_the_old_value() {
+fn an_invalidation_that_overtakes_the_reply_with_the_old_value_is_repeated() {
     let (mut shards, [own, key], [leader, node]) = two();
     let client = tracker(&mut shards, node, "");
     // The reply of the other shard has come, and waits for that of the first request.
     shards.0.stall(node, leader);
     assert_eq!(shards.say(client, &format!("INCR {own}\r\nGET {key}")), "");
     assert_eq!(shards.ask(3, &format!("SET {key} new")), "+OK");
-    assert_eq!(shards.heard(client, 0), "");
+    assert_eq!(shards.heard(client, 0), format!("invalidate {key}"));
     shards.0.heal();
     assert_eq!(shards.heard(client, 20), format!(":1 _ invalidate {key}"));
+}
+
+#[test]
+fn an_invalidation_does_not_wait_for_the_reply_of_another_shard() {
+    let (mut shards, [own, key], [leader, node]) = two();
+    let (client, other_leader) = (tracker(&mut shards, node, ""), shards.leader(1));
+    assert_eq!(shards.say(client, &format!("GET {own}")), "_");
+    shards.0.stall(node, other_leader);
+    assert_eq!(shards.say(client, &format!("INCR {key}")), "");
+    assert_eq!(shards.ask(leader, &format!("SET {own} new")), "+OK");
+    assert_eq!(shards.heard(client, 20), format!("invalidate {own}"));
+    shards.0.heal();
+    assert_eq!(shards.heard(client, 20), format!(":1 invalidate {own}"));
 }
 
 /// Whether the last that a client has heard is this value, or an invalidation.

@@ -351,8 +351,8 @@ impl Trackers {
             if style == Style::Resp && !connection.is_subscribed() {
                 return;
             }
-            // A blocked request could delay the invalidation indefinitely, so it is also sent at once.
-            if strong.may_block(to) || planted(Mutant::InvalidatesEarly) {
+            // The invalidation is also sent at once if an earlier request could delay it for long.
+            if strong.may_wait_long(to) || planted(Mutant::InvalidatesEarly) {
                 connection.push_message(copied.in_style(style));
             }
             if !planted(Mutant::InvalidatesEarly) {

@@ -178,9 +178,11 @@ impl Engine {
         block.is_some_and(|block| block.is_expired)
     }
 
-    /// Whether one of the client's requests is blocked on a key, or may block later.
-    pub fn may_block(&self, client: LinkId) -> bool {
-        self.sessions.get(client).is_some_and(|session| session.batches.iter().any(Batch::blocks))
+    /// Whether one of the client's requests may block on a key, or depends on another shard.
+    pub fn may_wait_long(&self, client: LinkId) -> bool {
+        self.sessions.get(client).is_some_and(|session| {
+            matches!(session.attempt, Attempt::Routed) || session.batches.iter().any(Batch::blocks)
+        })
     }
 
     /// Returns the number of keys that this node's clients are blocked on, and how many of those keys would unblock a
