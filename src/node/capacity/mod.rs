@@ -66,6 +66,7 @@ impl Capacity {
     pub(crate) fn admit(
         &mut self,
         (store, settings): (&Store, &Settings),
+        db: Db,
         called: &Spec,
         args: Args<'_>,
         of_size: Option<&'static str>,
@@ -74,7 +75,7 @@ impl Capacity {
         if let Some(error) = shortage.or(of_size)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
-            && !is_for_other_shards(store, called, args)
+            && !is_for_other_shards(store, db, called, args)
         {
             return Err(error);
         }
@@ -203,21 +204,20 @@ fn eviction_lag_max(settings: &Settings) -> u64 {
 }
 
 /// Whether a request may add data to this shard.
-pub(crate) fn adds_data(store: &Store, called: &Spec, args: Args<'_>) -> bool {
-    called.is("denyoom") && !is_for_other_shards(store, called, args)
+pub(crate) fn adds_data(store: &Store, db: Db, called: &Spec, args: Args<'_>) -> bool {
+    called.is("denyoom") && !is_for_other_shards(store, db, called, args)
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
     matches!(settings.policy.order, Some(Order::Lru | Order::Lfu))
 }
 
-/// Whether other shards own all keys of the request, in every database. Those shards then decide whether they have
-/// room.
-fn is_for_other_shards(store: &Store, called: &Spec, args: Args<'_>) -> bool {
+/// Whether other shards own all keys of a request in `db`. Those shards then decide whether they have room.
+fn is_for_other_shards(store: &Store, db: Db, called: &Spec, args: Args<'_>) -> bool {
     let Some(ShardState { me, holding, .. }) = store.strong.sharded() else { return false };
-    let (keys, all_owners) = (called.keys_of(args), [&holding.owners, &holding.levels.owners]);
-    let is_own =
-        |key| all_owners.iter().any(|all| all.of(Slot::of(key, all.slots()).0).shard == *me);
+    let owners = if db == Db::STRONG { &holding.owners } else { &holding.levels.owners };
+    let is_own = |key| owners.of(Slot::of(key, owners.slots()).0).shard == *me;
+    let keys = called.keys_of(args);
     !keys.is_empty() && !keys.iter().any(|(key, _)| is_own(key))
 }
 

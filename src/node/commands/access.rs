@@ -95,9 +95,11 @@ pub(super) fn check_again(call: &mut Call<'_>, queued: &Stored) -> Result<(), St
     if !call.node.capacity.is_watchful(call.node.settings()) {
         return Ok(());
     }
+    let level = call.node.clients.table.current().connection.db();
     let store = call.node.store();
-    let adds =
-        |args: &Args<'_>| Spec::of(*args).is_ok_and(|called| adds_data(store, called, *args));
+    let adds = |args: &Args<'_>| {
+        Spec::of(*args).is_ok_and(|called| adds_data(store, level, called, *args))
+    };
     let size = queued.iter().filter(adds).map(Args::size).sum();
     shortage_for(call.node, size).map_or(Ok(()), |error| Err(error.to_owned()))
 }
@@ -174,8 +176,8 @@ fn check_limits(
 ) -> Result<(), &'static str> {
     let of_size = if called.may_write { shortage_for(node, args.size()) } else { None };
     let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
-    node.capacity.admit((store, settings), called, args, of_size)?;
     let connection = &node.clients.table.current().connection;
+    node.capacity.admit((store, settings), connection.db(), called, args, of_size)?;
     // EXEC checks the queued requests again, and only then are their keys used.
     if tracks_usage(settings)
         && called.touches()
