@@ -106,6 +106,11 @@ fn a_full_shard_refuses_slots_whose_keys_fit_into_one_message() {
 }
 
 #[test]
+fn a_removed_shard_that_never_had_slots_closes_no_subscriber() {
+    assert_eq!(failure(include_str!("removed_shard_without_slots.json")), None);
+}
+
+#[test]
 fn a_seed_with_shards_gives_one_hash() {
     let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
     assert_eq!(report.failure, None);

@@ -31,6 +31,9 @@ pub(crate) struct IncomingStreams {
     /// This node's shard, and the other shards that may publish.
     pub(crate) me: ShardId,
     listed: BTreeSet<ShardId>,
+    /// The shards that are known to have owned slots. The others have published nothing, or else a [`Succession`] will
+    /// name them.
+    owners: BTreeSet<ShardId>,
     /// The next shard ID of the current assignment. A later assignment adds no shard with a lower one.
     next_id: ShardId,
     all: BTreeMap<ShardId, IncomingStream>,
@@ -128,6 +131,7 @@ impl IncomingStreams {
         let hinted = hinted.filter(|shard| !self.removed.predates_subscribers(*shard));
         let all = joined.map(|shard| shard.id).chain(hinted);
         self.listed = all.filter(|shard| *shard != me).collect();
+        self.owners.extend(owners.runs().map(|(_, owner)| owner.shard));
         self.me = me;
     }
 
@@ -212,6 +216,12 @@ impl IncomingStreams {
     /// still names it, its messages are lost.
     pub(crate) fn on_succession(&mut self, shard: ShardId, succession: Succession) {
         let (from, last) = succession.from;
+        self.owners.insert(shard);
+        if self.owners.insert(from) && self.outage.lost.contains(&from) {
+            // Later messages wait until the next call of `run` has decided whether there is a gap.
+            self.merge.set_responsiveness(from, Responsiveness::Slow);
+            self.due_at = Some(Instant::ZERO);
+        }
         let is_known =
             self.removed.covers(from, last) || from == self.me || self.all.contains_key(&from);
         if !is_known && self.number > Some(0) {
@@ -292,7 +302,7 @@ impl IncomingStreams {
                 // recorded.
                 let is_cut_short =
                     stream.ends_at.is_some_and(|end| self.merge.confirmed_by_leader(*shard) < end);
-                self.merge.has_gap |= is_cut_short;
+                self.merge.has_gap |= is_cut_short && self.owners.contains(shard);
                 self.outage.lost.push(*shard);
                 let is_alive = stream.is_alive(now, timing);
                 self.outage.alive = self.outage.alive.or_else(|| is_alive.then_some(*shard));
@@ -360,7 +370,7 @@ impl IncomingStreams {
             let received = self.merge.received(*shard);
             let ends =
                 (is_complete || self.outage.lost.contains(shard)) && self.merge.remove(*shard);
-            self.merge.has_gap |= ends && !is_complete;
+            self.merge.has_gap |= ends && !is_complete && self.owners.contains(shard);
             self.removed.ended.extend(ends.then_some((*shard, received)));
             !ends
         });
@@ -531,6 +541,35 @@ mod tests {
                 &mut counts,
             );
             assert_eq!(incoming.merge.has_gap, has_gap);
+        }
+    }
+
+    #[test]
+    fn a_removed_shard_that_is_gone_leaves_a_gap_only_once_it_is_known_to_have_owned_slots() {
+        for runs_before in [1, 2] {
+            let mut counts = Subscriptions::default();
+            let mut incoming = IncomingStreams {
+                number: Some(counts.number()),
+                listed: [OTHER].into(),
+                next_id: ShardId(2),
+                ..IncomingStreams::default()
+            };
+            let mut run = |incoming: &mut IncomingStreams| {
+                let time = (Instant::ZERO, &Timing::DEFAULT);
+                incoming.run(time, &mut ShardLinks::default(), &mut counts);
+            };
+            run(&mut incoming);
+            incoming.listed.clear();
+            (0..runs_before).for_each(|_| run(&mut incoming));
+            assert!(!incoming.merge.has_gap);
+            let succession = Succession { from: (OTHER, Index(8)), at: Index(20) };
+            incoming.on_succession(ShardId::FIRST, succession);
+            let topic = data::messages::Topic::Channel;
+            let later = Message { topic, channel: b"c", payload: b"1" };
+            incoming.merge.on_message(ShardId::FIRST, later);
+            assert_eq!(incoming.merge.next(None), None);
+            run(&mut incoming);
+            assert!(incoming.merge.has_gap);
         }
     }
 
