@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 use serde_json::Value as Json;
 use tempfile::TempDir;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     backups::{address, json_of, path},
@@ -512,6 +513,30 @@ fn no_key_is_lost_if_the_archive_of_a_receiver_ends_during_a_move() {
     restore(&mut second, &archive, &["--shard", "1"]);
     wait_for_shards(&first, 2);
     check(&first, 0, &["DBSIZE = 500"]);
+}
+
+#[test]
+fn a_restored_shard_is_recognised_before_its_identity_file_records_the_shards() {
+    let (folder, archive) = new_archive();
+    let [mut first, mut second] = [(); 2].map(|()| Nodes::start_with(1, &["--archive", &archive]));
+    fill(&first, 0, 50);
+    add(&first, &second, 2);
+    [&mut first, &mut second].into_iter().for_each(lose_disks);
+    run(&["restore", &archive, "--shard", "0", "--data", &data(&first)]);
+    first.restart(0);
+    wait_for_log(first.process(0), "this node leads");
+    stop(&mut first, 0);
+    let identity =
+        files(folder.path(), &format!("localhost-{}-", first.ports[0]))[1].join("identity");
+    let text = fs::read_to_string(&identity).unwrap();
+    let lines = text.strip_prefix("quorate identity 6").unwrap().rsplit_once("checksum").unwrap().0;
+    let early = format!("quorate identity 4{lines}");
+    fs::write(identity, format!("{early}checksum {:016x}\n", xxh3_64(early.as_bytes()))).unwrap();
+    run(&["restore", &archive, "--shard", "1", "--data", &data(&second)]);
+    first.restart(0);
+    second.start_all();
+    wait_for_shards(&first, 2);
+    check(&first, 0, &["DBSIZE = 50"]);
 }
 
 #[test]

@@ -183,7 +183,7 @@ impl Cluster {
 
     /// Returns the last shard state.
     pub(super) fn shard_state(&self) -> Option<&ShardState> {
-        if self.copies.iter().any(|copy| copy.has_had_shards) {
+        if self.copies.iter().any(|copy| copy.may_have_shards) {
             self.read_newest().strong.shard_state()
         } else {
             None

@@ -32,7 +32,7 @@ pub(super) struct LogCopy {
     pub(super) identity: ClusterIdentity,
     /// As of the newest checkpoint.
     pub(super) parents: Parents,
-    pub(super) has_had_shards: bool,
+    pub(super) may_have_shards: bool,
     end: OnceCell<Result<Stamp, String>>,
 }
 
@@ -83,8 +83,10 @@ impl LogCopy {
                 found?.or_else(|| ClusterIdentity::from_bits(home.configuration.as_ref()?.formed))
             }
         };
-        let (has_had_shards, end) = (listing.has_had_shards(), OnceCell::new());
-        Ok(identity.map(|identity| Self { source, home, identity, parents, has_had_shards, end }))
+        // A restored checkpoint can reach the archive before its node has recorded the shards in the identity file.
+        let is_restored = listing.origins().last() == Some(&Origin::Checkpoint(Seq(1)));
+        let (may_have_shards, end) = (listing.has_had_shards() || is_restored, OnceCell::new());
+        Ok(identity.map(|identity| Self { source, home, identity, parents, may_have_shards, end }))
     }
 
     /// Returns the last position that is marked as committed, with the time of the last entry.
