@@ -354,6 +354,16 @@ named! {
         PromotesWithOldUsers => "promotes_with_old_users",
         /// A standby does not raise its versions above those of its source.
         StandbyKeepsVersions => "standby_keeps_versions",
+        /// Undo does not mark the keys that it restores as changed for the search indexes.
+        UndoSkipsIndexes => "undo_skips_indexes",
+        /// A search is answered before the changes that it saw are committed.
+        SearchesUncommitted => "searches_uncommitted",
+        /// A shard searches all its keys, not only the slots that it was asked for.
+        SearchesAllSlots => "searches_all_slots",
+        /// A search is answered from an index that is still being built.
+        SearchesPartialIndex => "searches_partial_index",
+        /// The contents of the search indexes survive the installation of a snapshot.
+        IndexSurvivesSnapshot => "index_survives_snapshot",
     }
 }
 
