@@ -63,7 +63,9 @@
 //! | crate | has | knows nothing of |
 //! |---|---|---|
 //! | [`base`] | time, randomness, slots, records, members, limits, buffers, RESP and text | everything below |
-//! | [`data`] | tables, changes and their undo, commands, users, Lua: Redis as a pure library | nodes, logs |
+//! | `store` | tables, changes, their undo, and snapshots | commands, the layouts of types |
+//! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
+//! | [`data`] | data types, commands, users, Lua: Redis as a pure library | nodes, logs |
 //! | `raft` | consensus: elections, replication, reads, leases, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, kept history, backups | commands, peers |
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |

@@ -2,7 +2,6 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | [`store`] | the tables in memory |
 //! | [`command`] | the table of commands, their arguments, and their effect on a key |
 //! | [`tx`] | requests in the strong databases: their changes, and their undo |
 //! | [`messages`] | Pub/Sub and keyspace notifications |
@@ -10,7 +9,6 @@
 //! | [`audit`] | the note on who has flushed a database |
 //! | [`lua`] | scripts |
 //! | [`crossings`] | the count of cross-slot requests, which a second shard would refuse |
-//! | [`rdb`] | Redis' RDB files, and the payloads of DUMP |
 //! | [`propagation`] | committed changes as the commands for a Redis replica |
 //! | [`export`] | the keys of the tables as an RDB file |
 //! | [`check`] | whether a history of commands is linearizable, for `quorate check` and the simulator |
@@ -27,6 +25,7 @@ pub mod export;
 pub mod lua;
 pub mod messages;
 pub mod propagation;
-pub mod rdb;
-pub mod store;
 pub mod tx;
+
+pub use rdb;
+pub use store;

@@ -12,11 +12,11 @@ pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("sim/src: Schedule", 5),
     ("sim/src: World", 25),
     ("src/data: Requests", 4),
-    ("src/data: Store", 4),
     ("src/data: Tx", 6),
     ("src/node: Node", 15),
     ("src/node: Shards", 6),
     ("src/raft: Raft", 5),
+    ("src/store: Store", 4),
 ];
 
 /// Crates whose top-level modules import each other, with the number of modules in such cycles.

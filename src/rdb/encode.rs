@@ -1,0 +1,254 @@
+//! Writes a value in the simplest encoding that Redis has for its type, without compression.
+//!
+//! Each part of a value has its own function, so that a value can also be written from the tables, part by part.
+
+use super::{
+    output::{Output, Size, number, string},
+    packed::Listpack,
+    streams::SAME_FIELDS,
+    value::{Group, Id, Stream, Value},
+};
+
+/// A listpack node of a stream ends at this many entries or bytes, which are Redis' defaults.
+const NODE_ENTRIES: usize = 100;
+const NODE_SIZE: usize = 4096;
+
+/// The family of servers that is going to read a value. They differ only in how they store the expiry times of fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Dialect {
+    #[default]
+    Redis,
+    Valkey,
+}
+
+/// How a value is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Encoding {
+    /// A hash in which a field expires, with the earliest time of a field.
+    ExpiringHash(Dialect, u64),
+    Hash,
+    List,
+    Set,
+    SortedSet,
+    Stream,
+    String,
+}
+
+impl Encoding {
+    /// Returns the encoding of a hash. `earliest_ms` is the earliest expiry time of a field, if any has one.
+    pub fn of_hash(dialect: Dialect, earliest_ms: Option<u64>) -> Self {
+        earliest_ms.map_or(Self::Hash, |earliest_ms| Self::ExpiringHash(dialect, earliest_ms))
+    }
+
+    pub const fn code(self) -> u8 {
+        match self {
+            Self::ExpiringHash(Dialect::Redis, _) => 24,
+            Self::ExpiringHash(Dialect::Valkey, _) => 22,
+            Self::Hash => 4,
+            Self::List => 1,
+            Self::Set => 2,
+            Self::SortedSet => 5,
+            Self::Stream => 21,
+            Self::String => 0,
+        }
+    }
+
+    /// Returns the oldest RDB version that is written for a value in this encoding.
+    pub const fn version(self) -> u16 {
+        match self {
+            Self::ExpiringHash(Dialect::Redis, _) => 12,
+            Self::ExpiringHash(Dialect::Valkey, _) => 80,
+            Self::Stream => 11,
+            Self::Hash | Self::List | Self::Set | Self::SortedSet | Self::String => 9,
+        }
+    }
+
+    /// Writes what precedes the elements of a collection. For a stream, `count` is the number of its nodes.
+    pub fn begin(self, count: usize, out: &mut impl Output) {
+        if let Self::ExpiringHash(Dialect::Redis, earliest_ms) = self {
+            out.put(&earliest_ms.to_le_bytes());
+        }
+        number(count as u64, out);
+    }
+
+    /// Writes a field of a hash.
+    pub fn field(self, pair: (&[u8], &[u8]), at_ms: Option<u64>, out: &mut impl Output) {
+        if let Self::ExpiringHash(Dialect::Redis, earliest_ms) = self {
+            number(at_ms.map_or(0, |at_ms| at_ms - earliest_ms + 1), out);
+        }
+        string(pair.0, out);
+        string(pair.1, out);
+        if let Self::ExpiringHash(Dialect::Valkey, _) = self {
+            out.put(&at_ms.unwrap_or(u64::MAX).to_le_bytes());
+        }
+    }
+}
+
+/// Appends the type code and the value. Returns the oldest RDB version that supports both.
+pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
+    let encoding = match value {
+        Value::Hash(_, expiries) => Encoding::of_hash(Dialect::Redis, expiries.earliest()),
+        Value::List(_) => Encoding::List,
+        Value::Set(_) => Encoding::Set,
+        Value::SortedSet(..) => Encoding::SortedSet,
+        Value::Stream(_) => Encoding::Stream,
+        Value::String(_) => Encoding::String,
+    };
+    out.push(encoding.code());
+    match value {
+        Value::Hash(all, expiries) => {
+            encoding.begin(value.count(), out);
+            let fields = all.pairs(0..all.len()).zip(expiries.iter());
+            fields.for_each(|(pair, at_ms)| encoding.field(pair, at_ms, out));
+        }
+        Value::List(all) | Value::Set(all) => {
+            encoding.begin(all.len(), out);
+            all.iter().for_each(|one| string(one, out));
+        }
+        Value::SortedSet(members, scores) => {
+            encoding.begin(members.len(), out);
+            members.iter().zip(scores).for_each(|(member, score)| scored(member, *score, out));
+        }
+        Value::Stream(all) => stream(all, out),
+        Value::String(value) => string(value, out),
+    }
+    encoding.version()
+}
+
+/// Writes a member of a sorted set.
+pub fn scored(member: &[u8], score: f64, out: &mut impl Output) {
+    string(member, out);
+    out.put(&score.to_le_bytes());
+}
+
+fn stream(stream: &Stream, out: &mut Vec<u8>) {
+    let Stream { entries, fields, last, deleted_max, added, groups } = stream;
+    let (mut nodes, mut rest) = (Vec::new(), &entries[..]);
+    while !rest.is_empty() {
+        let sizes = rest.iter().map(|(_, some)| fields.range(some.clone()).map(<[u8]>::len).sum());
+        nodes.extend(rest.split_off(..node_len(sizes)));
+    }
+    Encoding::Stream.begin(nodes.len(), out);
+    for entries in nodes {
+        node(entries.iter().map(|(id, some)| (*id, fields.pairs(some.clone()))), out);
+    }
+    let first = entries.first().map_or((0, 0), |(id, _)| *id);
+    summary((entries.len() as u64, *added), [*last, first, *deleted_max], out);
+    number(groups.len() as u64, out);
+    groups.iter().for_each(|one| whole_group(one, out));
+}
+
+/// Returns how many entries go into the next node of a stream, given the sizes of the remaining entries.
+pub fn node_len(sizes: impl Iterator<Item = usize>) -> usize {
+    let mut total = 0;
+    let has_room = |size: &usize| {
+        total += size;
+        total - size < NODE_SIZE
+    };
+    sizes.take(NODE_ENTRIES).take_while(has_room).count()
+}
+
+/// Writes a node of a stream. Each entry is an ID, and pairs of name and value.
+pub fn node<'a, F: Iterator<Item = (&'a [u8], &'a [u8])> + Clone>(
+    entries: impl ExactSizeIterator<Item = (Id, F)> + Clone,
+    out: &mut impl Output,
+) {
+    let Some((base, _)) = entries.clone().next() else { return };
+    string(&raw_id(base), out);
+    let mut size = Size(0);
+    let mut measured = Listpack::new(&mut size);
+    node_items(entries.clone(), &mut measured);
+    let mut pack = Listpack::begin(&measured, out);
+    node_items(entries, &mut pack);
+    pack.finish();
+}
+
+fn node_items<'a, F: Iterator<Item = (&'a [u8], &'a [u8])> + Clone>(
+    entries: impl ExactSizeIterator<Item = (Id, F)> + Clone,
+    pack: &mut Listpack<'_, impl Output>,
+) {
+    let Some((base, first)) = entries.clone().next() else { return };
+    let (names, shared) =
+        (|fields: &F| fields.clone().map(|(name, _)| name), first.clone().count());
+    [entries.len(), 0, shared].into_iter().for_each(|count| pack.integer(count as i64));
+    names(&first).for_each(|name| pack.string(name));
+    pack.integer(0);
+    for (id, fields) in entries {
+        let is_same = names(&fields).eq(names(&first));
+        pack.integer(if is_same { SAME_FIELDS } else { 0 });
+        pack.integer(id.0.wrapping_sub(base.0) as i64);
+        pack.integer(id.1.wrapping_sub(base.1) as i64);
+        if is_same {
+            fields.for_each(|(_, value)| pack.string(value));
+            pack.integer(shared as i64 + 3);
+        } else {
+            let count = fields.clone().count() as i64;
+            pack.integer(count);
+            fields.flat_map(<[_; 2]>::from).for_each(|one| pack.string(one));
+            pack.integer(2 * count + 4);
+        }
+    }
+}
+
+/// Writes what follows the nodes of a stream. `ids` are its last ID, its first one, and the highest deleted one. The
+/// number of groups comes next.
+pub fn summary((len, added): (u64, u64), ids: [Id; 3], out: &mut impl Output) {
+    number(len, out);
+    ids.into_iter().for_each(|one| id(one, out));
+    number(added, out);
+}
+
+fn whole_group(Group { name, last, read, consumers, pending: all }: &Group, out: &mut Vec<u8>) {
+    group(name, (*last, *read), all.len(), out);
+    let mut owned = vec![Vec::new(); consumers.len()];
+    for one in all {
+        pending(one.id, (one.delivered_ms, one.deliveries), out);
+        owned.get_mut(one.consumer).into_iter().for_each(|ids| ids.push(raw_id(one.id)));
+    }
+    number(consumers.len() as u64, out);
+    for (one, ids) in consumers.iter().zip(owned) {
+        consumer(&one.name, (one.seen_ms, one.active_ms), ids.len(), out);
+        out.put(ids.as_flattened());
+    }
+}
+
+/// Writes the start of a group. Its pending entries come next, and then the number of its consumers.
+pub fn group(
+    name: &[u8],
+    (last, read): (Id, Option<u64>),
+    pending_count: usize,
+    out: &mut impl Output,
+) {
+    string(name, out);
+    id(last, out);
+    number(read.unwrap_or(u64::MAX), out);
+    number(pending_count as u64, out);
+}
+
+pub fn pending(id: Id, (delivered_ms, deliveries): (u64, u64), out: &mut impl Output) {
+    out.put(&raw_id(id));
+    out.put(&delivered_ms.to_le_bytes());
+    number(deliveries, out);
+}
+
+/// Writes the start of a consumer. The [raw IDs](raw_id) of its pending entries come next.
+pub fn consumer(
+    name: &[u8],
+    (seen_ms, active_ms): (u64, Option<u64>),
+    pending_count: usize,
+    out: &mut impl Output,
+) {
+    string(name, out);
+    out.put(&seen_ms.to_le_bytes());
+    out.put(&active_ms.unwrap_or(u64::MAX).to_le_bytes());
+    number(pending_count as u64, out);
+}
+
+fn id((ms, within): Id, out: &mut impl Output) {
+    number(ms, out);
+    number(within, out);
+}
+
+pub fn raw_id((ms, within): Id) -> [u8; 16] {
+    (u128::from(ms) << 64 | u128::from(within)).to_be_bytes()
+}

@@ -1,0 +1,219 @@
+//! The encoding of the value of a collection's record.
+//!
+//! ```text
+//!   kind u8       bits 0-2 the type, bit 5 has a deadline, bit 6 seeded, bit 7 tree
+//!   seed u64      only if seeded
+//!   deadline u64  only if it has one
+//!   a pack of the elements; or for a tree its number in its database u32, and its size u64
+//! ```
+//! Trees are local to a node. A change or a snapshot never contains a tree: it contains a pack, followed by edits that
+//! make it grow.
+
+use std::num::NonZeroU64;
+
+use smallvec::SmallVec;
+
+use crate::sequence::{Pack, Sequence};
+use base::record::{Record, fields::Fields};
+
+/// Maximum size in bytes of the elements that a record holds inline. Each change copies them, once for the record and
+/// once for its undo.
+pub(super) const PACKED_SIZE_MAX: usize = 1536;
+const HAS_DEADLINE: u8 = 1 << 5;
+const SEEDED: u8 = 1 << 6;
+const TREE: u8 = 1 << 7;
+
+/// The type of a collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    List = 1,
+    Hash = 2,
+    Set = 3,
+    SortedSet = 4,
+    Stream = 5,
+}
+
+/// The properties of a collection that no edit changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct CollectionHeader {
+    pub kind: Kind,
+    /// The hash seed of a collection that is ordered by hashes. The leader chooses it at random, so it is secret and
+    /// the same on all members.
+    pub seed: Option<u64>,
+    /// Set for a hash with expiring fields, in Unix milliseconds. A stored field with an earlier expiry time has
+    /// expired, whatever the clock says. When the clock reaches the deadline, the leader removes the fields that are
+    /// due and logs a later one ([`Change::Deadline`](super::Change::Deadline)).
+    pub deadline: Option<NonZeroU64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Collection<'a> {
+    pub head: CollectionHeader,
+    pub elements: Sequence<'a>,
+}
+
+/// Where a collection's elements are stored: inline in its record, or in a tree of its database.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Storage<'a> {
+    Packed(&'a [u8]),
+    Tree { number: usize, size: u64 },
+}
+
+impl Kind {
+    const ALL: [Self; 5] = [Self::List, Self::Hash, Self::Set, Self::SortedSet, Self::Stream];
+
+    /// Returns the type of a record's collection, or `None` for a string.
+    #[inline]
+    #[must_use]
+    pub fn of(record: &Record<'_>) -> Option<Self> {
+        CollectionHeader::of(record).map(|(head, _)| head.kind)
+    }
+
+    /// Returns the name that TYPE replies with. `None` stands for a string.
+    #[must_use]
+    pub const fn name(kind: Option<Self>) -> &'static str {
+        match kind {
+            None => "string",
+            Some(Self::Hash) => "hash",
+            Some(Self::List) => "list",
+            Some(Self::Set) => "set",
+            Some(Self::SortedSet) => "zset",
+            Some(Self::Stream) => "stream",
+        }
+    }
+}
+
+impl<'a> Collection<'a> {
+    /// Returns the collection of a record that holds its elements inline, as that of a change does.
+    #[must_use]
+    pub fn packed(record: &Record<'a>) -> Option<Self> {
+        let (head, Storage::Packed(pack)) = CollectionHeader::of(record)? else { return None };
+        Some(Self { head, elements: Sequence::Packed(Pack::of(pack)) })
+    }
+}
+
+impl CollectionHeader {
+    /// Returns a head without a seed.
+    #[must_use]
+    pub const fn plain(kind: Kind) -> Self {
+        Self { kind, seed: None, deadline: None }
+    }
+
+    /// Decodes the value of a collection's record. Returns `None` for a string.
+    #[inline(always)]
+    pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Storage<'a>)> {
+        let mut fields = Fields::of(record.value.filter(|_| record.is_collection)?);
+        let first = fields.u8()?;
+        let number = first & !(HAS_DEADLINE | SEEDED | TREE);
+        let kind = *Kind::ALL.get(usize::from(number).checked_sub(1)?)?;
+        let seed = if first & SEEDED == 0 { None } else { Some(fields.u64()?) };
+        let deadline =
+            if first & HAS_DEADLINE == 0 { None } else { Some(NonZeroU64::new(fields.u64()?)?) };
+        let storage = match first & TREE {
+            0 => Storage::Packed(fields.rest()?),
+            _ => Storage::Tree { number: fields.u32()? as usize, size: fields.u64()? },
+        };
+        Some((Self { kind, seed, deadline }, storage))
+    }
+
+    /// Encodes the value of a collection's record into `out`. Callers choose `N` large enough to hold it.
+    #[inline]
+    pub(super) fn value<const N: usize>(self, storage: Storage<'_>, out: &mut SmallVec<[u8; N]>)
+    where
+        [u8; N]: smallvec::Array<Item = u8>,
+    {
+        let flags = self.deadline.map_or(0, |_| HAS_DEADLINE)
+            | self.seed.map_or(0, |_| SEEDED)
+            | if matches!(storage, Storage::Tree { .. }) { TREE } else { 0 };
+        out.push(self.kind as u8 | flags);
+        if let Some(seed) = self.seed {
+            out.extend_from_slice(&seed.to_le_bytes());
+        }
+        if let Some(deadline) = self.deadline {
+            out.extend_from_slice(&deadline.get().to_le_bytes());
+        }
+        match storage {
+            Storage::Packed(pack) => out.extend_from_slice(pack),
+            Storage::Tree { number, size } => {
+                out.extend_from_slice(&(number as u32).to_le_bytes());
+                out.extend_from_slice(&size.to_le_bytes());
+            }
+        }
+    }
+}
+
+/// Updates the size field in the encoded record of a tree.
+#[inline(always)]
+pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
+    *record.last_chunk_mut().expect("it stands for a tree") = size.to_le_bytes();
+}
+
+/// Whether a record from outside this node is a string or a valid packed collection.
+#[inline]
+pub(super) fn is_portable(record: &Record<'_>) -> bool {
+    let is_valid = |(head, storage): (CollectionHeader, _)| match storage {
+        Storage::Packed(pack) => {
+            (head.kind == Kind::Hash || head.deadline.is_none())
+                && pack.len() <= PACKED_SIZE_MAX
+                && Pack::is_valid(pack)
+        }
+        Storage::Tree { .. } => false,
+    };
+    record.value.is_some()
+        && (!record.is_collection || CollectionHeader::of(record).is_some_and(is_valid))
+}
+
+/// Whether a record is a collection without elements, which is what the first change of a large collection stores.
+#[must_use]
+pub fn is_empty_collection(record: &Record<'_>) -> bool {
+    matches!(CollectionHeader::of(record), Some((_, Storage::Packed([]))))
+}
+
+/// Whether a record is a hash with expiring fields.
+#[inline(always)]
+#[must_use]
+pub fn has_deadline(record: &Record<'_>) -> bool {
+    record.is_collection && matches!(record.value, Some([first, ..]) if first & HAS_DEADLINE != 0)
+}
+
+#[inline(always)]
+pub(super) fn is_stream(record: &Record<'_>) -> bool {
+    record.is_collection
+        && matches!(record.value, Some([first, ..]) if first & !TREE == Kind::Stream as u8)
+}
+
+/// Returns the [deadline](CollectionHeader::deadline) of a record, if it has one.
+#[inline(always)]
+pub fn deadline_of(record: &Record<'_>) -> Option<u64> {
+    #[cold]
+    fn decode(value: &[u8]) -> Option<u64> {
+        let mut fields = Fields::of(value);
+        if fields.u8()? & SEEDED != 0 {
+            fields.u64()?;
+        }
+        fields.u64()
+    }
+    if has_deadline(record) { decode(record.value?) } else { None }
+}
+
+/// Returns the number of the tree that a record refers to, if any.
+#[inline(always)]
+pub(super) fn tree_of(record: &Record<'_>) -> Option<usize> {
+    if let Some((_, Storage::Tree { number, .. })) = CollectionHeader::of(record) {
+        Some(number)
+    } else {
+        None
+    }
+}
+
+/// Returns the size in bytes of a record, including its tree.
+#[inline(always)]
+#[must_use]
+pub fn stored_size(record: &Record<'_>) -> u64 {
+    let tree = if let Some((_, Storage::Tree { size, .. })) = CollectionHeader::of(record) {
+        size
+    } else {
+        0
+    };
+    record.encoded_size() as u64 + tree
+}

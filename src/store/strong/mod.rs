@@ -1,0 +1,71 @@
+//! The keys of the sixteen strong databases.
+//!
+//! Keys are modified only by [changes](Change), a small closed set of operations that are all that is logged and
+//! replicated. So neither followers nor the log replay at startup need to know any command. There are no tombstones,
+//! because all members apply the same changes in the same order.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `change` | the changes, and their encoding |
+//! | `note_kind` | the numbers of all kinds of notes |
+//! | `collection` | the record of a key that is not a string |
+//! | `database` | the records of one database |
+//! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
+//! | `quiet` | the edits of streams that WATCH must not see |
+//! | `estimates` | the latest results of PFCOUNT |
+//! | `expiry` | where in the tables keys are about to expire |
+//! | `following` | the source that the shard follows, and its positions |
+//! | `libraries` | the libraries of FUNCTION LOAD |
+//! | `users` | the ACL users |
+//! | `patch` | an in-place change of a part of a record |
+//! | `undo` | how to roll back the changes that are not committed |
+//! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
+//! | `unfold` | a large collection as changes of bounded size |
+//! | `whole` | a key with all that it holds |
+//! | `tables` | all of these together |
+
+mod change;
+mod collection;
+mod database;
+mod deletions;
+mod estimates;
+mod expiry;
+mod following;
+mod large;
+mod libraries;
+mod note_kind;
+mod patch;
+mod quiet;
+mod saved;
+mod snapshot;
+mod tables;
+mod undo;
+mod unfold;
+mod users;
+mod whole;
+
+pub use change::{Base, Change, Copied, StrongDb};
+pub use collection::deadline_of;
+pub use collection::{
+    Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, stored_size,
+};
+pub use database::{Counts, Found};
+pub use following::{
+    Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX,
+    STREAMS_MAX,
+};
+pub use large::LargeChange;
+pub use libraries::{
+    LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,
+};
+pub use note_kind::NoteKind;
+pub use snapshot::SnapshotId;
+pub use tables::EditTarget;
+pub use tables::{Prefetched, Savepoint, Tables, Watch};
+pub use users::LoggedUsers;
+pub use whole::{SharedKey, WholeKey};
+
+#[cfg(test)]
+mod large_tests;
+#[cfg(test)]
+mod tests;

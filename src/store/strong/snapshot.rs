@@ -1,0 +1,403 @@
+//! A `Snapshot` shows all keys as they were at one version, taken without a fork and without a pause.
+//!
+//! Its reader goes through the tables in slices, and skips records that are newer than the snapshot. The first change
+//! to a key that the reader has not reached saves the old record in the snapshot. The tree of a large collection is
+//! cloned when the reader or a change reaches it, and is emitted over several slices.
+//!
+//! Each key is emitted once. The reader takes the keys of a slot in the order of their fingerprints, so whether it has
+//! reached a key is known from the key alone, however the table is rebuilt meanwhile.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use slab::Slab;
+
+use super::{
+    change::{Change, StrongDb},
+    collection::tree_of,
+    database::{Counts, Database, Found},
+    following::Following,
+    large::{LargeChange, PendingLargeChanges},
+    libraries::{Libraries, Library},
+    saved::SavedRecords,
+    undo::VersionedShardState,
+    unfold::Unfolding,
+    users::{LoggedUsers, UnreadUsers},
+    whole::{SharedKey, SharedValue, WholeKey},
+};
+use crate::{key::Key, large::Large, sequence::Pruned, table::fingerprint};
+use base::{
+    probe::{Mutant, planted},
+    record::{Record, Version},
+    shards::Slots,
+};
+
+/// The reader advances in the tables only while fewer than this many trees are waiting to be emitted.
+const TREES_MAX: usize = 16;
+/// The cost of looking at a group of buckets, in the budget of a slice.
+const GROUP_COST: usize = 16;
+/// The cost of listing a key besides the size of its name, in the same budget.
+const LISTED_COST: usize = 48;
+/// The bytes that a name in `Snapshot::ignored` takes besides its own.
+const NAME_COST: usize = 48;
+
+/// Identifies a snapshot that is being read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct SnapshotId(pub(super) usize);
+
+#[derive(Clone, Debug)]
+pub(super) struct Snapshot {
+    version: Version,
+    /// For each database number, the index of the `Database` that it mapped to when the snapshot started. A flush or
+    /// swap does not change these.
+    pub(super) slab_keys: [usize; StrongDb::STORED_COUNT],
+    /// The statistics of each database when the snapshot started.
+    pub(super) counts: [Counts; StrongDb::COUNT],
+    /// The index after that of the last database whose keys the snapshot contains.
+    db_end: usize,
+    /// The slots whose keys the snapshot contains.
+    slots: Slots,
+    /// The shard state, until it is emitted, which happens before all keys.
+    shard_state: Option<VersionedShardState>,
+    /// The following state, until it is emitted with the shard state.
+    following: Following,
+    users: UnreadUsers,
+    /// The libraries that are not emitted yet. They follow the shard state, and precede all keys.
+    pub(super) libraries: VecDeque<Arc<Library>>,
+    /// The stamp of the libraries, until it is emitted after them. `None` if no library was ever stored.
+    stamp: Option<Version>,
+    /// The reader's position, as (database, slot, fingerprint).
+    at: (usize, u32, u64),
+    /// By database, the keys whose records are no newer than the snapshot, but were stored after its start, by an undo
+    /// or a slot move. What such a key held at the start has been saved. `ignored_size` is the memory of the names.
+    ignored: [BTreeSet<Box<[u8]>>; StrongDb::STORED_COUNT],
+    ignored_size: usize,
+    /// The small records that were saved before a change.
+    saved: SavedRecords,
+    /// The large records that were saved before a change, shared rather than copied. `kept_size` is the sum of their
+    /// sizes.
+    kept: VecDeque<(StrongDb, Large)>,
+    kept_size: usize,
+    /// Trees that are waiting to be emitted, because the reader has reached them or they were saved before a change.
+    pub(super) trees: VecDeque<Unfolding>,
+    pub(super) aside: PendingLargeChanges,
+}
+
+impl Snapshot {
+    pub(super) fn new(
+        version: Version,
+        (slab_keys, databases): ([usize; StrongDb::STORED_COUNT], &Slab<Database>),
+        shard_state: Option<VersionedShardState>,
+        libraries: &Libraries,
+        following: Following,
+        users: &LoggedUsers,
+    ) -> Self {
+        let is_kept = |_: &&Arc<Library>| !planted(Mutant::SnapshotOmitsLibraries);
+        let counts = |index: usize| databases[slab_keys[index]].counts;
+        let has_staged = StrongDb::all().any(|db| counts(db.staging().index()).keys > 0);
+        Self {
+            version,
+            slab_keys,
+            counts: std::array::from_fn(counts),
+            db_end: if has_staged { StrongDb::STORED_COUNT } else { StrongDb::COUNT },
+            slots: 0..u32::MAX,
+            shard_state,
+            following,
+            users: UnreadUsers::new(users),
+            libraries: libraries.iter().filter(is_kept).cloned().collect(),
+            stamp: Some(libraries.stamp).filter(|stamp| *stamp != Version::NONE),
+            at: (0, 0, 0),
+            ignored: Default::default(),
+            ignored_size: 0,
+            saved: SavedRecords::default(),
+            kept: VecDeque::new(),
+            kept_size: 0,
+            trees: VecDeque::new(),
+            aside: PendingLargeChanges::nothing(),
+        }
+    }
+
+    /// Restricts the snapshot to the keys of `slots`, drops its following state, staged keys and users, and removes
+    /// and returns its shard state. Must be called before anything is read or changed.
+    pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedShardState> {
+        (self.at.1, self.slots) = (slots.start, slots);
+        self.following = Following::default();
+        self.users = UnreadUsers::default();
+        self.omit_staged();
+        self.shard_state.take()
+    }
+
+    pub(super) const fn omit_staged(&mut self) {
+        self.db_end = StrongDb::COUNT;
+    }
+
+    /// Restricts the snapshot to the keys of `db`. Must be called before anything is read or changed.
+    pub(super) const fn narrow_to(&mut self, db: StrongDb) {
+        (self.at.0, self.db_end) = (db.index(), db.index() + 1);
+    }
+
+    pub(super) fn omit_libraries(&mut self) {
+        (self.libraries, self.stamp) = (VecDeque::new(), None);
+    }
+
+    pub(super) const fn memory(&self) -> usize {
+        self.saved.memory() + self.kept_size + self.ignored_size
+    }
+
+    /// Returns the database of a key that the reader has yet to reach, or `None` for any other key.
+    fn ahead(&self, slab_key: usize, key: Key<'_>) -> Option<StrongDb> {
+        let db = StrongDb::all_stored().find(|db| self.slab_keys[db.index()] == slab_key)?;
+        let position = (db.index(), key.slot.0, fingerprint(key.hash()));
+        let is_contained = db.index() < self.db_end && self.slots.contains(&key.slot.0);
+        (is_contained && position >= self.at).then_some(db)
+    }
+
+    /// Whether a record has been in the tables since the snapshot started.
+    #[inline]
+    fn is_original(&self, db: StrongDb, record: &Record<'_>) -> bool {
+        record.version <= self.version && !self.ignored[db.index()].contains(record.key)
+    }
+
+    /// Saves a record that is about to change, if the snapshot still needs it.
+    pub(super) fn on_change(
+        &mut self,
+        (slab_key, key): (usize, Key<'_>),
+        database: &Database,
+        found: Found,
+    ) {
+        let current = database.encoded(found);
+        if let Some(db) = self.ahead(slab_key, key)
+            && self.is_original(db, &current.record())
+            && !self.share(db, database, found)
+        {
+            self.saved.push(db, current.bytes());
+        }
+    }
+
+    /// Notes that a key is getting a record with this version. Its previous record must have gone to
+    /// [`Snapshot::on_change`].
+    pub(super) fn on_store(&mut self, (slab_key, key): (usize, Key<'_>), version: Version) {
+        if version <= self.version
+            && let Some(db) = self.ahead(slab_key, key)
+            && self.ignored[db.index()].insert(key.bytes.into())
+        {
+            self.ignored_size += NAME_COST + key.bytes.len();
+        }
+    }
+
+    /// Queues a tree or a large string without copying it. Returns false for any other record.
+    fn share(&mut self, db: StrongDb, database: &Database, found: Found) -> bool {
+        let record = database.encoded(found).record();
+        if let Some(number) = tree_of(&record) {
+            self.trees.push_back(Unfolding::new(db, &record, database.trees[number].clone()));
+        } else if let Some(large) = database.large(found) {
+            self.kept.push_back((db, large.clone()));
+            self.kept_size += large.bytes().len();
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// Emits about `budget` bytes of libraries. Returns whether all have been emitted with budget to spare.
+    fn read_libraries(&mut self, mut budget: usize, mut show: impl FnMut(Change<'_>)) -> bool {
+        let (version, stamp) = (self.version, self.stamp.unwrap_or(Version::NONE));
+        while let Some(library) = self.libraries.pop_front() {
+            let (name, bytes) = (&library.name, &library.encode());
+            show(Change::Library { version, stamp, name, bytes });
+            budget = budget.saturating_sub(bytes.len());
+            if budget == 0 {
+                return false;
+            }
+        }
+        if self.stamp.take().is_some() {
+            show(Change::Library { version, stamp, name: &[], bytes: &[] });
+        }
+        true
+    }
+
+    /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
+    /// size.
+    fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
+        let mut taken = self.saved.take(budget, |db, record| {
+            show(Change::Put { db, record });
+            2 + record.encoded_size()
+        });
+        while taken < budget
+            && let Some((db, large)) = self.kept.pop_front()
+        {
+            taken += large.bytes().len();
+            self.kept_size -= large.bytes().len();
+            if self.aside.wants(&large.record()) {
+                self.aside.changes.push_back(LargeChange::putting(db, &large));
+            } else {
+                show(Change::Put { db, record: large.record() });
+            }
+        }
+        taken
+    }
+
+    /// Passes records to `show` until `budget` is used up. A record costs its size in bytes, and each occupied slot
+    /// costs a little too. Returns whether all records have been emitted.
+    pub(super) fn read(
+        &mut self,
+        (databases, pruned): (&mut Slab<Database>, &mut Pruned),
+        mut budget: usize,
+        mut show: impl FnMut(Change<'_>),
+    ) -> bool {
+        if let Some((version, shard_state)) = self.shard_state.take() {
+            show(Change::ShardState { version, bytes: &shard_state.encode() });
+        }
+        for (stream, value) in std::mem::take(&mut self.following).entries() {
+            show(Change::Following { version: self.version, stream, value });
+        }
+        if !self.users.read(budget, &mut show) || !self.read_libraries(budget, &mut show) {
+            return false;
+        }
+        let mut taken = self.read_replaced(budget, &mut show);
+        while taken < budget
+            && let Some(first) = self.trees.front_mut()
+        {
+            if !first.is_done() {
+                taken += first.step(budget - taken, &mut self.aside, &mut show);
+                if !first.is_done() {
+                    continue;
+                }
+            }
+            let database = &mut databases[self.slab_keys[first.record().0.index()]];
+            if let Some(cost) = first.unshare(&mut database.trees) {
+                taken += cost;
+            } else if let Some(done) = self.trees.pop_front() {
+                pruned.add(done.tree);
+            }
+        }
+        // The tables get a share of the budget too, or writers could keep the reader from ever finishing.
+        budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
+        self.scan(databases, budget, |snapshot, db, database, found| {
+            let record = database.encoded(found).record();
+            if tree_of(&record).is_some() {
+                snapshot.share(db, database, found);
+            } else if snapshot.aside.wants(&record) {
+                snapshot.aside.add_record(db, record, database.large(found));
+            } else {
+                show(Change::Put { db, record });
+            }
+            Some(record.encoded_size())
+        });
+        self.is_read()
+    }
+
+    /// Like [`Snapshot::read`], but emits only records, whose values cost nothing.
+    pub(super) fn list(
+        &mut self,
+        (databases, pruned): (&Slab<Database>, &mut Pruned),
+        budget: usize,
+        mut show: impl FnMut(StrongDb, Record<'_>),
+    ) -> bool {
+        let mut show = |db, record: Record<'_>| {
+            show(db, record);
+            LISTED_COST + record.key.len()
+        };
+        let mut taken = self.saved.take(budget, &mut show);
+        while taken < budget
+            && let Some(SharedKey(shared)) = self.take_shared()
+        {
+            match shared {
+                SharedValue::String(db, large) => taken += show(db, large.record()),
+                SharedValue::Tree(unfolding) => {
+                    let (db, record) = unfolding.record();
+                    taken += show(db, record);
+                    pruned.add(unfolding.tree);
+                }
+            }
+        }
+        let left = budget.saturating_sub(taken).max(budget.div_ceil(2));
+        self.scan(databases, left, |_, db, database, found| {
+            Some(show(db, database.encoded(found).record()))
+        });
+        self.is_read()
+    }
+
+    /// Passes small keys to `show`, which returns the cost of each, until `budget` is used up. Returns how much of it
+    /// was used. Stops at a large key, which [`Snapshot::take_shared`] then returns.
+    pub(super) fn read_keys(
+        &mut self,
+        databases: &Slab<Database>,
+        budget: usize,
+        mut show: impl FnMut(WholeKey<'_>) -> usize,
+    ) -> usize {
+        let taken = self.saved.take(budget, |db, record| show(WholeKey::inline(db, record)));
+        let left = budget.saturating_sub(taken);
+        let scanned = self.scan(databases, left, |snapshot, db, database, found| {
+            let is_small = !snapshot.share(db, database, found);
+            is_small.then(|| show(WholeKey::inline(db, database.encoded(found).record())))
+        });
+        taken + scanned
+    }
+
+    /// Removes a large key that the reader has reached, or that was saved before a change.
+    pub(super) fn take_shared(&mut self) -> Option<SharedKey> {
+        if let Some((db, large)) = self.kept.pop_front() {
+            self.kept_size -= large.bytes().len();
+            return Some(SharedKey(SharedValue::String(db, large)));
+        }
+        self.trees.pop_front().map(|tree| SharedKey(SharedValue::Tree(tree)))
+    }
+
+    /// Whether all keys have been emitted.
+    pub(super) fn is_read(&self) -> bool {
+        self.at.0 == self.db_end
+            && self.saved.is_empty()
+            && self.kept.is_empty()
+            && self.trees.is_empty()
+    }
+
+    /// Advances the reader, and passes the records of the snapshot to `visit`, until `budget` is used up. `visit`
+    /// returns the cost of a record, or `None` to stop. Returns how much of the budget was used.
+    fn scan(
+        &mut self,
+        databases: &Slab<Database>,
+        budget: usize,
+        mut visit: impl FnMut(&mut Self, StrongDb, &Database, Found) -> Option<usize>,
+    ) -> usize {
+        let (mut taken, mut is_stopped, mut records) = (0, false, Vec::new());
+        while taken < budget
+            && !is_stopped
+            && self.trees.len() < TREES_MAX
+            && self.at.0 < self.db_end
+            && let Some(db) = StrongDb::stored(self.at.0 as u8)
+        {
+            let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
+            let (mut next, mut last) = (database.ordered((slot, self.at.2), &mut records), None);
+            taken += GROUP_COST;
+            for (fingerprint, found) in records.drain(..) {
+                // The position can't lie between two keys with the same fingerprint.
+                if (is_stopped || taken >= budget) && last.is_some_and(|last| last < fingerprint) {
+                    next = Some(fingerprint);
+                    break;
+                }
+                let current = database.encoded(found);
+                let is_wanted = self.is_original(db, &current.record())
+                    || (planted(Mutant::SnapshotSeesEdits) && tree_of(&current.record()).is_some());
+                let cost = if is_wanted {
+                    visit(self, db, database, found)
+                } else {
+                    Some(current.bytes().len())
+                };
+                taken += cost.unwrap_or(0);
+                is_stopped |= cost.is_none();
+                last = Some(fingerprint);
+            }
+            self.at = match next {
+                Some(next) => (self.at.0, slot, next),
+                None => match database.occupancy.next(slot + 1) {
+                    Some(slot) if slot < self.slots.end => (self.at.0, slot, 0),
+                    _ => (self.at.0 + 1, self.slots.start, 0),
+                },
+            };
+        }
+        taken
+    }
+}
