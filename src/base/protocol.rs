@@ -19,6 +19,8 @@ pub enum Feature {
     Interrupts,
     /// Changes of ACL users are in the Raft log.
     LoggedUsers,
+    /// JSON, Bloom filters and search, which Redis has in modules.
+    Modules,
     /// FOLLOW has staging databases, a mark, conditions and the time of the copy.
     Staging,
 }
@@ -30,6 +32,7 @@ impl Feature {
             Self::DiskSpace => Protocol(20),
             Self::Interrupts => Protocol(20),
             Self::LoggedUsers => Protocol(20),
+            Self::Modules => Protocol(20),
             Self::Staging => Protocol(20),
         }
     }

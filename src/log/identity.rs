@@ -33,8 +33,9 @@
 //! - The format is 4, with or without `configuration`, once the log has Raft records, 5 once it has had a collection,
 //!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
 //!   It is 8 once the log has had a hash with expiring fields, a library of functions or a following state, 9 once it
-//!   has had ACL users, and 10 once the following state has had staging databases, a mark or a time. From format 7 on,
-//!   a line `shards yes` after the history says that the cluster was given a shard.
+//!   has had ACL users, 10 once the following state has had staging databases, a mark or a time, and 11 once it has had
+//!   JSON, a Bloom filter or a search index. From format 7 on, a line `shards yes` after the history says that the
+//!   cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -92,10 +93,15 @@ pub enum Format {
         /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
+    /// JSON documents, Bloom filters or search indexes.
+    Modules {
+        /// Whether the directory also has shard state, as in [`Format::Shards`].
+        has_shards: bool,
+    },
 }
 
 impl Format {
-    const NEWEST: u16 = 10;
+    const NEWEST: u16 = 11;
 
     const fn number(self) -> u16 {
         match self {
@@ -105,7 +111,8 @@ impl Format {
             Self::Pieces { .. } => 7,
             Self::FieldExpiryOrLibraries { .. } => 8,
             Self::Users { .. } => 9,
-            Self::Staging { .. } => Self::NEWEST,
+            Self::Staging { .. } => 10,
+            Self::Modules { .. } => Self::NEWEST,
         }
     }
 
@@ -118,7 +125,8 @@ impl Format {
             Self::Pieces { has_shards }
             | Self::FieldExpiryOrLibraries { has_shards }
             | Self::Users { has_shards }
-            | Self::Staging { has_shards } => has_shards,
+            | Self::Staging { has_shards }
+            | Self::Modules { has_shards } => has_shards,
         }
     }
 
@@ -131,6 +139,7 @@ impl Format {
             Self::FieldExpiryOrLibraries { .. } => Self::FieldExpiryOrLibraries { has_shards },
             Self::Users { .. } => Self::Users { has_shards },
             Self::Staging { .. } => Self::Staging { has_shards },
+            Self::Modules { .. } => Self::Modules { has_shards },
             newer => newer,
         }
     }
@@ -439,6 +448,7 @@ impl Identity {
                 Format::FieldExpiryOrLibraries { has_shards },
                 Format::Users { has_shards },
                 Format::Staging { has_shards },
+                Format::Modules { has_shards },
             ];
             Some(Self {
                 home,

@@ -11,6 +11,7 @@ use client::{
     BUSY_TIMEOUT, ConnectOptions, Connection, Info, Remote, Target, Value, append_request,
 };
 use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
+use data::store::strong::Kind;
 use tool::{
     Failure,
     output::{display_key, now_ms},
@@ -24,8 +25,6 @@ const SCAN_COUNT: &[u8] = b"1000";
 const FETCH_SIZE: usize = 1024 * 1024;
 /// The assumed size of a value, if the server does not report it.
 const GUESSED_SIZE: usize = 16 * 1024;
-/// The types that quorate supports besides strings.
-const COLLECTIONS: [&str; 5] = ["hash", "list", "set", "stream", "zset"];
 /// Maximum number of collections that are requested at once. The server does not report their sizes.
 const DUMPS_MAX: usize = 32;
 /// The fields of INFO that are 1 while a server is loading a file or a snapshot from its primary.
@@ -208,7 +207,7 @@ impl Server {
                 ("string", Value::Integer(_)) => visit(self.key(name, None, Err(Unfit::TooLarge)))?,
                 ("string", other) if is_wrong_type(other) => wanted.strings.push((name, 0)),
                 ("string", other) => return Err(self.unexpected(other)),
-                (kind, _) if self.has_dumps && COLLECTIONS.contains(&kind) => {
+                (kind, _) if self.has_dumps && Kind::named(kind.as_bytes()).is_some() => {
                     wanted.collections.push(name)
                 }
                 (kind, _) => visit(ScanResult::Other(name, kind))?,

@@ -14,6 +14,7 @@ use super::{
     decoder::{Decoder, Unfit},
     input::Input,
     layout::{SkippedPart, skip},
+    module::{ModuleField, ModuleValue},
     packed::{Item, Packing},
     streams,
     value::{Expiries, Strings, Value},
@@ -38,7 +39,10 @@ pub(super) fn value<R: BufRead>(
         2 => Value::Set(plain(from, 1)?),
         3 | 5 => plain_sorted_set(from, code == 5)?,
         4 => Value::Hash(plain(from, 2)?, Expiries::default()),
-        7 => return skipped(from, "module", &[SkippedPart::Numbers(1), SkippedPart::Module]),
+        7 => match ModuleValue::with_id(from.input.number()?) {
+            Some(empty) => module_value(from, empty)?,
+            None => return skipped(from, "module", &[SkippedPart::Module]),
+        },
         9 => Value::Hash(packed(from, Packing::Zipmap, 2)?, Expiries::default()),
         10 => Value::List(packed(from, Packing::Ziplist, 1)?),
         11 => Value::Set(packed(from, Packing::Intset, 1)?),
@@ -65,6 +69,21 @@ pub(super) fn value<R: BufRead>(
 /// Whether [`value`] can read this type code.
 pub(super) const fn is_known(code: u8, valkey: bool) -> bool {
     matches!(code, 0..=5 | 7 | 9..=22) || (!valkey && matches!(code, 23..=28))
+}
+
+fn module_value<R: BufRead>(
+    from: &mut Decoder<'_, R>,
+    mut value: ModuleValue,
+) -> io::Result<Value> {
+    while let Some(mut field) = ModuleField::read(from.input)? {
+        if let ModuleField::String(bytes) = &mut field {
+            bytes.extend_from_slice(from.string()?);
+        }
+        if from.grow(size_of::<ModuleField>()) {
+            value.fields.push(field);
+        }
+    }
+    Ok(Value::Module(value))
 }
 
 fn skipped<R: BufRead>(

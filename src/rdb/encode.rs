@@ -28,6 +28,7 @@ pub enum Encoding {
     ExpiringHash(Dialect, u64),
     Hash,
     List,
+    Module,
     Set,
     SortedSet,
     Stream,
@@ -46,6 +47,7 @@ impl Encoding {
             Self::ExpiringHash(Dialect::Valkey, _) => 22,
             Self::Hash => 4,
             Self::List => 1,
+            Self::Module => 7,
             Self::Set => 2,
             Self::SortedSet => 5,
             Self::Stream => 21,
@@ -59,7 +61,9 @@ impl Encoding {
             Self::ExpiringHash(Dialect::Redis, _) => 12,
             Self::ExpiringHash(Dialect::Valkey, _) => 80,
             Self::Stream => 11,
-            Self::Hash | Self::List | Self::Set | Self::SortedSet | Self::String => 9,
+            Self::Hash | Self::List | Self::Module | Self::Set | Self::SortedSet | Self::String => {
+                9
+            }
         }
     }
 
@@ -89,6 +93,7 @@ pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
     let encoding = match value {
         Value::Hash(_, expiries) => Encoding::of_hash(Dialect::Redis, expiries.earliest()),
         Value::List(_) => Encoding::List,
+        Value::Module(_) => Encoding::Module,
         Value::Set(_) => Encoding::Set,
         Value::SortedSet(..) => Encoding::SortedSet,
         Value::Stream(_) => Encoding::Stream,
@@ -109,6 +114,7 @@ pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
             encoding.begin(members.len(), out);
             members.iter().zip(scores).for_each(|(member, score)| scored(member, *score, out));
         }
+        Value::Module(value) => value.write(out),
         Value::Stream(all) => stream(all, out),
         Value::String(value) => string(value, out),
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead};
 
-use super::input::Input;
+use super::{input::Input, module::ModuleField};
 use SkippedPart::{Bytes, Each, Element, Module, Numbers, Text};
 
 /// The code with which Redis announces what modules have attached to a key. It precedes the key's type code, in a file
@@ -37,17 +37,14 @@ pub(super) fn skip<R: BufRead>(input: &mut Input<R>, parts: &[SkippedPart]) -> i
         Each(parts) => (0..input.number()?).try_for_each(|_| skip(input, parts)),
         Numbers(count) => (0..count).try_for_each(|_| input.number().map(drop)),
         Text => input.string(0, &mut Vec::new()).map(drop),
-        Module => loop {
-            let field = match input.number()? {
-                0 => return Ok(()),
-                1 | 2 => Numbers(1),
-                3 => Bytes(4),
-                4 => Bytes(8),
-                5 => Text,
-                _ => return Err(input.invalid("damaged: a module's data is malformed")),
-            };
-            skip(input, &[field])?;
-        },
+        Module => {
+            while let Some(field) = ModuleField::read(input)? {
+                if matches!(field, ModuleField::String(_)) {
+                    skip(input, &[Text])?;
+                }
+            }
+            Ok(())
+        }
         SkippedPart::Array => {
             let (count, has_cursor) = (input.number()?, input.number()? != 0);
             skip(input, &[Numbers(has_cursor.into())])?;

@@ -10,6 +10,7 @@
 //! | `packed` | listpack, ziplist, zipmap and intset |
 //! | `decoder` | the size limits of one value |
 //! | `decode`, `streams` | reading each type code |
+//! | `module` | the values of modules' types |
 //! | `layout` | skipping data that is not supported here |
 //! | `opcodes` | the codes of what is not a key |
 //! | `newest` | the newest releases whose formats are known |
@@ -25,6 +26,7 @@ pub mod file;
 mod input;
 mod layout;
 mod libraries;
+mod module;
 mod newest;
 mod opcodes;
 pub mod output;
@@ -36,13 +38,13 @@ mod value;
 pub use decode::Decoded;
 pub use decoder::Unfit;
 pub use libraries::{dump_libraries, load_libraries};
+pub use module::{ModuleField, ModuleValue};
 pub use newest::Newest;
 pub use payload::{BadPayload, dump, load, seal};
 pub use value::{Consumer, Expiries, Group, Id, Pending, Stream, Strings, Value};
 
 use std::io::{self, BufRead, Read as _};
 
-use store::strong::{LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX};
 use base::{proto::integer, record::KEY_SIZE_MAX};
 use input::Input;
 use layout::{KEY_METADATA, METADATA_CLASSES, SLOT_IMPORT, SLOT_IMPORT_JOB, SkippedPart, skip};
@@ -50,6 +52,7 @@ use opcodes::{
     DB_SIZES, END, EXPIRY_MS, EXPIRY_SECONDS, FREQUENCY, FUNCTIONS, IDLE_TIME, MODULE_DATA,
     PROPERTY, SELECT, SLOT_SIZES,
 };
+use store::strong::{LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX};
 
 /// The magic strings that an RDB file can start with.
 pub const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];

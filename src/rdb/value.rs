@@ -5,6 +5,9 @@
 
 use std::{num::NonZeroU64, ops::Range};
 
+use crate::module::ModuleValue;
+use store::strong::Kind;
+
 /// The overhead in bytes that is counted for each string (`STRING_COST`), and for each other part of a value, such as a
 /// stream entry (`PART_COST`).
 pub(super) const STRING_COST: usize = 8;
@@ -17,6 +20,7 @@ pub enum Value {
     /// Alternating fields and values, and when the fields expire.
     Hash(Strings, Expiries),
     List(Strings),
+    Module(ModuleValue),
     Set(Strings),
     /// The members, and the score of each, which is never NaN.
     SortedSet(Strings, Vec<f64>),
@@ -87,13 +91,20 @@ impl Value {
     /// Returns the name of the type, as TYPE reports it.
     #[must_use]
     pub const fn type_name(&self) -> &'static str {
+        Kind::name(self.kind())
+    }
+
+    /// Returns the type, or `None` for a string.
+    #[must_use]
+    pub const fn kind(&self) -> Option<Kind> {
         match self {
-            Self::Hash(..) => "hash",
-            Self::List(_) => "list",
-            Self::Set(_) => "set",
-            Self::SortedSet(..) => "zset",
-            Self::Stream(_) => "stream",
-            Self::String(_) => "string",
+            Self::Hash(..) => Some(Kind::Hash),
+            Self::List(_) => Some(Kind::List),
+            Self::Module(value) => Some(value.kind),
+            Self::Set(_) => Some(Kind::Set),
+            Self::SortedSet(..) => Some(Kind::SortedSet),
+            Self::Stream(_) => Some(Kind::Stream),
+            Self::String(_) => None,
         }
     }
 
@@ -104,6 +115,7 @@ impl Value {
             Self::Hash(all, _) => all.len() / 2,
             Self::List(all) | Self::Set(all) | Self::SortedSet(all, _) => all.len(),
             Self::Stream(stream) => stream.entries.len(),
+            Self::Module(value) => usize::from(!value.fields.is_empty()),
             Self::String(_) => 1,
         }
     }
@@ -119,6 +131,7 @@ impl Value {
                 let groups: usize = stream.groups.iter().map(Group::size).sum();
                 stream.fields.size() + PART_COST * stream.entries.len() + groups
             }
+            Self::Module(value) => value.size(),
             Self::String(value) => value.len(),
         }
     }
@@ -144,7 +157,7 @@ impl Value {
     pub fn has_duplicates(&self) -> bool {
         match self {
             Self::Hash(all, _) => has_duplicates(all.iter().step_by(2)),
-            Self::List(_) | Self::String(_) => false,
+            Self::List(_) | Self::Module(_) | Self::String(_) => false,
             Self::Set(all) | Self::SortedSet(all, _) => has_duplicates(all.iter()),
             Self::Stream(stream) => {
                 let in_group =

@@ -23,6 +23,7 @@ pub fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), 
             add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send)
         }
         Value::List(all) => add([b"RPUSH", key], all.iter().map(|element| [element]), send),
+        Value::Module(_) => send(&[b"RESTORE", key, b"0", &rdb::dump(value)]),
         Value::Set(all) => add([b"SADD", key], all.iter().map(|member| [member]), send),
         Value::SortedSet(members, scores) => {
             let mut members = members.iter();
@@ -65,7 +66,7 @@ pub(super) const fn length_command(value: &Value) -> &'static [u8] {
         Value::Set(_) => b"SCARD",
         Value::SortedSet(..) => b"ZCARD",
         Value::Stream(_) => b"XLEN",
-        Value::String(_) => b"EXISTS",
+        Value::Module(_) | Value::String(_) => b"EXISTS",
     }
 }
 

@@ -177,6 +177,34 @@ fn arguments(usage: &'static str) -> Vec<Argument> {
     arguments
 }
 
+/// The modules of Redis whose commands are built in, with the names and versions that clients check.
+const MODULES: [(Group, &str, i64); 3] =
+    [(Group::Json, "ReJSON", 20808), (Group::Search, "search", 21015), (Group::Bloom, "bf", 20807)];
+
+/// Writes the reply to MODULE LIST.
+pub fn modules(reply: &mut ReplyWriter<'_>) {
+    reply.array(MODULES.len());
+    for (_, name, version) in MODULES {
+        reply.map(4);
+        for word in ["name", name, "ver"] {
+            reply.bulk(word.as_bytes());
+        }
+        reply.integer(version);
+        for word in ["path", "", "args"] {
+            reply.bulk(word.as_bytes());
+        }
+        reply.array(0);
+    }
+}
+
+/// Whether a command belongs to the module with this name, ignoring case.
+#[must_use]
+pub fn is_in_module(spec: &Spec, module: &[u8]) -> bool {
+    MODULES.iter().any(|(group, name, _)| {
+        *group == spec.group && module.eq_ignore_ascii_case(name.as_bytes())
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

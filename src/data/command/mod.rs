@@ -46,7 +46,7 @@ pub use self::{
     request::{Eval, Script, Subscribe},
     run::databases::Selected,
     spec::Spec,
-    types::{dump::convert::value_of, hyperloglog::hyperloglog_registers, streams::may_block},
+    types::{hyperloglog::hyperloglog_registers, kinds::value_of, streams::may_block},
 };
 
 /// The helpers with which a command function parses its arguments.

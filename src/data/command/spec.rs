@@ -55,6 +55,8 @@ pub struct Spec {
     pub may_write: bool,
     /// Whether the command is for a type that only the strong databases have.
     pub needs_types: bool,
+    /// Whether Redis has the command in a module.
+    pub is_of_module: bool,
     /// Whether this is a Pub/Sub command.
     pub is_about_messages: bool,
     /// Whether the command can block on a key.
@@ -93,13 +95,16 @@ pub enum Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
     Bits,
+    Bloom,
     Connection,
     Data,
     Geo,
     Hash,
     HyperLogLog,
+    Json,
     List,
     Messages,
+    Search,
     Server,
     Set,
     SortedSet,
@@ -108,7 +113,7 @@ pub enum Group {
 
 impl Group {
     /// Each group with its Redis name and its title, in the order in which HELP lists them.
-    pub const ALL: [(Self, &str, &str); 12] = [
+    pub const ALL: [(Self, &str, &str); 15] = [
         (Self::Data, "generic", "Strings and keys"),
         (Self::Hash, "hash", "Hashes"),
         (Self::List, "list", "Lists"),
@@ -118,6 +123,9 @@ impl Group {
         (Self::Geo, "geo", "Geospatial indexes"),
         (Self::Bits, "bitmap", "Bitmaps"),
         (Self::HyperLogLog, "hyperloglog", "HyperLogLog"),
+        (Self::Json, "json", "JSON"),
+        (Self::Search, "search", "Search"),
+        (Self::Bloom, "bloom", "Bloom filters"),
         (Self::Messages, "pubsub", "Pub/Sub"),
         (Self::Connection, "connection", "Connections"),
         (Self::Server, "server", "Server"),
@@ -199,9 +207,10 @@ impl Access {
 
 /// The ACL categories, in Redis' order.
 #[rustfmt::skip]
-pub const CATEGORIES: [&str; 21] = [
+pub const CATEGORIES: [&str; 24] = [
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
     "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
+    "bloom", "json", "search",
 ];
 
 const fn contains(text: &str, word: &str) -> bool {
@@ -276,6 +285,7 @@ impl Spec {
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
             blocks: contains(flags, "blocking"),
             needs_types: false,
+            is_of_module: matches!(group, Group::Bloom | Group::Json | Group::Search),
             is_about_messages: contains(flags, "pubsub"),
             is_plain: false,
             is_compound: matches!(name.as_bytes(), b"exec"),

@@ -231,7 +231,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "module|help" 2 Server [] "loading stale" ""
         "MODULE HELP" "Print this help";
     "module|list" 2 Server [] "admin noscript" ""
-        "MODULE LIST" "Return an empty list: there are no modules";
+        "MODULE LIST" "List the modules of Redis whose commands are built in";
     "object|encoding" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT ENCODING key" "Show how Redis would store the value"
         leaderless => Function(|t, a, r| read(t, a.from(1), Action::Encoding, r));

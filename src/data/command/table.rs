@@ -335,7 +335,7 @@ const ROWS: &[Spec] = &specs! {
     "cluster" -2 Server [] "" ""
         "CLUSTER INFO|NODES|SLOTS|..." "On the cluster port: show the slots and their nodes";
     "module" -2 Server [] "" ""
-        "MODULE LIST" "List modules: there are none";
+        "MODULE LIST" "List the built-in modules";
     "debug" -2 Server [] "admin noscript loading stale" ""
         "DEBUG SLEEP seconds | PROTOCOL type" "Delay a reply, or return a sample of a RESP type, to test clients";
     "waitaof" 4 Connection [] "noscript" "connection"

@@ -5,7 +5,7 @@
 //! size needs no buffer.
 
 use crate::{
-    command::types::{hashes, sorted_sets, streams::export as streams},
+    command::types::{hashes, kinds::value_of, sorted_sets, streams::export as streams},
     rdb::{
         encode::{self, Dialect, Encoding},
         file,
@@ -85,7 +85,8 @@ impl KeyCursor {
         self.has_begun
     }
 
-    /// Appends at most `size` more bytes of the key. Returns the work that this took, in bytes.
+    /// Appends at most `size` more bytes of the key, or all of a module's type. Returns the work that this took, in
+    /// bytes.
     pub(super) fn write(
         &mut self,
         key: WholeKey<'_>,
@@ -93,6 +94,13 @@ impl KeyCursor {
         size: usize,
         out: &mut Vec<u8>,
     ) -> usize {
+        if self.step.is_some()
+            && let Some(collection) = key.collection.filter(|it| it.head.kind.is_of_module())
+        {
+            let size = write_module_key(key, collection, out);
+            (self.step, self.has_begun) = (None, size > 0);
+            return size + STEP_COST;
+        }
         let mut cost = 0;
         while cost < size
             && let Some(step) = self.step
@@ -138,6 +146,7 @@ impl Step {
                 }
                 Kind::Stream if streams::has_partial_group(elements) => None,
                 Kind::Stream => Some(Self::CountNodes { done: 0, count: 0 }),
+                _ => unreachable!("the type of a module is not written in steps"),
             },
             Self::CountFields { rank, count, earliest_ms } if rank >= elements.len() => {
                 begin(key, Encoding::of_hash(dialect, earliest_ms), count, out)
@@ -160,6 +169,18 @@ impl Step {
             Self::Stream(step) => step.write(elements, out).map(Self::Stream),
         }
     }
+}
+
+/// Writes a key of a module's type, unless it is incomplete. Returns the number of bytes.
+fn write_module_key(key: WholeKey<'_>, collection: Collection<'_>, out: &mut Vec<u8>) -> usize {
+    let start = out.len();
+    if let rdb::Value::Module(value) = value_of(collection)
+        && !value.fields.is_empty()
+    {
+        file::key(key.record.key, key.record.expires_at_ms, Encoding::Module, out);
+        value.write(out);
+    }
+    out.len() - start
 }
 
 /// Writes all that precedes the elements of a collection, and returns the next step. Only a stream exists without

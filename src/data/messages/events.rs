@@ -19,6 +19,7 @@ impl Events {
     pub(crate) const EXPIRED: Self = Self::of(b'x');
     pub const EVICTED: Self = Self::of(b'e');
     pub(crate) const STREAM: Self = Self::of(b't');
+    pub(crate) const MODULE: Self = Self::of(b'd');
     pub(crate) const NEW: Self = Self::of(b'n');
     pub(crate) const MISS: Self = Self::of(b'm');
     /// `K` enables the keyspace channels, which are named after the key. `E` enables the keyevent channels, which are

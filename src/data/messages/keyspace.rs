@@ -178,6 +178,7 @@ fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &KeyState<'_>) -> (Event
         Group::List => Events::LIST,
         Group::Set => Events::SET,
         Group::Stream => Events::STREAM,
+        _ if called.is_of_module => Events::MODULE,
         _ => Events::STRING,
     };
     (class, name)

@@ -33,10 +33,7 @@ use crate::{
 };
 use base::{
     proto::{Args, Stored, Style},
-    record::{
-        Version,
-        fields::{Body, Fields},
-    },
+    record::fields::{Body, Fields},
     shards::SlotSet,
 };
 
@@ -129,23 +126,6 @@ impl Extent {
     #[inline]
     pub(super) const fn asked(&self) -> Option<&SlotSet> {
         if let Self::Slots(slots) = self { Some(slots) } else { None }
-    }
-}
-
-impl Watch {
-    /// Encodes the watch, as WATCH returns it and as it is sent with EXEC.
-    #[must_use]
-    pub fn to_bytes(self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        Body::of(&mut bytes).version(self.since).flag(self.existed);
-        bytes
-    }
-
-    #[must_use]
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let mut fields = Fields::of(bytes);
-        let (since, existed): (Version, _) = (fields.version()?, fields.flag()?);
-        Some(Self { since, existed })
     }
 }
 

@@ -13,11 +13,13 @@ use crate::{
     connections::{list, state::Caller},
     peers::Service,
 };
+use base::protocol::Feature;
 use base::{
     proto::{Args, Stored, http::Get},
     record::Db,
     time::Instant,
 };
+use data::tx::MODULES_NEED_UPGRADE;
 use data::{
     acl::{Context, DEFAULT_USER, Denial, Login, LoginError, User},
     command::{CommandError, Spec},
@@ -160,10 +162,19 @@ fn check_room(
     if node.peers.service != Service::Full {
         node.peers.service.admit(called)?;
     }
+    if called.is_of_module && !has_modules(node) {
+        return Err(MODULES_NEED_UPGRADE);
+    }
     if node.capacity.is_watchful(node.settings()) {
         return check_limits(node, now, called, args);
     }
     Ok(())
+}
+
+/// Once the log has used the modules, a member without them is refused instead.
+#[inline(never)]
+fn has_modules(node: &Node) -> bool {
+    node.store().strong.has_had_modules() || node.cluster.all_have(Feature::Modules)
 }
 
 /// Checks the limits of memory and disk, and records the use of the request's keys for LRU and LFU.

@@ -55,7 +55,9 @@ pub(super) fn list<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>)
     match (args.len(), &keyword[..], &filter[..]) {
         (2, ..) => about::list(|_| true, reply),
         (5, b"filterby", b"aclcat") => about::list(|spec| spec.is_of(&operand), reply),
-        (5, b"filterby", b"module") => reply.array(0),
+        (5, b"filterby", b"module") => {
+            about::list(|spec| about::is_in_module(spec, &operand), reply)
+        }
         (5, b"filterby", b"pattern") => {
             about::list(|spec| glob::matches(&operand, spec.name.as_bytes()), reply);
         }
@@ -87,7 +89,7 @@ pub(super) fn subcommand_help<'a>(
 }
 
 pub(super) fn modules<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    reply.array(0);
+    about::modules(reply);
     Ok(())
 }
 

@@ -232,6 +232,7 @@ impl Node {
             || tables.has_copied_strings()
             || self.strong.raft().has_stored_lease();
         let format = Some(match (tables.has_had_shard_state(), tables.has_had_collections()) {
+            (has_shards, _) if tables.has_had_modules() => Format::Modules { has_shards },
             (has_shards, _) if tables.has_had_staging() => Format::Staging { has_shards },
             (has_shards, _) if has_users => Format::Users { has_shards },
             (has_shards, _) if needs_format_8 => Format::FieldExpiryOrLibraries { has_shards },

@@ -35,6 +35,8 @@ impl Node {
             Some("users")
         } else if self.store().strong.has_had_staging() && !protocol.has(Feature::Staging) {
             Some("following state")
+        } else if self.store().strong.has_had_modules() && !protocol.has(Feature::Modules) {
+            Some("JSON, Bloom filters or search indexes")
         } else {
             None
         }

@@ -31,6 +31,8 @@ pub enum Kind {
     Set = 3,
     SortedSet = 4,
     Stream = 5,
+    Json = 6,
+    Bloom = 7,
 }
 
 /// The properties of a collection that no edit changes.
@@ -60,7 +62,21 @@ pub(super) enum Storage<'a> {
 }
 
 impl Kind {
-    const ALL: [Self; 5] = [Self::List, Self::Hash, Self::Set, Self::SortedSet, Self::Stream];
+    pub const ALL: [Self; 7] =
+        [Self::List, Self::Hash, Self::Set, Self::SortedSet, Self::Stream, Self::Json, Self::Bloom];
+
+    /// Whether Redis has this type in a module.
+    #[inline]
+    #[must_use]
+    pub const fn is_of_module(self) -> bool {
+        self as u8 > Self::Stream as u8
+    }
+
+    /// Returns the type with this [name](Kind::name).
+    #[must_use]
+    pub fn named(name: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| Self::name(Some(*kind)).as_bytes() == name)
+    }
 
     /// Returns the type of a record's collection, or `None` for a string.
     #[inline]
@@ -74,7 +90,9 @@ impl Kind {
     pub const fn name(kind: Option<Self>) -> &'static str {
         match kind {
             None => "string",
+            Some(Self::Bloom) => "MBbloom--",
             Some(Self::Hash) => "hash",
+            Some(Self::Json) => "ReJSON-RL",
             Some(Self::List) => "list",
             Some(Self::Set) => "set",
             Some(Self::SortedSet) => "zset",
@@ -167,6 +185,14 @@ pub(super) fn is_portable(record: &Record<'_>) -> bool {
 #[must_use]
 pub fn is_empty_collection(record: &Record<'_>) -> bool {
     matches!(CollectionHeader::of(record), Some((_, Storage::Packed([]))))
+}
+
+/// Whether a record has a type that [Redis has in a module](Kind::is_of_module).
+#[inline(always)]
+#[must_use]
+pub fn is_of_module(record: &Record<'_>) -> bool {
+    record.is_collection
+        && matches!(record.value, Some([first, ..]) if first & !(HAS_DEADLINE | SEEDED | TREE) > Kind::Stream as u8)
 }
 
 /// Whether a record is a hash with expiring fields.

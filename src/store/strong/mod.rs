@@ -47,7 +47,8 @@ mod whole;
 pub use change::{Base, Change, Copied, StrongDb};
 pub use collection::deadline_of;
 pub use collection::{
-    Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, stored_size,
+    Collection, CollectionHeader, Kind, has_deadline, is_empty_collection, is_of_module,
+    stored_size,
 };
 pub use database::{Counts, Found};
 pub use following::{

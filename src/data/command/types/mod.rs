@@ -11,6 +11,8 @@ pub(crate) mod dump;
 pub(crate) mod geo;
 pub(crate) mod hashes;
 pub(crate) mod hyperloglog;
+pub(crate) mod json;
+pub(crate) mod kinds;
 pub(crate) mod lists;
 pub(crate) mod prefetch;
 pub(crate) mod propagation;
@@ -19,6 +21,8 @@ pub(crate) mod sort;
 pub(crate) mod sorted_sets;
 pub(crate) mod streams;
 
+mod bloom;
+mod descriptor;
 mod hashed;
 mod members;
 mod rewrite;
@@ -27,37 +31,25 @@ mod words;
 use super::spec::Spec;
 use crate::store::strong::{Collection, Kind};
 
-/// The rows of each type, in the order in which HELP lists them.
-pub(super) const ROWS: &[&[Spec]] = &[
-    hashes::ROWS,
-    lists::ROWS,
-    sets::ROWS,
-    sorted_sets::ROWS,
-    streams::ROWS,
-    geo::ROWS,
-    bits::ROWS,
-    hyperloglog::ROWS,
-    sort::ROWS,
-    dump::ROWS,
-];
+/// The rows of the commands that have no type of collection to themselves.
+const OTHER_ROWS: &[&[Spec]] = &[geo::ROWS, bits::ROWS, hyperloglog::ROWS, sort::ROWS, dump::ROWS];
 
-/// Returns the reply to OBJECT ENCODING: the encoding that Redis would use with its default settings.
-pub(super) fn encoding(collection: Collection<'_>) -> &'static str {
-    match collection.head.kind {
-        Kind::Hash => hashes::encoding(collection),
-        Kind::List => lists::encoding(collection),
-        Kind::Set => sets::encoding(collection),
-        Kind::SortedSet => sorted_sets::encoding(collection),
-        Kind::Stream => "stream",
+pub(super) const ROWS: &[&[Spec]] = &{
+    let (mut all, mut at) = ([OTHER_ROWS[0]; Kind::ALL.len() + OTHER_ROWS.len()], 0);
+    while at < Kind::ALL.len() {
+        all[at] = kinds::descriptor(Kind::ALL[at]).rows;
+        at += 1;
     }
+    all.split_at_mut(at).1.copy_from_slice(OTHER_ROWS);
+    all
+};
+
+/// Returns the reply to OBJECT ENCODING.
+pub(super) fn encoding(collection: Collection<'_>) -> &'static str {
+    (kinds::descriptor(collection.head.kind).encoding)(collection)
 }
 
 /// Returns the length of a collection, as LLEN, HLEN, SCARD, ZCARD or XLEN reports it.
 pub(crate) fn len(collection: Collection<'_>) -> usize {
-    match collection.head.kind {
-        Kind::Hash | Kind::Set => members::Members::from(collection).len(),
-        Kind::List => collection.elements.len(),
-        Kind::SortedSet => sorted_sets::members(collection).len(),
-        Kind::Stream => streams::entry_count(collection),
-    }
+    (kinds::descriptor(collection.head.kind).len)(collection)
 }

@@ -5,16 +5,15 @@
 //! that is empty for a moment, and its expiry time with it.
 
 use super::{
-    dump::convert::value_of,
-    lists, members, sorted_sets,
-    streams::{self, Propagation},
+    descriptor::{PendingEdit, Propagation},
+    kinds::descriptor,
 };
 use crate::{
     command::propagated::Commands,
     rdb,
     store::{
         sequence::{Diff, Pruned, Sequence, Steps},
-        strong::{Change, Collection, Kind, NoteKind},
+        strong::{Change, Collection, NoteKind},
     },
 };
 use base::record::fields::Fields;
@@ -36,54 +35,49 @@ pub(crate) struct Edited<'a> {
     pub(crate) expiry: [Option<u64>; 2],
 }
 
-impl Edited<'_> {
-    /// Appends the note with the commands to a log entry.
-    pub(crate) fn encode_note(self, changes: &mut Vec<u8>) {
-        let start = changes.len();
-        Change::encode_note(COMMANDS_NOTE, &[&0_u32.to_le_bytes()], changes);
-        let (head_end, commands) = (changes.len(), &mut Commands::new(changes));
-        self.write(commands);
-        let count = commands.count as u32;
-        if changes.len() - head_end > NOTE_SIZE_MAX {
-            return changes.truncate(start);
-        }
-        changes[head_end - size_of::<u32>()..head_end].copy_from_slice(&count.to_le_bytes());
-        Change::extend_note(&mut changes[start..]);
+/// Appends the note with the commands that `write` writes to a log entry.
+pub(crate) fn encode_note(changes: &mut Vec<u8>, write: impl FnOnce(&mut Commands<'_>)) {
+    let start = changes.len();
+    Change::encode_note(COMMANDS_NOTE, &[&0_u32.to_le_bytes()], changes);
+    let (head_end, commands) = (changes.len(), &mut Commands::new(changes));
+    write(commands);
+    let count = commands.count as u32;
+    if changes.len() - head_end > NOTE_SIZE_MAX {
+        return changes.truncate(start);
     }
+    changes[head_end - size_of::<u32>()..head_end].copy_from_slice(&count.to_le_bytes());
+    Change::extend_note(&mut changes[start..]);
+}
 
+impl Edited<'_> {
     pub(crate) fn write(self, commands: &mut Commands<'_>) {
         let Self { key, before, steps, expiry: [mut old_expiry, expiry] } = self;
         if before.elements.is_empty() {
             old_expiry = None;
         }
-        let diff = &Diff::new(steps, before.elements.len());
-        match before.head.kind {
-            _ if steps.0.is_empty() => {}
-            Kind::Hash | Kind::Set => members::propagate(key, before, diff, commands),
-            Kind::List => lists::propagate(key, before.elements, (steps, diff), commands),
-            Kind::SortedSet => sorted_sets::propagate(key, before, diff, commands),
-            Kind::Stream => {
-                if streams::propagate(key, before.elements, (steps, diff), commands)
-                    == Propagation::NeedsRestore
-                {
-                    self.restore_stream(commands);
-                    old_expiry = None;
-                }
-            }
+        let edit =
+            PendingEdit { key, before, steps, diff: Diff::new(steps, before.elements.len()) };
+        if !steps.0.is_empty()
+            && (descriptor(before.head.kind).propagate)(&edit, commands)
+                == Propagation::NeedsRestore
+        {
+            self.restore(commands);
+            old_expiry = None;
         }
         if expiry != old_expiry {
             commands.expiry(key, expiry);
         }
     }
 
-    /// Replaces the key with the stream as it is after the edit, unless a later edit has yet to complete its groups.
+    /// Replaces the key with the collection as it is after the edit, unless a later edit has yet to complete it.
     #[cold]
-    fn restore_stream(self, commands: &mut Commands<'_>) {
+    fn restore(self, commands: &mut Commands<'_>) {
         let (mut tree, pruned) = (self.before.elements.to_tree(), &mut Pruned::default());
         self.steps.iter().for_each(|step| step.apply(&mut tree, pruned));
         let after = Collection { elements: Sequence::Tree(&tree), ..self.before };
-        if streams::has_whole_groups(after.elements) {
-            let payload = rdb::dump(&value_of(after));
+        let descriptor = descriptor(after.head.kind);
+        if (descriptor.is_complete)(after) {
+            let payload = rdb::dump(&(descriptor.value)(after));
             commands.command(&[b"RESTORE", self.key, b"0", &payload, b"REPLACE"]);
         }
     }

@@ -97,6 +97,6 @@ pub(super) fn several_to_pop<'a>(
 /// Estimates the size in bytes of `count` elements of a collection, from their average size. Returns 0 for at most one
 /// element.
 #[inline]
-pub(super) fn share_of(elements: crate::store::sequence::Sequence<'_>, count: usize) -> usize {
+pub(super) fn share_of(elements: store::sequence::Sequence<'_>, count: usize) -> usize {
     if count <= 1 { 0 } else { (elements.size() / elements.len().max(1)).saturating_mul(count) }
 }

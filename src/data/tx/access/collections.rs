@@ -9,7 +9,10 @@ use super::{
 use crate::{
     command::{
         CommandError, Spec,
-        types::{hashes, prefetch, propagation::Edited},
+        types::{
+            hashes, prefetch,
+            propagation::{Edited, encode_note},
+        },
     },
     messages::Events,
     store::{
@@ -219,6 +222,24 @@ impl Tx<'_> {
         }
     }
 
+    /// Like [`Tx::edit`], for the type of a module. If the key exists, Redis replicas get `command` instead of the
+    /// whole value, so that must have exactly the effect of the edit. The edit must leave an element.
+    pub(crate) fn edit_by_command<'w>(
+        &mut self,
+        key: Key<'_>,
+        head: CollectionHeader,
+        edit: &mut Edit,
+        command: impl IntoIterator<Item = &'w [u8]>,
+    ) {
+        if !self.propagates || !self.leads() || edit.is_empty() || self.peek(key).is_none() {
+            return self.edit(key, head, edit);
+        }
+        encode_note(self.changes, |commands| commands.command(&Vec::from_iter(command)));
+        self.propagates = false;
+        self.edit(key, head, edit);
+        self.propagates = true;
+    }
+
     /// Logs an edit without steps for a command that writes what the collection already holds. As in Redis, that counts
     /// as a change for WATCH, tracking and keyspace events.
     pub(crate) fn edit_in_vain(&mut self, key: Key<'_>) {
@@ -394,7 +415,8 @@ impl Tx<'_> {
     fn log_commands(&mut self, key: Key<'_>, steps: Steps<'_>, expiry: [Option<u64>; 2]) {
         let (found, start) = (self.tables.find(self.db, key), self.changes.len());
         if let Some(before) = found.and_then(|found| self.tables.collection(self.db, found)) {
-            Edited { key: key.bytes, before, steps, expiry }.encode_note(self.changes);
+            let edited = Edited { key: key.bytes, before, steps, expiry };
+            encode_note(self.changes, |commands| edited.write(commands));
         }
         self.work.1 += self.changes.len() - start;
     }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     audit::Signature,
+    command::CommandError,
     command::usage::{Estimate, KeyUsage, Measure},
     messages::{Audience, Events, Topics},
     store::{
@@ -21,6 +22,7 @@ use crate::{
 use base::{
     buffer::Shared,
     limits::RequestLimits,
+    protocol::Feature,
     record::Version,
     rng::Rng,
     running::Running,
@@ -44,6 +46,9 @@ pub use records::{Performed, Records};
 /// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
 const TURN_BYTES: usize = 32 * 1024 * 1024;
+
+pub const MODULES_NEED_UPGRADE: &str =
+    "ERR a member runs a release without JSON, search and Bloom filters; upgrade all members first";
 
 const NEW: (Events, &str) = (Events::NEW, "new");
 
@@ -232,6 +237,19 @@ impl<'a> Tx<'a> {
         self.is_unrepeatable = true;
         self.needs_leader |= self.info.is_none() && !self.leads();
         self.info
+    }
+
+    /// Refuses what needs [`Feature::Modules`] while a member lacks it. Once the log has used the feature, such a
+    /// member is refused instead.
+    #[inline(never)]
+    pub(crate) fn check_modules(&mut self) -> Result<(), CommandError<'static>> {
+        if self.tables.has_had_modules()
+            || self.info.is_none_or(|info| info.all_have(Feature::Modules))
+        {
+            return Ok(());
+        }
+        self.is_unrepeatable = true;
+        Err(CommandError::Fixed(MODULES_NEED_UPGRADE))
     }
 
     /// Returns this node's estimate of a key's usage. Another node's may differ.

@@ -12,7 +12,7 @@ use crate::{
     sequence::Steps,
     strong::{
         change::{Change, Copied, StrongDb},
-        collection::{CollectionHeader, has_deadline, stored_size, tree_of},
+        collection::{CollectionHeader, has_deadline, is_of_module, stored_size, tree_of},
         database::{Counts, Database, EXPIRED_COST, Found},
         deletions::Deletions,
         estimates::Estimates,
@@ -125,6 +125,7 @@ impl Tables {
         if record.is_collection {
             self.has_had_collections = true;
             self.has_had_deadlines |= has_deadline(record);
+            self.has_had_modules |= is_of_module(record);
         }
         self.save(db, key, found, record.encoded_size());
         self.count_in((db, key), record.version, stored_size(record));

@@ -26,7 +26,7 @@ const INVERSE_SIZE_MAX: usize = 1 << 30;
 type Packed = SmallVec<[u8; 2048]>;
 
 /// What a change gives a record besides its value: (version, expiry time).
-pub type Stamp = (Version, Option<u64>);
+type Stamp = (Version, Option<u64>);
 
 /// What an edit needs to know about a collection. Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
@@ -88,11 +88,7 @@ impl Tables {
 
     /// Returns the header and the tree of a collection that is large enough to be prefetched.
     #[inline]
-    pub fn large_tree(
-        &self,
-        db: StrongDb,
-        key: Key<'_>,
-    ) -> Option<(CollectionHeader, &Tree)> {
+    pub fn large_tree(&self, db: StrongDb, key: Key<'_>) -> Option<(CollectionHeader, &Tree)> {
         let database = Some(self.database(db)).filter(|database| !database.trees.is_empty())?;
         match CollectionHeader::of(&database.find_encoded(key)?.1.record())? {
             (head, Storage::Tree { number, .. }) => {

@@ -32,7 +32,10 @@ use crate::{
 use base::{
     buffer::Shared,
     probe::{Mutant, planted},
-    record::{Encoded, Record, Version},
+    record::{
+        Encoded, Record, Version,
+        fields::{Body, Fields},
+    },
     shards::{Catalog, ShardId, ShardState},
 };
 use std::sync::Arc;
@@ -65,6 +68,7 @@ pub struct Tables {
     skipped: u64,
     has_had_collections: bool,
     has_had_deadlines: bool,
+    has_had_modules: bool,
     has_had_large_values: bool,
     has_copied_strings: bool,
     /// The shard state. `None` until a shard is added to the cluster.
@@ -100,6 +104,23 @@ pub struct Watch {
     pub existed: bool,
 }
 
+impl Watch {
+    /// Encodes the watch, as WATCH returns it and as it is sent with EXEC.
+    #[must_use]
+    pub fn to_bytes(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        Body::of(&mut bytes).version(self.since).flag(self.existed);
+        bytes
+    }
+
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let (since, existed): (Version, _) = (fields.version()?, fields.flag()?);
+        Some(Self { since, existed })
+    }
+}
+
 impl Tables {
     #[must_use]
     pub fn new(slots: u32, seed: u64) -> Self {
@@ -126,6 +147,7 @@ impl Tables {
             skipped: 0,
             has_had_collections: false,
             has_had_deadlines: false,
+            has_had_modules: false,
             has_had_large_values: false,
             has_copied_strings: false,
             shard_state: None,
@@ -285,6 +307,12 @@ impl Tables {
     #[must_use]
     pub const fn has_had_staging(&self) -> bool {
         self.has_had_staging
+    }
+
+    /// Whether there has been a key of a module's type, or a search index, since these tables were created.
+    #[must_use]
+    pub const fn has_had_modules(&self) -> bool {
+        self.has_had_modules
     }
 
     /// Whether any hash has had an expiring field since these tables were created.

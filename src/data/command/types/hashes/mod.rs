@@ -7,6 +7,7 @@
 //!
 //! [`members`] also describes how expiry times are stored.
 
+pub(super) mod descriptor;
 mod expiry;
 mod fields;
 mod options;

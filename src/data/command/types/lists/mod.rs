@@ -1,5 +1,6 @@
 //! Lists. The sequence holds the elements of the list from left to right.
 
+pub(super) mod descriptor;
 mod ends;
 mod middle;
 mod propagation;

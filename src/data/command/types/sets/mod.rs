@@ -6,6 +6,7 @@
 //! ```
 
 mod algebra;
+pub(super) mod descriptor;
 mod single;
 
 pub(super) use algebra::has_few_to_subtract;

@@ -78,7 +78,7 @@ fn load<'a>(
     let Some(current) = tx.collection(key, kind)? else { return Ok((Values::default(), 0..0)) };
     let len = match kind {
         Kind::SortedSet => sorted_sets::members(current).len(),
-        Kind::Hash | Kind::List | Kind::Set | Kind::Stream => current.elements.len(),
+        _ => current.elements.len(),
     };
     let window = options.window(len);
     let needed = match options.keeps_order {
@@ -101,7 +101,7 @@ fn copy(current: Collection<'_>, ranks: Range<usize>, out: &mut Values) {
         Kind::SortedSet => {
             sorted_sets::members_in(current, ranks).map(|(member, _)| member).for_each(push);
         }
-        Kind::Hash | Kind::Stream => unreachable!("the type was checked"),
+        _ => unreachable!("the type was checked"),
     }
 }
 

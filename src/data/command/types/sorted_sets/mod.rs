@@ -14,6 +14,7 @@
 //! A small set has up to 128 members of up to 64 bytes, and a member is found by a linear scan. As in Redis, a large
 //! set that shrinks stays large.
 
+pub(super) mod descriptor;
 mod score;
 mod view;
 

@@ -19,6 +19,7 @@
 //! element and the entries.
 
 mod changes;
+pub(super) mod descriptor;
 mod entries;
 pub(crate) mod export;
 mod fields;
@@ -45,7 +46,7 @@ mod writing;
 
 pub(crate) use delivering::wakes_group;
 pub(crate) use id::Id;
-pub(super) use propagation::{Propagation, has_whole_groups, propagate};
+pub(super) use propagation::{has_whole_groups, propagate};
 pub(crate) use reading::wakes_reader;
 pub use request::may_block;
 pub(crate) use whole::{
@@ -160,6 +161,6 @@ const XINFO: &[Spec] = rows! { Stream
 };
 
 /// Returns the number of entries.
-pub(super) fn entry_count(stream: crate::store::strong::Collection<'_>) -> usize {
+pub(super) fn entry_count(stream: store::strong::Collection<'_>) -> usize {
     stream::Stream { all: stream.elements }.entries().len()
 }

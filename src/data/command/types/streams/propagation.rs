@@ -18,6 +18,7 @@ use super::{
     layout::{GROUP, Group, GroupPart, METADATA, Metadata, OF_GROUP, Pending, SHAPE},
     stream::Stream,
 };
+use crate::command::types::descriptor::Propagation;
 use crate::{
     command::propagated::{Commands, batches},
     store::sequence::{Diff, Sequence, Step, Steps},
@@ -27,13 +28,6 @@ const NAMES: u8 = GroupPart::Names as u8;
 const PENDING: u8 = GroupPart::Pending as u8;
 /// Stands in for a greatest deleted ID of 0-0, which XSETID can't set.
 const LEAST_ID: Id = Id { ms: 0, seq: 1 };
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::command::types) enum Propagation {
-    /// Nothing was written, because only RESTORE can bring a replica to the new state. The stream had no entries.
-    NeedsRestore,
-    Written,
-}
 
 /// The elements that an edit adds or removes, other than entries. Each list is in the order of the elements.
 #[derive(Debug, Default)]

@@ -4,10 +4,8 @@
 //! RESTORE logs the elements, not the payload. IDLETIME and FREQ are validated but have no effect. As in Redis,
 //! hash fields whose time has passed are restored too, and then expire like any others.
 
-pub(crate) mod convert;
-
 use super::{
-    hashes, sorted_sets, streams,
+    kinds::{descriptor, value_of},
     words::{Checked, Done, Reply, is, key, number, value_or_null, word},
 };
 use crate::{
@@ -17,7 +15,6 @@ use crate::{
         spec::{Spec, rows},
     },
     rdb::{self, BadPayload, Unfit, Value},
-    store::strong::{Collection, Kind},
     tx::{EXCEEDS_MEMORY, Tx},
 };
 use base::proto::Args;
@@ -43,33 +40,17 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let value = match tx.read_any(key) {
         None => None,
         Some((None, current)) => Some(Value::String(current.value.to_vec())),
-        Some((Some(_), _)) => {
+        Some((Some(kind), _)) => {
             let current = tx.peek(key);
-            current.map_or(Ok(()), |current| check_size(Room::for_reply(tx), current))?;
-            current.map(convert::value_of)
+            if let Some(current) = current {
+                (descriptor(kind).check_size)(Room::for_reply(tx), current)?;
+            }
+            current.map(value_of)
         }
     };
     // The copy of the value is freed before the reply is written.
     value_or_null(value.map(|value| rdb::dump(&value)).as_deref(), reply);
     Ok(())
-}
-
-/// Checks that the payload of a collection fits into a reply.
-fn check_size(mut room: Room, current: Collection<'_>) -> Done<'static> {
-    let total = current.elements.size();
-    match current.head.kind {
-        Kind::List | Kind::Set => room.check(total, current.elements.iter().map(<[u8]>::len)),
-        // The stored size is misleading for these types: a hash may have an index and expired fields, a sorted set may
-        // store a member twice, and a stream stores its field names only once.
-        Kind::Hash => room.check(
-            total,
-            hashes::fields(current).map(|field| field.name.len() + field.value.len()),
-        ),
-        Kind::SortedSet => {
-            room.check(total, sorted_sets::members(current).map(|(member, _)| member.len()))
-        }
-        Kind::Stream => room.take_all(streams::entry_sizes(current)),
-    }
 }
 
 fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -83,7 +64,10 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
     let end = (ms > 0).then(|| since_ms.saturating_add(ms).min(i64::MAX as u64));
     let built = match load(tx, word(args, 3))? {
         Value::String(string) => Err(string),
-        value => Ok(convert::build(tx.rng, &value).ok_or(Fixed(MALFORMED))?),
+        value => {
+            let built = value.kind().and_then(|kind| (descriptor(kind).build)(tx.rng, &value));
+            Ok(built.ok_or(Fixed(MALFORMED))?)
+        }
     };
     if end.is_some_and(|end| end <= tx.due_ms) {
         tx.delete(key);
@@ -114,6 +98,10 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
     let longest = match &value {
         Value::Hash(all, _) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {
             all.iter().map(<[u8]>::len).max()
+        }
+        Value::Module(_) => {
+            tx.check_modules()?;
+            None
         }
         Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),
         Value::String(string) => Some(string.len()),

@@ -1,0 +1,5 @@
+//! A type without commands so far.
+
+pub(super) mod descriptor;
+
+const ROWS: &[crate::command::spec::Spec] = &[];
