@@ -41,6 +41,8 @@ fn refuses_large_results(stage: &mut Stage, node: usize, error: &str) {
     for request in [
         "SETBIT {a} 4294967295 1".to_owned(),
         "SETRANGE {a}s 200000 x".to_owned(),
+        "BF.RESERVE {a} 0.01 100000".to_owned(),
+        "BF.INSERT {a} CAPACITY 1 EXPANSION 100000000 ITEMS a b".to_owned(),
         "BITFIELD {a} SET u8 4000000000 1 SET u8 3000000000 1".to_owned(),
         format!("SORT {{a}}t BY nosort {}STORE {{a}}", "GET # ".repeat(60)),
         format!("MULTI;{};EXEC", numbered(40, "COPY {a}s {a}#")),

@@ -25,6 +25,7 @@ mod bloom;
 mod descriptor;
 mod hashed;
 mod members;
+mod murmur;
 mod rewrite;
 mod words;
 

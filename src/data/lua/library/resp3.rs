@@ -21,6 +21,7 @@ pub(super) fn take(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
     let named = |name: &str, value| lua.create_table_from([(name, value)]).map(Value::Table);
     match sigil {
         b'_' => Ok(Value::Nil),
+        b'#' => Ok(Value::Boolean(line == b"t")),
         b'+' => wrapped(lua, "ok", line),
         b'-' => wrapped(lua, "err", line),
         b':' => Ok(Value::Number(number()?)),

@@ -340,7 +340,7 @@ impl<'a> Tx<'a> {
         matches!(self.mode, Mode::Follower)
     }
 
-    pub(super) const fn leads(&self) -> bool {
+    pub(crate) const fn leads(&self) -> bool {
         matches!(self.mode, Mode::Leader { .. })
     }
 
@@ -465,7 +465,7 @@ impl Tx<'_> {
 
     /// Checks, before they are allocated, that there is room for `size` bytes that are not logged and that replace
     /// `freed` bytes. If not, the caller must skip its change, and the request will be undone.
-    fn may_allocate(&mut self, size: usize, freed: usize) -> bool {
+    pub(crate) fn may_allocate(&mut self, size: usize, freed: usize) -> bool {
         let Some(headroom) = &self.headroom else { return true };
         self.unlogged += size;
         let growth = self.tables.memory() as i64 - headroom.memory + size as i64 - freed as i64;

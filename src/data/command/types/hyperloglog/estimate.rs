@@ -3,6 +3,8 @@
 //! The hash is MurmurHash64A with Redis' seed. The estimator is the improved one of Otmar Ertl, "New cardinality
 //! estimation algorithms for HyperLogLog sketches". Both must give the same results as Redis, bit for bit.
 
+use crate::command::types::murmur::murmur;
+
 const INDEX_BITS: u32 = 14;
 pub(super) const REGISTERS: usize = 1 << INDEX_BITS;
 /// Number of bits of a hash that don't select the register.
@@ -15,7 +17,7 @@ pub(super) type Histogram = [u32; 64];
 /// Returns the index of an element's register, and the minimum value that the register must have after adding the
 /// element.
 pub(super) fn observe(element: &[u8]) -> (usize, u8) {
-    let hash = murmur(element);
+    let hash = murmur(element, SEED);
     let zeros = (hash >> INDEX_BITS | 1 << OTHER_BITS).trailing_zeros();
     (hash as usize % REGISTERS, zeros as u8 + 1)
 }
@@ -59,18 +61,4 @@ fn tau(share: f64) -> f64 {
         }
         sum = next;
     }
-}
-
-fn murmur(bytes: &[u8]) -> u64 {
-    let times = |number: u64| number.wrapping_mul(0xc6a4_a793_5bd1_e995);
-    let fold = |number: u64| number ^ number >> 47;
-    let (words, rest) = bytes.as_chunks();
-    let mut hash = SEED ^ times(bytes.len() as u64);
-    for word in words {
-        hash = times(hash ^ times(fold(times(u64::from_le_bytes(*word)))));
-    }
-    if !rest.is_empty() {
-        hash = times(hash ^ rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)));
-    }
-    fold(times(fold(hash)))
 }
