@@ -65,6 +65,7 @@
 //! | [`base`] | time, randomness, slots, records, members, limits, buffers, RESP and text | everything below |
 //! | `store` | tables, changes, their undo, and snapshots | commands, the layouts of types |
 //! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
+//! | `json` | JSON documents: their encoding, text, paths and changes | all other crates |
 //! | [`data`] | data types, commands, users, Lua: Redis as a pure library | nodes, logs |
 //! | `raft` | consensus: elections, replication, reads, leases, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, kept history, backups | commands, peers |

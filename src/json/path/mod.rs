@@ -1,0 +1,78 @@
+//! Paths, which select values of a document.
+//!
+//! A path that is `$`, or starts with `$.` or `$[`, is a JSONPath. Any other is a legacy path: it has the same syntax
+//! without the `$`, and commands reply to it with one result instead of a list. Where Redis differs from RFC 9535, this
+//! module follows Redis.
+
+mod parse;
+mod select;
+mod syntax;
+
+use crate::{
+    document::Document,
+    error::Error,
+    limits::PATH_SIZE_MAX,
+    value::{Array, Encoded, Object, Value},
+};
+use syntax::{Segment, Selector};
+
+#[derive(Clone, Debug)]
+pub struct Path {
+    segments: Vec<Segment>,
+    is_legacy: bool,
+}
+
+impl Path {
+    /// # Errors
+    /// If `text` is not a path, or exceeds a limit.
+    pub fn parse(text: &[u8]) -> Result<Self, Error> {
+        Error::check("size of the path in bytes", text.len(), PATH_SIZE_MAX)?;
+        let is_legacy = !matches!(text, b"$" | [b'$', b'.' | b'[', ..]);
+        let segments =
+            if matches!(text, b"$" | b".") { Vec::new() } else { parse::path(text, is_legacy)? };
+        Ok(Self { segments, is_legacy })
+    }
+
+    #[must_use]
+    pub const fn is_legacy(&self) -> bool {
+        self.is_legacy
+    }
+
+    #[must_use]
+    pub const fn is_root(&self) -> bool {
+        self.segments.is_empty()
+    }
+
+    /// Whether the path consists of single names and indexes, and so matches at most one value.
+    #[must_use]
+    pub fn is_single(&self) -> bool {
+        self.segments.iter().all(Segment::is_single)
+    }
+
+    /// Returns the matching values.
+    ///
+    /// # Errors
+    /// If there are too many, or it takes too many steps to find them.
+    pub fn select<'a>(&self, root: Value<'a>) -> Result<Vec<Value<'a>>, Error> {
+        if let Value::Array(Array(root)) | Value::Object(Object(root)) = root {
+            return Ok(self.find(root)?.into_iter().map(Encoded::value).collect());
+        }
+        Ok(vec![root; self.find(Document::of(root).encoded())?.len()])
+    }
+
+    /// Like [`Path::select`], but returns the values with their places, for an [`Editor`](crate::Editor).
+    pub fn find<'a>(&self, root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
+        select::all(&self.segments, root)
+    }
+
+    /// Like [`Path::find`], for the path without its last segment.
+    pub fn find_parents<'a>(&self, root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
+        select::all(&self.segments[..self.segments.len().saturating_sub(1)], root)
+    }
+
+    /// Returns the last segment, if it is one name.
+    #[must_use]
+    pub fn last_name(&self) -> Option<&[u8]> {
+        if let Selector::Name(name) = &self.segments.last()?.selector { Some(name) } else { None }
+    }
+}
