@@ -1,0 +1,63 @@
+//! An inverted index: terms or tags, each with its posting list, and their alphabetical order.
+//!
+//! A term exists exactly as long as a document has it.
+
+use crate::tables::{dictionary::Dictionary, postings::Postings, sorted::Sorted};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Terms {
+    pub(crate) dictionary: Dictionary<Postings>,
+    order: Sorted<u32>,
+    postings_size: usize,
+    /// The number of postings in all lists.
+    pub(crate) postings: usize,
+}
+
+impl Terms {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            dictionary: Dictionary::new(seed),
+            order: Sorted::default(),
+            postings_size: 0,
+            postings: 0,
+        }
+    }
+
+    pub(crate) const fn memory(&self) -> usize {
+        self.dictionary.memory() + self.dictionary.len() * size_of::<u32>() + self.postings_size
+    }
+
+    /// Returns the id of a term, which is added if it is new. The caller must then add a document to it.
+    pub(crate) fn intern(&mut self, term: &[u8]) -> u32 {
+        if let Some(id) = self.dictionary.find(term) {
+            return id;
+        }
+        let id = self.dictionary.insert(term);
+        self.order.insert(id, &|other| self.dictionary.name(*other) < term);
+        id
+    }
+
+    pub(crate) fn add(&mut self, term: u32, doc: u32, payload: &[u8]) {
+        self.dictionary.value_mut(term).set(doc, Some(payload), &mut self.postings_size);
+        self.postings += 1;
+    }
+
+    pub(crate) fn remove(&mut self, term: u32, doc: u32) {
+        let postings = self.dictionary.value_mut(term);
+        postings.set(doc, None, &mut self.postings_size);
+        self.postings -= 1;
+        if postings.len() == 0 {
+            let name = self.dictionary.name(term);
+            self.order.remove(&|other| self.dictionary.name(*other) < name);
+            self.dictionary.remove(term);
+        }
+    }
+
+    /// Returns the terms with a prefix, in alphabetical order.
+    pub(crate) fn starting_with(&self, prefix: &[u8]) -> impl Iterator<Item = u32> + use<'_> {
+        let is_before = |id: &u32| self.dictionary.name(*id) < prefix;
+        let is_not_after =
+            |id: &u32| is_before(id) || self.dictionary.name(*id).starts_with(prefix);
+        self.order.range(&is_before, &is_not_after).flatten().copied()
+    }
+}

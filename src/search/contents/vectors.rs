@@ -1,0 +1,162 @@
+//! The vectors of one field, side by side in pages.
+//!
+//! There are no holes: the last vector takes the place of a removed one.
+
+use prefetch_index::prefetch_index;
+
+use crate::{
+    distance::{Origin, Space, Stored},
+    tables::column::Column,
+};
+
+const PAGE_SIZE: usize = 256 << 10;
+const CACHE_LINE_SIZE: usize = 64;
+/// How much of a vector is prefetched. The processor notices by itself that a longer one is read in order.
+const PREFETCH_SIZE_MAX: usize = 2048;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Vectors {
+    pub(crate) space: Space,
+    /// A full page has 2^`page_bits` vectors.
+    page_bits: u32,
+    /// The bytes of the upper half of a vector.
+    upper_size: usize,
+    pages: Vec<Page>,
+    /// The positions of each document's vectors, counted from 1.
+    positions: Column,
+    len: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Page {
+    upper: Vec<u8>,
+    lower: Vec<u8>,
+    owners: Vec<Owner>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Owner {
+    doc: u32,
+    /// Which of the document's vectors this is.
+    ordinal: u32,
+    square: f64,
+}
+
+impl Vectors {
+    pub(crate) fn new(space: Space) -> Self {
+        let page_bits = (PAGE_SIZE / (space.size() + size_of::<Owner>())).max(1).ilog2();
+        Self {
+            space,
+            page_bits,
+            upper_size: 0,
+            pages: Vec::new(),
+            positions: Column::default(),
+            len: 0,
+        }
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        self.len * (self.space.size() + size_of::<Owner>() + size_of::<u64>())
+            + self.positions.overhead()
+    }
+
+    /// Adds the vectors of a document, which are concatenated in `blobs`.
+    pub(crate) fn insert(&mut self, doc: u32, blobs: &[u8]) {
+        let mut positions = Vec::new();
+        for (ordinal, blob) in (0..).zip(blobs.chunks_exact(self.space.size())) {
+            let (upper, lower) = self.space.split(blob);
+            let (page, _) = self.locate(self.len as u64 + 1);
+            if page == self.pages.len() {
+                // The first page grows by doubling, so that a small index stays small.
+                let room = |size: usize| {
+                    Vec::with_capacity(if page == 0 { 0 } else { size << self.page_bits })
+                };
+                self.pages.push(Page {
+                    upper: room(upper.len()),
+                    lower: room(lower.len()),
+                    owners: Vec::new(),
+                });
+            }
+            let page = &mut self.pages[page];
+            page.owners.push(Owner {
+                doc,
+                ordinal,
+                square: Origin::new(self.space, &upper, &lower).square,
+            });
+            page.upper.extend_from_slice(&upper);
+            page.lower.extend_from_slice(&lower);
+            self.upper_size = upper.len();
+            self.len += 1;
+            positions.push(self.len as u64);
+        }
+        self.positions.insert(doc, positions);
+    }
+
+    pub(crate) fn remove(&mut self, doc: u32) {
+        let mut positions = self.positions.take(doc);
+        // From the back, so that no vector of this document is moved.
+        positions.sort_unstable();
+        for position in positions.into_iter().rev() {
+            let (last, at) = self.locate(self.len as u64);
+            let page = &mut self.pages[last];
+            let owner = page.owners.remove(at);
+            let upper = page.upper.split_off(at * self.upper_size);
+            let lower = page.lower.split_off(at * (self.space.size() - self.upper_size));
+            if at == 0 {
+                self.pages.pop();
+            }
+            self.len -= 1;
+            if owner.doc != doc {
+                let (page, at) = self.locate(position);
+                let page = &mut self.pages[page];
+                page.owners[at] = owner;
+                page.upper[at * upper.len()..][..upper.len()].copy_from_slice(&upper);
+                page.lower[at * lower.len()..][..lower.len()].copy_from_slice(&lower);
+                let mut moved = self.positions.take(owner.doc);
+                moved[owner.ordinal as usize] = position;
+                self.positions.insert(owner.doc, moved);
+            }
+        }
+    }
+
+    /// Returns the distance of a document's nearest vector, unless it has none or that distance is above `limit`.
+    /// An undefined distance counts as infinite.
+    pub(crate) fn distance(
+        &self,
+        doc: u32,
+        origin: &Origin,
+        limit: f64,
+        scratch: &mut Vec<f32>,
+    ) -> Option<f64> {
+        let vectors = self.positions.get(doc).iter().map(|position| self.stored(*position));
+        let near = vectors.filter(|vector| !origin.is_beyond(*vector, limit));
+        let nearest = near.map(|vector| origin.distance(vector, scratch)).reduce(f64::min)?;
+        let nearest = if nearest.is_nan() { f64::INFINITY } else { nearest };
+        (nearest <= limit).then_some(nearest)
+    }
+
+    pub(crate) fn prefetch(&self, doc: u32) {
+        if let Some(position) = self.positions.get(doc).first() {
+            let upper = self.stored(*position).upper;
+            for at in (0..upper.len().min(PREFETCH_SIZE_MAX)).step_by(CACHE_LINE_SIZE) {
+                prefetch_index(upper, at);
+            }
+        }
+    }
+
+    fn stored(&self, position: u64) -> Stored<'_> {
+        let (page, at) = self.locate(position);
+        let (page, lower_size) = (&self.pages[page], self.space.size() - self.upper_size);
+        Stored {
+            upper: &page.upper[at * self.upper_size..][..self.upper_size],
+            lower: &page.lower[at * lower_size..][..lower_size],
+            square: page.owners[at].square,
+        }
+    }
+
+    /// Returns the page of a position, and the place in that page.
+    const fn locate(&self, position: u64) -> (usize, usize) {
+        let at = position as usize - 1;
+        (at >> self.page_bits, at & ((1 << self.page_bits) - 1))
+    }
+}

@@ -1,0 +1,121 @@
+//! What search needs from its caller: documents, and the keys that a request may see.
+//!
+//! A [`Source`] finds a value in a document. A [`Deadline`] ends a request that takes too long.
+
+use std::{cell::Cell, fmt};
+
+use crate::{
+    error::{Result, fault},
+    value::Value,
+};
+
+/// Units of work between two looks at the clock. A unit is roughly one document or term.
+const WORK_PER_POLL: usize = 16_384;
+
+pub trait HashFields {
+    fn get(&self, name: &[u8]) -> Option<&[u8]>;
+    fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8]));
+}
+
+#[derive(Clone, Copy)]
+pub enum Document<'a> {
+    Hash(&'a dyn HashFields),
+    Json(json::Value<'a>),
+}
+
+impl fmt::Debug for Document<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Hash(_) => f.write_str("Hash"),
+            Self::Json(root) => write!(f, "Json({root})"),
+        }
+    }
+}
+
+/// The keys as one request sees them.
+pub trait Keyspace {
+    /// Whether some keys may be invisible. If not, [`Keyspace::is_visible`] is never called.
+    fn is_restricted(&self) -> bool;
+    fn is_visible(&self, key: &[u8]) -> bool;
+    /// Visits the document of a key, if there is one.
+    fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
+    /// Whether the request has taken too long, and must fail.
+    fn is_overdue(&self) -> bool;
+    /// The maximum bytes of a result.
+    fn size_max(&self) -> usize;
+    /// Whether the part will be merged with no other. It then leaves out the documents before the offset of LIMIT.
+    fn is_only_part(&self) -> bool {
+        false
+    }
+}
+
+pub(crate) struct Deadline<'a> {
+    keyspace: &'a dyn Keyspace,
+    work: Cell<usize>,
+}
+
+impl<'a> Deadline<'a> {
+    pub(crate) const fn new(keyspace: &'a dyn Keyspace) -> Self {
+        Self { keyspace, work: Cell::new(0) }
+    }
+
+    /// Counts work, and fails if the request is overdue.
+    #[inline]
+    pub(crate) fn spend(&self, work: usize) -> Result<()> {
+        self.work.set(self.work.get() + work);
+        if self.work.get() >= WORK_PER_POLL {
+            self.work.set(0);
+            if self.keyspace.is_overdue() {
+                return Err(fault!("Timeout limit was reached"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The name of a field of a hash, or a path into a JSON document.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) identifier: Vec<u8>,
+    /// `None` for hashes, and if the identifier is no valid path.
+    pub(crate) path: Option<json::Path>,
+}
+
+impl Source {
+    pub(crate) fn new(identifier: &[u8], is_on_json: bool) -> Self {
+        let path = if is_on_json { json::Path::parse(identifier).ok() } else { None };
+        Self { identifier: identifier.to_vec(), path }
+    }
+
+    /// Returns what the path selects. The field of a hash is returned as a string, which need not be UTF-8.
+    pub(crate) fn select<'a>(&self, document: Document<'a>) -> Result<Vec<json::Value<'a>>> {
+        match (document, &self.path) {
+            (Document::Hash(hash), _) => {
+                Ok(Vec::from_iter(hash.get(&self.identifier).map(json::Value::String)))
+            }
+            (Document::Json(root), Some(path)) => path
+                .select(root)
+                .map_err(|error| fault!("{}", error.to_string().trim_start_matches("ERR "))),
+            (Document::Json(_), None) => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns the first selected value. Arrays and objects become JSON text.
+    pub(crate) fn first(&self, document: Document<'_>) -> Result<Option<Value>> {
+        Ok(self.select(document)?.first().map(|value| to_value(*value)))
+    }
+}
+
+pub(crate) fn to_value(value: json::Value<'_>) -> Value {
+    match value {
+        json::Value::Array(_) | json::Value::Object(_) => {
+            let mut text = Vec::new();
+            value.write(&mut text);
+            Value::Text(text)
+        }
+        json::Value::Bool(is_true) => Value::of_bool(is_true),
+        json::Value::Null => Value::Null,
+        json::Value::Number(number) => Value::Number(number.to_f64()),
+        json::Value::String(text) => Value::Text(text.to_vec()),
+    }
+}

@@ -1,0 +1,52 @@
+//! Search: indexes of hashes and JSON documents, and the `FT.*` requests that read them.
+//!
+//! A [`Definition`] is what FT.CREATE says. The caller keeps an [`Index`] up to date by putting and removing
+//! documents. A request has two halves. [`Index::run`] computes a [`Part`] from the keys of one shard, and [`answer`]
+//! merges the parts into the reply. Without shards there is one part.
+//!
+//! Invariant: a reply depends only on the current documents, and not on the order in which they were put or removed.
+//! So ties are broken by key, sums are exact, and vector search compares all vectors instead of walking a graph.
+//!
+//! This crate has no clock and no threads. It stores no documents: it reads them through a [`Keyspace`].
+
+pub mod limits;
+
+mod error;
+mod value;
+mod words;
+
+mod distance;
+mod geo;
+mod text;
+
+mod definition;
+mod document;
+mod field;
+
+mod contents;
+mod tables;
+
+mod aggregate;
+mod matching;
+mod query;
+mod request;
+
+mod index;
+mod info;
+mod load;
+mod part;
+mod rank;
+mod rows;
+mod select;
+
+mod cursors;
+mod merge;
+mod reply;
+
+pub use cursors::{Client, Cursors};
+pub use definition::Definition;
+pub use document::{Document, HashFields, Keyspace};
+pub use error::{Error, MISSING_OPTIONS};
+pub use index::Index;
+pub use merge::answer;
+pub use part::Part;

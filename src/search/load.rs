@@ -1,0 +1,237 @@
+//! Gives a match its properties, from the index where that has them, and otherwise from the document.
+//!
+//! From dialect 3 on, a returned property of a JSON document is the JSON array of all that its path selects.
+
+use std::borrow::Cow;
+
+use crate::{
+    contents::{Structure, numbers::Numbers, vectors::Vectors},
+    document::{Document, Source, to_value},
+    error::{Result, check_result_size, fault, shown},
+    field::{Flag, Kind},
+    matching::Context,
+    query::tree::VectorClause,
+    rank::SortKey,
+    tables::{dictionary::Bytes, paged::Paged},
+    value::{Name, Row, Value},
+};
+
+/// Reading a document counts as this much work.
+const READ_WORK: usize = 64;
+
+/// Where the value of a property comes from.
+#[derive(Debug)]
+pub(crate) enum Property<'a> {
+    Distance(&'a Vectors, &'a VectorClause),
+    /// The first value of a field in the document. It is the same in all dialects.
+    First(Cow<'a, Source>),
+    Key,
+    Number(&'a Numbers),
+    /// What RETURN and LOAD give.
+    Returned(Cow<'a, Source>),
+    Sortable(&'a Paged<Option<Bytes>>),
+}
+
+impl<'a> Property<'a> {
+    /// Finds a property for RETURN or LOAD, which need not be in the schema.
+    pub(crate) fn returned(context: &'a Context<'a>, identifier: &[u8]) -> Self {
+        let is_on_json = context.definition.is_on_json();
+        match (Self::implicit(context, identifier), context.definition.field(identifier)) {
+            (Some(property @ Self::Number(_)), _) if !is_on_json => property,
+            (_, Some((_, field))) => Self::Returned(Cow::Borrowed(&field.source)),
+            (Some(property), None) => property,
+            (None, None) => Self::Returned(Cow::Owned(Source::new(
+                identifier,
+                is_on_json && identifier.starts_with(b"$"),
+            ))),
+        }
+    }
+
+    /// Finds a property that a request uses without loading it.
+    pub(crate) fn required(context: &'a Context<'a>, name: &[u8]) -> Result<Self> {
+        Self::implicit(context, name)
+            .ok_or_else(|| fault!("Property `{}` not loaded nor in schema", shown(name)))
+    }
+
+    pub(crate) const fn first(source: &'a Source) -> Self {
+        Self::First(Cow::Borrowed(source))
+    }
+
+    /// Makes a returned property fit for computing, which the JSON array of dialect 3 is not.
+    pub(crate) fn into_first(self) -> Self {
+        if let Self::Returned(source) = self { Self::First(source) } else { self }
+    }
+
+    fn implicit(context: &'a Context<'a>, name: &[u8]) -> Option<Self> {
+        let fields = &context.contents.fields;
+        if let Some((_, clause)) = context.query.distances().find(|(own, _)| ***own == *name)
+            && let Structure::Vectors(vectors) = &fields[clause.field].structure
+        {
+            return Some(Self::Distance(vectors, clause));
+        }
+        let Some((at, field)) = context.definition.field(name) else {
+            return (name == b"__key").then_some(Self::Key);
+        };
+        Some(match (&field.kind, &fields[at].structure) {
+            (Kind::Numeric, Structure::Numbers(numbers)) => Self::Number(numbers),
+            (Kind::Tag { .. } | Kind::Text { .. }, _) if field.has(Flag::Sortable) => {
+                Self::Sortable(&fields[at].sortable)
+            }
+            _ => Self::first(&field.source),
+        })
+    }
+
+    #[inline]
+    pub(crate) fn sort_key(&self, context: &'a Context<'a>, doc: u32) -> Result<SortKey<'a>> {
+        if !self.needs_document() {
+            return Ok(self.in_index(context, doc).unwrap_or(SortKey::Missing));
+        }
+        let mut value = None;
+        read(context, doc, &mut |document| {
+            value = self.in_document(context, document)?;
+            Ok(())
+        })?;
+        Ok(value.map_or(SortKey::Missing, SortKey::of))
+    }
+
+    const fn needs_document(&self) -> bool {
+        matches!(self, Self::First(_) | Self::Returned(_))
+    }
+
+    #[inline]
+    fn in_index(&self, context: &'a Context<'a>, doc: u32) -> Option<SortKey<'a>> {
+        match self {
+            Self::Distance(vectors, clause) => vectors
+                .distance(doc, &clause.origin, clause.radius, &mut Vec::new())
+                .map(SortKey::Number),
+            Self::First(_) | Self::Returned(_) => None,
+            Self::Key => Some(SortKey::Text(context.contents.docs.name(doc).into())),
+            Self::Number(numbers) => numbers.of(doc).next().map(SortKey::Number),
+            Self::Sortable(strings) => {
+                Some(SortKey::Text(strings.get(doc)?.as_ref()?.get().into()))
+            }
+        }
+    }
+
+    fn in_document(&self, context: &Context<'_>, document: Document<'_>) -> Result<Option<Value>> {
+        match self {
+            Self::First(source) => source.first(document),
+            Self::Returned(source) => returned(context, &source.select(document)?),
+            Self::Distance(..) | Self::Key | Self::Number(_) | Self::Sortable(_) => Ok(None),
+        }
+    }
+}
+
+/// The properties that each row of a result gets.
+#[derive(Debug, Default)]
+pub(crate) struct Loader<'a> {
+    properties: Vec<(Name, Property<'a>)>,
+    /// Whether all fields of a hash follow them, or the text of a JSON document as `$`.
+    pub(crate) loads_all: bool,
+}
+
+impl<'a> Loader<'a> {
+    pub(crate) fn has(&self, name: &Name) -> bool {
+        self.properties.iter().any(|(own, _)| own == name)
+    }
+
+    /// Adds a property, unless there is one of that name.
+    pub(crate) fn add(&mut self, name: &Name, property: Property<'a>) {
+        if !self.has(name) {
+            self.properties.push((name.clone(), property));
+        }
+    }
+
+    pub(crate) fn load(&self, context: &'a Context<'a>, doc: u32, distance: f64) -> Result<Row> {
+        let mut row =
+            Row { key: context.contents.docs.name(doc).to_vec(), distance, properties: Vec::new() };
+        if self.loads_all || self.properties.iter().any(|(_, property)| property.needs_document()) {
+            read(context, doc, &mut |document| self.fill(context, doc, Some(document), &mut row))?;
+        } else {
+            self.fill(context, doc, None, &mut row)?;
+        }
+        context.deadline.spend(self.properties.len() + row.size() / 16)?;
+        Ok(row)
+    }
+
+    fn fill(
+        &self,
+        context: &'a Context<'a>,
+        doc: u32,
+        document: Option<Document<'_>>,
+        row: &mut Row,
+    ) -> Result<()> {
+        let mut size = 0;
+        for (name, property) in &self.properties {
+            let value = match document {
+                Some(document) if property.needs_document() => {
+                    property.in_document(context, document)?
+                }
+                _ => property.in_index(context, doc).map(SortKey::into_value),
+            };
+            if let Some(value) = value {
+                size += value.size();
+                check_result_size(size, context.keyspace.size_max())?;
+                row.properties.push((name.clone(), value));
+            }
+        }
+        match document.filter(|_| self.loads_all) {
+            Some(Document::Hash(hash)) => {
+                let payload =
+                    context.definition.payload_field.as_ref().map(|source| &source.identifier[..]);
+                let named = row.properties.len();
+                hash.for_each(&mut |name, value| {
+                    if Some(name) != payload
+                        && row.properties[..named].iter().all(|(own, _)| **own != *name)
+                    {
+                        row.properties.push((name.into(), Value::Text(value.to_vec())));
+                    }
+                });
+            }
+            Some(Document::Json(root)) => {
+                let text = if context.options.dialect >= 3 {
+                    returned(context, &[root])?
+                } else {
+                    Some(json_text(root))
+                };
+                row.set(&Name::from(*b"$"), text.unwrap_or(Value::Null));
+            }
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+fn read(
+    context: &Context<'_>,
+    doc: u32,
+    visit: &mut dyn FnMut(Document<'_>) -> Result<()>,
+) -> Result<()> {
+    context.deadline.spend(READ_WORK)?;
+    let mut result = Ok(());
+    context
+        .keyspace
+        .read(context.contents.docs.name(doc), &mut |document| result = visit(document));
+    result
+}
+
+fn returned(context: &Context<'_>, selected: &[json::Value<'_>]) -> Result<Option<Value>> {
+    let Some(&first) = selected.first() else { return Ok(None) };
+    if context.options.dialect < 3 || !context.definition.is_on_json() {
+        return Ok(Some(to_value(first)));
+    }
+    let mut text = Vec::new();
+    for value in selected {
+        text.push(if text.is_empty() { b'[' } else { b',' });
+        value.write(&mut text);
+        check_result_size(text.len(), context.keyspace.size_max())?;
+    }
+    text.push(b']');
+    Ok(Some(Value::Text(text)))
+}
+
+fn json_text(value: json::Value<'_>) -> Value {
+    let mut text = Vec::new();
+    value.write(&mut text);
+    Value::Text(text)
+}

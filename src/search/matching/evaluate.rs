@@ -1,0 +1,301 @@
+//! Evaluates a plan, one operator at a time. Each gives a list of matches in the order of the documents' numbers.
+//!
+//! An intersection evaluates its smallest operand first, and each further one only within the matches so far.
+
+use super::{
+    plan::{Operation, Plan},
+    positions::Positions,
+    scorer::{Scorer, Scoring},
+};
+use crate::{
+    contents::{Contents, numbers::Numbers, vectors::Vectors},
+    document::Deadline,
+    error::Result,
+    query::tree::{Proximity, Range, VectorClause},
+    tables::postings::Postings,
+};
+
+/// How many documents ahead a scan prefetches vectors.
+const PREFETCH_AHEAD: usize = 2;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Match {
+    pub(crate) doc: u32,
+    /// How many operands of the outermost operator match.
+    pub(crate) operands: u16,
+    /// How many of those have positions.
+    pub(crate) with_positions: u16,
+    /// The score before it is normalised.
+    pub(crate) sum: f64,
+}
+
+impl Match {
+    pub(crate) const fn new(doc: u32, sum: f64) -> Self {
+        Self { doc, operands: 1, with_positions: 0, sum }
+    }
+
+    const fn add(&mut self, other: Self) {
+        self.operands = self.operands.saturating_add(other.operands);
+        self.with_positions = self.with_positions.saturating_add(other.with_positions);
+        self.sum += other.sum;
+    }
+}
+
+/// The documents to which an evaluation is limited. `None` stands for all.
+type Within<'a> = Option<&'a [Match]>;
+
+pub(crate) struct Evaluator<'a> {
+    pub(crate) contents: &'a Contents,
+    pub(crate) deadline: &'a Deadline<'a>,
+    pub(crate) scoring: Scoring<'a>,
+}
+
+impl Evaluator<'_> {
+    pub(crate) fn evaluate(&self, plan: &Plan<'_>, within: Within<'_>) -> Result<Vec<Match>> {
+        let mut matches = match &plan.operation {
+            Operation::All => {
+                let mut all = self.all(within);
+                for one in &mut all {
+                    one.sum = self.scoring.of_term(one.doc, 1, 1.0);
+                }
+                all
+            }
+            Operation::And(plans, proximity) => self.intersect(plans, *proximity, within)?,
+            Operation::Lists(lists, terms) => {
+                self.read_lists(lists, terms.as_ref().map(|terms| terms.fields), within)?
+            }
+            Operation::Not(plan) => {
+                let mut excluded = &self.evaluate(plan, within)?[..];
+                let mut all = self.all(within);
+                all.retain(|one| seek(&mut excluded, one.doc).is_none());
+                all
+            }
+            Operation::Numbers(numbers, range) => self.in_range(numbers, range, within)?,
+            Operation::Optional(plan) => {
+                let mut found = &self.evaluate(plan, within)?[..];
+                self.all(within)
+                    .into_iter()
+                    .map(|one| seek(&mut found, one.doc).unwrap_or(one))
+                    .collect()
+            }
+            Operation::Or(plans) => self.unite(plans, within)?,
+            Operation::VectorRange(vectors, clause) => {
+                let mut near = Vec::new();
+                self.scan(vectors, clause, &self.all(within), &mut |one, _| {
+                    near.push(one);
+                    clause.radius
+                })?;
+                near
+            }
+        };
+        if plan.weight != 1.0 {
+            for one in &mut matches {
+                one.sum *= plan.weight;
+            }
+        }
+        self.deadline.spend(1 + matches.len())?;
+        Ok(matches)
+    }
+
+    /// Visits the candidates within the radius, with their distances. `visit` returns the radius from then on.
+    pub(crate) fn scan(
+        &self,
+        vectors: &Vectors,
+        clause: &VectorClause,
+        candidates: &[Match],
+        visit: &mut dyn FnMut(Match, f64) -> f64,
+    ) -> Result<()> {
+        let (mut radius, mut scratch) = (clause.radius, Vec::new());
+        for (at, one) in candidates.iter().enumerate() {
+            if let Some(ahead) = candidates.get(at + PREFETCH_AHEAD) {
+                vectors.prefetch(ahead.doc);
+            }
+            if let Some(distance) = vectors.distance(one.doc, &clause.origin, radius, &mut scratch)
+            {
+                radius = visit(*one, distance);
+            }
+            self.deadline.spend(1 + vectors.space.dimensions / 64)?;
+        }
+        Ok(())
+    }
+
+    /// Returns all documents, without a score.
+    pub(crate) fn all(&self, within: Within<'_>) -> Vec<Match> {
+        let mut all =
+            Vec::with_capacity(within.map_or_else(|| self.contents.docs.len(), <[Match]>::len));
+        match within {
+            Some(within) => all.extend(within.iter().map(|one| Match::new(one.doc, 0.0))),
+            None => all.extend(self.contents.docs.ids().map(|doc| Match::new(doc, 0.0))),
+        }
+        all
+    }
+
+    fn operand(&self, plan: &Plan<'_>, within: Within<'_>) -> Result<Vec<Match>> {
+        let mut matches = self.evaluate(plan, within)?;
+        for one in &mut matches {
+            (one.operands, one.with_positions) = (1, one.with_positions.min(1));
+        }
+        Ok(matches)
+    }
+
+    fn intersect(
+        &self,
+        plans: &[Plan<'_>],
+        proximity: Proximity,
+        within: Within<'_>,
+    ) -> Result<Vec<Match>> {
+        let first = (0..plans.len()).min_by_key(|at| plans[*at].estimate).unwrap_or(0);
+        let mut matches = self.operand(&plans[first], within)?;
+        for plan in plans[..first].iter().chain(&plans[first + 1..]) {
+            let mut fewer = self.operand(plan, Some(&matches))?;
+            let mut rest = &matches[..];
+            for one in &mut fewer {
+                if let Some(earlier) = seek(&mut rest, one.doc) {
+                    one.add(earlier);
+                }
+            }
+            matches = fewer;
+        }
+        if proximity == Proximity::default() {
+            return Ok(matches);
+        }
+        let (mut near, mut positions) = (Vec::new(), Positions::default());
+        for one in matches {
+            self.deadline
+                .spend(positions.read(plans, &self.contents.docs.value(one.doc).forward))?;
+            if positions.are_near(proximity) {
+                near.push(one);
+            }
+        }
+        Ok(near)
+    }
+
+    fn unite(&self, plans: &[Plan<'_>], within: Within<'_>) -> Result<Vec<Match>> {
+        let mut matches = Vec::new();
+        for (at, plan) in plans.iter().enumerate() {
+            matches.extend(self.operand(plan, within)?);
+            if at + 1 == plans.len() || matches.len() > 2 * self.contents.docs.len() {
+                merge(&mut matches, &|kept, other| match self.scoring.scorer {
+                    Scorer::DisMax => kept.sum = kept.sum.max(other.sum),
+                    _ => kept.add(other),
+                });
+            }
+        }
+        Ok(matches)
+    }
+
+    /// `fields` is `None` for lists without payloads, such as those of tags.
+    fn read_lists(
+        &self,
+        lists: &[&Postings],
+        fields: Option<u128>,
+        within: Within<'_>,
+    ) -> Result<Vec<Match>> {
+        let mut matches = Vec::new();
+        for (at, list) in lists.iter().enumerate() {
+            self.read_list(list, fields, within, &mut matches);
+            self.deadline.spend(list.len())?;
+            if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.contents.docs.len()) {
+                merge(&mut matches, &|_, _| {});
+            }
+        }
+        Ok(matches)
+    }
+
+    fn read_list(
+        &self,
+        list: &Postings,
+        fields: Option<u128>,
+        mut within: Within<'_>,
+        out: &mut Vec<Match>,
+    ) {
+        let idf = self.scoring.idf(list.len());
+        out.reserve(list.len().min(within.map_or(usize::MAX, <[Match]>::len)));
+        let mut next = 0;
+        loop {
+            if let Some(rest) = &mut within {
+                seek(rest, next);
+                let Some(first) = rest.first() else { return };
+                next = first.doc;
+            }
+            let Some(block) = list.block_from(next) else { return };
+            for (doc, payload) in block {
+                next = doc + 1;
+                if let Some(rest) = &mut within
+                    && seek(rest, doc).is_none()
+                {
+                    continue;
+                }
+                if let Some(frequency) =
+                    fields.map_or(Some(1), |fields| self.contents.text.frequency(payload, fields))
+                {
+                    let sum = self.scoring.of_term(doc, frequency, idf);
+                    out.push(Match {
+                        with_positions: fields.is_some().into(),
+                        ..Match::new(doc, sum)
+                    });
+                }
+            }
+        }
+    }
+
+    fn in_range(&self, numbers: &Numbers, range: &Range, within: Within<'_>) -> Result<Vec<Match>> {
+        let sum = self.scoring.of_condition();
+        let docs: Vec<u32> = if let Some(within) = within {
+            self.deadline.spend(within.len())?;
+            let docs = within.iter().map(|one| one.doc);
+            docs.filter(|doc| numbers.of(*doc).any(|number| range.contains(number))).collect()
+        } else {
+            self.deadline.spend(numbers.count(range.min, range.max))?;
+            let found =
+                numbers.range(range.min, range.max).filter(|(number, _)| range.contains(*number));
+            sorted_set(found.map(|(_, doc)| doc).collect())
+        };
+        Ok(docs.into_iter().map(|doc| Match::new(doc, sum)).collect())
+    }
+}
+
+/// Sorts numbers of documents, and removes duplicates. If they are dense, a bitmap does that in linear time.
+pub(crate) fn sorted_set(mut docs: Vec<u32>) -> Vec<u32> {
+    let words = docs.iter().max().map_or(0, |last| *last as usize / 64 + 1);
+    if words > 4 * docs.len() {
+        docs.sort_unstable();
+        docs.dedup();
+        return docs;
+    }
+    let mut bitmap = vec![0_u64; words];
+    for doc in docs.drain(..) {
+        bitmap[doc as usize / 64] |= 1 << (doc % 64);
+    }
+    for (at, mut word) in (0..).zip(bitmap) {
+        while word != 0 {
+            docs.push(at * 64 + word.trailing_zeros());
+            word &= word - 1;
+        }
+    }
+    docs
+}
+
+/// Merges concatenated lists. The sort is stable, so the matches of a document are combined in the order of the lists.
+fn merge(matches: &mut Vec<Match>, combine: &dyn Fn(&mut Match, Match)) {
+    matches.sort_by_key(|one| one.doc);
+    matches.dedup_by(|later, kept| {
+        if later.doc == kept.doc {
+            combine(kept, *later);
+        }
+        later.doc == kept.doc
+    });
+}
+
+/// Skips the matches before `doc`, in growing steps, and returns that of `doc` if there is one.
+#[inline]
+fn seek(matches: &mut &[Match], doc: u32) -> Option<Match> {
+    while matches.first()?.doc < doc {
+        let mut step = 1;
+        while matches.get(2 * step).is_some_and(|one| one.doc < doc) {
+            step *= 2;
+        }
+        *matches = &matches[step..];
+    }
+    matches.first().copied().filter(|one| one.doc == doc)
+}

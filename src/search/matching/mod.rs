@@ -1,0 +1,159 @@
+//! Finds the visible documents that match a query, with their scores and distances.
+//!
+//! A KNN clause takes the nearest of the visible documents that match the rest of the query.
+
+pub(crate) mod scorer;
+
+mod evaluate;
+mod plan;
+mod positions;
+
+use self::{
+    evaluate::{Evaluator, Match, sorted_set},
+    plan::{Operation, Plan, Planner},
+    positions::Positions,
+    scorer::{Scorer, Scoring},
+};
+use crate::{
+    contents::{Contents, Structure},
+    definition::Definition,
+    document::{Deadline, Keyspace},
+    error::Result,
+    field::Flag,
+    query::tree::{Node, Options, Query, VectorClause},
+    rank::{Best, Rank},
+};
+
+/// What one request works on.
+pub(crate) struct Context<'a> {
+    pub(crate) definition: &'a Definition,
+    pub(crate) contents: &'a Contents,
+    pub(crate) keyspace: &'a dyn Keyspace,
+    pub(crate) deadline: Deadline<'a>,
+    pub(crate) options: &'a Options<'a>,
+    pub(crate) query: Query,
+}
+
+/// The matches of a query, in no meaningful order. The methods take the position of a match.
+pub(crate) struct Found<'a> {
+    context: &'a Context<'a>,
+    plan: Plan<'a>,
+    scorer: Scorer,
+    matches: Vec<Match>,
+    /// With KNN, the distance of each match.
+    distances: Vec<f64>,
+    positions: Positions,
+}
+
+impl<'a> Found<'a> {
+    pub(crate) fn new(context: &'a Context<'a>, scorer: Scorer) -> Result<Self> {
+        let Context { definition, contents, keyspace, deadline, options, query } = context;
+        let mut planner = Planner {
+            contents,
+            deadline,
+            ranges: &query.ranges,
+            language: options.language.unwrap_or(definition.language),
+            stemmed: definition.text_mask(&|field| !field.has(Flag::NoStem)),
+            expansions: 0,
+        };
+        let evaluator = Evaluator { contents, deadline, scoring: Scoring::new(scorer, contents) };
+        let mut within: Option<Vec<Match>> = options.in_keys.map(|keys| {
+            let docs = sorted_set(keys.iter().filter_map(|key| contents.docs.find(key)).collect());
+            docs.into_iter().map(|doc| Match::new(doc, 0.0)).collect()
+        });
+        for filter in &query.filters {
+            within = Some(evaluator.evaluate(&planner.plan(filter)?, within.as_deref())?);
+        }
+        let plan = planner.plan(&query.root)?;
+        let mut matches = match (&query.root, &query.nearest) {
+            (Node::All, Some(_)) => evaluator.all(within.as_deref()),
+            _ => evaluator.evaluate(&plan, within.as_deref())?,
+        };
+        if keyspace.is_restricted() {
+            matches.retain(|one| keyspace.is_visible(contents.docs.name(one.doc)));
+        }
+        let mut found = Self {
+            context,
+            plan,
+            scorer,
+            matches,
+            distances: Vec::new(),
+            positions: Positions::default(),
+        };
+        if let Some((count, clause)) = &query.nearest {
+            found.keep_nearest(&evaluator, *count, clause)?;
+        }
+        Ok(found)
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.matches.len()
+    }
+
+    #[inline]
+    pub(crate) fn doc(&self, at: usize) -> u32 {
+        self.matches[at].doc
+    }
+
+    /// Returns the rank of a match by its distance and key alone.
+    #[inline]
+    pub(crate) fn rank(&self, at: usize) -> Rank<'a> {
+        let distance = self.distances.get(at).copied().unwrap_or(0.0);
+        Rank::new(at, self.context.contents.docs.name(self.doc(at)), distance)
+    }
+
+    /// Returns an upper bound for the score, which needs no positions.
+    #[inline]
+    pub(crate) fn score_max(&self, at: usize) -> f64 {
+        let one = self.matches[at];
+        let score = self.scorer.normalise(one.sum, self.context.contents.docs.value(one.doc));
+        if one.operands > 2 && one.with_positions < 2 && self.scorer.uses_distance() {
+            return score / f64::from(one.operands - 1);
+        }
+        score
+    }
+
+    /// Where no distance between the operands can be measured, their number minus one takes its place.
+    pub(crate) fn score(&mut self, at: usize) -> Result<f64> {
+        let one = self.matches[at];
+        let mut plan = &self.plan;
+        while let Operation::Optional(inner) = &plan.operation {
+            plan = inner;
+        }
+        let mut distance = 1;
+        if let Operation::And(plans, _) | Operation::Or(plans) = &plan.operation
+            && one.with_positions > 1
+            && self.scorer.uses_distance()
+        {
+            let forward = &self.context.contents.docs.value(one.doc).forward;
+            self.context.deadline.spend(self.positions.read(plans, forward))?;
+            distance = match self.positions.distance() {
+                0 => u64::from(one.operands - 1),
+                measured => measured,
+            };
+        }
+        Ok(self.score_max(at) / distance as f64)
+    }
+
+    fn keep_nearest(
+        &mut self,
+        evaluator: &Evaluator<'_>,
+        count: usize,
+        clause: &VectorClause,
+    ) -> Result<()> {
+        let contents = self.context.contents;
+        let (mut best, mut seen) = (Best::new(count, false), Vec::new());
+        if let Structure::Vectors(vectors) = &contents.fields[clause.field].structure
+            && count > 0
+        {
+            evaluator.scan(vectors, clause, &self.matches, &mut |one, distance| {
+                best.offer(Rank::new(seen.len(), contents.docs.name(one.doc), distance));
+                seen.push(one);
+                best.threshold().map_or(f64::INFINITY, |worst| worst.distance)
+            })?;
+        }
+        (self.matches, self.distances) =
+            best.finish().iter().map(|rank| (seen[rank.at], rank.distance)).unzip();
+        Ok(())
+    }
+}

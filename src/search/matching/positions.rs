@@ -1,0 +1,96 @@
+//! Where the operands of a query occur in one document: for phrases, SLOP, and the distance in a score.
+//!
+//! The positions come from the forward index. Operands without a position, such as ranges, are left out.
+
+use super::plan::{Operation, Plan};
+use crate::{
+    contents::forward::{self, Token},
+    query::tree::Proximity,
+};
+
+/// It keeps its memory from one document to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Positions {
+    tokens: Vec<Token>,
+    /// The sorted positions of each operand that has any. Only the first `len` lists are in use.
+    lists: Vec<Vec<u32>>,
+    len: usize,
+}
+
+impl Positions {
+    /// Finds the operands in a document, and returns the amount of work.
+    pub(crate) fn read(&mut self, operands: &[Plan<'_>], forward: &[u8]) -> usize {
+        self.tokens.clear();
+        self.tokens.extend(forward::tokens(forward));
+        self.lists.resize_with(operands.len(), Vec::new);
+        self.len = 0;
+        let mut leaves = 0;
+        for operand in operands {
+            let list = &mut self.lists[self.len];
+            list.clear();
+            leaves += collect(operand, &self.tokens, list);
+            list.sort_unstable();
+            self.len += usize::from(!list.is_empty());
+        }
+        leaves * (1 + self.tokens.len() / 8)
+    }
+
+    pub(crate) fn are_near(&self, proximity: Proximity) -> bool {
+        let lists = &self.lists[..self.len];
+        let [first, others @ ..] = lists else { return true };
+        let width_max = proximity.slop.unwrap_or(usize::MAX).saturating_add(others.len());
+        let fits = |start: u32, end: Option<u32>| {
+            end.is_some_and(|end| (end - start) as usize <= width_max)
+        };
+        if proximity.is_ordered {
+            let end = |start| {
+                others.iter().try_fold(start, |at: u32, list| first_from(list, at.checked_add(1)?))
+            };
+            return first.iter().any(|start| fits(*start, end(*start)));
+        }
+        lists
+            .iter()
+            .flatten()
+            .any(|start| lists.iter().all(|list| fits(*start, first_from(list, *start))))
+    }
+
+    /// Returns the whole part of the root of the summed squares of the least distances between neighbouring operands.
+    pub(crate) fn distance(&self) -> u64 {
+        let least = |a: &[u32], b: &[u32]| {
+            a.iter().filter_map(|at| Some(first_from(b, *at)? - at)).min().unwrap_or(u32::MAX)
+        };
+        let pairs = self.lists[..self.len].windows(2);
+        let distances =
+            pairs.map(|pair| u64::from(least(&pair[0], &pair[1]).min(least(&pair[1], &pair[0]))));
+        distances.map(|distance| distance * distance).fold(0, u64::saturating_add).isqrt()
+    }
+}
+
+fn first_from(list: &[u32], position: u32) -> Option<u32> {
+    list.get(list.partition_point(|other| *other < position)).copied()
+}
+
+/// Appends the positions of the terms of a plan, and returns the number of its leaves.
+fn collect(plan: &Plan<'_>, tokens: &[Token], out: &mut Vec<u32>) -> usize {
+    match &plan.operation {
+        Operation::And(plans, _) | Operation::Or(plans) => {
+            plans.iter().map(|plan| collect(plan, tokens, out)).sum()
+        }
+        Operation::Lists(_, Some(terms)) => {
+            for token in tokens {
+                if terms.ids.binary_search(&token.term).is_ok()
+                    && terms.fields >> token.field & 1 == 1
+                {
+                    out.push(token.position);
+                }
+            }
+            1
+        }
+        Operation::Optional(plan) => collect(plan, tokens, out),
+        Operation::All
+        | Operation::Lists(_, None)
+        | Operation::Not(_)
+        | Operation::Numbers(..)
+        | Operation::VectorRange(..) => 1,
+    }
+}
