@@ -34,6 +34,8 @@ pub enum CommandError<'a> {
         name: &'static str,
     },
     Fixed(&'static str),
+    /// Invalid JSON text, an invalid path, or one of their limits.
+    Json(json::Error),
     KeySize {
         size: usize,
     },
@@ -142,6 +144,7 @@ impl fmt::Display for CommandError<'_> {
             }
             Self::Fixed(text) => f.write_str(text),
             Self::ExpireTime { name } => write!(f, "ERR invalid expire time in '{name}' command"),
+            Self::Json(error) => write!(f, "ERR {error}"),
             Self::KeySize { size } => {
                 write!(f, "ERR the key has {size} bytes; the limit is {KEY_SIZE_MAX}")
             }
@@ -184,6 +187,12 @@ impl fmt::Display for CommandError<'_> {
                 write!(f, "{before}{}{between}{}{after}", quoted(first), quoted(second))
             }
         }
+    }
+}
+
+impl From<json::Error> for CommandError<'_> {
+    fn from(error: json::Error) -> Self {
+        Self::Json(error)
     }
 }
 

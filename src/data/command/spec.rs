@@ -326,7 +326,7 @@ impl Spec {
     pub const fn is_split(&self) -> bool {
         matches!(
             self.name.as_bytes(),
-            b"del" | b"exists" | b"mget" | b"mset" | b"touch" | b"unlink"
+            b"del" | b"exists" | b"json.mget" | b"mget" | b"mset" | b"touch" | b"unlink"
         )
     }
 

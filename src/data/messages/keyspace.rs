@@ -59,6 +59,8 @@ pub(crate) fn of_command(
         | "xackdel" | "xdelex" | "xgroup|setid" | "xreadgroup" => return out,
         // These publish their events themselves, because their changes don't show what became of an earlier expiry.
         "increx" | "msetex" => return out,
+        // JSON commands publish their events themselves, because a deleted document has no `del` event.
+        _ if called.group == Group::Json => return out,
         "move" => Some(("move_from", "move_to")),
         "rename" | "renamenx" => Some(("rename_from", "rename_to")),
         _ => None,

@@ -20,6 +20,7 @@ use syntax::{Segment, Selector};
 pub struct Path {
     segments: Vec<Segment>,
     is_legacy: bool,
+    is_portable: bool,
 }
 
 impl Path {
@@ -27,10 +28,24 @@ impl Path {
     /// If `text` is not a path, or exceeds a limit.
     pub fn parse(text: &[u8]) -> Result<Self, Error> {
         Error::check("size of the path in bytes", text.len(), PATH_SIZE_MAX)?;
-        let is_legacy = !matches!(text, b"$" | [b'$', b'.' | b'[', ..]);
-        let segments =
-            if matches!(text, b"$" | b".") { Vec::new() } else { parse::path(text, is_legacy)? };
-        Ok(Self { segments, is_legacy })
+        let is_legacy = Self::is_legacy_text(text);
+        let (segments, is_portable) = if matches!(text, b"$" | b".") {
+            (Vec::new(), true)
+        } else {
+            parse::path(text, is_legacy)?
+        };
+        Ok(Self { segments, is_legacy, is_portable })
+    }
+
+    #[must_use]
+    pub const fn is_legacy_text(text: &[u8]) -> bool {
+        !matches!(text, b"$" | [b'$', b'.' | b'[', ..])
+    }
+
+    /// Whether Redis accepts the path too, and gives it the same meaning.
+    #[must_use]
+    pub const fn is_portable(&self) -> bool {
+        self.is_portable
     }
 
     #[must_use]

@@ -28,16 +28,18 @@ const COMPARISONS: [(&str, Comparison); 7] = [
     (">", Comparison::Greater),
 ];
 
-pub(super) fn path(text: &[u8], is_legacy: bool) -> Result<Vec<Segment>, Error> {
+/// Returns the segments, and whether the path [is portable](super::Path::is_portable).
+pub(super) fn path(text: &[u8], is_legacy: bool) -> Result<(Vec<Segment>, bool), Error> {
     let text = str::from_utf8(text)
         .map_err(|error| Error::Path { expected: "UTF-8", position: error.valid_up_to() })?;
     let rest = if is_legacy { text } else { &text[1..] };
-    let mut parser = Parser { rest, size: text.len(), depth: 0, regexes: 0 };
+    let is_portable = !text.bytes().any(|byte| byte == b'\\' || byte.is_ascii_control());
+    let mut parser = Parser { rest, size: text.len(), depth: 0, regexes: 0, is_portable };
     let segments = parser.segments()?;
     if segments.is_empty() || !parser.rest.is_empty() {
         return Err(parser.expected("'.', '..' or '['"));
     }
-    Ok(segments)
+    Ok((segments, parser.is_portable))
 }
 
 struct Parser<'a> {
@@ -47,6 +49,7 @@ struct Parser<'a> {
     /// Number of open filters and parentheses.
     depth: usize,
     regexes: usize,
+    is_portable: bool,
 }
 
 impl<'a> Parser<'a> {
@@ -99,6 +102,7 @@ impl<'a> Parser<'a> {
         let name = self.take_while(|byte| {
             byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"_-$:/#%^~+`;".contains(byte)
         });
+        self.is_portable &= name.is_ascii();
         (!name.is_empty()).then(|| Selector::Name(name.into()))
     }
 
@@ -110,6 +114,10 @@ impl<'a> Parser<'a> {
         } else {
             self.list(",", Self::selector, Selector::Union)?
         };
+        if let Selector::Union(all) = &selector {
+            self.is_portable &= all.iter().all(|one| matches!(one, Selector::Index(_)))
+                || all.iter().all(|one| matches!(one, Selector::Name(_)));
+        }
         if self.take("]") { Ok(selector) } else { Err(self.expected("']'")) }
     }
 
@@ -153,6 +161,9 @@ impl<'a> Parser<'a> {
         let invalid = self.expected("a 64-bit integer");
         match self.take_while(|byte| matches!(byte, b'-' | b'0'..=b'9')) {
             "" => Ok(None),
+            digits if digits != "0" && digits.trim_start_matches('-').starts_with('0') => {
+                Err(invalid)
+            }
             digits => digits.parse().map(Some).map_err(|_| invalid),
         }
     }
@@ -204,6 +215,7 @@ impl<'a> Parser<'a> {
     fn comparison(&mut self, left: Operand, comparison: Comparison) -> Result<Filter, Error> {
         let invalid = self
             .expected("a valid regular expression within the size limit, without Unicode classes");
+        self.is_portable &= comparison != Comparison::Matches;
         if comparison == Comparison::Matches
             && let Some(pattern) = self.string(true)?
         {
@@ -226,6 +238,7 @@ impl<'a> Parser<'a> {
         }
         let invalid = self.expected("'@', '$', a string, a number, true, false or null");
         let word = self.take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte));
+        self.is_portable &= matches!(word, "false" | "true") || !word.contains(['e', 'E']);
         Document::parse(word.as_bytes()).map(Operand::Literal).map_err(|_| invalid)
     }
 }

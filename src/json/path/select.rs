@@ -6,7 +6,7 @@ use super::syntax::{Comparison, Filter, Operand, Pattern, Segment, Selector};
 use crate::{
     encoding::{ARRAY, OBJECT},
     error::Error,
-    limits::{MATCHES_MAX, STEPS_MAX, STEPS_PER_BYTE},
+    limits::{MATCHES_MAX, NESTING_MAX, REPEATED_SIZE_MAX, STEPS_MAX, STEPS_PER_BYTE},
     value::{Encoded, Value},
 };
 
@@ -15,7 +15,11 @@ const COMPILE_STEPS: usize = 256;
 
 pub(super) fn all<'a>(segments: &[Segment], root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
     let steps_max = STEPS_MAX.saturating_add(STEPS_PER_BYTE.saturating_mul(root.bytes.len()));
-    Search { root, steps: 0, steps_max }.all(segments, root)
+    let matches = Search { root, steps: 0, steps_max }.all(segments, root)?;
+    let size = matches.iter().fold(0, |size, value| value.bytes.len().saturating_add(size));
+    let size_max = REPEATED_SIZE_MAX.saturating_add(NESTING_MAX.saturating_mul(root.bytes.len()));
+    Error::check("total size of the path's matches in bytes", size, size_max)?;
+    Ok(matches)
 }
 
 struct Search<'a> {

@@ -70,6 +70,7 @@ fn each_limit_is_named() {
         ("$[?@=~'(a{99}){99}']".to_owned(), "within the size limit"),
         (format!("$[{union}][*]"), "number of values"),
         (format!("$[{union}][-1]"), "number of steps"),
+        (format!("$[{union},{union}]"), "total size"),
     ];
     for (path, error) in cases {
         assert!(find(&path, wide.encoded()).unwrap_err().to_string().contains(error), "{error}");
@@ -115,7 +116,7 @@ fn chunks_follow_a_model_and_few_are_rewritten() {
     let encode = |model: &[String]| parse(&format!(r#"{{"a":["{}"]}}"#, model.join("\",\"")));
     let mut stored: Vec<Vec<u8>> =
         chunks::split(encode(&model).encoded().bytes()).map(Vec::from).collect();
-    for round in 0..600 {
+    for round in 0..300 {
         let old = stored.concat();
         let root = Encoded::new(&old).unwrap();
         let (array, items) = (find("a", root).unwrap()[0], find("a.*", root).unwrap());

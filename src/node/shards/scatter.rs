@@ -7,7 +7,7 @@
 use super::{
     message::Stamps,
     routing_table::{Destination, RoutingTable, in_doubt, not_copied, unreached},
-    split::{Share, SplitRequest, step},
+    split::{Share, SplitRequest, keys_end, step},
 };
 use base::{
     buffer::OutBuf,
@@ -181,6 +181,7 @@ impl Scatter {
             let (called, args) = (requests.called(at), requests.args(at));
             if let Some(Share::Keys(keys)) = &share {
                 let places = keys.iter().flat_map(|key| *key..key + step(called));
+                let places = places.chain(keys_end(called, args)..args.len());
                 sent.push_words(
                     called,
                     [0].into_iter().chain(places).filter_map(|place| args.get(place)),

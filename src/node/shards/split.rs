@@ -54,6 +54,13 @@ pub(super) fn step(called: &Spec) -> usize {
     called.keys.first().map_or(1, |keys| keys.step.max(1))
 }
 
+/// Returns the position after the keys and their values. Every shard gets the arguments from there on, such as the path
+/// of JSON.MGET.
+pub(super) fn keys_end(called: &Spec, args: Args<'_>) -> usize {
+    let last = called.keys.first().map_or(-1, |keys| keys.last);
+    args.len().saturating_add_signed(last as isize + 1)
+}
+
 fn shard_number(shard: &Answer<'_>) -> Option<i64> {
     let Answer::List(fields) = shard else { return None };
     if let Some(Answer::Integer(number)) = fields.first() { Some(*number) } else { None }
@@ -64,14 +71,14 @@ impl SplitRequest {
     pub(super) fn new(called: &Spec, args: Args<'_>, slots: u32) -> Self {
         let left = match called.keys {
             [] => Share::Slots(SlotSet::of(0..slots)),
-            _ => Share::Keys((1..args.len()).step_by(step(called)).collect()),
+            _ => Share::Keys((1..keys_end(called, args)).step_by(step(called)).collect()),
         };
         let merged = match called.name {
             "flushall" | "flushdb" | "follow|start" | "follow|stop" | "mset" => Merged::Ok,
             "follow|status" => Merged::Shards(Vec::new()),
             "follow|synced" => Merged::Synced,
             "keys" => Merged::Names(Vec::new()),
-            "mget" => Merged::Values(vec![Answer::Nil; args.len() - 1]),
+            "json.mget" | "mget" => Merged::Values(vec![Answer::Nil; keys_end(called, args) - 1]),
             "randomkey" => Merged::RandomKeys(Vec::new()),
             _ => Merged::Sum(0),
         };

@@ -35,6 +35,7 @@ pub(super) use {
     edits::{build_distinct, store},
     prefetch::prefetch,
     propagation::propagate,
+    score::write as write_double,
     view::SortedSet,
 };
 

@@ -49,7 +49,7 @@ pub(super) fn with_text(score: f64, show: impl FnOnce(&[u8])) {
 }
 
 #[inline]
-pub(super) fn write(score: f64, reply: Reply<'_, '_>) {
+pub(in crate::command::types) fn write(score: f64, reply: Reply<'_, '_>) {
     with_text(score, |text| reply.double(text));
 }
 

@@ -1,0 +1,129 @@
+//! JSON.GET and JSON.MGET, which reply with JSON text.
+
+use std::collections::BTreeSet;
+
+use super::target::{self, MISSING, NO_FORMAT, Target};
+use crate::{
+    command::{
+        error::CommandError,
+        parse::wrong_count,
+        room::Room,
+        types::words::{Checked, Done, Reply, is, key, value_or_null, word},
+    },
+    tx::Tx,
+};
+use base::proto::Args;
+use json::{Document, Encoded, Format, Path, Writer};
+use smallvec::SmallVec;
+use store::strong::Kind;
+
+/// The initial capacity for a text in bytes.
+const TYPICAL_SIZE: usize = 1024;
+
+pub(super) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let (mut format, mut paths) = (Format::default(), SmallVec::<[&[u8]; 2]>::new());
+    let mut words = args.from(2).iter();
+    while let Some(word) = words.next() {
+        let mut value = || words.next().ok_or_else(|| wrong_count(args));
+        if is(word, "indent") {
+            format.indent = value()?;
+        } else if is(word, "newline") {
+            format.newline = value()?;
+        } else if is(word, "space") {
+            format.space = value()?;
+        } else if is(word, "format") {
+            return Err(NO_FORMAT);
+        } else if !is(word, "noescape") {
+            paths.push(word);
+        }
+    }
+    let mut text = Vec::with_capacity(TYPICAL_SIZE);
+    let writer = &mut Writer::new(&mut text, format, tx.limits.reply_size_max);
+    if paths.len() > 1 {
+        write_several(tx, args, &paths, writer)?;
+    } else {
+        let target = Target::with_path(tx, args, paths.first().copied())?;
+        if target::read(tx, target.key, |root| {
+            write(&target.path, target.path.is_legacy(), root, writer)
+        })? == Some(false)
+        {
+            return Err(target.error(MISSING));
+        }
+    }
+    reply_with(&text, &mut Room::for_reply(tx), reply)
+}
+
+pub(super) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let start = reply.mark();
+    reply_for_keys(tx, args, reply).inspect_err(|_| reply.rewind(start))
+}
+
+fn reply_for_keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let path = Path::parse(word(args, args.len() - 1))?;
+    let (mut room, mut text) = (Room::for_reply(tx), Vec::with_capacity(TYPICAL_SIZE));
+    reply.array(args.len() - 2);
+    for index in 1..args.len() - 1 {
+        let key = key(tx, args, index)?;
+        if tx.has_done_enough() || !path.is_single() {
+            target::check_time(tx)?;
+        }
+        text.clear();
+        if tx.collection(key, Kind::Json).is_ok() {
+            let writer = &mut Writer::new(&mut text, Format::default(), tx.limits.reply_size_max);
+            target::read(tx, key, |root| write(&path, path.is_legacy(), root, writer))?;
+        }
+        reply_with(&text, &mut room, reply)?;
+    }
+    Ok(())
+}
+
+/// Replies with a text, or with null if none was written.
+fn reply_with(text: &[u8], room: &mut Room, reply: Reply<'_, '_>) -> Done<'static> {
+    room.take(text.len())?;
+    value_or_null((!text.is_empty()).then_some(text), reply);
+    Ok(())
+}
+
+/// Writes an array of the matches, or only the first match. Returns false if there is nothing to write.
+fn write(
+    path: &Path,
+    only_first: bool,
+    root: Encoded<'_>,
+    writer: &mut Writer<'_>,
+) -> Checked<'static, bool> {
+    let matches = path.find(root)?;
+    match matches.first() {
+        _ if !only_first => writer.array(matches.into_iter().map(Encoded::value)),
+        Some(first) => writer.value(first.value()),
+        None => return Ok(false),
+    }
+    Ok(true)
+}
+
+/// Writes an object with a member for each path. One JSONPath among them makes all results arrays.
+fn write_several<'a>(
+    tx: &mut Tx<'_>,
+    args: Args<'a>,
+    paths: &[&'a [u8]],
+    writer: &mut Writer<'_>,
+) -> Done<'a> {
+    let key = key(tx, args, 1)?;
+    let Some(document) = target::read(tx, key, |root| Ok(Document::of(root.value())))? else {
+        return Ok(());
+    };
+    let (are_legacy, mut seen) =
+        (paths.iter().all(|path| Path::is_legacy_text(path)), BTreeSet::new());
+    writer.start_object();
+    for path in paths {
+        if !seen.insert(*path) {
+            continue;
+        }
+        target::check_time(tx)?;
+        writer.name(path);
+        if !write(&Path::parse(path)?, are_legacy, document.encoded(), writer)? {
+            return Err(CommandError::Word("ERR Path '", path, MISSING));
+        }
+    }
+    writer.end_object();
+    Ok(())
+}
