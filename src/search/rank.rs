@@ -60,8 +60,22 @@ impl<'a> Rank<'a> {
         };
         first
             .then_with(|| compare_numbers(self.distance, other.distance))
-            .then_with(|| directed(self.key.cmp(other.key)))
+            .then_with(|| directed(compare_keys(self.key, other.key)))
     }
+}
+
+/// Compares like `cmp`. Scores tie so often that its call to `memcmp` would take much of a query's time.
+#[inline]
+fn compare_keys(mut a: &[u8], mut b: &[u8]) -> Ordering {
+    while let (Some((a_head, a_rest)), Some((b_head, b_rest))) =
+        (a.split_first_chunk(), b.split_first_chunk())
+    {
+        if a_head != b_head {
+            return u64::from_be_bytes(*a_head).cmp(&u64::from_be_bytes(*b_head));
+        }
+        (a, b) = (a_rest, b_rest);
+    }
+    a.iter().cmp(b)
 }
 
 /// Keeps the first `count` of the ranks that it is offered. It collects twice as many, and then drops half.
@@ -88,6 +102,14 @@ impl<'a> Best<'a> {
     pub(crate) fn admits(&self, rank: &Rank<'a>) -> bool {
         self.threshold()
             .map_or(self.count > 0, |worst| rank.compare(worst, self.is_descending).is_lt())
+    }
+
+    /// Whether a score and a key alone show that a result is not among the first. This is cheaper than a [`Rank`].
+    #[inline]
+    pub(crate) fn rules_out(&self, score: f64, key: impl FnOnce() -> &'a [u8]) -> bool {
+        self.threshold().is_some_and(|worst| {
+            score < worst.score || (score == worst.score && compare_keys(key(), worst.key).is_gt())
+        })
     }
 
     pub(crate) fn offer(&mut self, rank: Rank<'a>) {

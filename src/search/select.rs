@@ -66,8 +66,14 @@ fn rank<'a>(
     let len = found.len();
     // Later documents tend to have greater values, such as times. Meeting the best first saves work.
     let is_reversed = best.is_descending;
+    let is_by_score = sorted_by.is_none() && context.query.nearest.is_none();
     for step in 0..len {
         let at = if is_reversed { len - 1 - step } else { step };
+        if is_by_score
+            && best.rules_out(found.score_max(at), || context.contents.docs.name(found.doc(at)))
+        {
+            continue;
+        }
         let mut rank = found.rank(at);
         match sorted_by {
             Some(property) => rank.sort_key = property.sort_key(context, found.doc(at))?,

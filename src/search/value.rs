@@ -64,7 +64,7 @@ impl Value {
         size_of::<Self>() + held
     }
 
-    /// Compares for SORTBY, where null comes last in both directions.
+    /// Compares so that null comes last in both directions.
     pub(crate) fn sort_order(&self, other: &Self, is_descending: bool) -> Ordering {
         let order = if is_descending { other.cmp(self) } else { self.cmp(other) };
         self.is_null().cmp(&other.is_null()).then(order)
@@ -118,8 +118,11 @@ pub(crate) struct Row {
 impl Row {
     /// Returns a property, or null if the row lacks it.
     pub(crate) fn get(&self, name: &[u8]) -> &Value {
-        let found = self.properties.iter().find(|(own, _)| **own == *name);
-        found.map_or(&Value::Null, |(_, value)| value)
+        self.find(name).unwrap_or(&Value::Null)
+    }
+
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Value> {
+        self.properties.iter().find(|(own, _)| **own == *name).map(|(_, value)| value)
     }
 
     pub(crate) fn set(&mut self, name: &Name, value: Value) {

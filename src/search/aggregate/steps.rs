@@ -129,11 +129,14 @@ impl Page {
         rows.truncate(self.end());
     }
 
-    pub(crate) fn compare(&self, a: &Row, b: &Row) -> Ordering {
-        let mut orders = self
-            .order
-            .iter()
-            .map(|(name, is_descending)| a.get(name).sort_order(b.get(name), *is_descending));
+    /// A row without the property comes last in both directions. Null is the least value.
+    fn compare(&self, a: &Row, b: &Row) -> Ordering {
+        let mut orders =
+            self.order.iter().map(|(name, is_descending)| match (a.find(name), b.find(name)) {
+                (Some(a), Some(b)) if *is_descending => b.cmp(a),
+                (Some(a), Some(b)) => a.cmp(b),
+                (a, b) => b.is_some().cmp(&a.is_some()),
+            });
         let tie = || if self.is_descending() { b.default_order(a) } else { a.default_order(b) };
         orders.find(|order| order.is_ne()).unwrap_or_else(tie)
     }

@@ -61,7 +61,7 @@ pub(crate) fn items(mut bytes: &[u8]) -> impl Iterator<Item = Item> {
                     return Some(Item::Tag { field, tag: varint::read(&mut bytes)? as u32 });
                 }
                 FIELD => field = varint::read(&mut bytes)? as u8,
-                GAP => position = position.saturating_add(GAP_POSITIONS - 1),
+                GAP..TERMS => position = position.saturating_add(GAP_POSITIONS - 1),
                 number => {
                     position = position.saturating_add(u32::from(number & 1 == 0));
                     return Some(Item::Token(Token {
@@ -72,6 +72,21 @@ pub(crate) fn items(mut bytes: &[u8]) -> impl Iterator<Item = Item> {
                 }
             }
         }
+    })
+}
+
+/// Whether the word `second` may directly follow the word `first`. Only a false answer is certain: to save decoding,
+/// this looks for the first byte of `first`, which may also occur within another number.
+pub(crate) fn may_follow(bytes: &[u8], first: u32, second: u32) -> bool {
+    let number = TERMS + 2 * u64::from(first);
+    let byte = if number < 0x80 { number as u8 } else { number as u8 | 0x80 };
+    memchr::memchr_iter(byte, bytes).any(|at| {
+        let mut rest = &bytes[at..];
+        // The stem of `first` has the position 0.
+        varint::read(&mut rest) == Some(number)
+            && tokens(rest)
+                .find(|token| token.position > 0)
+                .is_some_and(|token| token.term == second)
     })
 }
 

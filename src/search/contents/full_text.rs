@@ -11,8 +11,11 @@ use crate::{
     definition::Definition,
     field::{Field, Flag, Kind},
     tables::varint,
-    text::{Language, STEMMED_SIZES, for_each_word},
+    text::{Language, STEM_MARK, STEMMED_SIZES, for_each_word},
 };
+
+/// As in Redis, a stem has only a fifth of the weight of its field, but at least 1.
+const STEM_DIVISOR: u32 = 5;
 
 #[derive(Clone, Debug)]
 pub(crate) struct FullText {
@@ -91,8 +94,11 @@ impl FullText {
             if payload == [0] {
                 payload.clear();
             }
-            self.terms.add((of_term[0] >> 8) as u32, doc, &payload);
-            frequency_max = frequency_max.max(self.frequency(&payload, u128::MAX).unwrap_or(0));
+            let term = (of_term[0] >> 8) as u32;
+            self.terms.add(term, doc, &payload);
+            let is_stem = self.terms.dictionary.name(term).starts_with(&[STEM_MARK]);
+            frequency_max =
+                frequency_max.max(self.frequency(&payload, u128::MAX, is_stem).unwrap_or(0));
         }
         frequency_max
     }
@@ -105,13 +111,18 @@ impl FullText {
 
     /// Returns the weighted count of a term in all fields, if it occurs in one of `fields`.
     #[inline]
-    pub(crate) fn frequency(&self, mut payload: &[u8], fields: u128) -> Option<u32> {
+    pub(crate) fn frequency(&self, mut payload: &[u8], fields: u128, is_stem: bool) -> Option<u32> {
         let (mut frequency, mut is_found) = (0_u32, false);
         loop {
             let code = varint::read(&mut payload).unwrap_or(0);
             let field = (code & ((1 << self.field_bits) - 1)) as usize;
             let count = (code >> self.field_bits) as u32 + 1;
-            frequency = frequency.saturating_add(count.saturating_mul(self.weights[field]));
+            let weight = if is_stem {
+                (self.weights[field] / STEM_DIVISOR).max(1)
+            } else {
+                self.weights[field]
+            };
+            frequency = frequency.saturating_add(count.saturating_mul(weight));
             is_found |= fields >> field & 1 == 1;
             if payload.is_empty() {
                 return is_found.then_some(frequency);

@@ -2,9 +2,11 @@
 //!
 //! An intersection evaluates its smallest operand first, and each further one only within the matches so far.
 
+use prefetch_index::prefetch_index;
+
 use super::{
-    plan::{Operation, Plan},
-    positions::Positions,
+    plan::{Operation, Plan, TextTerms},
+    positions::{Phrase, Positions},
     scorer::{Scorer, Scoring},
 };
 use crate::{
@@ -15,8 +17,9 @@ use crate::{
     tables::postings::Postings,
 };
 
-/// How many documents ahead a scan prefetches vectors.
-const PREFETCH_AHEAD: usize = 2;
+/// How many documents ahead a scan prefetches vectors, and forward indexes.
+const VECTORS_AHEAD: usize = 2;
+const FORWARDS_AHEAD: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Match {
@@ -61,9 +64,7 @@ impl Evaluator<'_> {
                 all
             }
             Operation::And(plans, proximity) => self.intersect(plans, *proximity, within)?,
-            Operation::Lists(lists, terms) => {
-                self.read_lists(lists, terms.as_ref().map(|terms| terms.fields), within)?
-            }
+            Operation::Lists(lists, terms) => self.read_lists(lists, terms.as_ref(), within)?,
             Operation::Not(plan) => {
                 let mut excluded = &self.evaluate(plan, within)?[..];
                 let mut all = self.all(within);
@@ -107,7 +108,7 @@ impl Evaluator<'_> {
     ) -> Result<()> {
         let (mut radius, mut scratch) = (clause.radius, Vec::new());
         for (at, one) in candidates.iter().enumerate() {
-            if let Some(ahead) = candidates.get(at + PREFETCH_AHEAD) {
+            if let Some(ahead) = candidates.get(at + VECTORS_AHEAD) {
                 vectors.prefetch(ahead.doc);
             }
             if let Some(distance) = vectors.distance(one.doc, &clause.origin, radius, &mut scratch)
@@ -159,12 +160,33 @@ impl Evaluator<'_> {
         if proximity == Proximity::default() {
             return Ok(matches);
         }
+        self.keep_near(plans, proximity, &matches)
+    }
+
+    fn keep_near(
+        &self,
+        plans: &[Plan<'_>],
+        proximity: Proximity,
+        matches: &[Match],
+    ) -> Result<Vec<Match>> {
+        // In a loop of their own, the cache misses of these lookups overlap.
+        let forwards: Vec<&[u8]> =
+            matches.iter().map(|one| &*self.contents.docs.value(one.doc).forward).collect();
+        let phrase = Phrase::of(plans, proximity);
         let (mut near, mut positions) = (Vec::new(), Positions::default());
-        for one in matches {
-            self.deadline
-                .spend(positions.read(plans, &self.contents.docs.value(one.doc).forward))?;
-            if positions.are_near(proximity) {
-                near.push(one);
+        for (at, one) in matches.iter().enumerate() {
+            if let Some(ahead) = forwards.get(at + FORWARDS_AHEAD) {
+                prefetch_index(ahead, 0);
+            }
+            let is_near = if let Some(phrase) = &phrase {
+                self.deadline.spend(1 + forwards[at].len() / 8)?;
+                phrase.is_in(forwards[at])
+            } else {
+                self.deadline.spend(positions.read(plans, forwards[at]))?;
+                positions.are_near(proximity)
+            };
+            if is_near {
+                near.push(*one);
             }
         }
         Ok(near)
@@ -184,16 +206,16 @@ impl Evaluator<'_> {
         Ok(matches)
     }
 
-    /// `fields` is `None` for lists without payloads, such as those of tags.
+    /// `terms` is `None` for lists without payloads, such as those of tags.
     fn read_lists(
         &self,
         lists: &[&Postings],
-        fields: Option<u128>,
+        terms: Option<&TextTerms>,
         within: Within<'_>,
     ) -> Result<Vec<Match>> {
         let mut matches = Vec::new();
         for (at, list) in lists.iter().enumerate() {
-            self.read_list(list, fields, within, &mut matches);
+            self.read_list(list, terms, within, &mut matches);
             self.deadline.spend(list.len())?;
             if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.contents.docs.len()) {
                 merge(&mut matches, &|_, _| {});
@@ -205,33 +227,38 @@ impl Evaluator<'_> {
     fn read_list(
         &self,
         list: &Postings,
-        fields: Option<u128>,
+        terms: Option<&TextTerms>,
         mut within: Within<'_>,
         out: &mut Vec<Match>,
     ) {
         let idf = self.scoring.idf(list.len());
         out.reserve(list.len().min(within.map_or(usize::MAX, <[Match]>::len)));
-        let mut next = 0;
-        loop {
-            if let Some(rest) = &mut within {
-                seek(rest, next);
-                let Some(first) = rest.first() else { return };
-                next = first.doc;
-            }
-            let Some(block) = list.block_from(next) else { return };
+        // The least document that may still match.
+        let mut wanted = within.and_then(<[Match]>::first).map_or(0, |first| first.doc);
+        while let Some(block) = list.block_from(wanted) {
             for (doc, payload) in block {
-                next = doc + 1;
-                if let Some(rest) = &mut within
-                    && seek(rest, doc).is_none()
-                {
+                if doc < wanted {
                     continue;
                 }
-                if let Some(frequency) =
-                    fields.map_or(Some(1), |fields| self.contents.text.frequency(payload, fields))
-                {
+                wanted = doc + 1;
+                if let Some(rest) = &mut within {
+                    let is_within = seek(rest, doc).is_some();
+                    *rest = &rest[usize::from(is_within)..];
+                    wanted = rest.first().map_or(u32::MAX, |next| next.doc);
+                    if !is_within {
+                        continue;
+                    }
+                }
+                let frequency = match terms {
+                    Some(terms) => {
+                        self.contents.text.frequency(payload, terms.fields, terms.is_stem)
+                    }
+                    None => Some(1),
+                };
+                if let Some(frequency) = frequency {
                     let sum = self.scoring.of_term(doc, frequency, idf);
                     out.push(Match {
-                        with_positions: fields.is_some().into(),
+                        with_positions: terms.is_some().into(),
                         ..Match::new(doc, sum)
                     });
                 }

@@ -103,7 +103,7 @@ impl<'a> Found<'a> {
     }
 
     /// Returns an upper bound for the score, which needs no positions.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn score_max(&self, at: usize) -> f64 {
         let one = self.matches[at];
         let score = self.scorer.normalise(one.sum, self.context.contents.docs.value(one.doc));

@@ -40,6 +40,7 @@ pub(crate) struct TextTerms {
     /// Sorted.
     pub(crate) ids: Vec<u32>,
     pub(crate) fields: u128,
+    pub(crate) is_stem: bool,
 }
 
 pub(crate) struct Planner<'a> {
@@ -145,7 +146,8 @@ impl<'a> Planner<'a> {
         }
         let lists = ids.iter().map(|id| terms.dictionary.value(*id)).collect();
         ids.sort_unstable();
-        Ok(Operation::Lists(lists, fields.map(|fields| TextTerms { ids, fields })))
+        let is_stem = text.starts_with(&[STEM_MARK]);
+        Ok(Operation::Lists(lists, fields.map(|fields| TextTerms { ids, fields, is_stem })))
     }
 
     fn estimated(&self, operation: Operation<'a>) -> Plan<'a> {

@@ -66,6 +66,49 @@ impl Positions {
     }
 }
 
+/// A phrase of single terms, each with its fields. One pass over a document finds it, without lists of positions.
+#[derive(Debug)]
+pub(crate) struct Phrase(Vec<(u32, u128)>);
+
+impl Phrase {
+    pub(crate) fn of(operands: &[Plan<'_>], proximity: Proximity) -> Option<Self> {
+        if proximity != Proximity::PHRASE || operands.len() > u64::BITS as usize {
+            return None;
+        }
+        let single = |plan: &Plan<'_>| match &plan.operation {
+            Operation::Lists(_, Some(terms)) if terms.ids.len() == 1 && !terms.is_stem => {
+                Some((terms.ids[0], terms.fields))
+            }
+            _ => None,
+        };
+        operands.iter().map(single).collect::<Option<_>>().map(Self)
+    }
+
+    pub(crate) fn is_in(&self, forward: &[u8]) -> bool {
+        if !self.0.windows(2).all(|pair| forward::may_follow(forward, pair[0].0, pair[1].0)) {
+            return false;
+        }
+        // Bit `i` of `matched` says that the first `i + 1` terms end at `position`.
+        let (mut matched, mut position) = (0_u64, 0);
+        for token in forward::tokens(forward) {
+            let mut fitting = 0;
+            for (at, (term, fields)) in self.0.iter().enumerate() {
+                if *term == token.term && fields >> token.field & 1 == 1 {
+                    fitting |= 1 << at;
+                }
+            }
+            if fitting != 0 {
+                let continued = if token.position - position == 1 { matched << 1 } else { 0 };
+                (matched, position) = (fitting & (continued | 1), token.position);
+                if matched >> (self.0.len() - 1) == 1 {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+}
+
 fn first_from(list: &[u32], position: u32) -> Option<u32> {
     list.get(list.partition_point(|other| *other < position)).copied()
 }

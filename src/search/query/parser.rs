@@ -238,7 +238,7 @@ impl Parser<'_> {
         if nodes.is_empty() {
             return Node::Nothing;
         }
-        Node::join(nodes, |nodes| Node::And(nodes, Proximity { slop: Some(0), is_ordered: true }))
+        Node::join(nodes, |nodes| Node::And(nodes, Proximity::PHRASE))
     }
 
     fn with_attributes(&mut self, mut node: Node) -> Result<Node> {

@@ -65,6 +65,10 @@ pub(crate) struct Proximity {
     pub(crate) is_ordered: bool,
 }
 
+impl Proximity {
+    pub(crate) const PHRASE: Self = Self { slop: Some(0), is_ordered: true };
+}
+
 #[derive(Debug)]
 pub(crate) enum Node {
     All,

@@ -1,0 +1,10 @@
+//! Arbitrary definitions, documents, queries and parts of shards. The checks are in `src/search/tests`.
+
+#![no_main]
+
+#[path = "../../src/search/tests/fuzzing.rs"]
+mod fuzzing;
+#[path = "../../src/search/tests/server.rs"]
+mod server;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| fuzzing::check(data));

@@ -1,0 +1,8 @@
+//! Tests of search through its public interface, without a node.
+
+mod differential;
+mod examples;
+mod fuzzing;
+mod generate;
+mod properties;
+mod server;
