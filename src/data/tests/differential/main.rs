@@ -11,6 +11,7 @@
 #![cfg(unix)]
 
 mod command_table;
+mod documents;
 #[path = "../../tx/tests/drawing.rs"]
 mod drawing;
 #[path = "../../tx/tests/host.rs"]
