@@ -10,6 +10,7 @@ mod syntax;
 
 use crate::{
     document::Document,
+    encoding::OBJECT,
     error::Error,
     limits::PATH_SIZE_MAX,
     value::{Array, Encoded, Object, Value},
@@ -42,10 +43,17 @@ impl Path {
         !matches!(text, b"$" | [b'$', b'.' | b'[', ..])
     }
 
-    /// Whether Redis accepts the path too, and gives it the same meaning.
+    /// Whether Redis accepts the path too, and is certain to change the same values of `root` through it.
     #[must_use]
-    pub const fn is_portable(&self) -> bool {
-        self.is_portable
+    pub fn is_portable(&self, root: Encoded<'_>) -> bool {
+        let is_filter = |segment: &Segment| matches!(segment.selector, Selector::Filter(_));
+        let Some(last) = self.segments.iter().rposition(is_filter) else { return self.is_portable };
+        let before = &self.segments[..last];
+        if !self.is_portable || self.segments[last].descends || before.iter().any(is_filter) {
+            return false;
+        }
+        // RedisJSON 2.8 can't change what a filter selects among the members of an object.
+        select::all(before, root).is_ok_and(|all| all.iter().all(|value| value.kind() != OBJECT))
     }
 
     #[must_use]

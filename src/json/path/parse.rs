@@ -28,7 +28,7 @@ const COMPARISONS: [(&str, Comparison); 7] = [
     (">", Comparison::Greater),
 ];
 
-/// Returns the segments, and whether the path [is portable](super::Path::is_portable).
+/// Returns the segments, and whether Redis parses the path alike.
 pub(super) fn path(text: &[u8], is_legacy: bool) -> Result<(Vec<Segment>, bool), Error> {
     let text = str::from_utf8(text)
         .map_err(|error| Error::Path { expected: "UTF-8", position: error.valid_up_to() })?;

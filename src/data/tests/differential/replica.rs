@@ -202,6 +202,7 @@ fn lines(value: Value, has_entries_read: bool) -> Vec<String> {
             )
         }
         Value::List(all) => all.iter().map(text).collect(),
+        Value::Module(value) => vec![format!("{value:?}")],
         Value::Set(all) => sorted(all.iter().map(text).collect()),
         Value::SortedSet(members, scores) => sorted(
             members

@@ -98,7 +98,7 @@ impl<'a> Target<'a> {
         }
         let edit = &mut stored::edit(elements, &old, &editor.finish()?);
         // Redis has other results for overlapping matches and for some powers, so it then gets the whole document.
-        let is_portable = self.path.is_portable()
+        let is_portable = self.path.is_portable(root)
             && name != "json.numpowby"
             && Encoded::outermost(matches).len() == count;
         tx.charge(count, size);

@@ -94,7 +94,8 @@ impl Trial {
         let parsed = Document::parse(document.as_bytes()).expect("a document");
         let matches = path.find(parsed.encoded()).expect("few matches");
         // Redis changes overlapping matches one after the other, and can crash on them.
-        if matches.len() > Encoded::outermost(matches).len() {
+        if !path.is_portable(parsed.encoded()) || matches.len() > Encoded::outermost(matches).len()
+        {
             self.group.run(&arguments);
             return;
         }
