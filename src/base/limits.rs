@@ -185,6 +185,11 @@ impl Limits {
         self.output_pause.div_ceil(8)
     }
 
+    /// Returns the bytes of documents that a new search index takes in at a time.
+    pub const fn index_slice(&self) -> usize {
+        self.output_pause.div_ceil(32)
+    }
+
     /// The limits for clients that have not authenticated: just enough for AUTH and HELLO with the longest names and
     /// passwords in use.
     pub const BEFORE_LOGIN: Self = Self {

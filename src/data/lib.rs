@@ -28,4 +28,5 @@ pub mod propagation;
 pub mod tx;
 
 pub use rdb;
+pub use search;
 pub use store;

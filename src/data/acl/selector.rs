@@ -193,7 +193,7 @@ impl Selector {
         let scope = called.scope();
         let allowed = match scope {
             Scope::Named => keys.is_empty() || self.may_use(db),
-            Scope::Visible | Scope::Database => self.may_use(db),
+            Scope::Visible | Scope::Indexed | Scope::Database => self.may_use(db),
             Scope::Everything => self.databases == ALL_DATABASES,
         };
         if !allowed || !self.may_use_named(called, request) {

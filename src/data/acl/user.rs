@@ -337,6 +337,21 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
 }
 
 impl Rights for User {
+    fn allows_key(
+        &self,
+        db: StrongDb,
+        (called, args): (&Spec, Args<'_>),
+        key: &[u8],
+        access: Access,
+    ) -> bool {
+        self.all_selectors()
+            .any(|one| one.check(called, args, db.number(), &[(key, access)]).is_ok())
+    }
+
+    fn fingerprint(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(&self.permissions())
+    }
+
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool {
         self.sees(db.number(), key)
     }

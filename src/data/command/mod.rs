@@ -33,6 +33,7 @@ pub(crate) mod propagated;
 mod request;
 mod room;
 pub(crate) mod run;
+pub mod search;
 mod shards;
 mod subcommands;
 pub(crate) mod time_limit;

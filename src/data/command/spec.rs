@@ -85,6 +85,8 @@ pub enum Scope {
     Named,
     /// The command returns the names of keys that the user may see, or the number of keys.
     Visible,
+    /// The documents of a search index, as far as the user may access them.
+    Indexed,
     /// All keys of the selected database.
     Database,
     /// All keys of all databases.
@@ -235,6 +237,7 @@ const fn is_audited(name: &str) -> bool {
             | b"members|set" | b"members|stop"
             | b"shards|add" | b"shards|balance" | b"shards|recover" | b"shards|remove" | b"shards|stop"
             | b"cluster|failover" | b"failover" | b"follow|start" | b"follow|stop" | b"shutdown"
+            | b"ft.drop" | b"ft.dropindex" | b"ft._dropifx" | b"ft._dropindexifx"
     )
 }
 
@@ -345,7 +348,7 @@ impl Spec {
     /// Whether the command can be part of a transaction in the strong databases.
     #[must_use]
     pub fn is_nestable(&self) -> bool {
-        let is_excluded = matches!(self.name, "flushall" | "follow|status" | "watch");
+        let is_excluded = matches!(self.name, "flushall" | "follow|status" | "ft.cursor" | "watch");
         let changes_server = self.may_write && self.group == Group::Server;
         !(matches!(self.run, Run::Never) || is_excluded || changes_server)
     }
@@ -356,11 +359,19 @@ impl Spec {
         self.may_write && self.group == Group::Server && self.name.starts_with("shards|")
     }
 
-    /// Whether the command changes the libraries of functions.
+    /// Whether the command changes the libraries of functions, or the definition of a search index.
     #[inline]
     #[must_use]
     pub fn changes_libraries(&self) -> bool {
-        self.keys.is_empty() && self.may_write && self.name.starts_with("function|")
+        self.keys.is_empty()
+            && self.may_write
+            && (self.group == Group::Search || self.name.starts_with("function|"))
+    }
+
+    /// Whether the command reads the contents of a search index.
+    #[must_use]
+    pub fn reads_index(&self) -> bool {
+        matches!(self.name, "ft.aggregate" | "ft.info" | "ft.search" | "ft.tagvals")
     }
 
     /// Whether the command is ACL SETUSER or ACL DELUSER.
@@ -490,6 +501,7 @@ impl Spec {
             "flushall" | "monitor" | "psync" | "snapshot" | "sync" => Scope::Everything,
             "follow|apply" | "follow|start" | "follow|stop" | "follow|synced" => Scope::Everything,
             "history|files" | "history|read" => Scope::Everything,
+            _ if self.group == Group::Search => Scope::Indexed,
             _ => Scope::Named,
         }
     }
@@ -610,13 +622,14 @@ macro_rules! rows {
         $flags:literal $categories:literal
         $usage:literal $summary:literal $($function:expr $(, $find:expr)?)?;
     )*) => {{
-        use $crate::command::spec::{Access, Group, Keys, Run, Spec};
+        use $crate::command::spec::{Group, Run, Spec};
         &[$(Spec::new(
             $name,
             $arity,
             Group::$group,
-            &[$(Keys {
-                first: $first, last: $last, step: $step, access: Access::$access, keyword: concat!($($keyword)?)
+            &[$($crate::command::spec::Keys {
+                first: $first, last: $last, step: $step,
+                access: $crate::command::spec::Access::$access, keyword: concat!($($keyword)?)
             }),*],
             ($flags, $categories),
             $usage,

@@ -149,6 +149,7 @@ fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &KeyState<'_>) -> (Event
         "expire" | "expireat" | "getex" | "persist" | "pexpire" | "pexpireat" => {
             return if left.expires { EXPIRES } else { (Events::GENERIC, "persist") };
         }
+        _ if called.group == Group::Search => return DELETED,
         "copy" => return (Events::GENERIC, "copy_to"),
         "restore" => return (Events::GENERIC, "restore"),
         "sort" => return (Events::LIST, "sortstore"),

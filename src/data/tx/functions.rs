@@ -152,8 +152,10 @@ fn restore<'a>(tx: &mut Tx<'_>, lua: &mut Engine, args: Args<'a>) -> Outcome<'a>
         check_size(restored.size())?;
         tx.check_time().then_some(()).ok_or(OVERDUE)?;
     }
-    let mut kept =
-        if policy == Policy::Flush { Libraries::default() } else { tx.libraries().clone() };
+    let mut kept = tx.libraries().clone();
+    if policy == Policy::Flush {
+        tx.libraries().lua().for_each(|library| _ = kept.replace(&library.name, None));
+    }
     for Library { name, code, .. } in restored.iter().map(Arc::as_ref) {
         let exists = kept.replace(name, None).is_some();
         if exists && policy == Policy::Append && !is_repeat(tx, name, code) {
@@ -170,7 +172,7 @@ fn restore<'a>(tx: &mut Tx<'_>, lua: &mut Engine, args: Args<'a>) -> Outcome<'a>
 }
 
 fn delete(tx: &mut Tx<'_>, name: &[u8]) -> Outcome<'static> {
-    if tx.libraries().get(name).is_some() {
+    if tx.libraries().get(name).is_some_and(|library| !library.is_index()) {
         tx.delete_library(name);
     } else if !tx.accepts_repeats() {
         return Err(Fixed("ERR Library not found").into());
@@ -187,12 +189,12 @@ fn flush<'a>(tx: &mut Tx<'_>, args: Args<'a>) -> Outcome<'a> {
 }
 
 fn delete_all(tx: &mut Tx<'_>) {
-    let all = Vec::from_iter(tx.libraries().iter().cloned());
+    let all = Vec::from_iter(tx.libraries().lua().cloned());
     all.iter().for_each(|library| tx.delete_library(&library.name));
 }
 
 fn dump(tx: &mut Tx<'_>, reply: &mut ReplyWriter<'_>) {
-    let payload = rdb::dump_libraries(tx.libraries().iter().map(|library| &*library.code));
+    let payload = rdb::dump_libraries(tx.libraries().lua().map(|library| &*library.code));
     tx.charge(0, payload.len());
     reply.bulk(&payload);
 }
@@ -211,14 +213,14 @@ fn list<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Out
     }
     let (mut limit, start) = (TimeLimit::new(tx.deadline()), reply.size());
     let libraries = tx.libraries();
-    let listed = Vec::from_iter(libraries.iter().filter(|library| {
+    let listed = Vec::from_iter(libraries.lua().filter(|library| {
         let matches =
             |pattern: &Vec<u8>| limit.matches(pattern, &library.name.to_ascii_lowercase());
         pattern.as_ref().is_none_or(matches)
     }));
     reply.array(listed.len());
     listed.iter().for_each(|library| describe(library, with_code, reply));
-    let count = libraries.iter().len();
+    let count = libraries.lua().count();
     tx.charge(count, reply.size() - start);
     Ok(())
 }
@@ -258,7 +260,7 @@ fn stats(libraries: &Libraries, reply: &mut ReplyWriter<'_>) {
     reply.bulk(ENGINE);
     reply.map(2);
     reply.bulk(b"libraries_count");
-    reply.integer(libraries.iter().len() as i64);
+    reply.integer(libraries.lua().count() as i64);
     reply.bulk(b"functions_count");
     reply.integer(libraries.function_count() as i64);
 }

@@ -21,6 +21,8 @@ use base::{
 pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 pub(super) const CROSS_SLOT_HINT: &str = "with several shards, give all keys of one request the same tag in braces, \
     like {user1}:name and {user1}:age";
+pub(super) const NESTED_SEARCH: &str =
+    "CROSSSLOT with several shards, the FT commands can't be part of a transaction or script";
 pub(super) const NESTED_LIBRARY_CHANGE: &str = "EXECABORT Transaction discarded because of: with several shards, \
     FUNCTION LOAD, DELETE, FLUSH and RESTORE can't be part of a transaction";
 
@@ -107,6 +109,13 @@ impl Requests {
                 }
                 _ => Route::Anywhere,
             },
+            "ft._dump" | "ft._list" => Route::First,
+            "ft.cursor" => Route::Anywhere,
+            _ if called.reads_index() => Route::Every,
+            // A share of FT.DROPINDEX only deletes documents.
+            _ if called.scope() == Scope::Indexed && self.context.extent.asked().is_some() => {
+                Route::Every
+            }
             _ if called.changes_libraries() => Route::Libraries,
             _ if called.changes_shards() => Route::First,
             _ => match Route::Anywhere.with_keys((called, args), slots) {
@@ -181,7 +190,7 @@ impl Requests {
         let is_held_up = self.may_write(at) && shard_state.holding.released.is_some();
         match &self.context.extent {
             Extent::Cluster => false,
-            Extent::Shard => !is_held_up,
+            Extent::Shard => !is_held_up && !self.called(at).reads_index(),
             Extent::Slots(asked) => !is_held_up && shard_state.served().covers(asked),
         }
     }

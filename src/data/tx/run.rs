@@ -6,13 +6,17 @@ use super::{
     judge::Judge,
     replies::Replies,
     requests::{Extent, Requests},
-    route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, Verdict},
+    route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, NESTED_SEARCH, Verdict},
     script,
     timing::Timing,
     users,
 };
 use crate::{
-    command::{Spec, Subscribe, spec::Run, types::prefetch::is_by_member},
+    command::{
+        Spec, Subscribe,
+        spec::{Run, Scope},
+        types::prefetch::is_by_member,
+    },
     lua::Engine,
     store::strong::{Kind, Prefetched},
 };
@@ -36,7 +40,8 @@ pub enum Stop {
     Done,
     /// This shard does not currently serve the request's slots.
     Elsewhere,
-
+    /// The request needs a search index that this node is still building.
+    Indexing,
     /// Only the leader can execute the request, and the `Tx` is not in `Mode::Leader`.
     NeedsLeader,
     /// The previous request has changed a key that a blocked client waits for, and that client must be served first.
@@ -209,6 +214,9 @@ impl Requests {
             Failure::Time => format!("run for at most {} ms (script-timeout)", time_max.0),
             Failure::Stop(stop) => {
                 (tx.lookups, tx.needs_leader, tx.wait) = (lookups, false, None);
+                if std::mem::take(&mut tx.awaits_index) {
+                    return Err(Stop::Indexing);
+                }
                 return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
             }
         };
@@ -239,7 +247,12 @@ impl Requests {
             Verdict::CrossSlot => {
                 let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
                 let mut commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
-                if commands.any(Spec::changes_libraries) {
+                if self
+                    .commands(at)
+                    .any(|args| Spec::of(args).is_ok_and(|it| it.scope() == Scope::Indexed))
+                {
+                    reply.error(NESTED_SEARCH);
+                } else if commands.any(Spec::changes_libraries) {
                     reply.error(NESTED_LIBRARY_CHANGE);
                 } else {
                     reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
@@ -334,6 +347,7 @@ impl Requests {
         let (changes, size) = (tx.changes.len(), reply.size());
         let may_block = std::mem::take(&mut tx.may_block);
         let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
+        let index_slice = std::mem::replace(&mut tx.index_slice, usize::MAX);
 
         tx.may_share = false;
         lua.begin_request(tx.limits, tx.deadline());
@@ -357,6 +371,7 @@ impl Requests {
         }
         (tx.db, tx.may_block) = (self.context.db, may_block);
         (tx.whole_size_max, tx.subscribed) = (whole_size_max, None);
+        tx.index_slice = index_slice;
         outcome
     }
 

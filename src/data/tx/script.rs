@@ -3,7 +3,13 @@
 
 use std::sync::Arc;
 
-use super::{access::Tx, follow_checks, judge::Judge, requests::Requests, route::Route};
+use super::{
+    access::Tx,
+    follow_checks,
+    judge::Judge,
+    requests::Requests,
+    route::{NESTED_SEARCH, Route},
+};
 use crate::{
     command::{
         CommandError, Eval, Script, Spec,
@@ -123,6 +129,9 @@ impl Caller<'_, '_> {
             return follow_checks::refusal(self.tx).map_or(Ok(()), Err);
         }
         let scope = &self.tx.scope;
+        if scope.is_sharded && called.scope() == Scope::Indexed {
+            return Err(NESTED_SEARCH.to_owned());
+        }
         // As in Redis Cluster, KEYS and its relatives cover the slots that this shard serves.
         if scope.speaks_cluster && lists_keys(called) {
             return Ok(());

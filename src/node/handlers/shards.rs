@@ -9,7 +9,7 @@ use crate::{
     connections::state::Caller,
     driver::target_of,
     numbering::Proposal,
-    shards::{LocalStatus, Shards},
+    shards::{LocalStatus, Merging, Shards},
     wire::Frame,
 };
 use base::{
@@ -151,11 +151,17 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
+            let local_status = local_status!(self);
             shards.end_turn(
                 now.mono,
-                (local_status!(self), &reached),
-                (&mut self.strong, &self.replica.store.strong),
-                &mut self.rng,
+                (local_status, &reached),
+                &mut self.strong,
+                &mut Merging {
+                    tables: &mut self.replica.store.strong,
+                    rng: &mut self.rng,
+                    wall_ms: now.wall_ms,
+                    reply_size_max: self.monitoring.observer.settings.requests.reply_size_max,
+                },
             );
         }
         if self.shards.is_some() {

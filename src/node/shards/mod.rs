@@ -57,4 +57,5 @@ pub(crate) use pubsub::{
     tracking::{Caches, LostInvalidations},
 };
 pub(crate) use report::Report;
+pub(crate) use split::Merging;
 pub(crate) use state::{KillMail, LocalStatus, OtherShards, Shards};

@@ -7,13 +7,13 @@
 use super::{
     routing_table::RoutingTable,
     scatter::{Part, Scatter},
+    split::Merging,
 };
 use crate::LinkId;
 use base::{
     limits::Limits,
     probe::{Mutant, planted},
     proto::Style,
-    rng::Rng,
     shards::ShardId,
     slot::Slot,
     time::{Earliest, Instant, Millis},
@@ -170,7 +170,7 @@ impl Router {
         strong: &mut Engine,
         client: LinkId,
         reached: LocalAddress<'_>,
-        rng: &mut Rng,
+        merging: &mut Merging<'_>,
     ) -> Round {
         let Some(routed) = strong.routed(client, routing.now) else { return Round::Nothing };
         let requests = &routed.batch.requests;
@@ -195,7 +195,7 @@ impl Router {
             pending.scatter.redirect(requests, |slot| moved(slot, routing, reached(client)));
         }
         pending.scatter.release_held(routing);
-        let Some(replies) = pending.scatter.take_replies(requests, rng) else {
+        let Some(replies) = pending.scatter.take_replies(requests, merging) else {
             return Round::Parts(pending.scatter.next_round(
                 requests,
                 routing,
@@ -218,7 +218,7 @@ impl Router {
         routing: &RoutingTable<'_>,
         strong: &mut Engine,
         client: LinkId,
-        rng: &mut Rng,
+        merging: &mut Merging<'_>,
     ) {
         let (Some(pending), Some(routed)) =
             (self.pending.get_mut(&client), strong.routed(client, routing.now))
@@ -226,7 +226,7 @@ impl Router {
             return;
         };
         if pending.scatter.parts.is_empty() {
-            if let Some(replies) = pending.scatter.take_replies(&routed.batch.requests, rng) {
+            if let Some(replies) = pending.scatter.take_replies(&routed.batch.requests, merging) {
                 return self.end_attempt(routing.now, strong, client, replies);
             }
             self.stalled.insert(client);

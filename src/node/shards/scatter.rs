@@ -7,7 +7,7 @@
 use super::{
     message::Stamps,
     routing_table::{Destination, RoutingTable, in_doubt, not_copied, unreached},
-    split::{Share, SplitRequest, keys_end, step},
+    split::{Merging, Share, SplitRequest, keys_end, step},
 };
 use base::{
     buffer::OutBuf,
@@ -16,10 +16,10 @@ use base::{
         Style,
         reply::{ReplyWriter, error_code},
     },
-    rng::Rng,
     shards::ShardId,
     slot::Slot,
 };
+use data::command::search::deletes_documents;
 use data::tx::{Context, Extent, Lookups, Replies, Requests, Route, Timing};
 use std::collections::{BTreeMap, VecDeque};
 use strong::{Batch, Routed};
@@ -79,15 +79,16 @@ impl Scatter {
             if at > *first && (is_alone || (*is_fenced && is_own())) {
                 break;
             }
+            let (called, args) = (requests.called(at), requests.args(at));
+            let split = || Item::Split(Box::new(SplitRequest::new(called, args, slots)));
             items.push_back(match route {
-                Route::Every if requests.context.extent == Extent::Shard => {
+                Route::Every
+                    if requests.context.extent == Extent::Shard && !called.reads_index() =>
+                {
                     Item::Open(Route::Anywhere)
                 }
-                Route::Every | Route::Split => Item::Split(Box::new(SplitRequest::new(
-                    requests.called(at),
-                    requests.args(at),
-                    slots,
-                ))),
+                Route::Every | Route::Split => split(),
+                Route::Libraries if deletes_documents(called, args) => split(),
                 _ => Item::Open(route),
             });
             if is_alone {
@@ -103,7 +104,11 @@ impl Scatter {
     }
 
     /// Removes the leading requests that are answered, and returns their replies.
-    pub(super) fn take_replies(&mut self, requests: &Requests, rng: &mut Rng) -> Option<Replies> {
+    pub(super) fn take_replies(
+        &mut self,
+        requests: &Requests,
+        merging: &mut Merging<'_>,
+    ) -> Option<Replies> {
         let mut replies = Replies::default();
         while let Some(item) = self.items.pop_front_if(|item| item.is_done()) {
             match item {
@@ -115,9 +120,9 @@ impl Scatter {
                 Item::Split(split) => {
                     let mut out = OutBuf::new();
                     let reply = &mut ReplyWriter::new(&mut out, requests.context.style);
-                    split.write(requests.may_write(self.first), rng, reply);
-                    replies.push(out.pending());
                     self.size = self.size.saturating_sub(split.size);
+                    split.write(requests, self.first, merging, reply);
+                    replies.push(out.pending());
                 }
                 Item::Held(_) | Item::Open(_) => {}
             }
@@ -266,7 +271,12 @@ impl Scatter {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
-                (Item::Split(split), Some(share)) => split.on_reply(share, reply),
+                (Item::Split(split), Some(share)) => {
+                    split.on_reply(share, reply);
+                    if split.has_deleted_documents() {
+                        self.items[at - self.first] = Item::Open(Route::Libraries);
+                    }
+                }
                 (item @ Item::Open(Route::Libraries), _)
                     if !planted(Mutant::AnswersBeforeCopies) =>
                 {

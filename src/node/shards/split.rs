@@ -7,12 +7,24 @@ use base::{
     shards::SlotSet,
 };
 use data::{
-    command::{Spec, op::Answer},
-    tx::parse_reply,
+    command::{Spec, op::Answer, search::client},
+    search::{self, Part},
+    store::strong::Tables,
+    tx::{Requests, Rights, parse_reply},
 };
 
+const UNREADABLE: &str = "ERR the reply of a shard can't be read";
 const PARTLY_WRITTEN: &str =
     "INDOUBT some shards have carried out their part of this write, and others may not have: ";
+
+/// What merging replies needs from the node.
+pub(crate) struct Merging<'a> {
+    /// The tables keep the cursors of aggregations.
+    pub(crate) tables: &'a mut Tables,
+    pub(crate) rng: &'a mut Rng,
+    pub(crate) wall_ms: u64,
+    pub(crate) reply_size_max: usize,
+}
 
 /// The keys or slots that one shard gets, or those that are still unanswered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,6 +47,10 @@ pub(super) struct SplitRequest {
 
 #[derive(Clone, Debug, Hash)]
 enum Merged {
+    /// FT.DROPINDEX with DD: like `Ok`, but the first shard has yet to drop the definition.
+    DeletedDocuments,
+    /// A query of a search index: the encoded part of each shard.
+    Search(Vec<Vec<u8>>),
     /// RANDOMKEY: the key that each shard has picked.
     RandomKeys(Vec<Vec<u8>>),
     /// KEYS: the keys from all shards.
@@ -80,6 +96,8 @@ impl SplitRequest {
             "keys" => Merged::Names(Vec::new()),
             "json.mget" | "mget" => Merged::Values(vec![Answer::Nil; keys_end(called, args) - 1]),
             "randomkey" => Merged::RandomKeys(Vec::new()),
+            _ if called.reads_index() => Merged::Search(Vec::new()),
+            _ if called.changes_libraries() => Merged::DeletedDocuments,
             _ => Merged::Sum(0),
         };
         Self { left, merged, error: None, has_answer: false, size: 0 }
@@ -92,6 +110,10 @@ impl SplitRequest {
         }
     }
 
+    pub(super) const fn has_deleted_documents(&self) -> bool {
+        matches!(self.merged, Merged::DeletedDocuments) && self.is_done() && self.error.is_none()
+    }
+
     /// Merges a shard's reply, which is in RESP.
     pub(super) fn on_reply(&mut self, share: &Share, mut reply: &[u8]) {
         self.size += reply.len();
@@ -99,6 +121,7 @@ impl SplitRequest {
             |answer| if let Answer::Bulk(name) = answer { Some(Vec::from(name)) } else { None };
         match (parse_reply(&mut reply), &mut self.merged, share) {
             (Some(Answer::Error(error)), ..) => return self.on_failed(share, &error),
+            (Some(Answer::Bulk(part)), Merged::Search(all), _) => all.push(part.into_owned()),
             (Some(key), Merged::RandomKeys(all), _) => all.extend(name(key)),
             (Some(Answer::List(names)), Merged::Names(all), _) => {
                 all.extend(names.into_iter().filter_map(name))
@@ -107,14 +130,14 @@ impl SplitRequest {
                 all.extend(shards);
                 all.sort_by_key(shard_number);
             }
-            (Some(Answer::Ok), Merged::Ok | Merged::Synced, _) => {}
+            (Some(Answer::Ok), Merged::DeletedDocuments | Merged::Ok | Merged::Synced, _) => {}
             (Some(Answer::Integer(count)), Merged::Sum(sum), _) => *sum = sum.saturating_add(count),
             (Some(Answer::List(values)), Merged::Values(all), Share::Keys(keys))
                 if values.len() == keys.len() =>
             {
                 keys.iter().zip(values).for_each(|(place, value)| all[place - 1] = value);
             }
-            _ => return self.on_failed(share, "ERR the reply of a shard can't be read"),
+            _ => return self.on_failed(share, UNREADABLE),
         }
         self.has_answer = true;
         self.remove_share(share);
@@ -137,8 +160,15 @@ impl SplitRequest {
         }
     }
 
-    /// Writes the merged reply. `may_write` is whether the request may write.
-    pub(super) fn write(&self, may_write: bool, rng: &mut Rng, reply: &mut ReplyWriter<'_>) {
+    /// Writes the merged reply to request `at`.
+    pub(super) fn write(
+        &self,
+        requests: &Requests,
+        at: usize,
+        merging: &mut Merging<'_>,
+        reply: &mut ReplyWriter<'_>,
+    ) {
+        let may_write = requests.may_write(at);
         match (&self.error, &self.merged) {
             (Some(error), Merged::Synced) => reply.error(error),
             (Some(error), _) if may_write && self.has_answer && !error.starts_with("INDOUBT") => {
@@ -147,18 +177,38 @@ impl SplitRequest {
             (Some(error), _) => reply.error(error),
             (None, Merged::RandomKeys(all)) if all.is_empty() => reply.null(),
             (None, Merged::RandomKeys(all)) => {
-                reply.key(&all[rng.below(all.len() as u64) as usize])
+                reply.key(&all[merging.rng.below(all.len() as u64) as usize])
             }
             (None, Merged::Names(all)) => {
                 reply.array(all.len());
                 all.iter().for_each(|name| reply.key(name));
             }
-            (None, Merged::Ok | Merged::Synced) => reply.ok(),
+            (None, Merged::Search(parts)) => write_search(parts, requests, at, merging, reply),
+            (None, Merged::DeletedDocuments | Merged::Ok | Merged::Synced) => reply.ok(),
             (None, Merged::Sum(sum)) => reply.integer(*sum),
             (None, Merged::Shards(all) | Merged::Values(all)) => {
                 reply.array(all.len());
                 all.iter().for_each(|value| value.write(reply));
             }
         }
+    }
+}
+
+fn write_search(
+    parts: &[Vec<u8>],
+    requests: &Requests,
+    at: usize,
+    merging: &mut Merging<'_>,
+    reply: &mut ReplyWriter<'_>,
+) {
+    let Some(parts) = parts.iter().map(|part| Part::decode(part)).collect() else {
+        return reply.error(UNREADABLE);
+    };
+    let rights = requests.context.user.as_deref().map(|user| user as &dyn Rights);
+    let client = client(rights, merging.wall_ms, merging.reply_size_max, merging.rng);
+    if let Err(error) =
+        search::answer(requests.args(at), parts, &mut merging.tables.cursors, client, reply)
+    {
+        reply.error(error);
     }
 }

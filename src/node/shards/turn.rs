@@ -7,6 +7,7 @@ use super::{
     routing_table::RoutingTable,
     scatter::Part,
     shard_link::{LinkEvent, ShardLink},
+    split::Merging,
     state::{LocalStatus, Shards},
     survey::{self, CrossSlotCount},
 };
@@ -14,7 +15,6 @@ use crate::{Action, numbering::Proposal, tracking::Trackers};
 use base::{
     members::Votes,
     record::NodeId,
-    rng::Rng,
     shards::{ShardId, ShardState, TargetAssignment},
     time::Instant,
 };
@@ -169,8 +169,8 @@ impl Shards {
         &mut self,
         now: Instant,
         (local_status, reached): (LocalStatus<'_>, LocalAddress<'_>),
-        (strong, tables): (&mut Engine, &Tables),
-        rng: &mut Rng,
+        strong: &mut Engine,
+        merging: &mut Merging<'_>,
     ) {
         if let Some(shard_state) = strong.committed_shard_state()
             && self.shard_state.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard_state))
@@ -192,7 +192,7 @@ impl Shards {
         if !strong.events().is_wanted() {
             self.incoming.drop_messages(strong.subscriptions());
         }
-        self.library_sync.answer(&mut self.origins, strong, tables);
+        self.library_sync.answer(&mut self.origins, strong, merging.tables);
         self.answer_origins(local_status, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
             if let Some(shard_link) = self.shard_links.get_mut(&shard)
@@ -207,7 +207,7 @@ impl Shards {
             .flatten()
             .any(|due| due <= now);
         if std::mem::take(&mut self.is_dirty) || is_due || strong.has_routed() {
-            self.run_shard_links(now, (local_status, reached), strong, rng);
+            self.run_shard_links(now, (local_status, reached), strong, merging);
         }
     }
 
@@ -226,7 +226,7 @@ impl Shards {
         now: Instant,
         (local_status, reached): (LocalStatus<'_>, LocalAddress<'_>),
         strong: &mut Engine,
-        rng: &mut Rng,
+        merging: &mut Merging<'_>,
     ) {
         if std::mem::take(&mut self.needs_list)
             || self.needs_update
@@ -238,7 +238,7 @@ impl Shards {
         self.take_events(now, strong);
         self.incoming.run((now, &self.timing), &mut self.shard_links, strong.subscriptions_mut());
         self.caches.run(self.me(), &mut self.shard_links, local_status.trackers);
-        self.run_router(now, reached, local_status.trackers, strong, rng);
+        self.run_router(now, reached, local_status.trackers, strong, merging);
         // Run the timers again, because a shard link with pending requests pings more often.
         self.shard_links.run_timers(now, &self.timing);
         self.shard_links.end_turn(|link| self.links.mark_dirty(link));
@@ -251,14 +251,14 @@ impl Shards {
         reached: LocalAddress<'_>,
         trackers: &Trackers,
         strong: &mut Engine,
-        rng: &mut Rng,
+        merging: &mut Merging<'_>,
     ) {
         let routing = &routing!(self, now);
         let overdue = self.router.run_timers(routing, strong, self.busy_at);
         self.cancel(overdue);
         while let Some(client) = self.router.poll_runnable(strong) {
             let routing = &routing!(self, now);
-            match self.router.begin_round(routing, strong, client, reached, rng) {
+            match self.router.begin_round(routing, strong, client, reached, merging) {
                 Round::Nothing => {}
                 Round::Parts(parts) => {
                     let (me, Some(routed)) = (self.me(), strong.routed(client, now)) else {
@@ -280,7 +280,7 @@ impl Shards {
                             self.router.on_sent(client, part);
                         }
                     }
-                    self.router.end_round(&routing!(self, now), strong, client, rng);
+                    self.router.end_round(&routing!(self, now), strong, client, merging);
                 }
                 Round::Unblock(shard, number) => {
                     self.shard_links.ask(shard, &Question::EndWait { number });

@@ -7,6 +7,8 @@
 //!   for each function: name, flags u8, whether it has a description u8, description
 //! ```
 //! Each text is preceded by its size in 32 bits.
+//!
+//! The definition of a search index is stored as a library without functions, because it is replicated in the same way.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,6 +18,7 @@ use base::record::{
     VALUE_SIZE_MAX, Version,
     fields::{Body, Fields},
 };
+use search::Definition;
 
 /// Maximum [size](Library::size) of one library. A change of this size needs no splitting.
 pub const LIBRARY_SIZE_MAX: usize = VALUE_SIZE_MAX;
@@ -80,6 +83,41 @@ pub struct Library {
 }
 
 impl Library {
+    /// Precedes the name of a search index. The name of a Lua library can't have a colon.
+    const INDEX_PREFIX: &[u8] = b"index:";
+
+    #[must_use]
+    pub fn of_index(definition: &Definition) -> Self {
+        Self {
+            name: Self::name_for_index(definition.name()),
+            code: definition.encode().into(),
+            functions: Vec::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn name_for_index(index: &[u8]) -> Box<[u8]> {
+        [Self::INDEX_PREFIX, index].concat().into()
+    }
+
+    /// The inverse of [`Library::name_for_index`]. Returns `None` for the name of a Lua library.
+    #[must_use]
+    pub fn index_name(library: &[u8]) -> Option<&[u8]> {
+        library.strip_prefix(Self::INDEX_PREFIX)
+    }
+
+    #[must_use]
+    pub fn is_index(&self) -> bool {
+        self.name.starts_with(Self::INDEX_PREFIX)
+    }
+
+    /// Returns the definition of a search index, or `None` for a Lua library.
+    #[must_use]
+    pub fn index(&self) -> Option<Definition> {
+        let name = Self::index_name(&self.name)?;
+        Definition::decode(&self.code).filter(|definition| definition.name() == name)
+    }
+
     /// Returns the bytes of memory that the library takes, which is more than its encoding has.
     #[must_use]
     pub fn size(&self) -> usize {
@@ -110,7 +148,9 @@ impl Library {
             Some(LibraryFunction { name, description, flags })
         });
         let library = Self { name, code, functions: functions.collect::<Option<_>>()? };
-        let is_fit = !library.name.is_empty() && library.size() <= LIBRARY_SIZE_MAX;
+        let is_fit = !library.name.is_empty()
+            && library.size() <= LIBRARY_SIZE_MAX
+            && (!library.is_index() || library.index().is_some());
         (is_fit && fields.is_empty()).then_some(library)
     }
 }
@@ -130,6 +170,16 @@ pub struct Libraries {
 }
 
 impl Libraries {
+    /// Iterates over the libraries of FUNCTION LOAD.
+    pub fn lua(&self) -> impl Iterator<Item = &Arc<Library>> + Clone {
+        self.iter().filter(|library| !library.is_index())
+    }
+
+    /// Iterates over the definitions of search indexes.
+    pub fn indexes(&self) -> impl Iterator<Item = &Arc<Library>> + Clone {
+        self.iter().filter(|library| library.is_index())
+    }
+
     /// Iterates over the libraries in the order of their names.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<Library>> + Clone {
         self.by_name.values()

@@ -15,7 +15,8 @@
 //! | `estimates` | the latest results of PFCOUNT |
 //! | `expiry` | where in the tables keys are about to expire |
 //! | `following` | the source that the shard follows, and its positions |
-//! | `libraries` | the libraries of FUNCTION LOAD |
+//! | `libraries` | the libraries of FUNCTION LOAD, and the definitions of search indexes |
+//! | `indexes` | this node's contents of those indexes |
 //! | `users` | the ACL users |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
@@ -31,6 +32,7 @@ mod deletions;
 mod estimates;
 mod expiry;
 mod following;
+mod indexes;
 mod large;
 mod libraries;
 mod note_kind;
@@ -55,6 +57,7 @@ pub use following::{
     Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX,
     STREAMS_MAX,
 };
+pub use indexes::{Indexes, LocalIndex};
 pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,

@@ -48,6 +48,7 @@ pub(crate) fn read<'s>(
         usage: turn.usage,
         shares_values: true,
         whole_size_max: limits.reply_slice(),
+        index_slice: limits.index_slice(),
         ..turn.options(mode)
     };
     let changes = &mut Vec::new();
@@ -64,7 +65,7 @@ pub(crate) fn read<'s>(
     };
     match stop {
         _ if !session.replies.is_empty() => {}
-        Stop::Done => {}
+        Stop::Done | Stop::Indexing => {}
         Stop::Elsewhere => session.is_routed = true,
         Stop::NeedsLeader | Stop::Ready | Stop::Waits => {
             (batch.class, batch.likely_reads) = (Class::Write, 0)

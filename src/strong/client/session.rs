@@ -20,7 +20,8 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::{Subscribe, may_block, spec::Scope},
+    command::{Subscribe, may_block, search, spec::Scope},
+    store::strong::Tables,
     tx::{Excerpt, Extent, Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
@@ -54,6 +55,8 @@ pub(crate) enum Class {
     /// Like `Read`, but never batched with writes, because a cursor is valid on only one node. Without a majority, like
     /// `Copy`.
     Scan,
+    /// Like `Read`, but never batched with writes, because it may wait for this node's search index, or open a cursor.
+    Search,
     /// At the leader, unless [`Batch::is_likely_read`] turns out to be right.
     Write,
 }
@@ -244,6 +247,8 @@ impl Submission<'_> {
             Scope::Visible if self.called.name == "keys" => Class::Keys,
             Scope::Visible if self.readonly => Class::Copy,
             Scope::Visible => Class::Scan,
+            Scope::Indexed if self.called.name == "ft.cursor" => Class::Keyless,
+            Scope::Indexed if !may_write => Class::Search,
             // Even a function without keys needs the current libraries.
             _ if self.called.calls_function() => class,
             _ if self.called.runs_script() && self.args.get(2) == Some(b"0") => Class::Keyless,
@@ -252,7 +257,7 @@ impl Submission<'_> {
             {
                 Class::Own
             }
-            Scope::Database | Scope::Everything | Scope::Named => class,
+            Scope::Database | Scope::Everything | Scope::Indexed | Scope::Named => class,
         }
     }
 }
@@ -296,6 +301,11 @@ impl Batch {
     /// Whether any of the unanswered requests can change a key.
     pub(crate) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
+    }
+
+    /// Whether the next request needs a search index that this node is still building.
+    pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
+        search::must_wait(tables, self.requests.called(self.first), self.requests.args(self.first))
     }
 
     /// Whether some requests may write, but probably none does.
@@ -417,7 +427,8 @@ impl Session {
     #[inline]
     pub(crate) fn may_read_at_follower(&self) -> bool {
         self.batches.front().is_some_and(|batch| {
-            matches!(batch.class, Class::Keys | Class::Read | Class::Scan) || batch.is_likely_read()
+            matches!(batch.class, Class::Keys | Class::Read | Class::Scan | Class::Search)
+                || batch.is_likely_read()
         })
     }
 

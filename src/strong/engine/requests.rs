@@ -325,6 +325,10 @@ impl Engine {
     fn begin_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
         let Some(session) = self.sessions.get_mut(client) else { return };
         let Some(class) = session.begin_attempt(turn.now.mono) else { return };
+        if class == Class::Search && session.batches[0].awaits_index(turn.tables) {
+            session.progress_at = turn.now.mono;
+            return;
+        }
         let (log, lua, leads) = (&mut self.log, &mut self.lua, self.leader.is_some());
         if class == Class::Own {
             let own = self.subscriptions.own();
@@ -374,21 +378,28 @@ impl Engine {
                 let job = Job::new(Source::Client(client), session.block.clone());
                 return self.run_job(turn, job, budget);
             }
-            _ => {
-                // A follower that is behind can't wait for its own log to deliver the replies.
-                let is_behind = !has_all_keys
-                    || log.raft.leader_commit() > log.raft.commit()
-                    || log.is_held_by_disk();
-                if session.may_read_at_follower() && !is_behind && !session.is_fenced {
-                    session.attempt = Attempt::Asked(log.raft.ask());
-                    return;
-                }
-                let is_behind = is_behind || log.is_disk_stuck_for(log.timing.silence);
-                return self.sessions.forward(client, is_behind, log, &mut self.post);
-            }
+            _ => return self.begin_at_follower(client, class),
         }
         // A local read may have started KEYS, or found that it needs another kind of attempt.
         self.wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
+    }
+
+    /// Asks for a read index, or forwards the batch to the leader.
+    #[inline]
+    fn begin_at_follower(&mut self, client: LinkId, class: Class) {
+        let (session, log) = (self.sessions.open(client), &mut self.log);
+        // A follower that is behind can't wait for its own log to deliver the replies.
+        let is_behind = !log.has_all_keys()
+            || log.raft.leader_commit() > log.raft.commit()
+            || log.is_held_by_disk();
+        // A search waits anyway if it can, because its cursor must be at this node.
+        let waits = class == Class::Search && log.has_all_keys() && !log.is_held_by_disk();
+        if session.may_read_at_follower() && (waits || !is_behind) && !session.is_fenced {
+            session.attempt = Attempt::Asked(log.raft.ask());
+            return;
+        }
+        let is_behind = is_behind || log.is_disk_stuck_for(log.timing.silence);
+        self.sessions.forward(client, is_behind, log, &mut self.post);
     }
 }
 
@@ -454,6 +465,7 @@ impl Engine {
                 propagates: self.log.propagates(),
                 shares_values: matches!(path, ReplyPath::Client(_)),
                 whole_size_max: path.whole_size_max(&self.log.limits),
+                index_slice: path.index_slice(&self.log.limits),
                 ..common
             };
             let version = turn.tables.version();
@@ -482,7 +494,7 @@ impl Engine {
         };
 
         // A follower learns from notes without a reply that this shard does not serve its first request.
-        let is_refused = stop == Stop::Elsewhere;
+        let is_refused = stop == Stop::Elsewhere || (stop == Stop::Indexing && is_relayed);
         if replies.is_empty() && !(is_refused && matches!(path, ReplyPath::Follower { .. })) {
             self.log.entry.drain(begin);
             self.return_nothing(&path, replies, is_refused);

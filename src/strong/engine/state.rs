@@ -34,6 +34,7 @@ use base::{
 };
 use data::tx::Expired;
 use data::{
+    command::search,
     lua,
     store::{
         Store,
@@ -244,6 +245,8 @@ impl Engine {
         self.sessions.advance(turn, &self.log, &mut self.lua);
         self.sessions.follow_leader(&self.log, &mut self.post);
         self.send_messages(turn);
+        self.wants_turn |=
+            search::run_turn(turn.tables, turn.now.wall_ms, self.log.limits.index_slice());
 
         // Everything that reads the committed entries must do so before Raft drops them from memory.
         let committed = self.log.committed().index;

@@ -33,7 +33,8 @@ use super::spec::Spec;
 use crate::store::strong::{Collection, Kind};
 
 /// The rows of the commands that have no type of collection to themselves.
-const OTHER_ROWS: &[&[Spec]] = &[geo::ROWS, bits::ROWS, hyperloglog::ROWS, sort::ROWS, dump::ROWS];
+const OTHER_ROWS: &[&[Spec]] =
+    &[geo::ROWS, bits::ROWS, hyperloglog::ROWS, sort::ROWS, dump::ROWS, super::search::ROWS];
 
 pub(super) const ROWS: &[&[Spec]] = &{
     let (mut all, mut at) = ([OTHER_ROWS[0]; Kind::ALL.len() + OTHER_ROWS.len()], 0);

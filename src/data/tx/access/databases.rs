@@ -8,12 +8,12 @@ use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
     PageCursor,
-    strong::{Change, Following, Libraries, Library, StrongDb},
+    strong::{Change, Following, Libraries, Library, LocalIndex, StrongDb, Tables},
 };
 use base::{
     protocol::Feature,
     record::Version,
-    shards::{Catalog, SlotSet, creation_key, is_user},
+    shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
 };
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
@@ -34,6 +34,9 @@ impl Tx<'_> {
                 self.flush_share(db, asked, &shard_state.served().without(asked))
             }
             None => self.flush_whole(db),
+        }
+        if db == StrongDb::FIRST {
+            self.drop_indexes();
         }
     }
 
@@ -278,6 +281,47 @@ impl Tx<'_> {
             let stamp = stamp.unwrap_or_else(|| next.max(version));
             Change::Library { version, stamp, name, bytes }
         });
+    }
+}
+
+/// Methods for search indexes.
+impl Tx<'_> {
+    /// Lets `update` change the contents of an index, if it exists. The reply then depends on every change so far (L3).
+    pub(crate) fn update_index(
+        &mut self,
+        name: &[u8],
+        update: impl FnOnce(&mut LocalIndex, &Tables),
+    ) {
+        self.tables();
+        self.is_unrepeatable = true;
+        self.tables.update_indexes(|tables, indexes| {
+            if let Some(index) = indexes.get_mut(name) {
+                update(index, tables);
+            }
+        });
+    }
+
+    /// Returns the tables after [`Tx::update_index`], without borrowing the `Tx` mutably.
+    pub(crate) const fn peek_tables(&self) -> &Tables {
+        self.tables
+    }
+
+    /// Stops the request, which runs again when its index is built.
+    pub(crate) const fn await_index(&mut self) {
+        (self.needs_leader, self.awaits_index) = (true, true);
+        self.charge(super::TURN_KEYS + 1, 0);
+    }
+
+    pub(crate) const fn cursors(&mut self) -> &mut search::Cursors {
+        &mut self.tables.cursors
+    }
+
+    /// Drops all indexes. The other shards copy that from the first (S12).
+    fn drop_indexes(&mut self) {
+        if self.shard_state().is_none_or(|own| own.me == ShardId::FIRST) {
+            let all = Vec::from_iter(self.libraries().indexes().cloned());
+            all.iter().for_each(|library| self.delete_library(&library.name));
+        }
     }
 }
 

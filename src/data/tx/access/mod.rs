@@ -86,6 +86,7 @@ pub struct Tx<'a> {
     block_state: Option<&'a [u8]>,
     pub(super) shares_values: bool,
     pub(crate) whole_size_max: usize,
+    pub(crate) index_slice: usize,
     propagates: bool,
     pub(crate) scope: ShardScope<'a>,
     headroom: Option<&'a mut Headroom>,
@@ -119,6 +120,8 @@ pub struct Tx<'a> {
     /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
     /// meaningless.
     pub(super) needs_leader: bool,
+    /// Whether `needs_leader` was set only to stop a search whose index is still being built.
+    pub(super) awaits_index: bool,
     /// See [`Tx::take_is_unrepeatable`].
     pub(super) is_unrepeatable: bool,
     /// What the running transaction has added to the subscriber counts.
@@ -170,6 +173,7 @@ impl<'a> Tx<'a> {
             block_state: options.block_state,
             shares_values: options.shares_values,
             whole_size_max: options.whole_size_max,
+            index_slice: options.index_slice,
             propagates: options.propagates,
             scope: ShardScope::new(tables, options.shortage, options.is_relayed),
             headroom: options.headroom,
@@ -187,6 +191,7 @@ impl<'a> Tx<'a> {
             unlogged: 0,
             is_killed: false,
             needs_leader: false,
+            awaits_index: false,
             is_unrepeatable: false,
             subscribed: None,
             expiries: Vec::new(),

@@ -1,6 +1,7 @@
 //! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
 
 use crate::{
+    command::spec::{Access, Spec},
     command::usage::KeyUsage,
     messages::{Audience, Events},
     store::strong::{StrongDb, Tables},
@@ -52,6 +53,8 @@ pub struct Options<'a> {
     pub shares_values: bool,
     /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
     pub whole_size_max: usize,
+    /// The bytes of documents that a search may scan for an index that is being built, before it stops and waits.
+    pub index_slice: usize,
     /// Whether each edit of a collection is logged with its commands for Redis replicas (`propagation`).
     pub propagates: bool,
 }
@@ -80,6 +83,7 @@ impl Options<'_> {
             is_relayed: false,
             shares_values: false,
             whole_size_max: usize::MAX,
+            index_slice: usize::MAX,
             propagates: false,
         }
     }
@@ -130,6 +134,16 @@ pub enum Mode {
 
 /// The permissions of a request's user, for the checks that depend on more than the request's arguments.
 pub trait Rights {
+    /// Whether a request may access a key that it does not name.
+    fn allows_key(
+        &self,
+        db: StrongDb,
+        request: (&Spec, Args<'_>),
+        key: &[u8],
+        access: Access,
+    ) -> bool;
+    /// Returns a hash of the user's name and permissions.
+    fn fingerprint(&self) -> u64;
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
     fn may_use(&self, db: StrongDb) -> bool;
     /// Whether this request may read keys that it does not name.

@@ -251,9 +251,25 @@ impl Tables {
         }
     }
 
-    /// Tells the open snapshots that a key is getting a record with this version.
     #[inline(always)]
-    pub(super) fn announce_to_snapshots(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
+    fn mark_for_indexes(&mut self, db: StrongDb, key: Key<'_>) {
+        if !self.indexes.is_empty() && db == StrongDb::FIRST {
+            self.indexes.on_key_changed(key.bytes);
+        }
+    }
+
+    /// Maps a database number to other records, and returns its old binding.
+    fn bind(&mut self, db: StrongDb, binding: Binding) -> Binding {
+        if db == StrongDb::FIRST {
+            self.indexes.on_keys_replaced();
+        }
+        std::mem::replace(&mut self.bindings[db.index()], binding)
+    }
+
+    /// Tells the search indexes and the open snapshots that a key is getting a record with this version.
+    #[inline(always)]
+    pub(super) fn announce(&mut self, db: StrongDb, key: Key<'_>, version: Version) {
+        self.mark_for_indexes(db, key);
         if !self.snapshots.is_empty() {
             let slab_key = self.bindings[db.index()].slab_key;
             self.snapshots
@@ -265,7 +281,7 @@ impl Tables {
     /// Adds a record that is about to be stored to the totals, and announces it to the open snapshots.
     #[inline(always)]
     fn count_in(&mut self, (db, key): (StrongDb, Key<'_>), version: Version, size: u64) {
-        self.announce_to_snapshots(db, key, version);
+        self.announce(db, key, version);
         let (keys, bytes) = self.keys_and_bytes;
         (self.version, self.keys_and_bytes) = (self.version.max(version), (keys + 1, bytes + size));
     }
@@ -283,6 +299,7 @@ impl Tables {
             self.undo.record_bucket(db, key.bytes, self.databases[slab_key].bucket(key, found));
         }
         self.save(db, key, Some(found), 0);
+        self.mark_for_indexes(db, key);
         self.databases[slab_key].remove(key, found, self.seed);
     }
 
@@ -405,8 +422,8 @@ impl Tables {
         // A shard may put back the keys of slots that the flush does not apply to.
         empty.refills =
             self.databases[old.slab_key].refills.wrapping_add(self.shard_state.is_some().into());
-        self.bindings[db.index()] =
-            Binding { slab_key: self.databases.insert(empty), replaced: version, lost };
+        let slab_key = self.databases.insert(empty);
+        self.bind(db, Binding { slab_key, replaced: version, lost });
         if self.keeps_undo {
             self.undo.record_bindings(OldBindings::Flush(db, old));
         } else {
@@ -440,6 +457,10 @@ impl Tables {
             self.undo.keep_library(name, (old, (self.libraries.stamp, self.libraries.changed)));
         }
         (self.libraries.stamp, self.libraries.changed) = (stamp, version);
+        if Library::index_name(name).is_some() {
+            self.has_had_modules = true;
+            self.indexes.on_definitions_changed();
+        }
         (self.version, self.has_had_libraries) = (self.version.max(version), true);
     }
 
@@ -464,10 +485,8 @@ impl Tables {
 
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
         let old @ [(first, a), (second, b)] = both.map(|db| (db, self.bindings[db.index()]));
-        self.bindings[first.index()] =
-            Binding { slab_key: b.slab_key, replaced: version, lost: version };
-        self.bindings[second.index()] =
-            Binding { slab_key: a.slab_key, replaced: version, lost: version };
+        self.bind(first, Binding { slab_key: b.slab_key, replaced: version, lost: version });
+        self.bind(second, Binding { slab_key: a.slab_key, replaced: version, lost: version });
         if self.keeps_undo {
             self.undo.record_bindings(OldBindings::Swap(old));
         }
@@ -496,12 +515,12 @@ impl Tables {
         {
             match step {
                 UndoEntry::Rearrange(OldBindings::Flush(db, old)) => {
-                    let new = std::mem::replace(&mut self.bindings[db.index()], old);
+                    let new = self.bind(db, old);
                     release(&mut self.databases, &mut self.garbage, new.slab_key);
                     self.keys_and_bytes = self.count_all();
                 }
                 UndoEntry::Rearrange(OldBindings::Swap(both)) => {
-                    both.into_iter().for_each(|(db, old)| self.bindings[db.index()] = old);
+                    both.into_iter().for_each(|(db, old)| _ = self.bind(db, old));
                 }
                 UndoEntry::MoveBack(db, key, to) => {
                     let key = self.key(&key);
@@ -537,6 +556,7 @@ impl Tables {
                 }
                 UndoEntry::RestoreLibrary(name, (old, versions)) => {
                     self.libraries.replace(&name, old);
+                    self.indexes.on_definitions_changed();
                     (self.libraries.stamp, self.libraries.changed) = versions;
                 }
                 UndoEntry::RestoreFollowing(stream, old) => {

@@ -172,7 +172,7 @@ impl Tables {
         (mut steps, removed): (impl Iterator<Item = Step<'s>>, usize),
     ) {
         self.show_to_snapshots(db, key, current.found);
-        self.announce_to_snapshots(db, key, stamp.0);
+        self.announce(db, key, stamp.0);
         let database = &mut self.databases[self.bindings[db.index()].slab_key];
         let (tree, pruned) = (&mut database.trees[number], &mut self.garbage.pruned);
         let (old, others) = (tree.size() as u64, self.keys_and_bytes.1 - database.counts.bytes);

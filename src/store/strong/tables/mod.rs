@@ -13,6 +13,7 @@ use super::{
     deletions::Deletions,
     estimates::Estimates,
     following::Following,
+    indexes::Indexes,
     large::PendingLargeChanges,
     libraries::Libraries,
     quiet::QuietEdits,
@@ -38,6 +39,7 @@ use base::{
     },
     shards::{Catalog, ShardId, ShardState},
 };
+use search::Cursors;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -76,6 +78,9 @@ pub struct Tables {
     has_had_shard_state: bool,
     libraries: Libraries,
     has_had_libraries: bool,
+    indexes: Indexes,
+    /// The cursors of FT.AGGREGATE, which are local to this node.
+    pub cursors: Cursors,
     following: Following,
     has_followed: bool,
     has_had_staging: bool,
@@ -154,6 +159,8 @@ impl Tables {
             has_had_shard_state: false,
             libraries: Libraries::default(),
             has_had_libraries: false,
+            indexes: Indexes::default(),
+            cursors: Cursors::default(),
             following: Following::default(),
             has_followed: false,
             has_had_staging: false,
@@ -262,6 +269,21 @@ impl Tables {
     #[must_use]
     pub const fn libraries(&self) -> &Libraries {
         &self.libraries
+    }
+
+    #[inline]
+    #[must_use]
+    pub const fn indexes(&self) -> &Indexes {
+        &self.indexes
+    }
+
+    /// Lets `update` change the contents of the search indexes, which match their definitions by then.
+    pub fn update_indexes(&mut self, update: impl FnOnce(&Self, &mut Indexes)) {
+        let mut indexes = std::mem::take(&mut self.indexes);
+        indexes.follow(&self.libraries, self.seed);
+        update(self, &mut indexes);
+        indexes.on_updated();
+        self.indexes = indexes;
     }
 
     /// Whether a library has been stored or deleted since these tables were created.
@@ -470,12 +492,12 @@ impl Tables {
         self.keys_and_bytes
     }
 
-    /// Returns the bytes that the keys and the libraries count against the memory limit.
+    /// Returns the bytes that the keys, the libraries and the search indexes count against the memory limit.
     #[inline(always)]
     #[must_use]
     pub const fn memory(&self) -> u64 {
         let (keys, bytes) = self.keys_and_bytes;
-        bytes + keys * RECORD_COST as u64 + self.libraries.size() as u64
+        bytes + keys * RECORD_COST as u64 + self.libraries.size() as u64 + self.indexes.memory()
     }
 
     /// Whether any key or field has an expiry time.

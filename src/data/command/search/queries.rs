@@ -1,0 +1,140 @@
+//! The commands that read the contents of an index.
+
+use super::indexing;
+use crate::{
+    command::{
+        error::CommandError::{self, Fixed},
+        parse::word,
+        run::words::Done,
+        spec::{Access, Spec},
+        time_limit::OVERDUE,
+    },
+    tx::{Rights, Tx},
+};
+use base::{
+    proto::{Args, reply::ReplyWriter},
+    rng::Rng,
+    shards::SlotSet,
+    slot::Slot,
+    time::Deadline,
+};
+use search::{Client, Document, Keyspace};
+use store::strong::{Kind, StrongDb, Tables};
+
+/// Programs look for either half of this text.
+const NOT_FOUND: &str = "Unknown index name: index not found";
+
+/// The documents that one request may see.
+struct View<'a> {
+    tables: &'a Tables,
+    kind: Kind,
+    wall_ms: u64,
+    slots: Option<SlotSet>,
+    /// `None` if the user may read all keys.
+    rights: Option<&'a dyn Rights>,
+    request: (&'a Spec, Args<'a>),
+    deadline: Deadline,
+    size_max: usize,
+}
+
+impl Keyspace for View<'_> {
+    fn is_restricted(&self) -> bool {
+        self.slots.is_some() || self.rights.is_some()
+    }
+
+    fn is_visible(&self, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key, self.tables.slots()).0))
+            && self.rights.is_none_or(|rights| {
+                rights.allows_key(StrongDb::FIRST, self.request, key, Access::Read)
+            })
+    }
+
+    fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {
+        if let Some(record) = self.tables.get(StrongDb::FIRST, key) {
+            indexing::read(self.tables, record, self.kind, self.wall_ms, visit);
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.deadline.has_passed()
+    }
+
+    fn size_max(&self) -> usize {
+        self.size_max
+    }
+}
+
+/// Whether a request needs an index that this node is still building.
+#[must_use]
+pub fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
+    called.reads_index()
+        && called.name != "ft.info"
+        && tables.indexes().get(word(args, 1)).is_some_and(|index| index.scan.is_some())
+}
+
+/// Returns a client as cursors see it. A cursor is valid only for the user and the ACL rules that it was opened with.
+pub fn client(rights: Option<&dyn Rights>, wall_ms: u64, size_max: usize, rng: &mut Rng) -> Client {
+    Client {
+        owner: rights.map_or(0, Rights::fingerprint),
+        now_ms: wall_ms,
+        random: rng.bits(),
+        size_max,
+    }
+}
+
+fn client_of(tx: &mut Tx<'_>) -> Client {
+    let rng = &mut Rng::new(tx.rng.bits());
+    client(tx.rights(), tx.wall_ms, tx.limits.reply_size_max, rng)
+}
+
+/// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS and FT.INFO. A shard that is asked for some slots replies with its encoded part.
+pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let (called, name, deadline) = (Spec::of(args)?, word(args, 1), tx.deadline());
+    let (wall_ms, budget) = (tx.wall_ms, tx.index_slice);
+    tx.update_index(name, |index, tables| indexing::prepare(index, tables, wall_ms, budget));
+    let tables = tx.peek_tables();
+    let Some(index) = tables.indexes().get(name).filter(|_| tx.db == StrongDb::FIRST) else {
+        return Err(if called.name == "ft.info" {
+            Fixed(NOT_FOUND)
+        } else {
+            CommandError::Word("", name, ": no such index")
+        });
+    };
+    if must_wait(tables, called, args) {
+        tx.await_index();
+        return Ok(());
+    }
+    let view = View {
+        tables,
+        kind: indexing::kind_of(index.contents.definition()),
+        wall_ms,
+        slots: tx.shown_slots(),
+        rights: tx.rights().filter(|rights| !rights.reads_all_in(StrongDb::FIRST, args)),
+        request: (called, args),
+        deadline,
+        size_max: tx.limits.reply_size_max,
+    };
+    let progress = index.scan.map_or(1.0, |(slot, _)| f64::from(slot) / f64::from(tables.slots()));
+    let part = index.contents.run(args, &view, progress);
+    // The work of a query is not known, but it reads at most the whole index.
+    tx.charge(0, index.contents.memory() as usize);
+    if !tx.check_time() {
+        return Err(OVERDUE);
+    }
+    match part {
+        Ok(part) if tx.scope.asked.is_some() => reply.bulk(&part.encode()),
+        Ok(part) => {
+            let client = client_of(tx);
+            search::answer(args, vec![part], tx.cursors(), client, reply)
+                .unwrap_or_else(|error| reply.error(error));
+        }
+        Err(error) => reply.error(error),
+    }
+    Ok(())
+}
+
+pub(super) fn cursor<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let client = client_of(tx);
+    tx.cursors().run(args, client, reply).unwrap_or_else(|error| reply.error(error));
+    Ok(())
+}
