@@ -178,7 +178,7 @@ fn arguments(usage: &'static str) -> Vec<Argument> {
 }
 
 /// The modules of Redis whose commands are built in, with the names and versions that clients check.
-const MODULES: [(Group, &str, i64); 3] =
+pub const MODULES: [(Group, &str, i64); 3] =
     [(Group::Json, "ReJSON", 20808), (Group::Search, "search", 21015), (Group::Bloom, "bf", 20807)];
 
 /// Writes the reply to MODULE LIST.

@@ -25,6 +25,7 @@ use base::{
     record::{Db, hlc_ms},
 };
 use cluster::Cluster;
+use data::command::about;
 use data::command::about::REDIS_VERSION;
 use data::messages::Topic;
 use leaderless::Clock;
@@ -61,7 +62,7 @@ type Section = fn(&Node, Asker<'_>, &mut String);
 
 /// Returns the requested sections as `name:value` lines, or the default sections if none is named.
 pub(crate) fn render(node: &Node, asker: Asker<'_>, sections: Args<'_>) -> String {
-    let all: [(&str, Section); 14] = [
+    let all: [(&str, Section); 15] = [
         ("Server", |node, at, text| server(Process::of(node), at.now, at.speaks_cluster, text)),
         ("Clients", clients),
         ("Memory", memory),
@@ -70,6 +71,7 @@ pub(crate) fn render(node: &Node, asker: Asker<'_>, sections: Args<'_>) -> Strin
         ("Load", load),
         ("Replication", replication),
         ("CPU", |node, _, text| node.monitoring.stats.load.write_processor(text)),
+        ("Modules", |_, _, text| modules(text)),
         ("Cluster", |_, asker, text| cluster(asker.speaks_cluster, text)),
         ("Strong", strong),
         ("Errorstats", |node, _, text| node.monitoring.observer.write_errors(text)),
@@ -100,6 +102,17 @@ pub(super) fn join<'n, S>(
         }
     }
     text
+}
+
+fn modules(text: &mut String) {
+    for (_, name, version) in about::MODULES {
+        line(
+            text,
+            format_args!(
+                "module:name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"
+            ),
+        );
+    }
 }
 
 pub(super) fn is_named(name: &str, sections: Args<'_>) -> bool {

@@ -42,6 +42,10 @@ impl Keyspace for View<'_> {
         self.slots.is_some() || self.rights.is_some()
     }
 
+    fn is_only_part(&self) -> bool {
+        self.slots.is_none()
+    }
+
     fn is_visible(&self, key: &[u8]) -> bool {
         self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key, self.tables.slots()).0))
             && self.rights.is_none_or(|rights| {
