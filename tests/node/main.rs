@@ -30,6 +30,7 @@ mod long_reads;
 mod long_work;
 mod lua;
 mod messages;
+mod module_upgrade;
 mod moving_levels;
 mod pipelines;
 mod queued;

@@ -174,7 +174,8 @@ fn check_room(
 /// Once the log has used the modules, a member without them is refused instead.
 #[inline(never)]
 fn has_modules(node: &Node) -> bool {
-    node.store().strong.has_had_modules() || node.cluster.all_have(Feature::Modules)
+    (node.store().strong.has_had_modules() || node.cluster.all_have(Feature::Modules))
+        && !node.shards.as_ref().is_some_and(|shards| shards.lack_modules())
 }
 
 /// Checks the limits of memory and disk, and records the use of the request's keys for LRU and LFU.

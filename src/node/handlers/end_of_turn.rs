@@ -512,7 +512,8 @@ impl Node {
         let process = Process { setup, members, cluster, monitoring, clock, incarnation };
         let (store, has_limit) = (&self.replica.store, monitoring.observer.settings.memory_max > 0);
         let leaderless_memory = if has_limit { counted(store) - store.strong.memory() } else { 0 };
-        let info = ScriptInfo { now, process, peers, leaderless_memory };
+        let shards_lack_modules = self.shards.as_ref().is_some_and(|shards| shards.lack_modules());
+        let info = ScriptInfo { now, process, peers, leaderless_memory, shards_lack_modules };
         let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
         let turn = &mut Turn {
             now,

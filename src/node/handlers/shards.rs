@@ -14,6 +14,7 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
+    protocol::Feature,
     record::{Db, NodeId},
     shards::{Catalog, ShardId, ShardState},
     time::Now,
@@ -45,6 +46,7 @@ macro_rules! local_status {
                 .all(|peer| peer.votes_in_reach() && peer.stream(&$node.replica).is_whole()),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
+            has_modules: store.strong.has_had_modules() || $node.cluster.all_have(Feature::Modules),
             has_busy_member: $node.monitoring.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
 

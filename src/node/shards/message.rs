@@ -25,6 +25,10 @@ pub(super) const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 1
 /// Messages above this size count as long: on a slow link they take more than a heartbeat to transfer.
 pub(super) const LONG_SIZE: usize = 64 * 1024;
 
+/// The bit of [`Reach::missed`] that carries [`Role::has_modules`], because protocol 19 allows no further field. So a
+/// 64th member is never reported as unreachable.
+const HAS_MODULES: u64 = 1 << 63;
+
 net::messages! {
     /// A message from an origin. If it names a term, only the leader of that term accepts it.
     #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,6 +140,8 @@ net::messages! {
         pub(super) rollback: Option<Rollback> as Omitted,
         /// The members that the node can't reach. See [`WithTrailer`].
         pub(super) reach: Reach as Omitted,
+        /// Whether all members have JSON, search and Bloom filters. See [`HAS_MODULES`].
+        pub(super) has_modules: bool as Omitted,
     }
 
     /// Which libraries of functions a shard has (S12).
@@ -190,7 +196,10 @@ net::encodings! {
                 Some(Rollback::Unverified) => Some((state.role.shard, Obstacle::Incomplete)),
                 Some(Rollback::Forgotten) | None => state.obstacle,
             };
-            let reach = Some(state.role.reach).filter(|reach| *reach != Reach::default());
+            let mut reach = state.role.reach;
+            reach.missed &= !HAS_MODULES;
+            reach.missed |= if state.role.has_modules { HAS_MODULES } else { 0 };
+            let reach = Some(reach).filter(|reach| *reach != Reach::default());
             Trailing::write(&reach, Plain::write(&obstacle, Plain::write(state, out).flag(true)))
         },
         |fields| {
@@ -198,6 +207,8 @@ net::encodings! {
             fields.flag()?;
             state.obstacle = Plain::read(fields)?;
             state.role.reach = Option::unwrap_or_default(Trailing::read(fields)?);
+            state.role.has_modules = state.role.reach.missed & HAS_MODULES != 0;
+            state.role.reach.missed &= !HAS_MODULES;
             let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
             state.role.rollback = own.map(|(_, obstacle)| match obstacle {
                 Obstacle::Misfit => Rollback::Orphans,
@@ -317,6 +328,7 @@ mod tests {
             lacks_users: true,
             rollback: None,
             reach: Reach::default(),
+            has_modules: false,
         };
         let state = |role, obstacle| State {
             role,

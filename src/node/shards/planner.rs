@@ -25,6 +25,8 @@ const OTHER_DATABASES: &str =
     "it differs in --strong-databases; start its nodes with --strong-databases auto";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
+const EARLIER_RELEASE: &str =
+    "a member of it runs a release without JSON, search and Bloom filters; upgrade it first";
 const NO_COUNTS: &str = "not all members of shard 0 have told whether requests need several slots; check their \
     network, or end SHARDS ADD with YES";
 
@@ -40,6 +42,8 @@ pub(super) struct Planner<'a> {
     pub(super) in_reach: Votes,
     /// The stamp of the last change of users in the log, or 0 if there is none.
     pub(super) users_stamp: u64,
+    /// Whether this shard has had a JSON document, a Bloom filter or a search index.
+    pub(super) uses_modules: bool,
 }
 
 impl Planner<'_> {
@@ -175,6 +179,7 @@ impl Planner<'_> {
                 "it holds {} keys, which would be lost; start it with empty directories",
                 state.keys
             ),
+            0 if self.uses_modules && !state.role.has_modules => EARLIER_RELEASE.to_owned(),
             0 if state.role.lacks_users => return is_late.then(|| INCOMPLETE.to_owned()),
             0 if state.all_are_strong != self.own.all_are_strong => {
                 return is_late.then(|| OTHER_DATABASES.to_owned());

@@ -21,6 +21,7 @@ const LACKS_USERS: &str =
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
 const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both are up and have their data; \
     start or remove the missing ones";
+const EARLIER_RELEASE: &str = "it runs a release without JSON and Bloom filters; upgrade it";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";
 
@@ -218,6 +219,7 @@ impl Report<'_> {
         let why = match obstacle {
             Obstacle::Incomplete => INCOMPLETE,
             Obstacle::Full => FULL,
+            _ if self.state(to).is_some_and(|state| !state.role.has_modules) => EARLIER_RELEASE,
             _ => MISFIT,
         };
         Some(format!("shard {to} takes no slots of shard {id}: {why}"))

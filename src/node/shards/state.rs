@@ -123,6 +123,8 @@ pub(crate) struct LocalStatus<'a> {
     pub(crate) in_reach: Votes,
     /// Whether this node reaches no majority of its shard.
     pub(crate) is_cut_off: bool,
+    /// Whether all members that can connect have JSON, search and Bloom filters.
+    pub(crate) has_modules: bool,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub(crate) has_busy_member: bool,
     /// A shard to which keys of databases 1 and 2 can't move, and why.
@@ -158,6 +160,7 @@ impl LocalStatus<'_> {
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
             rollback: strong.rollback(),
             reach: self.reach(),
+            has_modules: self.has_modules,
         }
     }
 
@@ -249,6 +252,15 @@ impl Shards {
 
     pub(super) fn me(&self) -> ShardId {
         self.shard_state.as_ref().map_or(ShardId::FIRST, |shard_state| shard_state.me)
+    }
+
+    /// Whether a shard has last reported a member without JSON, search and Bloom filters. Its leader may close the link
+    /// at such a command, and its log must get no index.
+    pub(crate) fn lack_modules(&self) -> bool {
+        let all = self.assignment.iter().flat_map(|assignment| &assignment.shards);
+        all.filter(|shard| shard.phase != Phase::Joining && shard.id != self.me())
+            .filter_map(|shard| self.shard_links.state(shard.id))
+            .any(|state| !state.role.has_modules)
     }
 
     /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.

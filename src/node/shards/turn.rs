@@ -97,6 +97,7 @@ impl Shards {
             survey: &self.survey,
             in_reach,
             users_stamp: turn.tables.users().catalog.number,
+            uses_modules: turn.tables.has_had_modules(),
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
         let (libraries, mut to_renumber) = (turn.tables.libraries().stamp, Vec::new());

@@ -1,0 +1,66 @@
+//! JSON, Bloom filters and search while a member runs the last release.
+
+use base::protocol::Protocol;
+
+use crate::stage::Stage;
+
+const WRITES: [&str; 4] = [
+    "JSON.SET a $ 1",
+    "BF.ADD b x",
+    "FT.CREATE i SCHEMA t TAG",
+    "EVAL \"return redis.call('JSON.SET', KEYS[1], '$', 1)\" 1 c",
+];
+
+fn restart(stage: &mut Stage, node: usize, protocol: Protocol) {
+    stage.cluster.crash(node);
+    stage.cluster.set_protocol(node, protocol);
+    stage.cluster.restart(node);
+    stage.cluster.wake(node);
+    stage.run(3000);
+}
+
+/// Returns the replies to `WRITES`, and to the RESTORE of a document.
+fn write(stage: &mut Stage, node: usize) -> Vec<String> {
+    let fields = vec![data::rdb::ModuleField::String(b"1".into())];
+    let value =
+        data::rdb::ModuleValue { kind: data::store::strong::Kind::Json, version: 3, fields };
+    let payload = data::rdb::dump(&data::rdb::Value::Module(value));
+    let restore = format!("RESTORE d 0 \"{}\"", payload.escape_ascii());
+    let ask = |request| {
+        let client = stage.cluster.connect(node);
+        stage.cluster.send(client, format!("{request}\r\n").as_bytes());
+        stage.heard_in_full(client)
+    };
+    WRITES.into_iter().chain([&*restore]).map(ask).collect()
+}
+
+fn check_upgrade(stage: &mut Stage, old: usize) {
+    restart(stage, old, Protocol::OLDEST);
+    let (leader, [_, follower]) = (stage.leader(0), stage.followers(0));
+    for reply in [leader, follower].into_iter().flat_map(|node| write(stage, node)) {
+        assert!(reply.contains("upgrade all members first"), "{reply}");
+    }
+    assert_eq!(stage.ask(leader, "DBSIZE"), ":0");
+    restart(stage, old, Protocol::NEWEST);
+    for reply in write(stage, follower) {
+        assert!(reply.starts_with(['+', ':']), "{reply}");
+    }
+}
+
+#[test]
+fn modules_wait_for_the_last_member_which_then_cannot_go_back() {
+    let mut stage = Stage::new(1, 3);
+    let [old, other] = stage.followers(0);
+    check_upgrade(&mut stage, old);
+    stage.run(200);
+    restart(&mut stage, old, Protocol::OLDEST);
+    assert!(stage.ask(other, "INFO replication").contains("link=down"));
+    assert_eq!(stage.ask(other, "JSON.SET a $ 2"), "+OK");
+}
+
+#[test]
+fn modules_wait_for_the_members_of_other_shards() {
+    let mut stage = Stage::balanced(2, 3);
+    let [old, _] = stage.followers(1);
+    check_upgrade(&mut stage, old);
+}
