@@ -23,6 +23,8 @@
 //! 7. Format 5 with values in pieces.
 //! 8. Format 6 with hash fields that expire, or with function libraries.
 //! 9. Format 7 with the same.
+//! 10. Format 8 with JSON documents, Bloom filters or search indexes.
+//! 11. Format 9 with the same.
 //!
 //! A writer finds out only while writing which [`Extension`] a backup needs. So it writes format 4 or 5, and the number
 //! is raised afterwards if the output allows that. The checksums always cover the lower number. A backup that went
@@ -61,10 +63,11 @@ const ENTRY_SIZE_MAX: usize = 2 * RECORD_SIZE_MAX + 4 * 1024 * 1024;
 
 /// What a backup has beyond formats 4 and 5, and how much that adds to the number. A release that reads an extension
 /// also reads those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Extension {
     Pieces = 2,
     FieldExpiryOrLibraries = 4,
+    Modules = 6,
 }
 
 impl Extension {
@@ -74,6 +77,7 @@ impl Extension {
         match format {
             6 | 7 => Some(Self::Pieces),
             8 | 9 => Some(Self::FieldExpiryOrLibraries),
+            10 | 11 => Some(Self::Modules),
             _ => None,
         }
     }
@@ -205,7 +209,7 @@ impl<R: Read> Reader<R> {
         let mut fields = Fields::of(reader.block.strip_prefix(MAGIC).unwrap_or_default());
         let (format, begun_ms) =
             fields.u16().zip(fields.u64()).ok_or_else(|| invalid(0, "it is no backup"))?;
-        let newest = Extension::FieldExpiryOrLibraries.format(true);
+        let newest = Extension::Modules.format(true);
         if !(FORMAT_WITHOUT_SNAPSHOT..=newest).contains(&format) {
             let known = format!("this version of quorate reads formats 1 to {newest}");
             return Err(invalid(0, format_args!("in format {format}; {known}")));

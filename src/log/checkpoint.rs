@@ -16,7 +16,10 @@ use super::{
     disk::{Disk, DiskError},
     entry::{Entry, EntryError},
     frame::{LAST, PAYLOAD_SIZE_MAX, Seq, encode_head},
-    header::{FORMAT, FORMAT_RESTORED, HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
+    header::{
+        FORMAT, FORMAT_RESTORED, FORMAT_RESTORED_MODULES, HEADER_SIZE, Header, Kind, Owner,
+        UNFINISHED,
+    },
     kept,
 };
 
@@ -50,7 +53,11 @@ impl<D: Disk> CheckpointWriter<D> {
 
     /// Begins the checkpoint of a directory that is restored from a backup with this extension.
     pub fn begin_restored(disk: &mut D, extension: Option<Extension>) -> Result<Self, DiskError> {
-        let version = extension.map_or(FORMAT, |_| FORMAT_RESTORED);
+        let version = match extension {
+            None => FORMAT,
+            Some(Extension::Pieces | Extension::FieldExpiryOrLibraries) => FORMAT_RESTORED,
+            Some(Extension::Modules) => FORMAT_RESTORED_MODULES,
+        };
         Self::with_header(
             disk,
             Header { version, ..Header::new(Kind::Checkpoint, Owner::NOBODY, Seq(1)) },

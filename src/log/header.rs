@@ -34,6 +34,8 @@ pub const FORMAT: u16 = 2;
 /// from format 2 only in its number. A restored directory has no identity yet whose format would stop an earlier
 /// release, which would start without the keys that it can't read.
 pub(super) const FORMAT_RESTORED: u16 = 3;
+/// The same for a checkpoint that may have JSON documents, Bloom filters or search indexes.
+pub(super) const FORMAT_RESTORED_MODULES: u16 = 4;
 pub(super) const FORMAT_OLDEST: u16 = 1;
 /// The name of a checkpoint until it is complete.
 pub(super) const UNFINISHED: &str = "checkpoint.tmp";
@@ -69,7 +71,7 @@ impl Kind {
     /// Returns the newest format that a file of this kind can have.
     pub(super) const fn newest_format(self) -> u16 {
         match self {
-            Self::Checkpoint => FORMAT_RESTORED,
+            Self::Checkpoint => FORMAT_RESTORED_MODULES,
             Self::Segment => FORMAT,
         }
     }

@@ -530,8 +530,8 @@ fn other_files_are_refused() {
     flipped[good.len() / 2] ^= 1;
     refused(&["restore", &write("flip", &flipped), "--data", &path("new")], 2, "damaged");
     let mut newer = good;
-    newer[8] = 10;
-    refused(&["restore", &write("newer", &newer), "--data", &path("new")], 2, "in format 10");
+    newer[8] = 12;
+    refused(&["restore", &write("newer", &newer), "--data", &path("new")], 2, "in format 12");
     // A node's own checkpoint is not all of its data.
     assert_eq!(nodes.client(0).ask("SAVE"), "OK");
     let checkpoint = files(&nodes.directory(0), "checkpoint-").remove(0).display().to_string();

@@ -12,7 +12,9 @@ use base::{
     record::{Db, Record, Version},
     shards::ShardState,
 };
-use data::store::strong::{Change, LIBRARIES_SIZE_MAX, Libraries, Library, StrongDb, has_deadline};
+use data::store::strong::{
+    Change, LIBRARIES_SIZE_MAX, Libraries, Library, StrongDb, has_deadline, is_of_module,
+};
 use log::{
     Disk, DiskError, Entry, Owner,
     backup::{self, Extension, Reader, Writer},
@@ -56,13 +58,13 @@ pub(crate) struct Contents {
     pub(crate) snapshot: Option<Version>,
     /// Number of keys in the snapshot, by database.
     snapshot_keys: [u64; StrongDb::COUNT],
-    /// The function libraries in the snapshot.
+    /// The function libraries and search indexes in the snapshot.
     pub(crate) libraries: Libraries,
     /// The users and settings. They count neither as records nor as keys.
     pub(crate) accounts: Accounts,
     accounts_size: usize,
-    /// Whether any snapshot in the file, even an aborted one, has a library or a hash with expiring fields.
-    has_field_expiry_or_libraries: bool,
+    /// The newest extension that a change in any snapshot needs, even in an aborted one.
+    extension: Option<Extension>,
     /// Whether the cluster ran with `--strong-databases all`.
     all_are_strong: bool,
     /// Whether database 0 is stored as records, as releases before Raft store it.
@@ -110,9 +112,7 @@ impl Contents {
 
     /// Returns what a release must be able to read, beyond formats 4 and 5.
     pub(crate) fn extension(&self) -> Option<Extension> {
-        let newest =
-            self.has_field_expiry_or_libraries.then_some(Extension::FieldExpiryOrLibraries);
-        newest.or_else(|| self.reader.has_pieces().then_some(Extension::Pieces))
+        self.extension.or_else(|| self.reader.has_pieces().then_some(Extension::Pieces))
     }
 
     pub(crate) fn records(&self) -> u64 {
@@ -153,11 +153,11 @@ impl Contents {
                 Change::Put { db, record } => {
                     self.snapshot_keys[usize::from(db.number())] += 1;
                     self.digest = digest_with(self.digest ^ u64::from(db.number()), &record);
-                    self.has_field_expiry_or_libraries |= has_deadline(&record);
+                    self.extension = self.extension.max(extension_for(change));
                 }
                 Change::Library { name, bytes, .. } => {
                     self.libraries.replace(name, Library::decode(bytes).map(Arc::new));
-                    self.has_field_expiry_or_libraries = true;
+                    self.extension = self.extension.max(extension_for(change));
                 }
                 _ => {}
             }),
@@ -167,6 +167,20 @@ impl Contents {
         }
         self.parts += 1;
         Ok(())
+    }
+}
+
+fn extension_for(change: Change<'_>) -> Option<Extension> {
+    match change {
+        Change::Put { record, .. } if is_of_module(&record) => Some(Extension::Modules),
+        Change::Put { record, .. } if has_deadline(&record) => {
+            Some(Extension::FieldExpiryOrLibraries)
+        }
+        Change::Library { name, .. } if Library::index_name(name).is_some() => {
+            Some(Extension::Modules)
+        }
+        Change::Library { .. } => Some(Extension::FieldExpiryOrLibraries),
+        _ => None,
     }
 }
 

@@ -262,7 +262,7 @@ pub fn copy_keys(from: &Path, to: &Path) -> Result<(), Failure> {
     let (replayer, read) = replay_directory(from, &scratch)?;
     let mut directory = Directory::own(to)?;
     let mut checkpoint =
-        CheckpointWriter::begin_restored(&mut directory, Some(Extension::FieldExpiryOrLibraries))?;
+        CheckpointWriter::begin_restored(&mut directory, Some(Extension::Modules))?;
     let push = |entry: Entry<'_>| checkpoint.push(&mut directory, entry).map_err(io::Error::other);
     let replay =
         (&read.strong, read.verified.owner.map_or(0, |owner| owner.slots), read.has_lost());

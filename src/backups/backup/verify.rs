@@ -222,7 +222,8 @@ fn settings_of(contents: &Contents) -> [(&'static str, String); 2] {
 
 fn describe_backup(backup: &BackupFile, json: bool) -> String {
     let BackupFile { input, contents, header: Header { format, begun_ms, .. }, .. } = backup;
-    let (strong, libraries) = (contents.strong_keys(), contents.libraries.iter().len());
+    let (strong, libraries) = (contents.strong_keys(), contents.libraries.lua().count());
+    let indexes = contents.libraries.indexes().count();
     let users = Vec::from_iter(contents.accounts.users().map(|(name, _)| display_key(name)));
     let settings = settings_of(contents);
     if json {
@@ -233,7 +234,7 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
             "begun_unix_ms": begun_ms, "keys": Db::ALL.map(|db| contents.keys(db)),
             "strong_keys": strong, "records": contents.records(), "tombstones": contents.tombstones,
             "version": contents.snapshot.map(|version| format!("{:032x}", version.to_bits())),
-            "libraries": libraries, "shard": backup.part().map(ShardPart::json),
+            "libraries": libraries, "indexes": indexes, "shard": backup.part().map(ShardPart::json),
             "users": has_accounts.then_some(users), "settings": has_accounts.then_some(settings),
         });
         return report.to_string();
@@ -258,6 +259,7 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
         lines.extend(levels.map(|db| format!("{:<11} {}", db.name(), keys(contents.keys(db)))));
     }
     lines.extend((libraries > 0).then(|| format!("libraries   {libraries}")));
+    lines.extend((indexes > 0).then(|| format!("indexes     {indexes}")));
     if !contents.accounts.is_empty() {
         let names = if users.is_empty() { "none".to_owned() } else { users.join(" ") };
         let settings = settings.map(|(name, value)| format!("{name} \"{value}\""));

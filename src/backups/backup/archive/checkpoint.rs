@@ -143,10 +143,8 @@ impl Plan<'_> {
 impl Output {
     fn begin(directory: &Directory, parents: &str) -> Result<Self, DiskError> {
         let (mut directory, mut lineage) = (directory.clone(), Vec::new());
-        let checkpoint = CheckpointWriter::begin_restored(
-            &mut directory,
-            Some(Extension::FieldExpiryOrLibraries),
-        )?;
+        let checkpoint =
+            CheckpointWriter::begin_restored(&mut directory, Some(Extension::Modules))?;
         account_entry(lineage::KEY, parents.as_bytes(), now_ms()).encode(&mut lineage);
         Ok(Self { directory, checkpoint, lineage })
     }
