@@ -20,6 +20,7 @@ use crate::{
     },
 };
 use base::record::Record;
+use search::Definition;
 
 const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
@@ -74,22 +75,40 @@ impl Translator {
             selected: self.selected,
             expires_fields: false,
             moves_slots: false,
+            indexes: Vec::new(),
         };
         if let Err(error) = writer.write_all(entry) {
             out.truncate(start);
             return Err(error);
         }
         (self.selected, self.expires_fields) = (writer.selected, writer.expires_fields);
-        let moves_slots = writer.moves_slots;
+        let (moves_slots, indexes) = (writer.moves_slots, writer.indexes);
         if writer.commands.count > 1 || out.len() - start > UNWRAPPED_SIZE_MAX {
             out.extend_from_slice(EXEC);
         } else {
             out.drain(start..start + MULTI.len());
         }
+        self.append_index_commands(&indexes, out);
         if moves_slots {
             out.splice(start..start, SLOTS_MOVED.iter().copied());
         }
         Ok(())
+    }
+
+    /// Appends the commands that create these indexes at a replica that lacks them.
+    pub fn create_indexes(&mut self, indexes: &[Definition], out: &mut Vec<u8>) {
+        let mut commands = Vec::new();
+        indexes.iter().for_each(|index| create_index(index, &mut commands));
+        self.append_index_commands(&commands, out);
+    }
+
+    /// These commands get a transaction of their own, because a replica without the search module discards it.
+    fn append_index_commands(&mut self, commands: &[u8], out: &mut Vec<u8>) {
+        if !commands.is_empty() {
+            self.selected = Some(StrongDb::FIRST);
+            Commands::new(out).command(&[b"SELECT", b"0"]);
+            out.extend([MULTI, commands, EXEC].concat());
+        }
     }
 
     /// Whether the last translated entry has set the deadline of a hash. The first HPEXPIREAT for a hash is always in
@@ -105,12 +124,26 @@ impl Translator {
     }
 }
 
+/// Appends the commands that create an index unless it exists, and that give it its aliases.
+pub fn create_index(index: &Definition, out: &mut Vec<u8>) {
+    let (words, mut commands) = (index.create_command(), Commands::new(out));
+    commands.begin(&[b"FT._CREATEIFNX"], words.len() - 1);
+    for word in &words[1..] {
+        commands.word(word);
+    }
+    for alias in &index.aliases {
+        commands.command(&[b"FT.ALIASUPDATE", alias, index.name()]);
+    }
+}
+
 struct Writer<'a> {
     /// Its count leaves out SELECT, which needs no transaction.
     commands: Commands<'a>,
     selected: Option<StrongDb>,
     expires_fields: bool,
     moves_slots: bool,
+    /// The commands for search indexes, which follow the others.
+    indexes: Vec<u8>,
 }
 
 impl<'a> Writer<'a> {
@@ -149,6 +182,13 @@ impl<'a> Writer<'a> {
             Change::Expire { db, key, at_ms, .. } => self.in_db(db).expiry(key, at_ms),
             Change::Flush { db, .. } => self.in_db(db).command(&[b"FLUSHDB", b"ASYNC"]),
             Change::Library { name: [], .. } => {}
+            Change::Library { name, bytes, .. } if Library::index_name(name).is_some() => {
+                Commands::new(&mut self.indexes)
+                    .command(&[b"FT._DROPINDEXIFX", Library::index_name(name)?]);
+                if !bytes.is_empty() {
+                    create_index(&Library::decode(bytes)?.index()?, &mut self.indexes);
+                }
+            }
             Change::Library { name, bytes: [], .. } => {
                 self.commands.command(&[b"FUNCTION", b"DELETE", name]);
             }
@@ -156,6 +196,7 @@ impl<'a> Writer<'a> {
                 let mut libraries = BTreeMap::from([(name, Library::decode(bytes)?)]);
                 while let Some(Some(Change::Library { name, bytes: bytes @ [_, ..], .. })) =
                     rest.peek()
+                    && Library::index_name(name).is_none()
                 {
                     libraries.insert(name, Library::decode(bytes)?);
                     rest.next();

@@ -19,6 +19,7 @@ mod compare;
 mod cut_over;
 mod follow;
 mod import;
+mod indexes;
 mod left_out;
 pub mod redis_names;
 mod scan;

@@ -17,7 +17,7 @@ use tool::{
     output::{display_key, now_ms},
 };
 
-use crate::source_state::SourceState;
+use crate::{indexes, source_state::SourceState};
 
 /// The COUNT argument of SCAN.
 const SCAN_COUNT: &[u8] = b"1000";
@@ -119,6 +119,11 @@ impl Server {
             _ => None,
         };
         libraries.map(Some).ok_or_else(|| self.unexpected(&reply))
+    }
+
+    pub(crate) fn indexes(&mut self) -> Result<rdb::SearchIndexes, Failure> {
+        self.must_select(0)?;
+        indexes::fetch(&mut self.remote)
     }
 
     /// Whether a database has this key.

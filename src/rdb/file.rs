@@ -2,6 +2,7 @@
 
 use super::{
     encode::Encoding,
+    indexes,
     input::CRC,
     libraries,
     opcodes::{DB_SIZES, END, EXPIRY_MS, FUNCTIONS, PROPERTY, SELECT},
@@ -25,6 +26,13 @@ pub fn property(name: &str, value: &str, out: &mut Vec<u8>) {
     out.push(PROPERTY);
     string(name.as_bytes(), out);
     string(value.as_bytes(), out);
+}
+
+/// Writes the encoded definition of a search index.
+pub fn index(definition: &[u8], out: &mut Vec<u8>) {
+    out.push(PROPERTY);
+    string(indexes::PROPERTY_NAME, out);
+    string(definition, out);
 }
 
 pub fn library(code: &[u8], out: &mut Vec<u8>) {

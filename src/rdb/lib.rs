@@ -11,6 +11,7 @@
 //! | `decoder` | the size limits of one value |
 //! | `decode`, `streams` | reading each type code |
 //! | `module` | the values of modules' types |
+//! | `indexes`, `redis_search` | the definitions of search indexes |
 //! | `layout` | skipping data that is not supported here |
 //! | `opcodes` | the codes of what is not a key |
 //! | `newest` | the newest releases whose formats are known |
@@ -23,6 +24,7 @@ mod decode;
 mod decoder;
 pub mod encode;
 pub mod file;
+mod indexes;
 mod input;
 mod layout;
 mod libraries;
@@ -32,11 +34,13 @@ mod opcodes;
 pub mod output;
 mod packed;
 mod payload;
+mod redis_search;
 mod streams;
 mod value;
 
 pub use decode::Decoded;
 pub use decoder::Unfit;
+pub use indexes::SearchIndexes;
 pub use libraries::{dump_libraries, load_libraries};
 pub use module::{ModuleField, ModuleValue};
 pub use newest::Newest;
@@ -87,6 +91,7 @@ pub struct Reader<R> {
     pub libraries: Strings,
     /// Number of libraries that were skipped, because they exceed the size limit of one library or of all.
     pub libraries_too_large: u64,
+    pub indexes: SearchIndexes,
     /// Whether the file has ended with a correct checksum. Servers can be configured to write none.
     pub verified: bool,
     /// Whether the file declares itself the base of a multi-part AOF, whose later writes are in other files.
@@ -116,6 +121,7 @@ impl<R: BufRead> Reader<R> {
             name,
             libraries: Strings::default(),
             libraries_too_large: 0,
+            indexes: SearchIndexes::default(),
             verified: false,
             is_aof_base: false,
             is_importing_slots: false,
@@ -160,7 +166,7 @@ impl<R: BufRead> Reader<R> {
                 PROPERTY => self.property()?,
                 FREQUENCY => input.skip(1)?,
                 IDLE_TIME => skip(input, &[SkippedPart::Numbers(1)])?,
-                MODULE_DATA => skip(input, &[SkippedPart::Numbers(1), SkippedPart::Module])?,
+                MODULE_DATA => self.indexes.read_module_data(input)?,
                 SLOT_SIZES => skip(input, &[SkippedPart::Numbers(3)])?,
                 FUNCTIONS => self.library()?,
                 KEY_METADATA if !self.valkey => skip(input, METADATA_CLASSES)?,
@@ -192,6 +198,9 @@ impl<R: BufRead> Reader<R> {
     fn property(&mut self) -> io::Result<()> {
         let mut value = Vec::new();
         self.input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
+        if self.name == indexes::PROPERTY_NAME {
+            return self.indexes.read_property(&mut self.input);
+        }
         self.input.string(PROPERTY_SIZE_MAX, &mut value)?;
         match &self.name[..] {
             b"aof-base" => self.is_aof_base |= value != b"0",

@@ -99,6 +99,11 @@ impl ModuleField {
     }
 }
 
+pub(crate) fn name_and_version(id: u64) -> (String, u16) {
+    let letter = |at: u32| char::from(ALPHABET[(id >> (VERSION_BITS + 6 * at)) as usize % 64]);
+    ((0..9).rev().map(letter).collect(), (id % (1 << VERSION_BITS)) as u16)
+}
+
 fn name_bits(kind: Kind) -> u64 {
     let digit = |byte| ALPHABET.iter().position(|known| *known == byte).unwrap_or_default();
     Kind::name(Some(kind)).bytes().fold(0, |bits, byte| bits << 6 | digit(byte) as u64)

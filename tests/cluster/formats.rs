@@ -395,7 +395,7 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
 
 /// This fixture must not change either. It is compressed, because its files are mostly zeros.
 /// Unpacks the directory of a node alone, which has this identity format, verifies it and starts the node.
-fn start_on_packed(name: &str, format: u16) -> Nodes {
+pub(super) fn start_on_packed(name: &str, format: u16) -> Nodes {
     let mut nodes = Nodes::prepare(1, &[]);
     let data = nodes.directory(0);
     fs::create_dir(&data).expect("a new folder");

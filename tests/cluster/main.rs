@@ -58,6 +58,7 @@ mod members;
 mod messages;
 mod minio;
 mod misread;
+mod module_data;
 mod monitoring;
 mod moving;
 mod new_copies;

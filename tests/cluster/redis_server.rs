@@ -272,7 +272,7 @@ fn an_import_is_whole_and_happens_once() {
             + &append_only("INCR count").repeat(50_000);
     for (end, why) in [
         ("damage".to_owned(), "damaged"),
-        (append_only("JSON.SET a $ 1"), "lacks JSON.SET"),
+        (append_only("TS.ADD a 1 1"), "lacks TS.ADD"),
         (append_only("SELECT 16; SET a 1"), "database 16"),
         (append_only("MULTI; DEL count"), "ends inside"),
     ] {

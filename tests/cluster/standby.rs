@@ -13,7 +13,7 @@ fn address(nodes: &Nodes, node: usize) -> String {
     format!("localhost:{}", nodes.ports[node])
 }
 
-fn standby_of(source: &Nodes, count: u16) -> Nodes {
+pub(super) fn standby_of(source: &Nodes, count: u16) -> Nodes {
     let standby = Nodes::start_with(count, &["--standby-of", &address(source, 0)]);
     wait_for_status(&standby, "copy       at most");
     standby

@@ -172,6 +172,10 @@ impl<'a> Replayer<'a> {
         Ok(())
     }
 
+    pub(crate) const fn libraries(&self) -> &Libraries {
+        &self.libraries
+    }
+
     /// Applies a committed change to the strong databases.
     pub(crate) fn change(&mut self, change: Change<'_>) -> io::Result<()> {
         if let Change::Library { stamp, name, bytes, .. } = change {

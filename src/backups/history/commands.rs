@@ -78,6 +78,7 @@ impl Place {
                 return Some(format!("quorate undo {cluster} --event {}", first.stamp.index));
             }
             What::Switch { .. } => return None,
+            What::DropIndex { .. } => only(StrongDb::FIRST) + " --missing-only",
             What::Change { db, .. } | What::Deletions { db, .. } => only(*db) + &keys_of(incident),
             What::Flush { emptied, .. } => {
                 let is_alike = incident.parts.iter().all(|(_, part)| {

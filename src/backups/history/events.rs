@@ -5,8 +5,8 @@ use client::loader::is_incomplete_name;
 use data::{
     audit::{self, FlushKind},
     messages::Listening,
-    store::strong::{Change, StrongDb},
-    tx::{LargeLoss, Removal},
+    store::strong::{Change, Library, StrongDb},
+    tx::{IndexDrop, LargeLoss, Removal},
 };
 use node::backup::Stamp;
 
@@ -39,7 +39,14 @@ pub(super) enum What {
         db: StrongDb,
         run: Run,
     },
-    /// `emptied` has the databases that had keys. The log of an earlier release has no `kind` and no `author`.
+    /// FT.DROPINDEX. With shards, each deletes its documents before the first one drops the definition.
+    DropIndex {
+        name: Vec<u8>,
+        documents: u64,
+        has_definition: bool,
+    },
+    /// `emptied` has the databases that had keys or search indexes. The log of an earlier release has no `kind` and no
+    /// `author`.
     Flush {
         kind: Option<FlushKind>,
         emptied: Vec<StrongDb>,
@@ -103,6 +110,7 @@ impl What {
             | Self::Deletions { db, .. }
             | Self::Switch { db }
             | Self::Flush { kind: Some(FlushKind::Db(db)), .. } => *db == wanted,
+            Self::DropIndex { .. } => wanted == StrongDb::FIRST,
             Self::Flush { kind: Some(FlushKind::All), .. } => true,
             Self::Flush { emptied, .. } => emptied.contains(&wanted),
             Self::Swap { dbs, .. } => dbs.contains(&wanted),
@@ -126,6 +134,14 @@ impl<'a> Detector<'a> {
         let (mut request, mut removal, mut loss) = (None::<audit::Flush<'c>>, None, None);
         let mut changes = changes.enumerate();
         while let Some((place, change)) = changes.next() {
+            if let Some(IndexDrop::Begin(name)) = IndexDrop::of(change)
+                && !self.filter.lists_changes
+            {
+                self.finish_in(StrongDb::FIRST, emit);
+                let what = index_drop(name, changes.by_ref().map(|(_, change)| change));
+                emit(Event { stamp, place, what });
+                continue;
+            }
             let what = match change {
                 Change::Note(note) if Listening::decode(note) == Some(Listening::Flushes(true)) => {
                     let rest = changes.by_ref().map(|(_, change)| change);
@@ -246,6 +262,16 @@ impl Action {
     }
 }
 
+/// Consumes the changes of an FT.DROPINDEX.
+fn index_drop<'c>(name: &[u8], changes: impl Iterator<Item = Change<'c>>) -> What {
+    let (mut documents, mut has_definition) = (0, false);
+    for change in changes.take_while(|change| IndexDrop::of(*change).is_none()) {
+        documents += u64::from(matches!(change, Change::Delete { .. }));
+        has_definition |= matches!(change, Change::Library { .. });
+    }
+    What::DropIndex { name: name.to_vec(), documents, has_definition }
+}
+
 /// Consumes the changes of a FLUSHDB or FLUSHALL, and returns the databases in which it has deleted something.
 fn emptied_by<'c>(changes: impl Iterator<Item = Change<'c>>) -> Vec<StrongDb> {
     let mut emptied = Vec::new();
@@ -256,6 +282,11 @@ fn emptied_by<'c>(changes: impl Iterator<Item = Change<'c>>) -> Vec<StrongDb> {
             }
             Change::Delete { db, .. } | Change::Flush { db, .. } if !emptied.contains(&db) => {
                 emptied.push(db);
+            }
+            Change::Library { name, .. }
+                if Library::index_name(name).is_some() && !emptied.contains(&StrongDb::FIRST) =>
+            {
+                emptied.push(StrongDb::FIRST);
             }
             _ => {}
         }

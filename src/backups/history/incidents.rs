@@ -51,6 +51,7 @@ impl<'e> Incident<'e> {
                 }
                 What::Change { .. }
                 | What::Deletions { .. }
+                | What::DropIndex { .. }
                 | What::Flush { .. }
                 | What::Swap { .. }
                 | What::Switch { .. } => {}
@@ -73,7 +74,10 @@ impl<'e> Incident<'e> {
             one.parts.iter().any(|(_, event)| match &event.what {
                 What::Flush { emptied, .. } => emptied.iter().any(|db| filter.has_db(*db)),
                 What::Deletions { run, .. } => run.is_selected,
-                What::Change { .. } | What::Swap { .. } | What::Switch { .. } => true,
+                What::Change { .. }
+                | What::DropIndex { .. }
+                | What::Swap { .. }
+                | What::Switch { .. } => true,
             })
         });
         all
@@ -90,6 +94,9 @@ impl<'e> Incident<'e> {
             match (&mut sum, &part.what) {
                 (What::Deletions { run, .. }, What::Deletions { run: next, .. }) => {
                     run.append(next.clone())
+                }
+                (What::DropIndex { documents, .. }, What::DropIndex { documents: more, .. }) => {
+                    *documents += more
                 }
                 (What::Flush { emptied, .. }, What::Flush { emptied: more, .. }) => {
                     emptied.extend(more);
@@ -147,6 +154,14 @@ impl<'e> Incident<'e> {
             (What::Change { action, .. }, What::Change { action: next, .. }) => {
                 let are_deletions = [*action, *next] == [Action::Deleted; 2];
                 is_within || same_log.is_none() && are_deletions && apart_ms <= KEY_SPREAD_MS
+            }
+            (What::DropIndex { name, .. }, What::DropIndex { name: next, .. }) => {
+                let is_end = |(_, part): &&Part| {
+                    matches!(part.what, What::DropIndex { has_definition: true, .. })
+                };
+                name == next
+                    && apart_ms <= SPREAD_MS
+                    && (same_log.is_none() || !self.parts.iter().any(is_end))
             }
             (What::Switch { .. }, What::Switch { .. }) => {
                 is_within || same_log.is_none() && apart_ms <= SPREAD_MS

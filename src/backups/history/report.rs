@@ -177,6 +177,7 @@ fn databases(what: &What) -> Vec<u8> {
         | What::Deletions { db, .. }
         | What::Switch { db }
         | What::Flush { kind: Some(FlushKind::Db(db)), .. } => std::slice::from_ref(db),
+        What::DropIndex { .. } => &[StrongDb::FIRST],
         What::Flush { emptied, .. } => emptied,
         What::Swap { dbs, .. } => dbs,
     };
@@ -209,6 +210,9 @@ fn describe(first: Stamp, what: &What) -> String {
                 common.unwrap_or_default()
             )
         }
+        What::DropIndex { name, documents, .. } => {
+            format!("FT.DROPINDEX \"{}\", deleting {}", display_key(name), keys(*documents))
+        }
         What::Flush { kind, emptied, author } => {
             let command = kind.map_or_else(|| "flush".to_owned(), |kind| kind.to_string());
             format!("{command}{}{}", by(author), if emptied.is_empty() { " (no keys)" } else { "" })
@@ -235,6 +239,9 @@ fn details(what: &What) -> Json {
             "event": "mass deletion", "keys": count, "prefix": text(prefix), "routine": run.is_routine(),
             "last_position": last.index, "last_time": last.time_ms.map(points::time),
         }),
+        What::DropIndex { name, documents, .. } => {
+            json!({ "event": "index dropped", "index": text(name), "keys": documents })
+        }
         What::Flush { kind, author, .. } => {
             request("flush", kind.map(|kind| kind.to_string()), author)
         }

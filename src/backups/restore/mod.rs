@@ -54,6 +54,9 @@ use selection::{Route, State, filled};
 use successor::Successor;
 use users::UserPlan;
 
+const INDEXES_IN_RDB: &str = "only quorate reads the search indexes in this file; create them in Redis with \
+    `quorate restore --to`, which takes --exclude '*' to write no keys";
+
 /// The options of `quorate restore`. Each field has the meaning of the flag or argument of that name.
 pub struct Restore<'a> {
     pub file: PathBuf,
@@ -82,6 +85,7 @@ struct Counts {
     deleted: u64,
     expired: u64,
     libraries: usize,
+    indexes: usize,
 }
 
 impl Restore<'_> {
@@ -220,20 +224,21 @@ impl Restore<'_> {
 
     fn write_rdb(&self, backup: &BackupFile, path: &Path, begun: Instant) -> Result<(), Failure> {
         let mut output = OutputFile::create(path)?;
-        let routes = self.selection.routes(backup, None).and_then(|routes| numbered(&routes));
+        let routes = self.selection.routes(backup, None).map_err(nothing_restored)?;
         let conversion = Conversion {
             backup,
-            routes: routes.map_err(nothing_restored)?,
+            routes: numbered(&routes).map_err(nothing_restored)?,
+            indexes: self.selection.indexes(&backup.contents, &routes),
             selection: &self.selection,
             libraries: self.libraries(&backup.contents),
             dialect: if self.valkey { Dialect::Valkey } else { Dialect::Redis },
         };
         let Converted { version, keys: written, bytes } = conversion.write(&output)?;
         output.publish()?;
-        let libraries = conversion.libraries.len();
+        let (libraries, indexes) = (conversion.libraries.len(), conversion.indexes.len());
         let report = if self.json {
             let report = json!({
-                "file": path.to_string_lossy(), "written": written, "libraries": libraries,
+                "file": path.to_string_lossy(), "written": written, "libraries": libraries, "indexes": indexes,
                 "rdb_version": version, "bytes": bytes, "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
@@ -243,7 +248,7 @@ impl Restore<'_> {
                 "{}: {}, {libraries} of {} function libraries, {} in RDB version {version}\n",
                 output.name,
                 keys(written),
-                backup.contents.libraries.iter().len(),
+                backup.contents.libraries.lua().count(),
                 size(bytes)
             )
         };
@@ -257,7 +262,12 @@ impl Restore<'_> {
                 "the users of the backup were left out, because an RDB file has none"
             ));
         }
-        strict::check(self.strict, self.skipped(backup))
+        let mut skipped = self.skipped(backup);
+        if indexes > 0 {
+            warn(format_args!("{INDEXES_IN_RDB}"));
+            skipped.push(INDEXES_IN_RDB.to_owned());
+        }
+        strict::check(self.strict, skipped)
     }
 
     /// Reports what a new directory or RDB file would get.
@@ -278,15 +288,22 @@ impl Restore<'_> {
             UserPlan::default()
         };
         let forecast = Forecast::make(backup, (&self.selection, &routes), None)?;
-        self.print_forecast(backup, &forecast, &users);
+        self.print_forecast(backup, &routes, &forecast, &users);
         strict::check(self.strict, self.skipped(backup))
     }
 
-    fn print_forecast(&self, backup: &BackupFile, forecast: &Forecast, users: &UserPlan) {
+    fn print_forecast(
+        &self,
+        backup: &BackupFile,
+        routes: &[Route],
+        forecast: &Forecast,
+        users: &UserPlan,
+    ) {
         let libraries = self.libraries(&backup.contents).len();
+        let indexes = self.selection.indexes(&backup.contents, routes).len();
         if self.json {
             let report = json!({
-                "dry_run": true, "databases": forecast.json(), "libraries": libraries,
+                "dry_run": true, "databases": forecast.json(), "libraries": libraries, "indexes": indexes,
                 "users": users.json(), "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
             return print(format_args!("{report}\n"));
@@ -295,6 +312,9 @@ impl Restore<'_> {
         if libraries > 0 {
             let unless = if self.missing_only { ", unless they exist" } else { "" };
             print(format_args!("function libraries: {libraries} loaded{unless}\n"));
+        }
+        if indexes > 0 {
+            print(format_args!("search indexes: {indexes}\n"));
         }
         print(format_args!("dry run: nothing was written\n"));
     }
@@ -325,7 +345,7 @@ impl Restore<'_> {
         };
         if self.dry_run {
             let forecast = Forecast::make(backup, (&self.selection, &routes), Some(&mut loader))?;
-            self.print_forecast(backup, &forecast, &users);
+            self.print_forecast(backup, &routes, &forecast, &users);
             return strict::check(self.strict, forecast.refusals().chain(self.skipped(backup)));
         }
         let mut counts = Counts::default();
@@ -334,7 +354,11 @@ impl Restore<'_> {
             successor.iter().try_for_each(|it| it.record(&mut loader, false))?;
             counts.libraries = self.prepare(backup, &routes, &mut loader)?;
             let read = self.write_keys(backup, &routes, &mut loader, &mut counts);
-            outcome = loader.finish(read);
+            outcome = loader.finish(read).and_then(|()| {
+                counts.indexes =
+                    loader.create_indexes(&self.selection.indexes(&backup.contents, &routes))?;
+                Ok(())
+            });
         }
         // A run that has failed is to be repeated, so its login must stay valid.
         if outcome.is_ok() {
@@ -346,12 +370,14 @@ impl Restore<'_> {
         }
         let outcome = outcome.and_then(|()| strict::check(self.strict, self.skipped(backup)));
         if self.json {
-            let (Counts { deleted, expired, libraries }, pipeline) = (counts, &loader.pipeline);
+            let (Counts { deleted, expired, libraries, indexes }, pipeline) =
+                (counts, &loader.pipeline);
             let report = json!({
                 "to": to.to_string(), "complete": outcome.is_ok(), "written": pipeline.written,
                 "written_before": loader.written_before, "skipped": pipeline.kept,
                 "refused": pipeline.refused, "evicted": loader.evicted, "deleted": deleted, "expired": expired,
-                "libraries": libraries, "users": users.json(), "seconds": begun.elapsed().as_secs_f64(),
+                "libraries": libraries, "indexes": indexes, "users": users.json(),
+                "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json), "last_entries": backup.last_entries,
             });
             print(format_args!("{report}\n"));
@@ -434,7 +460,8 @@ impl Restore<'_> {
         if self.only_users {
             return;
         }
-        let (Counts { deleted, expired, libraries }, written) = (counts, loader.pipeline.written);
+        let (Counts { deleted, expired, libraries, indexes }, written) =
+            (counts, loader.pipeline.written);
         print(format_args!(
             "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
         ));
@@ -444,9 +471,13 @@ impl Restore<'_> {
         if self.missing_only {
             print(format_args!("skipped {} that existed\n", keys(loader.pipeline.kept)));
         }
-        match contents.libraries.iter().len() {
+        match contents.libraries.lua().count() {
             0 => {}
             all => print(format_args!("{libraries} of {all} function libraries loaded\n")),
+        }
+        match contents.libraries.indexes().count() {
+            0 => {}
+            all => print(format_args!("{indexes} of {all} search indexes created\n")),
         }
         if loader.written_before > 0 {
             print(format_args!("resumed after {}\n", keys(loader.written_before)));

@@ -9,6 +9,7 @@ use base::record::{Db, Record};
 use client::loader::Destination;
 use data::{
     export::{Dialect, FileOptions, KeyCursor, Outline, RdbEncoder},
+    search::Definition,
     store::strong::{Change, Kind, StrongDb, WholeKey, has_deadline},
 };
 use log::Entry;
@@ -33,6 +34,7 @@ pub(super) struct Conversion<'a> {
     pub(super) selection: &'a Selection,
     /// The code of each function library.
     pub(super) libraries: Vec<&'a [u8]>,
+    pub(super) indexes: Vec<Definition>,
     pub(super) dialect: Dialect,
 }
 
@@ -56,6 +58,7 @@ impl Conversion<'_> {
         };
         let mut encoder = RdbEncoder::begin(&options, &outline, &mut buffer);
         self.libraries.iter().for_each(|code| encoder.library(code, &mut buffer));
+        self.indexes.iter().for_each(|index| encoder.index(&index.encode(), &mut buffer));
         let mut progress = Progress::new("writing");
         let written = replayer.each_key(&mut |state, share| {
             let Some(key) = self.key_of(state) else { return Ok(()) };

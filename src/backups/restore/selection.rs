@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use base::record::{Db, Record};
 use client::loader::{Content, Destination};
-use data::{command::glob, rdb::Value, store::strong::Change};
+use data::{command::glob, rdb::Value, search::Definition, store::strong::Change};
 use log::Entry;
 use node::backup::{BackupReader, Piece};
 use tool::{Failure, Progress, output::now_ms};
@@ -83,7 +83,19 @@ impl Selection {
             && self.patterns.is_empty()
             && self.into_db.is_none()
             && self.db.contains(&Db::STRONG);
-        contents.libraries.iter().filter(|_| is_wanted).map(|library| &*library.code).collect()
+        contents.libraries.lua().filter(|_| is_wanted).map(|library| &*library.code).collect()
+    }
+
+    /// Returns the backup's search indexes, if database 0 is restored to its own place and without `--match`.
+    pub(super) fn indexes(&self, contents: &Contents, routes: &[Route]) -> Vec<Definition> {
+        let stays = |route: &Route| route.from.usual_number() == 0 && route.to.usual_number() == 0;
+        let is_wanted = self.patterns.is_empty() && routes.iter().any(stays);
+        contents
+            .libraries
+            .indexes()
+            .filter(|_| is_wanted)
+            .filter_map(|library| library.index())
+            .collect()
     }
 
     /// Returns a text that differs between selections that number the keys differently, or write them elsewhere.

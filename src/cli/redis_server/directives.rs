@@ -118,7 +118,9 @@ fn unsupported(name: &str) -> Option<Kind> {
         }
         "gopher-enabled" => (Some("no"), "there is no Gopher server"),
         "import-mode" => (Some("no"), "use `quorate import --follow`"),
-        "loadmodule" => (None, "there are no modules"),
+        "loadmodule" => {
+            (None, "JSON, search and Bloom filters are built in, and no other module can be loaded")
+        }
         "min-replicas-to-write" | "min-slaves-to-write" => {
             (Some("0"), "with peers, every write waits for a majority")
         }

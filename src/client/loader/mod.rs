@@ -7,6 +7,7 @@
 pub mod chunks;
 mod destination;
 mod evictions;
+mod indexes;
 mod pipeline;
 
 use std::{
@@ -17,7 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use data::rdb;
+use data::{rdb, search::Definition};
 use os::PRIVATE_FILE_MODE;
 use tool::{
     Failure, Progress,
@@ -29,6 +30,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{ConnectOptions, Targets, Value};
 pub use destination::Destination;
 use evictions::{Evicted, EvictionCheck};
+pub use indexes::{IndexWriter, WrittenIndexes};
 pub use pipeline::{CHECKED_KEYS_MAX, Content, Pipeline, is_incomplete_name};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -205,6 +207,16 @@ impl Loader {
              --skip-functions",
             escape_controls(error)
         )))
+    }
+
+    /// Creates search indexes, and returns how many are new or changed. Call it after [`Self::finish`], so
+    /// that a server without search still gets the keys.
+    pub fn create_indexes(&mut self, indexes: &[Definition]) -> Result<usize, Failure> {
+        let replaces = !self.pipeline.keeps_existing;
+        let written = IndexWriter { pipeline: &mut self.pipeline, replaces, is_preview: false }
+            .write(indexes)?;
+        written.kept.iter().for_each(|text| warn(format_args!("{text}")));
+        Ok(written.created)
     }
 
     /// Returns for each of at most [`CHECKED_KEYS_MAX`] keys whether it exists.

@@ -290,7 +290,11 @@ impl Pipeline {
     }
 
     /// Sends one request to a database, and waits for the reply. If SELECT is refused, that error is the reply.
-    pub(crate) fn call_in(&mut self, db: Destination, request: &[&str]) -> io::Result<Value> {
+    pub(crate) fn call_in<W: AsRef<[u8]>>(
+        &mut self,
+        db: Destination,
+        request: &[W],
+    ) -> io::Result<Value> {
         self.finish()?;
         match self.try_select(db)? {
             Some(error) => Ok(Value::Error(error)),

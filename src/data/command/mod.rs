@@ -47,7 +47,11 @@ pub use self::{
     request::{Eval, Script, Subscribe},
     run::databases::Selected,
     spec::Spec,
-    types::{hyperloglog::hyperloglog_registers, kinds::value_of, streams::may_block},
+    types::{
+        hyperloglog::hyperloglog_registers,
+        kinds::{check_module_value, value_of},
+        streams::may_block,
+    },
 };
 
 /// The helpers with which a command function parses its arguments.

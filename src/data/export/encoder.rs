@@ -78,6 +78,13 @@ impl RdbEncoder {
         self.add_to_checksum(&out[start..]);
     }
 
+    /// Appends the encoded definition of a search index, which only quorate reads.
+    pub fn index(&mut self, definition: &[u8], out: &mut Vec<u8>) {
+        let start = out.len();
+        file::index(definition, out);
+        self.add_to_checksum(&out[start..]);
+    }
+
     /// Appends about `size` more bytes of a key, and returns the work that this took, in bytes. Nothing else may be
     /// written until the cursor is done, and no key twice: Redis refuses such a file.
     pub fn key(

@@ -30,15 +30,23 @@ impl RdbWriter {
     pub fn new(id: SnapshotId, options: FileOptions, tables: &mut Tables) -> Self {
         let (mut libraries, mut header) = (tables.take_libraries(id), Vec::new());
         libraries.reverse();
-        let mut outline = Outline { has_libraries: !libraries.is_empty(), ..Outline::default() };
+        let has_libraries = libraries.iter().any(|library| !library.is_index());
+        let mut outline = Outline { has_libraries, ..Outline::default() };
         let mut snapshot = None;
         if options.only_libraries {
+            libraries.retain(|library| !library.is_index());
             tables.end_snapshot(id);
         } else {
             (snapshot, outline.counts) = (Some(id), tables.snapshot_counts(id));
         }
         let encoder = Some(RdbEncoder::begin(&options, &outline, &mut header));
         Self { encoder, header, libraries, snapshot, large: None }
+    }
+
+    /// Returns the search indexes that are not written yet.
+    #[must_use]
+    pub fn indexes(&self) -> Vec<search::Definition> {
+        self.libraries.iter().filter_map(|library| library.index()).collect()
     }
 
     #[must_use]
@@ -54,7 +62,11 @@ impl RdbWriter {
             && let Some(encoder) = &mut self.encoder
         {
             let cost = if let Some(library) = self.libraries.pop() {
-                encoder.library(&library.code, out);
+                if library.is_index() {
+                    encoder.index(&library.code, out);
+                } else {
+                    encoder.library(&library.code, out);
+                }
                 library.code.len()
             } else if let Some((key, cursor)) = &mut self.large {
                 encoder.key(key.get(), cursor, budget, out)

@@ -279,6 +279,7 @@ impl Batch<'_, '_> {
         }
         match (&word(args, 1).to_ascii_lowercase()[..], args.len()) {
             (b"discard", 2) => tx.discard_staged(),
+            (b"dropindexes", 2) if !self.is_staged => tx.drop_indexes(),
             (b"mark", 2) => tx.set_mark(),
             (b"position", 5) => {
                 check_position(tx, [2, 3, 4].map(|at| word(args, at)), "CONFLICT")?;

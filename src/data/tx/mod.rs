@@ -56,7 +56,7 @@ pub(crate) use excerpt::Slice;
 pub use executor::RecordExecutor;
 pub use headroom::{Demand, EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom, checkpoint_room};
 pub use listing::Listing;
-pub use removal::{LargeLoss, Removal};
+pub use removal::{IndexDrop, LargeLoss, Removal};
 pub use replies::{Apart, Replies};
 pub use requests::{Context, Extent, Requests, Watched};
 pub use route::{CROSS_SLOT, Route, Verdict};

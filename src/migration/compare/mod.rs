@@ -83,6 +83,9 @@ impl Compare<'_> {
         if !self.skip_functions {
             libraries::compare(&mut sides, tolerance, &mut report)?;
         }
+        if databases.iter().any(|pair| *pair == ["0", "0"]) {
+            libraries::compare_indexes(&mut sides, tolerance, &mut report)?;
+        }
         for [of_a, of_b] in &databases {
             sides[0].select(of_a)?;
             sides[1].select(of_b)?;

@@ -8,6 +8,10 @@ use std::{
     hash::{Hash as _, Hasher as _},
 };
 
+use data::{
+    rdb::{self, ModuleField},
+    store::strong::Kind,
+};
 use tool::output::{count, display_key};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
@@ -26,6 +30,8 @@ pub(super) enum Part {
     Expiry,
     /// The bytes of a string from this multiple of [`BLOCK_SIZE`] on.
     Block(u64),
+    /// A whole JSON document or Bloom filter.
+    ModuleValue,
     Index(u64),
     Field(Vec<u8>),
     FieldExpiry(Vec<u8>),
@@ -87,6 +93,7 @@ impl Part {
             Self::Type
             | Self::Expiry
             | Self::Block(_)
+            | Self::ModuleValue
             | Self::Index(_)
             | Self::StreamInfo(_)
             | Self::Entry(_) => 0,
@@ -140,6 +147,29 @@ impl State {
         }
     }
 
+    /// Returns the state for the DUMP of a JSON document or Bloom filter. Servers differ in how they write numbers, and
+    /// in the order of an object's members after a deletion.
+    pub(super) fn module_value(payload: &[u8]) -> Option<Self> {
+        // A client may have given the key another type since.
+        let Ok(rdb::Value::Module(value)) = rdb::load(payload, u64::MAX).ok()? else {
+            return Some(Self::bytes(payload));
+        };
+        if let (Kind::Json, [ModuleField::String(text)]) = (value.kind, &value.fields[..]) {
+            let Ok(mut document) = serde_json::from_slice::<serde_json::Value>(text) else {
+                return Some(Self::bytes(text));
+            };
+            document.sort_all_objects();
+            return Some(Self::bytes(document.to_string().as_bytes()));
+        }
+        let mut bytes = Vec::new();
+        value.write(&mut bytes);
+        Some(Self::Text(format!(
+            "{} bytes with the hash {:032x}",
+            count(bytes.len() as u64),
+            xxh3_128(&bytes)
+        )))
+    }
+
     pub(super) fn score(text: &[u8]) -> Option<Self> {
         let score: f64 = str::from_utf8(text).ok()?.parse().ok()?;
         // Adding zero turns -0 into 0.
@@ -166,7 +196,7 @@ impl fmt::Display for Part {
         match self {
             Self::Type => f.write_str("type"),
             Self::Expiry => f.write_str("expiry time"),
-            Self::Block(0) => f.write_str("value"),
+            Self::Block(0) | Self::ModuleValue => f.write_str("value"),
             Self::Block(block) => write!(f, "value from byte {} on", block * BLOCK_SIZE),
             Self::Index(index) => write!(f, "element {index}"),
             Self::Field(name) => write!(f, "field {}", quoted(name)),

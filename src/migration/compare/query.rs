@@ -4,6 +4,7 @@
 //! requests are used with a page that has only that part.
 
 use client::{Value, append_request};
+use data::store::strong::Kind;
 use tool::output::now_ms;
 
 use super::part::{BLOCK_SIZE, EntryId, Part, State};
@@ -41,6 +42,7 @@ pub(super) enum Collection {
 pub(super) enum Query {
     Type,
     Expiry,
+    Dump,
     Blocks {
         first: u64,
         count: u64,
@@ -101,6 +103,9 @@ impl Query {
             "stream" => {
                 vec![Self::StreamInfo, Self::Groups, Self::Entries { first: EntryId(0), count }]
             }
+            _ if Kind::named(type_name.as_bytes()).is_some_and(Kind::is_of_module) => {
+                vec![Self::Dump]
+            }
             _ => return None,
         })
     }
@@ -110,6 +115,7 @@ impl Query {
         match part.clone() {
             Part::Type => Self::Type,
             Part::Expiry => Self::Expiry,
+            Part::ModuleValue => Self::Dump,
             Part::Block(first) => Self::Blocks { first, count: 1 },
             Part::Index(first) => Self::Elements { first, count: 1 },
             Part::Field(name) => Self::Lookup { of: Collection::Hash, name },
@@ -130,6 +136,7 @@ impl Query {
     pub(super) fn append_to(&self, key: &[u8], features: Features, out: &mut Vec<u8>) {
         let mut append = |words: &[&[u8]]| append_request(words, out);
         match self {
+            Self::Dump => append(&[b"DUMP", key]),
             Self::Type => append(&[b"TYPE", key]),
             Self::Expiry if features.is_before_7 => append(&[b"PTTL", key]),
             Self::Expiry => append(&[b"PEXPIRETIME", key]),
@@ -179,6 +186,7 @@ impl Query {
         match self {
             Self::Type if reply.text()? == b"none" => {}
             Self::Type => page.add(Part::Type, text(reply)?),
+            Self::Dump => page.add(Part::ModuleValue, State::module_value(reply.text()?)?),
             Self::Expiry => {
                 let since_ms = if features.is_before_7 { now_ms() as i64 } else { 0 };
                 page.add(Part::Expiry, expiry(reply, since_ms)?);

@@ -5,7 +5,7 @@ use std::{fmt, time::Instant};
 use serde_json::{Value as Json, json};
 use tool::{
     Progress,
-    output::{count, display_key, duration, keys},
+    output::{count, display_key, duration, keys, warn},
 };
 
 use super::part::{Part, State, quoted};
@@ -15,6 +15,7 @@ const DESCRIBED_MAX: usize = 3;
 
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
+    Index(&'a [u8]),
     Key { db: &'a str, name: &'a [u8] },
     Library(&'a [u8]),
 }
@@ -29,12 +30,15 @@ pub(super) struct Report {
     changing: Tally,
     /// Whether a key differs only in parts that Redis does not replicate.
     pub(super) has_unreplicated: bool,
+    /// The warning that the search indexes were not compared.
+    skipped_indexes: Option<String>,
 }
 
 #[derive(Default)]
 struct Tally {
     keys: u64,
     libraries: u64,
+    indexes: u64,
     /// The first subjects, each as a line of text and as JSON.
     named: Vec<(String, Json)>,
     named_max: usize,
@@ -51,6 +55,7 @@ impl Report {
             different: tally(),
             changing: tally(),
             has_unreplicated: false,
+            skipped_indexes: None,
         }
     }
 
@@ -76,7 +81,14 @@ impl Report {
     }
 
     pub(super) fn add_different_library(&mut self, library: Subject<'_>, states: [&State; 2]) {
-        self.different.add(library, Some(describe("code", states)));
+        let what = if matches!(library, Subject::Index(_)) { "definition" } else { "code" };
+        self.different.add(library, Some(describe(what, states)));
+    }
+
+    pub(super) fn skip_indexes(&mut self, why: &str) {
+        let text = format!("the search indexes are not compared: {why}");
+        warn(format_args!("{text}"));
+        self.skipped_indexes = Some(text);
     }
 
     pub(super) fn add_changing(&mut self, subject: Subject<'_>) {
@@ -88,9 +100,11 @@ impl Report {
     }
 
     /// Describes what could not be compared, if anything.
-    pub(super) fn skipped(&self) -> Option<String> {
+    pub(super) fn skipped(&self) -> Vec<String> {
         let total = self.changing.total();
-        (total > 0).then(|| format!("keys or libraries that kept changing: {}", count(total)))
+        let changing =
+            (total > 0).then(|| format!("keys or libraries that kept changing: {}", count(total)));
+        changing.into_iter().chain(self.skipped_indexes.clone()).collect()
     }
 
     pub(super) fn json(&self) -> Json {
@@ -99,6 +113,7 @@ impl Report {
             "a": self.sides[0], "b": self.sides[1], "equal": self.is_equal(), "keys": self.keys,
             "different": self.different.keys, "different_libraries": self.different.libraries,
             "changing": self.changing.keys, "changing_libraries": self.changing.libraries,
+            "different_indexes": self.different.indexes, "changing_indexes": self.changing.indexes,
             "differences": named(&self.different), "changing_names": named(&self.changing),
             "seconds": self.begun.elapsed().as_secs_f64(),
         })
@@ -107,11 +122,15 @@ impl Report {
 
 impl Tally {
     const fn total(&self) -> u64 {
-        self.keys + self.libraries
+        self.keys + self.libraries + self.indexes
     }
 
     fn add(&mut self, subject: Subject<'_>, what: Option<String>) {
         let (mut line, mut json) = match subject {
+            Subject::Index(name) => {
+                self.indexes += 1;
+                (format!("index {}", quoted(name)), json!({ "index": display_key(name) }))
+            }
             Subject::Key { db, name } => {
                 self.keys += 1;
                 (format!("db {db} {}", quoted(name)), json!({ "db": db, "key": display_key(name) }))
@@ -146,11 +165,15 @@ impl fmt::Display for Report {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.libraries {
-            0 => writeln!(f, "{}", keys(self.keys))?,
-            1 => writeln!(f, "{} and 1 library", keys(self.keys))?,
-            several => writeln!(f, "{} and {} libraries", keys(self.keys), count(several))?,
+        write!(f, "{}", keys(self.keys))?;
+        for (number, one, several) in
+            [(self.libraries, "library", "libraries"), (self.indexes, "index", "indexes")]
+        {
+            if number > 0 {
+                write!(f, " and {} {}", count(number), if number == 1 { one } else { several })?;
+            }
         }
+        writeln!(f)?;
         self.named.iter().try_for_each(|(line, _)| writeln!(f, "  {line}"))?;
         match self.total() - self.named.len() as u64 {
             0 => Ok(()),

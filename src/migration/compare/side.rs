@@ -175,6 +175,11 @@ impl Side {
         Ok(())
     }
 
+    /// Returns the connection to each primary.
+    pub(super) fn primaries(&mut self) -> impl Iterator<Item = Result<&mut Remote, Failure>> {
+        self.links.iter_mut().map(Link::fresh)
+    }
+
     /// Fails if the scans may have missed keys, because slots of a Redis Cluster have moved since `connect`.
     pub(super) fn check_slots(&self) -> Result<(), Failure> {
         let Some((cluster, link)) = self.cluster.as_ref().zip(self.links.first()) else {

@@ -12,13 +12,15 @@ use base::{
 };
 use client::append_request;
 use data::{
-    command::{Spec, table},
+    command::{Spec, check_module_value, search::deletes_documents, table},
     rdb,
+    search::Definition,
 };
-use tool::output::display_key;
+use tool::output::{display_key, escape_controls};
 
 use super::{
     halt::Halt,
+    indexes,
     report::Report,
     rewrite::{self, Producer},
     selection::{Routes, Selection},
@@ -137,6 +139,7 @@ impl<'a> Translator<'a> {
                     _ => return Err(self.cannot(args, "only one of its databases is in --db")),
                 }
             }
+            _ if spec.name.starts_with("ft.") => return self.translate_index(spec, args, raw),
             "copy" | "move" => return self.translate_transfer(spec, args, raw),
             _ => {
                 if let Some(db) = self.destination(self.db)? {
@@ -144,6 +147,36 @@ impl<'a> Translator<'a> {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Translates a change of a search index. The other shards copy it from the first.
+    fn translate_index(&mut self, spec: &Spec, args: Args<'_>, raw: &[u8]) -> Result<(), Halt> {
+        // The source has not sent a DEL for each document, and a batch reaches only one shard.
+        let is_simple =
+            self.routes.is_whole && self.routes.shards == 1 && self.destination(0)? == Some(0);
+        if deletes_documents(spec, args) && !is_simple {
+            return Err(Halt::CopyAnew(
+                "the source has dropped an index with its documents".to_owned(),
+            ));
+        }
+        if !indexes::are_copied(self.selection, self.routes, self.report) {
+            return Ok(());
+        }
+        if matches!(spec.name, "ft.create" | "ft._createifnx") {
+            // The target may still have an index of this name, because Redis drops all at a flush of any database.
+            // If the name is an alias, the index behind it must stay.
+            for command in ["FT._ALIASDELIFX", "FT._DROPINDEXIFX"] {
+                self.push(0, 0, &[command.as_bytes(), args.get(1).unwrap_or_default()]);
+            }
+            if let Err(why) = Definition::parse(args) {
+                return self.skip(
+                    args,
+                    &format!("FT.CREATE with such options ({})", escape_controls(why)),
+                );
+            }
+        }
+        self.push_raw(0, 0, raw);
         Ok(())
     }
 
@@ -192,6 +225,11 @@ impl<'a> Translator<'a> {
         let (skips, key) = (self.selection.skips_unsupported, args.get(1).unwrap_or_default());
         let mut words = Vec::new();
         match spec.name {
+            // Redis also sends a BF.ADD that a full filter has refused. With BF.MADD that does not fail the batch.
+            "bf.add" => {
+                words.push(&b"BF.MADD"[..]);
+                words.extend(args.iter().skip(1));
+            }
             "geosearchstore" if rewrite::searches_polygon(&Vec::from_iter(args.iter())) => {
                 if !skips {
                     return Err(Halt::CopyAnew(NO_POLYGONS.to_owned()));
@@ -249,6 +287,7 @@ impl<'a> Translator<'a> {
             "del" | "unlink" => (1, 1),
             "mset" | "msetnx" => (1, 2),
             "msetex" => (2, 2),
+            "json.mset" => (1, 3),
             _ => (0, 0),
         };
         let count = if width == 0 { 0 } else { spec.keys_of(args).len() };
@@ -367,11 +406,14 @@ fn announces_slot_move(ping: Args<'_>) -> bool {
 }
 
 fn has_unsupported_type(payload: &[u8]) -> bool {
-    // With a size limit of 0, the value is not built.
-    matches!(
-        rdb::load(payload, 0),
-        Ok(Err(rdb::Unfit::Type(_))) | Err(rdb::BadPayload::UnknownType(_))
-    )
+    // With a size limit of 0, the value is not built. Only that of a module has to be.
+    let is_of_module = payload.first() == Some(&rdb::encode::Encoding::Module.code());
+    match rdb::load(payload, if is_of_module { u64::MAX } else { 0 }) {
+        Ok(Ok(value)) => check_module_value(&value).is_err(),
+        other => {
+            matches!(other, Ok(Err(rdb::Unfit::Type(_))) | Err(rdb::BadPayload::UnknownType(_)))
+        }
+    }
 }
 
 fn name_of(args: Args<'_>) -> String {
@@ -445,7 +487,7 @@ mod tests {
             ("COPY b c DB 5 REPLACE; COPY b c DB 6", "0/0 COPY b c DB 3 REPLACE"),
             ("SWAPDB 5 0", "0/0 SWAPDB 3 0; 1/0 SWAPDB 3 0"),
             ("FLUSHALL", "0/0 FLUSHDB; 1/0 FLUSHDB; 0/3 FLUSHDB; 1/3 FLUSHDB"),
-            ("SELECT 6; JSON.SET a . 1; PUBLISH a hi", "0/0 PUBLISH a hi"),
+            ("SELECT 6; TS.ADD a . 1; PUBLISH a hi", "0/0 PUBLISH a hi"),
         ] {
             assert_eq!(translate(ALL, commands), expected, "{commands}");
         }
@@ -455,7 +497,7 @@ mod tests {
     fn what_cannot_be_applied_is_named() {
         for (commands, name) in [
             ("RENAME a b", "RENAME \"a\""),
-            ("json.set a . 1", "JSON.SET \"a\""),
+            ("ts.add a . 1", "TS.ADD \"a\""),
             ("SELECT 6; MOVE a 0", "MOVE \"a\""),
             ("SWAPDB 0 6", "SWAPDB \"0\""),
             ("EXEC", "EXEC"),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::probe::{Mutant, planted};
 use client::{Nodes, append_request};
+use data::{propagation::create_index, rdb::SearchIndexes};
 use tool::runtime;
 
 use super::{
@@ -38,6 +39,8 @@ pub(super) struct Loaded {
     pub(super) keys: u64,
     /// The commands that load the libraries, which have not been sent.
     pub(super) libraries: Vec<u8>,
+    /// The search indexes, which have not been sent either.
+    pub(super) indexes: SearchIndexes,
 }
 
 #[derive(Clone, Copy)]
@@ -133,10 +136,14 @@ impl<'a> NewCopy<'a> {
         if self.method != Method::Fill && !self.selection.skips_functions {
             append_request(&["FUNCTION", "FLUSH"], &mut libraries);
         }
+        if self.method != Method::Fill && self.selection.databases.values().any(|db| *db == 0) {
+            append_request(&["FOLLOW", "DROPINDEXES"], &mut libraries);
+        }
         for (index, (primary, loaded)) in primaries.iter().zip(loaded).enumerate() {
             positions.insert(primary.stream(), loaded.position.to_string());
             last.insert(self.stream(index, primary), self.position(&loaded.position));
             libraries.extend_from_slice(&loaded.libraries);
+            loaded.indexes.definitions.iter().for_each(|index| create_index(index, &mut libraries));
         }
         for mut shard in shards.iter().cloned() {
             if self.method == Method::Stage {
@@ -146,7 +153,7 @@ impl<'a> NewCopy<'a> {
                 shard.positions.clone_from(&last);
                 self.finish_in_place(&shard, &positions, &libraries)?;
             }
-            // The other shards copy the libraries of the first.
+            // The other shards copy the libraries and indexes of the first.
             libraries.clear();
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Loads the files of a stopped Redis into an empty node, as if a primary had sent them.
 //!
 //! No key expires while the node follows, so each command finds the keys that it found in Redis. The files are only
-//! read. Anything that can't be stored is an error.
+//! read. A key or command that can't be stored is an error, and a search index that is left out causes a warning.
 
 use std::{
     fs::{self, File},
@@ -13,7 +13,7 @@ use std::{
 };
 
 use client::{BUSY_TIMEOUT, ConnectOptions, LeaderClient, Nodes, Targets};
-use data::{rdb, store::strong::StrongDb};
+use data::{propagation::create_index, rdb, store::strong::StrongDb};
 use tool::Failure;
 
 use super::{
@@ -103,7 +103,7 @@ impl RedisFiles {
             );
         }
         for path in &paths {
-            if target.load(path, is_snapshot).map_err(|error| failed(path, error))? {
+            if target.load(path, is_snapshot, &mut warnings).map_err(|error| failed(path, error))? {
                 continue;
             }
             let text = format!("{} ends inside a command or transaction", path.display());
@@ -150,7 +150,12 @@ struct Target<'a> {
 
 impl Target<'_> {
     /// Loads a snapshot, commands, or the one followed by the others. Returns false if the commands are cut off.
-    fn load(&mut self, path: &Path, is_snapshot: bool) -> io::Result<bool> {
+    fn load(
+        &mut self,
+        path: &Path,
+        is_snapshot: bool,
+        warnings: &mut Vec<String>,
+    ) -> io::Result<bool> {
         let Self { nodes, selection, routes, report, writer } = self;
         let (mut input, copy) =
             (BufReader::new(File::open(path)?), NewCopy::new(nodes, selection, Method::Fill));
@@ -167,6 +172,11 @@ impl Target<'_> {
             let libraries = snapshot.library_commands(&file.libraries, file.libraries_too_large);
             batches = snapshot.batches;
             writer.commands_in(0).extend(libraries.map_err(error_of)?);
+            file.indexes
+                .definitions
+                .iter()
+                .for_each(|index| create_index(index, writer.commands_in(0)));
+            warnings.extend(file.indexes.left_out());
         }
         let (mut translator, mut is_whole) = (Translator::new(selection, routes, report, 0), true);
         if !is_snapshot {

@@ -13,6 +13,7 @@ mod copy;
 mod deletions;
 pub(crate) mod files;
 mod halt;
+mod indexes;
 pub(crate) mod link;
 mod loss;
 pub(crate) mod mirror;

@@ -9,13 +9,17 @@ use std::{
 };
 
 use client::{append_request, loader::chunks};
-use data::rdb::{self, Key, Transfer, Unfit, Value};
+use data::{
+    command::check_module_value,
+    rdb::{self, Key, SearchIndexes, Transfer, Unfit, Value},
+};
 use tool::output::display_key;
 
 use super::{
     commands::OTHER_LIBRARIES,
     copy::{Loaded, Method, NewCopy},
     halt::Halt,
+    indexes::are_copied,
     position::Position,
     report::Report,
     selection::{Routes, Selection},
@@ -54,17 +58,17 @@ impl Snapshot<'_, '_> {
         position: &Position,
     ) -> Result<Loaded, Halt> {
         self.writers.iter_mut().for_each(|it| it.stages = self.copy.method == Method::Stage);
-        let read = self.read(input);
+        let read = self.read(input, position);
         // Even after a failure no batch may stay under way, or the next copy would take it for another run's.
         self.writers.iter_mut().try_for_each(Writer::finish)?;
-        let (db, libraries) = read?;
-        let position = Position { db, ..position.clone() };
-        self.writers.iter_mut().try_for_each(|it| it.commit(&self.copy.position(&position)))?;
-        Ok(Loaded { position, keys: self.keys, libraries })
+        let loaded = read?;
+        self.writers
+            .iter_mut()
+            .try_for_each(|it| it.commit(&self.copy.position(&loaded.position)))?;
+        Ok(loaded)
     }
 
-    /// Returns the database that the stream after the snapshot has selected, and the commands that load the libraries.
-    fn read(&mut self, input: &mut SpoolReader<'_>) -> Result<(u64, Vec<u8>), Halt> {
+    fn read(&mut self, input: &mut SpoolReader<'_>, position: &Position) -> Result<Loaded, Halt> {
         let (spool, source) = (input.spool, &self.report.source);
         let damaged = |error: io::Error| {
             let text = format!("can't read the snapshot of {source}: {error}");
@@ -81,6 +85,11 @@ impl Snapshot<'_, '_> {
         }
         let file = transfer.into_reader();
         let (db, libraries, too_large) = (file.stream_db, file.libraries, file.libraries_too_large);
+        let mut indexes = file.indexes;
+        let has_any = !indexes.definitions.is_empty() || indexes.left_out().next().is_some();
+        if has_any && !are_copied(self.selection, self.routes, self.report) {
+            indexes = SearchIndexes::default();
+        }
         if !file.verified {
             self.report
                 .warn_once(&format!("{source} writes no checksum, so damage may go unnoticed"));
@@ -97,7 +106,13 @@ impl Snapshot<'_, '_> {
                 "cut off or damaged: it does not end as announced",
             )));
         }
-        Ok((db, self.library_commands(&libraries, too_large)?))
+        let libraries = self.library_commands(&libraries, too_large)?;
+        Ok(Loaded {
+            position: Position { db, ..position.clone() },
+            keys: self.keys,
+            libraries,
+            indexes,
+        })
     }
 
     pub(super) fn take(&mut self, key: &Key<'_>) -> Result<(), Halt> {
@@ -105,7 +120,8 @@ impl Snapshot<'_, '_> {
         let Some(db) = self.selection.destination(key.db).map_err(Halt::refused)? else {
             return leave_out(&format!("database {} not in --db", key.db));
         };
-        let unsupported = match (&key.content, self.routes.shard_of(key.name)) {
+        let content = key.content.as_ref().map_err(|why| *why).and_then(check_module_value);
+        let unsupported = match (content, self.routes.shard_of(key.name)) {
             (Ok(value), Some(shard)) => return self.write(shard, db, key, value),
             // No client can reach such a key, unless its slot is moving, which ends this copy.
             (Ok(_), None) => return leave_out("in a slot of another primary"),

@@ -20,7 +20,9 @@ use client::{
     loader::{Content, Destination, Loader, Resume},
 };
 use data::{
-    rdb::{self, Key, Unfit, Value},
+    command::check_module_value,
+    rdb::{self, Key, SearchIndexes, Unfit, Value},
+    search::Definition,
     store::strong::StrongDb,
 };
 use serde_json::json;
@@ -38,6 +40,7 @@ use crate::{
         Follow, Mode, Selection,
         source::{SentinelAccess, Source, behind_sentinel},
     },
+    indexes::OTHER_DATABASE,
     left_out::LeftOut,
     scan::{ScanResult, Server},
     source_state::SourceState,
@@ -96,6 +99,8 @@ struct ImportState {
     denied: u64,
     /// Number of function libraries that were imported, or that would be in a dry run.
     libraries: usize,
+    /// The search indexes, which are created after the keys.
+    indexes: Vec<Definition>,
     left_out: LeftOut,
     /// What a dry run has found at a server besides keys.
     survey: Option<Survey>,
@@ -127,6 +132,7 @@ impl Import<'_> {
             seen: 0,
             denied: 0,
             libraries: 0,
+            indexes: Vec::new(),
             left_out,
             survey: None,
             copied_users: None,
@@ -252,6 +258,7 @@ impl Import<'_> {
             }
         }
         run.take_libraries(&Vec::from_iter(checked.libraries.iter()), self.skip_functions)?;
+        run.take_indexes(checked.indexes);
         run.prepare(self.replace_all)?;
         let read =
             if self.dry_run { Ok(()) } else { read_file(&input, |key, _| run.take(key)).map(drop) };
@@ -360,7 +367,9 @@ impl Import<'_> {
             state.warnings().for_each(|text| run.left_out.warn(format!("{target} {text}")));
             let mut primary =
                 cluster.is_some().then(|| Server::connect(target, &options)).transpose()?;
-            libraries.add(target, primary.as_mut().unwrap_or(&mut first), state)?;
+            let server = primary.as_mut().unwrap_or(&mut first);
+            libraries.add(target, server, state)?;
+            run.take_indexes(server.indexes()?);
         }
         run.left_out.libraries = libraries.denied;
         if !self.skip_functions {
@@ -488,6 +497,25 @@ impl ImportState {
         self.loader.as_mut().map_or(Ok(()), |loader| loader.load_libraries(codes))
     }
 
+    /// Adds the search indexes of a file or of one primary, if their database is imported.
+    fn take_indexes(&mut self, found: SearchIndexes) {
+        let Some(to) = self.databases.get(&0) else { return };
+        found.left_out().for_each(|text| self.left_out.warn(text));
+        if to.usual_number() != 0 && !found.definitions.is_empty() {
+            return self.left_out.warn(OTHER_DATABASE.to_owned());
+        }
+        for index in found.definitions {
+            match self.indexes.iter().find(|first| first.name() == index.name()) {
+                None => self.indexes.push(index),
+                Some(first) if *first == index => {}
+                Some(_) => self.left_out.warn(format!(
+                    "the primaries differ in the search index \"{}\"; the first one's is imported",
+                    index.name().escape_ascii()
+                )),
+            }
+        }
+    }
+
     /// Does what precedes the first key. Unless the run is resumed, it flushes the destination databases if
     /// `replace_all` is set, and otherwise warns if they have keys.
     fn prepare(&mut self, replace_all: bool) -> Result<(), Failure> {
@@ -553,7 +581,8 @@ impl ImportState {
         let of_key = key.expires_at_ms;
         let ends_at_ms = key.content.as_ref().map_or(of_key, |value| value.ends_at_ms(of_key));
         let is_expired = ends_at_ms.is_some_and(|end| end <= now_ms());
-        let reason = match (self.databases.get(&key.db), &key.content) {
+        let content = key.content.as_ref().map_err(|why| *why).and_then(check_module_value);
+        let reason = match (self.databases.get(&key.db), content) {
             (None, _) if self.has_default_databases && !is_expired => not_selected(key.db),
             (None, _) => return self.pass_over(&not_selected(key.db), key.db, key.name),
             _ if is_expired => return self.pass_over("expired", key.db, key.name),
@@ -616,7 +645,12 @@ impl ImportState {
     ) -> Result<(), Failure> {
         let (outcome, written, before, refused) = match &mut self.loader {
             Some(loader) => {
-                let outcome = loader.finish(read);
+                let outcome = loader
+                    .finish(read)
+                    .and_then(|()| loader.create_indexes(&self.indexes).map(drop));
+                if outcome.is_err() {
+                    self.indexes.clear();
+                }
                 (outcome, loader.pipeline.written, loader.written_before, loader.pipeline.refused)
             }
             None => (read, 0, 0, 0),
@@ -633,7 +667,7 @@ impl ImportState {
                 "written": written, "written_before": before, "refused": refused, "existing": self.kept,
                 "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
                 "libraries": self.libraries, "evicted": evicted, "seconds": took.as_secs_f64(),
-                "check": self.survey.as_ref().map(Survey::json),
+                "indexes": self.indexes.len(), "check": self.survey.as_ref().map(Survey::json),
                 "copied_users": self.copied_users.map(BTreeMap::from_iter),
             });
             print(format_args!("{report}\n"));
@@ -650,6 +684,9 @@ impl ImportState {
         }
         if self.libraries > 0 {
             print(format_args!("libraries   {}\n", self.libraries));
+        }
+        if !self.indexes.is_empty() {
+            print(format_args!("indexes     {}\n", self.indexes.len()));
         }
         if before > 0 {
             print(format_args!("resumed     after {}\n", keys(before)));

@@ -134,7 +134,12 @@ impl fmt::Display for Survey {
             row("functions", &format!("{library}: {names}"))?;
         }
         for name in &self.modules {
-            row("module", &format!("{name}: quorate lacks its commands and types"))?;
+            let outcome = match name.as_str() {
+                "ReJSON" | "json" | "search" => "built in",
+                "bf" => "Bloom filters are built in; quorate lacks its other types",
+                _ => "quorate lacks its commands and types",
+            };
+            row("module", &format!("{name}: {outcome}"))?;
         }
         for (name, calls) in &self.missing {
             let name = name.replace('|', " ").to_uppercase();
@@ -178,9 +183,9 @@ mod tests {
     #[test]
     fn only_missing_commands_that_have_run_are_reported() {
         let lines = "# Commandstats\ncmdstat_get:calls=9,usec=1\ncmdstat_config:calls=1,usec=1\n\
-                     cmdstat_JSON.SET:calls=3,usec=1\ncmdstat_cluster|meet:calls=2,usec=1\n\
+                     cmdstat_TS.ADD:calls=3,usec=1\ncmdstat_cluster|meet:calls=2,usec=1\n\
                      cmdstat_migrate:calls=0,usec=0,rejected_calls=1";
         let missing = Vec::from_iter(lines.lines().filter_map(missing_command));
-        assert_eq!(missing, [("json.set".to_owned(), 3), ("cluster|meet".to_owned(), 2)]);
+        assert_eq!(missing, [("ts.add".to_owned(), 3), ("cluster|meet".to_owned(), 2)]);
     }
 }

@@ -5,7 +5,10 @@
 use std::collections::VecDeque;
 
 use base::rng::Rng;
-use data::propagation::{Translator, Untranslatable};
+use data::{
+    propagation::{Translator, Untranslatable},
+    search::Definition,
+};
 
 /// A block takes no more commands once it has this many bytes.
 const BLOCK_SIZE: usize = 64 * 1024;
@@ -60,6 +63,13 @@ impl Backlog {
             self.field_expiry_end = self.end;
         }
         Ok(())
+    }
+
+    /// Appends the search indexes of a snapshot that was just taken, because Redis can't read them in the file.
+    pub(super) fn add_indexes(&mut self, indexes: &[Definition]) {
+        if !indexes.is_empty() {
+            self.append(|translator, out| translator.create_indexes(indexes, out));
+        }
     }
 
     pub(super) fn add_ping(&mut self) {

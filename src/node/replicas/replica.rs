@@ -141,13 +141,13 @@ impl Replica {
     pub(super) fn begin_snapshot(
         &mut self,
         now: Now,
-        backlog: Option<&mut Backlog>,
+        mut backlog: Option<&mut Backlog>,
         source: &mut Source<'_>,
     ) {
         let Source { strong, tables, table, rng, .. } = source;
         let snapshot = strong.begin_committed_snapshot(tables);
         tracing::info!(link = self.link.0, "a replica gets a snapshot");
-        let position = backlog.map(|backlog| (backlog.id.clone(), backlog.join()));
+        let position = backlog.as_mut().map(|backlog| (backlog.id.clone(), backlog.join()));
         self.offset = position.as_ref().map(|(_, offset)| *offset);
         if let Request::Standby(stream) = &mut self.request {
             let (id, at) = (stream.id, strong.log_position());
@@ -165,6 +165,9 @@ impl Replica {
             tables.omit_libraries(snapshot);
         }
         let writer = RdbWriter::new(snapshot, options, tables);
+        if let Some(backlog) = backlog {
+            backlog.add_indexes(&writer.indexes());
+        }
         let transfer = Transfer::new(writer, takes_mark.then(|| random_id(rng)));
         self.state = State::Receiving(Box::new(transfer));
     }

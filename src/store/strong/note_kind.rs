@@ -31,4 +31,5 @@ pub enum NoteKind {
     Arriving = 44,
     LargeLoss = 45,
     Standby = 46,
+    IndexDrop = 47,
 }

@@ -21,6 +21,7 @@ use base::{
 use data::{
     command::value_of,
     rdb::{self, Value},
+    search::Definition,
     store::strong::{Change, Copied, StrongDb, Tables},
     tx::Removal,
 };
@@ -54,6 +55,8 @@ pub(super) struct Lost {
     pub(super) databases: BTreeSet<StrongDb>,
     /// The shards that had slots at the time.
     pub(super) owners: BTreeSet<ShardId>,
+    /// The search indexes that the incident has dropped.
+    pub(super) indexes: Vec<Definition>,
 }
 
 pub(super) struct LostKey {
@@ -80,7 +83,15 @@ impl Lost {
     pub(super) fn new(into: Option<StrongDb>) -> Result<Self, Failure> {
         let file = BufWriter::new(tempfile::tempfile().map_err(temporary)?);
         let (databases, owners) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self { file, into, ids: Vec::new(), are_used: Vec::new(), databases, owners })
+        Ok(Self {
+            file,
+            into,
+            ids: Vec::new(),
+            are_used: Vec::new(),
+            databases,
+            owners,
+            indexes: Vec::new(),
+        })
     }
 
     pub(super) const fn count(&self) -> u64 {
@@ -132,6 +143,13 @@ impl Lost {
             }
         };
         walk_range(source, window.first..=window.last, &mut replay)?;
+        for index in replayer.libraries().indexes().filter_map(|library| library.index()) {
+            if window.drops_index(index.name())
+                && self.indexes.iter().all(|known| known.name() != index.name())
+            {
+                self.indexes.push(index);
+            }
+        }
         // A slot that is still arriving may have incomplete keys.
         let is_own = |key: &[u8]| {
             served.is_empty() || served.iter().any(|own| own.contains(Slot::of(key, slots).0))

@@ -18,7 +18,7 @@ use std::{
 use base::shards::ShardId;
 use client::{
     BUSY_TIMEOUT, ConnectOptions, LazyOptions, Remote, Targets,
-    loader::{Destination, Loader},
+    loader::{Destination, IndexWriter, Loader, WrittenIndexes},
 };
 use data::{audit::FlushKind, store::strong::StrongDb};
 use node::backup::Point;
@@ -276,11 +276,20 @@ impl Session<'_> {
             }
             return Ok(plan);
         }
+        let is_whole = flags.patterns.is_empty()
+            && flags.into_db.is_none()
+            && self.filter.has_db(StrongDb::FIRST);
+        if !is_whole && !plan.lost.indexes.is_empty() {
+            plan.lost.indexes.clear();
+            let note =
+                "Search indexes come back only with database 0, without --match or --into-db.";
+            plan.notes.push(note.to_owned());
+        }
         if plan.lost.count() == 0 && flags.all {
             return Err(Failure::refused(
                 "these keys were created in that period, and an undo deletes none; give a later --since",
             ));
-        } else if plan.lost.count() == 0 {
+        } else if plan.lost.count() == 0 && plan.lost.indexes.is_empty() {
             let name = name_of(incident.parts[0], &self.shards);
             return Err(Failure::Refused(format!(
                 "event {name} has destroyed no selected key, and an undo deletes none; choose another with --event"
@@ -359,7 +368,7 @@ impl Session<'_> {
         plan: &mut Plan<'_>,
         is_preview: bool,
         listed: &[Incident<'_>],
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Vec<String>, Failure> {
         let (incident, mut notes) = (plan.incident, plan.notes.clone());
         let name = name_of(incident.parts[0], &self.shards);
         if !self.flags.json {
@@ -372,6 +381,8 @@ impl Session<'_> {
         } else {
             self.write_back(plan, is_preview)?
         };
+        let WrittenIndexes { created, mut kept } =
+            self.create_indexes(plan, is_preview, &mut notes)?;
         let left = tallies.of(Outcome::WrittenSince) + tallies.of(Outcome::DeletedSince);
         if left > 0 {
             notes.push(
@@ -391,6 +402,7 @@ impl Session<'_> {
         }
         if self.flags.json {
             let mut report = tallies.json();
+            report["indexes"] = json!(created);
             report["event"] = report::incident_json(incident, &self.shards);
             report["events"] =
                 listed.iter().map(|one| report::incident_json(one, &self.shards)).collect();
@@ -403,7 +415,28 @@ impl Session<'_> {
             notes.extend(self.flags.dry_run.then(|| format!("dry run: {UNCHANGED}")));
             notes.iter().for_each(|note| print(format_args!("{note}\n")));
         }
-        Ok((left > 0).then(|| format!("clients have written or deleted {} since", keys(left))))
+        kept.extend(
+            (left > 0).then(|| format!("clients have written or deleted {} since", keys(left))),
+        );
+        Ok(kept)
+    }
+
+    fn create_indexes(
+        &self,
+        plan: &Plan<'_>,
+        is_preview: bool,
+        notes: &mut Vec<String>,
+    ) -> Result<WrittenIndexes, Failure> {
+        let indexes = &plan.lost.indexes;
+        if indexes.is_empty() {
+            return Ok(WrittenIndexes::default());
+        }
+        let pipeline = &mut Loader::connect(&self.targets, &self.options, 0)?.pipeline;
+        let written =
+            IndexWriter { pipeline, replaces: self.flags.overwrite, is_preview }.write(indexes)?;
+        notes.push(format!("Search indexes restored: {} of {}.", written.created, indexes.len()));
+        notes.extend(written.kept.iter().map(|text| format!("Without --overwrite, {text}.")));
+        Ok(written)
     }
 
     fn swap_back(
@@ -453,6 +486,9 @@ fn is_relevant(event: &Event, changes: bool) -> bool {
         What::Change { action: Action::Expired | Action::Moved, .. } => false,
         What::Change { action, .. } => changes || *action == Action::Deleted,
         What::Flush { emptied, .. } => !emptied.is_empty(),
-        What::Deletions { .. } | What::Swap { .. } | What::Switch { .. } => true,
+        What::Deletions { .. }
+        | What::DropIndex { .. }
+        | What::Swap { .. }
+        | What::Switch { .. } => true,
     }
 }

@@ -9,7 +9,7 @@ use base::record::Version;
 use data::{
     messages::Listening,
     store::strong::{Change, StrongDb},
-    tx::Removal,
+    tx::{IndexDrop, Removal},
 };
 use node::backup::{CommittedEntry, Point, Stamp};
 use tool::Failure;
@@ -42,6 +42,8 @@ pub(super) struct Window {
     pub(super) last: u64,
     /// The cut of all keys of some databases.
     flush: Option<(Place, Vec<StrongDb>)>,
+    /// The start of each FT.DROPINDEX, with the name of its index.
+    drops: Vec<(Place, Vec<u8>)>,
     pub(super) cuts: HashMap<KeyId, Place>,
     /// The versions of the keys that the incident has changed and not deleted.
     pub(super) versions: HashMap<KeyId, Version>,
@@ -85,6 +87,10 @@ impl Window {
                     };
                 }
                 What::Deletions { db, run } => runs.push((*log, *db, run)),
+                What::DropIndex { name, .. } => {
+                    all[*log].include(place);
+                    all[*log].drops.push((place, name.clone()));
+                }
                 What::Flush { emptied, .. } if !emptied.is_empty() => {
                     all.push(Self::of_flush(*log, place, emptied.clone()));
                 }
@@ -95,6 +101,8 @@ impl Window {
         for (window, &(group, listed)) in all.iter_mut().zip(groups) {
             if !runs.is_empty() {
                 window.add_deletions(group, listed, &runs, filter, tallies)?;
+            } else if !window.drops.is_empty() {
+                window.add_documents(group, listed)?;
             } else if !window.cuts.is_empty() && !filter.lists_changes {
                 window.add_neighbours(group, listed, filter)?;
             }
@@ -109,6 +117,7 @@ impl Window {
             first: u64::MAX,
             last: 0,
             flush: None,
+            drops: Vec::new(),
             cuts: HashMap::new(),
             versions: HashMap::new(),
             ends: HashMap::new(),
@@ -136,14 +145,39 @@ impl Window {
         }
     }
 
+    /// Whether the incident has dropped this search index, if it existed.
+    pub(super) fn drops_index(&self, name: &[u8]) -> bool {
+        self.flush.as_ref().is_some_and(|(_, emptied)| emptied.contains(&StrongDb::FIRST))
+            || self.drops.iter().any(|(_, own)| own == name)
+    }
+
     /// Returns the last cut.
     pub(super) fn end(&self) -> Place {
         let flush = self.flush.iter().map(|(place, _)| place);
-        self.cuts.values().chain(flush).max().copied().unwrap_or_default()
+        let drops = self.drops.iter().map(|(place, _)| place);
+        self.cuts.values().chain(flush).chain(drops).max().copied().unwrap_or_default()
     }
 
     fn include(&mut self, (position, _): Place) {
         (self.first, self.last) = (self.first.min(position), self.last.max(position));
+    }
+
+    /// Adds the deletions of FT.DROPINDEX with DD.
+    fn add_documents(&mut self, group: &Group, listed: &Coverage) -> Result<(), Failure> {
+        listed.walk_to_present(group, Point::Position(self.first), &mut |entry| {
+            for &((position, start), _) in
+                self.drops.iter().filter(|(place, _)| place.0 == entry.stamp.index)
+            {
+                let rest = entry.changes().enumerate().skip(start + 1);
+                for (number, change) in
+                    rest.take_while(|(_, change)| IndexDrop::of(*change).is_none())
+                {
+                    if let Change::Delete { db, key, .. } = change {
+                        self.cuts.insert(KeyId::of(db, key), (position, number));
+                    }
+                }
+            }
+        })
     }
 
     /// Adds the deletions directly before and after that of a large collection, since one DEL can name several keys.

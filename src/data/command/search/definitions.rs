@@ -63,17 +63,21 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let Some(definition) = find(tx, word(args, 1)) else {
         return already_done(args, UNKNOWN, reply);
     };
-    if deletes {
-        delete_documents(tx, definition.name(), (called, args))?;
-    }
-    if tx.scope.asked.is_none() {
-        tx.delete_library(&Library::name_for_index(definition.name()));
-    }
+    let keys = if deletes {
+        documents_to_delete(tx, definition.name(), (called, args))?
+    } else {
+        Vec::new()
+    };
+    tx.drop_index(definition.name(), &keys);
     reply.ok();
     Ok(())
 }
 
-fn delete_documents(tx: &mut Tx<'_>, name: &[u8], request: (&Spec, Args<'_>)) -> Done<'static> {
+fn documents_to_delete(
+    tx: &mut Tx<'_>,
+    name: &[u8],
+    request: (&Spec, Args<'_>),
+) -> Checked<'static, Vec<Vec<u8>>> {
     let (wall_ms, slots, mut keys) = (tx.wall_ms, tx.shown_slots(), Vec::new());
     tx.update_index(name, |index, tables| {
         indexing::prepare(index, tables, wall_ms, usize::MAX);
@@ -86,10 +90,7 @@ fn delete_documents(tx: &mut Tx<'_>, name: &[u8], request: (&Spec, Args<'_>)) ->
     {
         return Err(Fixed(DENIED));
     }
-    for key in &keys {
-        tx.delete(tx.key(key));
-    }
-    Ok(())
+    Ok(keys)
 }
 
 pub(super) fn add_alias<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {

@@ -10,6 +10,7 @@ use crate::store::{
     PageCursor,
     strong::{Change, Following, Libraries, Library, LocalIndex, StrongDb, Tables},
 };
+use crate::tx::removal::IndexDrop;
 use base::{
     protocol::Feature,
     record::Version,
@@ -316,8 +317,28 @@ impl Tx<'_> {
         &mut self.tables.cursors
     }
 
+    /// Deletes these documents, and then their index, unless this shard was asked only for its share of the documents.
+    pub(crate) fn drop_index(&mut self, name: &[u8], documents: &[Vec<u8>]) {
+        let is_whole = self.scope.asked.is_none();
+        // A source drops an index whenever it changes one, which is nothing to undo.
+        let is_noted =
+            (is_whole || !documents.is_empty()) && self.leads() && !self.following().is_on();
+        if is_noted {
+            IndexDrop::Begin(name).encode(self.changes);
+        }
+        for key in documents {
+            self.delete(self.key(key));
+        }
+        if is_whole {
+            self.delete_library(&Library::name_for_index(name));
+        }
+        if is_noted {
+            IndexDrop::End.encode(self.changes);
+        }
+    }
+
     /// Drops all indexes. The other shards copy that from the first (S12).
-    fn drop_indexes(&mut self) {
+    pub(crate) fn drop_indexes(&mut self) {
         if self.shard_state().is_none_or(|own| own.me == ShardId::FIRST) {
             let all = Vec::from_iter(self.libraries().indexes().cloned());
             all.iter().for_each(|library| self.delete_library(&library.name));

@@ -9,6 +9,7 @@ use crate::follow::{
     age::{self, Age},
     copy::{Method, NewCopy},
     halt::Halt,
+    indexes,
     link::Link,
     loss::{self, SourceSize},
     mirror::Mirror,
@@ -119,7 +120,7 @@ impl<'a> Watcher<'_, 'a> {
         primaries: &[Primary],
         shards: &[ShardStatus],
     ) -> Result<(), Halt> {
-        let loaded = loop {
+        let mut loaded = loop {
             match round.wait(WATCH_INTERVAL)? {
                 Some(loaded) => break loaded,
                 None => _ = self.check_servers(round)?,
@@ -138,6 +139,15 @@ impl<'a> Watcher<'_, 'a> {
         if copy.method == Method::Stage {
             sizes.iter_mut().zip(&loaded).for_each(|(size, loaded)| size.on_loaded(loaded));
             loss::check(&sizes, shards, self.selection, self.target)?;
+        }
+        for (primary, loaded) in primaries.iter().zip(&mut loaded) {
+            indexes::complete(
+                &mut loaded.indexes,
+                &primary.address,
+                &self.source.options,
+                self.selection,
+                self.report,
+            )?;
         }
         copy.finish(primaries, &loaded, shards)?;
         self.following.has_positions = true;
