@@ -242,8 +242,13 @@ fn the_list_of_commands_is_current() {
 
 /// The features that quorate lacks, as (name, commands, reason or alternative). A command is selected by its name, by
 /// the name of its parent, or by its group in Redis after an `@`.
-const MISSING_FEATURES: [(&str, &str, &str); 7] = [
-    ("modules", "module", "Modules can't be loaded. Keep such data in Redis."),
+const MISSING_FEATURES: [(&str, &str, &str); 8] = [
+    (
+        "modules",
+        "module",
+        "JSON, search and Bloom filters are built in. Keep other data of modules in Redis.",
+    ),
+    ("search commands", "@search", "See [Search](search.md)."),
     ("vector sets", "@module", "Keep them in Redis."),
     ("arrays", "@array", "Use a list or a hash."),
     ("newer stream commands", "@stream", "Use XCLAIM or XAUTOCLAIM to pass on pending entries."),
@@ -259,6 +264,12 @@ const MISSING_FEATURES: [(&str, &str, &str); 7] = [
     ),
     ("diagnostics", "latency lolwut memory", "Use INFO, SLOWLOG or `quorate top`."),
 ];
+
+/// The public commands of Redis' search module. `redis_commands.txt` is written from a server without modules.
+const SEARCH_COMMANDS: &str = "ft._list ft.add ft.aggregate ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.config \
+    ft.create ft.cursor ft.del ft.dictadd ft.dictdel ft.dictdump ft.drop ft.dropindex ft.explain ft.explaincli ft.get \
+    ft.hybrid ft.info ft.mget ft.profile ft.safeadd ft.search ft.spellcheck ft.sugadd ft.sugdel ft.sugget ft.suglen \
+    ft.synadd ft.syndump ft.synupdate ft.tagvals";
 
 /// Lists commands in capital letters. Subcommands follow the name of their command, unless that is missing too.
 fn listed(names: &[&str]) -> Vec<String> {
@@ -277,6 +288,8 @@ fn listed(names: &[&str]) -> Vec<String> {
 fn missing_commands() -> String {
     let mut text = String::from("| feature | what is missing | instead |\n|---|---|---|\n");
     let mut left = Vec::from_iter(missing::commands());
+    let is_missing = |name: &&str| TABLE.iter().all(|spec| spec.name != *name);
+    left.extend(SEARCH_COMMANDS.split(' ').filter(is_missing).map(|name| (name, "search")));
     for (feature, selectors, instead) in MISSING_FEATURES {
         let is_selected = |(name, group): &mut (&str, &str)| {
             let is_match = |selector: &str| {
@@ -288,14 +301,21 @@ fn missing_commands() -> String {
         let mut names =
             listed(&Vec::from_iter(left.extract_if(.., is_selected).map(|(name, _)| name)));
         if feature == "modules" {
-            names.extend(
-                missing::MODULES.map(|(_, prefix)| format!("`{}*`", prefix.to_uppercase())),
-            );
+            for (_, prefix) in missing::MODULES {
+                if !TABLE.iter().any(|spec| spec.name.starts_with(prefix)) {
+                    names.push(format!("`{}*`", prefix.to_uppercase()));
+                }
+            }
         }
         assert!(!names.is_empty(), "{feature}: nothing is missing");
         let _ = writeln!(text, "| {feature} | {} | {instead} |", names.join(", "));
     }
     assert!(left.is_empty(), "MISSING_FEATURES has no row for {left:?}");
+    let options = Vec::from_iter(
+        search::MISSING_OPTIONS.iter().map(|(command, option)| format!("{command}|{option}")),
+    );
+    let options = listed(&Vec::from_iter(options.iter().map(String::as_str))).join(", ");
+    let _ = writeln!(text, "| search options | {options} | See [Search](search.md). |");
     text
 }
 
