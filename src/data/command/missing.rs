@@ -36,12 +36,12 @@ mod tests {
 
     #[test]
     fn names_of_redis_are_told_from_misspelled_ones() {
-        for name in ["migrate", "VADD", "arset", "Cluster|Meet", "latency|graph", "FT._LIST"] {
+        for name in ["migrate", "VADD", "arset", "Cluster|Meet", "latency|graph", "FT.SUGADD"] {
             assert!(is_command(name.as_bytes()), "{name}");
         }
         for name in ["", "#", "migrat", "cluster|", "get|x", "json.", "json.a b", "@array"] {
             assert!(!is_command(name.as_bytes()), "{name}");
         }
-        assert!(is_category("array") && is_category("json") && !is_category("arset"));
+        assert!(is_category("array") && is_category("topk") && !is_category("arset"));
     }
 }
