@@ -32,6 +32,7 @@ use base::{
     time::Instant,
 };
 use data::{
+    command::search,
     crossings::Crossings,
     store::{
         PREFETCH_MAX,
@@ -234,7 +235,11 @@ impl Engine {
         let options = Options { waiters, propagates, ..turn.options(mode) };
         let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
         tx.select(db);
-        tx.evict(key)
+        let existed = tx.evict(key);
+        drop(tx);
+        // The memory of the search indexes must fall now, or more keys than necessary would be evicted.
+        search::run_turn(turn.tables, turn.now.wall_ms, 0);
+        existed
     }
 
     /// Logs the changes of users that `work` makes. Returns `None` if this node can't do so at the moment.
