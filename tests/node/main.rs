@@ -44,6 +44,7 @@ mod room;
 mod scans;
 mod script_surroundings;
 mod scripts;
+mod search;
 mod seeds;
 mod sentinel;
 mod shard_caches;

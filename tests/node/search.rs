@@ -1,0 +1,113 @@
+//! Search indexes together with users, transactions, expiry, the memory limit and shards.
+
+use crate::stage::Stage;
+
+const CREATE: &str = "FT.CREATE i SCHEMA n NUMERIC t TAG";
+const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
+const NAMES: &str = "FT.SEARCH i * NOCONTENT SORTBY n";
+
+fn fill(stage: &mut Stage, count: usize) {
+    let requests = Vec::from_iter((1..=count).map(|n| format!("HSET d{n} n {n} t {n}")));
+    assert_eq!(stage.ask(0, &requests.join(";")), vec![":2"; count].join(" "));
+}
+
+fn memory(stage: &Stage, node: usize) -> u64 {
+    stage.cluster.node(node).expect("it is up").store().strong.memory()
+}
+
+#[test]
+fn a_search_waits_for_an_index_that_takes_many_turns() {
+    let mut stage = Stage::new(1, 3);
+    fill(&mut stage, 3000);
+    for node in 0..3 {
+        assert_eq!(stage.ask(node, &format!("{CREATE};{COUNT};FT.DROPINDEX i")), "+OK :3000 +OK");
+    }
+    assert_eq!(
+        stage.ask(1, &format!("MULTI;{CREATE};{COUNT};EXEC")),
+        "+OK +QUEUED +QUEUED +OK :3000"
+    );
+}
+
+#[test]
+fn a_search_without_a_majority_fails() {
+    let mut stage = Stage::new(1, 3);
+    assert_eq!(stage.ask(0, CREATE), "+OK");
+    let leader = stage.leader(0);
+    stage.followers(0).into_iter().for_each(|node| stage.kill(node));
+    stage.run(3000);
+    assert_eq!(stage.ask(leader, COUNT), "-NOREPLICAS");
+}
+
+#[test]
+fn a_user_finds_only_the_keys_that_it_may_read() {
+    let mut stage = Stage::new(1, 3);
+    fill(&mut stage, 4);
+    assert_eq!(stage.ask(0, CREATE), "+OK");
+    assert_eq!(stage.ask(0, "ACL SETUSER ann on >pw +@search ~d1 %R~d2 %W~d3 (+hget ~d4)"), "+OK");
+    for node in 0..3 {
+        let requests = format!("AUTH ann pw;{NAMES};FT.TAGVALS i t;FT.DROPINDEX i DD");
+        assert_eq!(stage.ask(node, &requests), "+OK :2 d1 d2 1 2 -NOPERM");
+    }
+    let opened = stage.ask(1, "FT.AGGREGATE i * LOAD 1 n SORTBY 1 @n WITHCURSOR COUNT 1");
+    let read = format!("FT.CURSOR READ i {}", opened.rsplit(':').next().expect("an ID"));
+    assert_eq!(stage.ask(1, &format!("AUTH ann pw;{read}")), "+OK -ERR");
+    assert!(stage.ask(1, &read).contains(" n 2 "));
+}
+
+#[test]
+fn an_index_follows_undo_expiry_swaps_and_flushes() {
+    let mut stage = Stage::new(1, 3);
+    fill(&mut stage, 3);
+    assert_eq!(stage.ask(0, &format!("{CREATE};FUNCTION FLUSH;FUNCTION LIST")), "+OK +OK");
+    for change in ["'DEL', 'd1'", "'HSET', 'd4', 'n', 4", "'FLUSHDB'", "'FT.DROPINDEX', 'i', 'DD'"]
+    {
+        let script = format!("redis.call({change}) redis.pcall('FT.SEARCH', 'i', '*') error('no')");
+        assert_eq!(
+            stage.ask(stage.leader(0), &format!("EVAL \"{script}\" 0;{NAMES}")),
+            "-ERR :3 d1 d2 d3"
+        );
+    }
+    assert_eq!(stage.ask(1, &format!("SWAPDB 0 3;{COUNT};SWAPDB 0 3;{COUNT}")), "+OK :0 +OK :3");
+    assert_eq!(stage.ask(1, "PEXPIRE d1 20;HPEXPIRE d2 20 FIELDS 1 n"), ":1 :1");
+    stage.run(20);
+    assert_eq!(stage.ask(2, "FT.SEARCH i '@n:[0 9]' NOCONTENT"), ":1 d3");
+    assert_eq!(stage.ask(2, "FT._LIST;FLUSHDB;FT._LIST"), "i +OK");
+}
+
+#[test]
+fn an_index_counts_toward_the_memory_limit() {
+    let mut stage = Stage::new(1, 1);
+    fill(&mut stage, 3000);
+    let limit = memory(&stage, 0) + 10_000;
+    assert_eq!(stage.ask(0, &format!("CONFIG SET maxmemory {limit}")), "+OK");
+    assert_eq!(stage.ask(0, &format!("{CREATE};{COUNT}")), "+OK :3000");
+    assert_eq!(stage.ask(0, "SET a b"), "-OOM");
+    assert_eq!(
+        stage.ask(0, "CONFIG SET maxmemory-policy allkeys-random maxmemory-databases 0"),
+        "+OK"
+    );
+    stage.run(100);
+    assert!((limit * 9 / 10..=limit).contains(&memory(&stage, 0)), "{}", memory(&stage, 0));
+}
+
+#[test]
+fn all_shards_are_searched_and_lose_their_documents_with_the_index() {
+    let mut stage = Stage::new(2, 3);
+    fill(&mut stage, 8);
+    assert_eq!(stage.ask(0, &format!("{CREATE};FT.ALIASADD a i")), "+OK +OK");
+    stage.add(1);
+    stage.until_owned(3, 3);
+    stage.run(1000);
+    for node in 0..6 {
+        assert_eq!(stage.ask(node, "FT.SEARCH a * NOCONTENT SORTBY n LIMIT 2 3"), ":8 d3 d4 d5");
+        let opened = stage.ask(node, "FT.AGGREGATE i * LOAD 1 n SORTBY 1 @n WITHCURSOR COUNT 6");
+        let read = format!("FT.CURSOR READ i {}", opened.rsplit(':').next().expect("an ID"));
+        assert!(stage.ask(node, &read).ends_with("n 7 n 8 :0"));
+    }
+    assert!(stage.ask(4, &format!("MULTI;{COUNT};EXEC")).ends_with("-CROSSSLOT"));
+    assert_eq!(
+        stage.ask(4, "FT.DROPINDEX i DD;DBSIZE;FT._LIST;FT.DROPINDEX i DD"),
+        "+OK :4 -Unknown"
+    );
+    assert_eq!(stage.ask(4, &format!("{CREATE};FLUSHDB;FT._LIST;{CREATE}")), "+OK +OK +OK");
+}
