@@ -184,7 +184,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// Writes an error, which must begin with its code, such as `ERR`. Line ends in it become spaces.
+    /// Writes an error, which normally begins with its code, such as `ERR`. Line ends in it become spaces.
     pub fn error(&mut self, error: impl Display) {
         if self.style != Style::Plain {
             self.out.push(b'-');
@@ -193,10 +193,10 @@ impl<'a> ReplyWriter<'a> {
         let start = out.len();
         let written = write!(OneLine(out), "{error}");
         debug_assert!(written.is_ok(), "writing to memory does not fail");
-        debug_assert!(
-            out.get(start..).and_then(code_in_resp).is_some(),
-            "an error starts with a code"
-        );
+        // Some errors of search have no code in Redis. In plain text, only a code tells an error from a value.
+        if self.style == Style::Plain && out.get(start..).and_then(code_in_resp).is_none() {
+            out.splice(start..start, *b"ERR ");
+        }
         match self.style {
             Style::Plain => self.plain_line(b""),
             Style::Resp | Style::Resp3 => self.out.extend(b"\r\n"),

@@ -4,10 +4,7 @@
 use std::fmt;
 
 use super::op::errors::TOO_LONG;
-use base::proto::{
-    Style,
-    reply::{ReplyWriter, error_code},
-};
+use base::proto::{Style, reply::ReplyWriter};
 use base::{
     proto::{Args, typed},
     record::KEY_SIZE_MAX,
@@ -109,19 +106,9 @@ impl<'a> CommandError<'a> {
     /// Writes the error as a reply. In the plain-text style, advice is added.
     #[cold]
     pub fn write(self, reply: &mut ReplyWriter<'_>) {
-        // Some errors of search have no code in Redis, and clients compare their whole text.
-        let text = self.in_style(reply.style());
         match reply.style() {
-            Style::Plain if error_code(format!("-{text}").as_bytes(), Style::Resp).is_some() => {
-                reply.error(text)
-            }
-            Style::Plain => reply.error(format_args!("ERR {text}")),
-            Style::Resp | Style::Resp3 => {
-                reply.written(
-                    format!("-{}\r\n", text.replace(|c: char| c.is_ascii_control(), " "))
-                        .as_bytes(),
-                );
-            }
+            Style::Plain => reply.error(self.for_people()),
+            Style::Resp | Style::Resp3 => reply.error(self),
         }
     }
 

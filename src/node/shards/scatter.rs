@@ -347,7 +347,8 @@ impl Scatter {
     ) -> bool {
         if let Some(Item::Held(held)) = self.items.front_mut() {
             let (reply, stamps) = std::mem::take(&mut **held);
-            let has_changed = error_code(&reply, requests.context.style).is_none();
+            let has_changed =
+                !reply.starts_with(b"-") && error_code(&reply, requests.context.style).is_none();
             let behind = routing.without_libraries(stamps).filter(|_| has_changed);
             self.items[0] =
                 Item::Done(behind.map_or(reply, |shard| error(&not_copied(shard), requests)));
