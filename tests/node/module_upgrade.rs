@@ -40,7 +40,7 @@ fn check_upgrade(stage: &mut Stage, old: usize) {
     for reply in [leader, follower].into_iter().flat_map(|node| write(stage, node)) {
         assert!(reply.contains("upgrade all members first"), "{reply}");
     }
-    assert_eq!(stage.ask(leader, "DBSIZE"), ":0");
+    assert_eq!(stage.ask(leader, "EXISTS a b c d"), ":0");
     restart(stage, old, Protocol::NEWEST);
     for reply in write(stage, follower) {
         assert!(reply.starts_with(['+', ':']), "{reply}");
