@@ -14,6 +14,7 @@ mod pages;
 pub mod queues;
 pub mod records;
 mod scripts;
+pub mod search;
 mod transaction;
 pub mod values;
 mod wire;

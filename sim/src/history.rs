@@ -82,6 +82,11 @@ impl Entry {
         (self.outcome != Outcome::Refused).then_some(from_us)
     }
 
+    /// Whether the request flushes database 0.
+    pub fn flushes_first_database(&self) -> bool {
+        self.op == Op::FlushAll || (self.op == Op::FlushDb && self.db == 0)
+    }
+
     /// Splits FLUSHALL or an `Op::InOrder` into its independent requests. Returns nothing for any other request.
     fn in_order(&self) -> Vec<Self> {
         if self.op == Op::FlushAll {

@@ -57,6 +57,7 @@ features! {
     Restore => "restore", 16;
     Scans => "scans", 12;
     Scripts => "scripts", 40;
+    Search => "search", 15;
     SentinelPort => "sentinel-port", 20;
     Shards => "shards", 2;
     Standby => "standby", 0;

@@ -36,6 +36,7 @@ mod ops;
 mod oversized;
 mod queues;
 mod restored;
+pub mod search;
 mod sessions;
 mod shards;
 mod smaller;
@@ -214,6 +215,7 @@ impl Case {
         let queued = self.queues.iter().flat_map(|connection| &connection.ops);
         let values = ops.map(|op| size(op) as u64).chain(queued.map(QueueOp::size));
         let values = values.chain(self.pubsub_ops().map(PubSubOp::size));
+        let values = values.chain(self.search_ops().map(search::SearchOp::size));
         let (mut window, mut trip_ms) =
             (self.config.window_bytes as u64, 2 * self.config.slowest_ms());
         let limits = &self.config.limits;
@@ -252,6 +254,21 @@ impl Case {
     /// Returns the requests of all Pub/Sub and caching clients.
     pub fn pubsub_ops(&self) -> impl Iterator<Item = PubSubOp> {
         self.pubsub.iter().flat_map(|connection| &connection.ops).map(|(_, op)| *op)
+    }
+
+    /// Returns the requests of all sessions that search.
+    pub fn search_ops(&self) -> impl Iterator<Item = search::SearchOp> {
+        let pipelines = self.sessions.iter().flat_map(|session| match &session.task {
+            Task::Search(pipelines) => &pipelines[..],
+            _ => &[],
+        });
+        pipelines.flatten().copied()
+    }
+
+    /// Whether some fault makes a shard evict keys that have an expiry.
+    pub fn evicts(&self) -> bool {
+        let mut kinds = self.faults.iter().map(|fault| fault.kind);
+        kinds.any(|kind| matches!(kind, FaultKind::MemoryLimit { room: Room::ByEviction, .. }))
     }
 
     pub fn classes(&self) -> Vec<FaultClass> {

@@ -1,7 +1,9 @@
-//! Sessions: short connections that each do one task. Their keys are in databases of their own, so any case can have
-//! them, with or without shards.
+//! Sessions: short connections that each do one task. No other client uses their keys, so any case can have them,
+//! with or without shards.
 
 use serde::{Deserialize, Serialize};
+
+use super::search::SearchOp;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
@@ -36,6 +38,8 @@ pub enum Task {
     /// Creates a user, and after `wait_ms` deletes it or takes its keys away. Then logs in as that user at the node
     /// `used_at`, and reads or writes.
     Revoke { deletes: bool, wait_ms: u64, used_at: usize, writes: bool },
+    /// Sends these pipelines one after the other, each to the next node.
+    Search(Vec<Vec<SearchOp>>),
     /// Copies the counter's slot with SNAPSHOT, as a backup of several shards does.
     Snapshot,
     /// Sends STRONGDATABASES with the value that the cluster has, on which the other clients rely.

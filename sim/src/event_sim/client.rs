@@ -223,6 +223,9 @@ impl World<'_> {
         let asked_node = self.hosts[node].node.as_deref();
         for index in asked.clone() {
             self.watches.on_asked(index, &self.history[index], asked_node);
+            if self.history[index].flushes_first_database() {
+                self.sessions.search_model().on_flush_sent(id, self.net.now_us);
+            }
         }
         self.with_recording(|recording, now_us| recording.on_asked(now_us, id, asked));
         self.write(id);
@@ -310,6 +313,9 @@ impl World<'_> {
                 sim_client.cursor = if entry.op.is_scan() { *next } else { sim_client.cursor };
             }
             self.watches.on_answered(answered, entry);
+            if entry.flushes_first_database() && entry.outcome == Outcome::Done {
+                self.sessions.search_model().on_flushed(id, entry.start_us, self.net.now_us);
+            }
             current.answered += 1;
             self.check_users_known(answered);
             self.check_wait(first..answered + 1);

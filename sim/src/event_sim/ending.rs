@@ -3,7 +3,7 @@
 
 use super::{World, host::Host, net::Event};
 use crate::{
-    case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step},
+    case::{FIELD_DB, FIELD_TTL_MAX_MS, FaultClass, Feature, Op, Step, search::SearchOp},
     chance::Chance,
     history::{Entry, Outcome},
     node_config::EPOCH_MS,
@@ -113,6 +113,21 @@ impl World<'_> {
                 _ => return Err(self.overdue(&probes).after(waited_ms)),
             }
         }
+    }
+
+    /// Lets each member that must serve database 0 search all documents. The cluster must have settled.
+    pub(super) fn end_searches(&mut self) -> Result<(), Failure> {
+        let members = self.members().map(|(id, _)| id);
+        let nodes = Vec::from_iter(members.filter(|id| self.must_serve_majorities(*id, true)));
+        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        while let Some(detail) = self.sessions.search_finally(&mut self.net, &nodes) {
+            if self.net.now_us > until_us {
+                return Err(Failure::new(Kind::Liveness, "service", &detail));
+            }
+            self.advance(COMPARE_MS)?;
+            self.false_claim.take().map_or(Ok(()), Err)?;
+        }
+        Ok(())
     }
 
     /// Returns a failure for leftover tombstones or a second leader. Both must disappear once the members can reach
@@ -425,6 +440,7 @@ impl World<'_> {
             backups: std::mem::take(&mut self.backups),
             replicas: self.replicas(),
             held: self.watches.take(),
+            session_keys: self.case.search_ops().filter_map(SearchOp::created_key).collect(),
             stops: (self.case.keeps_serving() || self.case.has_only_a_lagging_disk())
                 .then(|| self.stops()),
         };

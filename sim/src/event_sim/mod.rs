@@ -285,6 +285,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_queues())
                 .and_then(|()| self.end_pubsub())
                 .and_then(|()| self.end_fields())
+                .and_then(|()| self.end_searches())
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
@@ -320,6 +321,7 @@ impl<'c> World<'c> {
         let running = self.hosts.iter().filter_map(|host| host.node.as_ref());
         running.for_each(|node| self.commands.extend(node.claims().commands()));
         self.sessions.tasks.used.iter().for_each(|feature| self.features.add(feature));
+        self.features.add_if(Feature::Search, self.sessions.tasks.searches.checked > 0);
         self.features.add_if(Feature::Leases, self.case.config.lease_ms() > 0);
         self.features.add_if(Feature::MixedVersions, self.case.config.has_old_nodes());
         self.features.add_if(Feature::Restore, !self.case.config.restored.is_empty());

@@ -54,6 +54,8 @@ pub struct Observed {
     /// The keys that a node had throughout a SCAN iteration, KEYS or DBSIZE, by the history index of its last request.
     /// Event simulator only.
     pub held: BTreeMap<usize, Held>,
+    /// The keys of database 0 that sessions may create and delete. Their requests are not in the history.
+    pub session_keys: BTreeSet<String>,
 }
 
 /// Tracks which writes databases 0 and 1 may have lost in a disaster recovery start, which continues with whatever some

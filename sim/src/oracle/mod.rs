@@ -34,6 +34,7 @@ pub mod raft_log;
 pub mod recovery;
 pub mod redis_replica;
 pub mod scan;
+pub mod search;
 pub mod serial;
 pub mod silence;
 pub mod slowness;

@@ -262,6 +262,10 @@ impl<'h> Known<'h> {
             flushed_us: BTreeMap::new(),
             there_us: BTreeMap::new(),
         };
+        for key in &observed.session_keys {
+            known.written_us.insert((0, key.as_bytes()), 0);
+            known.gone_us.insert((0, key.as_bytes()), 0);
+        }
         let flushes = observed.history.iter().filter(|entry| entry.op == Op::FlushAll);
         for (entry, db) in flushes.flat_map(|entry| [0, 1, 2].map(|db| (entry, db))) {
             known.flushed_us.entry(db).or_insert(entry.start_us);

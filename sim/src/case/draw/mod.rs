@@ -34,6 +34,7 @@ mod scans;
 mod scenario;
 mod schedule;
 mod scripts;
+mod search;
 mod sessions;
 mod shards;
 mod sizes;
@@ -103,6 +104,9 @@ impl Case {
         }
         if operations.is_none() {
             sessions::add(&mut case, features);
+        }
+        if operations.is_none() && features.has(Feature::Search) {
+            search::add(&mut case, features);
         }
         if operations.is_none() && features.has(Feature::RedisReplicas) {
             redis_replicas::add(&mut case);

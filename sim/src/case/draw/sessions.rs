@@ -9,7 +9,7 @@ use crate::{
 /// The commands that write, in one paragraph per data type. The first line of a paragraph creates its main key.
 const COMMANDS: &str = include_str!("commands.txt");
 /// Minimum outbox size for requests to a strong database.
-const OUTBOX_MIN: usize = 4 << 10;
+pub(super) const OUTBOX_MIN: usize = 4 << 10;
 
 pub(super) fn add(case: &mut Case, features: Features) {
     let chance = &mut Chance::new(case.seed, "sessions", 0);
@@ -92,7 +92,7 @@ fn revocation(chance: &mut Chance, nodes: usize, at_ms: u64) -> Session {
 }
 
 /// Draws the first of `lines` and up to `count_max` others. A line may have several commands, separated by semicolons.
-fn pipeline(chance: &mut Chance, lines: &str, count_max: u64) -> Vec<String> {
+pub(super) fn pipeline(chance: &mut Chance, lines: &str, count_max: u64) -> Vec<String> {
     let lines = Vec::from_iter(lines.lines());
     let mut drawn = vec![lines[0]];
     drawn.extend((0..chance.between(1, count_max)).map(|_| chance.pick(&lines)));

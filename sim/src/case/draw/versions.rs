@@ -19,16 +19,16 @@ pub(super) fn add(case: &mut Case, features: Features) {
         following.cut_overs_ms.clear();
         case.config.old_incarnations[following.source_nodes..].fill(0);
     }
-    // A cluster with users in its log refuses a new member that has the old protocol.
+    // A cluster with users or documents in its log refuses a new member that has the old protocol.
     if let Some(founders) = case.config.founders
-        && features.has_any(&[Feature::Queues, Feature::Users])
+        && features.has_any(&[Feature::Queues, Feature::Search, Feature::Users])
     {
         case.config.old_incarnations[founders..].fill(0);
     }
     // In a shard, a new member is a later incarnation on the host of the member that it replaces.
     if let Some(shards) = &case.shards
         && shards.replacements > 0
-        && features.has_any(&[Feature::Scripts, Feature::Users])
+        && features.has_any(&[Feature::Scripts, Feature::Search, Feature::Users])
     {
         for count in &mut case.config.old_incarnations {
             *count = (*count).min(1);

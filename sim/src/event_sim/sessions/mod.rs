@@ -7,9 +7,12 @@ use data::{command::op::Answer, tx::parse_reply};
 
 use super::net::{EndId, Event, Net, Segment};
 use crate::{
-    case::{Case, Port, Session},
+    case::{
+        Case, Port, Session, Task,
+        search::{Filter, Format, SearchOp, Shape},
+    },
     node_config::port_of,
-    oracle::Failure,
+    oracle::{Failure, search::Model},
     trace::{EventKind, Trace},
 };
 pub(super) use revocations::SESSION_USER_PREFIX;
@@ -19,6 +22,7 @@ use tasks::Progress;
 pub(super) use tasks::Tasks;
 
 mod revocations;
+mod searches;
 mod step;
 mod tasks;
 
@@ -50,6 +54,43 @@ impl<'c> Sessions<'c> {
     pub(super) fn plan(&mut self, net: &mut Net, session: Session) {
         net.schedule(session.at_ms * 1000, Event::Session(self.all.len()));
         self.all.push(State::Planned(session));
+    }
+
+    pub(super) const fn search_model(&mut self) -> &mut Model {
+        &mut self.tasks.searches.model
+    }
+
+    /// Repeats one of the case's sessions that search, because slots are moving.
+    pub(super) fn repeat_search(&mut self, net: &mut Net) {
+        if let Some((node, task)) = self.tasks.searches.next_repetition() {
+            self.plan_now(net, node, task);
+        }
+    }
+
+    /// Lets each of `nodes` search all documents, at the end of a run. Must be called until it returns `None` instead
+    /// of what is unfinished.
+    pub(super) fn search_finally(&mut self, net: &mut Net, nodes: &[usize]) -> Option<String> {
+        self.case.search_ops().next()?;
+        if self.are_done() {
+            let served = self.tasks.searches.served.get_or_insert_default();
+            let left = Vec::from_iter(nodes.iter().copied().filter(|node| !served.contains(node)));
+            if left.is_empty() {
+                return None;
+            }
+            let queries = Format::ALL.map(|it| SearchOp::Query(it, Filter::All, Shape::Documents));
+            for node in left {
+                self.plan_now(net, node, Task::Search(vec![queries.to_vec()]));
+            }
+        }
+        Some(format!(
+            "of the nodes {nodes:?}, only {:?} answer searches",
+            self.tasks.searches.served
+        ))
+    }
+
+    fn plan_now(&mut self, net: &mut Net, node: usize, task: Task) {
+        let at_ms = net.now_us.div_ceil(1000);
+        self.plan(net, Session { at_ms, node, port: Port::Main, task });
     }
 
     /// Drops the sessions that have not begun.

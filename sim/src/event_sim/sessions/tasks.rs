@@ -9,6 +9,7 @@ use node::backup::{BackupReader, Piece};
 
 use super::{
     revocations::{Revocation, Revocations},
+    searches::{Searches, Searching},
     step::{Next, NodeView, View},
 };
 use crate::{
@@ -37,6 +38,7 @@ pub(in crate::event_sim) struct Tasks<'c> {
     /// The ports that have given a client what it asked for.
     pub(in crate::event_sim) used: Features,
     pub(in crate::event_sim) revocations: Revocations,
+    pub(in crate::event_sim) searches: Searches<'c>,
 }
 
 /// The state of a session that has begun.
@@ -56,6 +58,7 @@ enum Stage {
     /// The session has sent a write to this node, which is paused.
     Held(usize),
     Revoking(Revocation),
+    Searching(Searching),
 }
 
 impl<'c> Tasks<'c> {
@@ -69,6 +72,7 @@ impl<'c> Tasks<'c> {
             is_flushed,
             used: Features::default(),
             revocations: Revocations::default(),
+            searches: Searches::new(case),
         }
     }
 
@@ -102,6 +106,11 @@ impl<'c> Tasks<'c> {
                 stage = Stage::Revoking(revocation);
                 commands
             }
+            Task::Search(pipelines) => {
+                let (searching, commands) = self.searches.begin(session.node, pipelines, view);
+                stage = Stage::Searching(searching);
+                commands
+            }
             Task::Snapshot => self.snapshot(),
             Task::SwitchDatabases => vec!["STRONGDATABASES DEFAULT".to_owned()],
         };
@@ -116,6 +125,9 @@ impl<'c> Tasks<'c> {
         answers: &[Answer<'_>],
         view: &View,
     ) -> Result<Next, Failure> {
+        if let Stage::Searching(searching) = &mut progress.stage {
+            return self.searches.on_answers(searching, answers, view);
+        }
         let is_misunderstood = |answer: &Answer<'_>| match answer {
             Answer::Error(error) => MISUNDERSTOOD.iter().any(|start| error.starts_with(start)),
             _ => false,
@@ -291,7 +303,11 @@ fn check_pause(progress: &Progress, for_ms: u64, view: &View) -> Result<(), Fail
                 format!("n{node} has run a write {passed_ms} ms into a pause of {for_ms} ms");
             Err(Failure::new(Kind::Safety, "pause", &detail))
         }
-        Stage::Begun | Stage::Copying(..) | Stage::Held(_) | Stage::Revoking(_) => Ok(()),
+        Stage::Begun
+        | Stage::Copying(..)
+        | Stage::Held(_)
+        | Stage::Revoking(_)
+        | Stage::Searching(_) => Ok(()),
     }
 }
 

@@ -303,6 +303,9 @@ impl<'a> Clients<'a> {
         let commands = request.commands(self.setup);
         commands.iter().for_each(|command| connection.send(world, command));
         let (start, commands) = (world.now_us() + 1, commands.len());
+        if request.is_flush() && *db == 0 {
+            world.sessions.search_model().on_flush_sent(*number, start);
+        }
         open.push_back(Open { request, start, commands, answers: Vec::new(), redirects: (0, 0) });
         self.sent += 1;
     }
@@ -395,7 +398,7 @@ impl<'a> Clients<'a> {
 
     fn on_answered(
         &mut self,
-        world: &World<'_>,
+        world: &mut World<'_>,
         context: Context<'_>,
         session: &Session,
         open @ Open { request, answers, .. }: &Open,
@@ -418,6 +421,9 @@ impl<'a> Clients<'a> {
         }
         world.log(format_args!("c{number} gets {outcome:?}"));
         self.answered += 1;
+        if request.is_flush() && span.db == 0 {
+            world.sessions.search_model().on_flushed(number, span.start, span.end);
+        }
         let mut grown = request.growing().filter(|_| matches!(outcome, Outcome::Answered(_)));
         grown.try_for_each(|tag| context.capacity.on_added(open.start, self.setup.slot_of(tag)))?;
         if let ((tag, Action::Version(key)), Answer::Bulk(text)) = (&request.parts[0], &answers[0])

@@ -202,6 +202,10 @@ impl<'a> Source<'a> {
 }
 
 impl Request {
+    pub(super) const fn is_flush(&self) -> bool {
+        matches!(self.form, Form::Flush)
+    }
+
     pub(super) fn plain(tag: usize, action: Action) -> Self {
         Self { form: Form::Plain, parts: vec![(tag, action)] }
     }

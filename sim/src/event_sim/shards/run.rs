@@ -167,6 +167,7 @@ impl Run<'_> {
         }
         if !step.is_of_levels() {
             self.functions.speed_up(now);
+            self.world.sessions.repeat_search(&mut self.world.net);
             let tag = (0..self.setup.used_slots).find(|tag| slot == Some(self.setup.slot_of(*tag)));
             if tag.is_some() || slot.is_none() {
                 self.clients.speed_up(now, tag);
@@ -229,6 +230,9 @@ impl Run<'_> {
             self.wait_for("users", |run| run.users.audit(&mut run.world, context!(run), node))?;
         }
         self.wait_for("functions", |run| run.functions.unequal(&run.world, &run.observer))?;
+        self.wait_for("service", |Run { world, open, .. }| {
+            world.sessions.search_finally(&mut world.net, open)
+        })?;
         let nodes = (0..self.world.hosts.len()).filter_map(|node| self.world.node(node));
         nodes.for_each(|node| node.store().strong.check());
         self.wait_for("replica", |run| {
@@ -476,6 +480,7 @@ impl Run<'_> {
             ("redirects", self.clients.redirected),
             ("replies in database 1", self.levels[0].answered),
             ("replies in database 2", self.levels[1].answered),
+            ("searches", self.world.sessions.tasks.searches.checked),
             ("subscriptions in transactions", self.pubsub.subscribers.transactions),
         ];
         report.coverage.seen.extend(counts.map(|(what, count)| (what.to_owned(), count)));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::slot::Slot;
 
 use crate::{
-    case::{Case, Fault, FaultKind, Room, Shards},
+    case::{Case, Shards},
     chance::Chance,
 };
 
@@ -45,9 +45,6 @@ impl Setup {
     pub(super) fn new(case: &Case, shards: &Shards) -> Self {
         let config = &case.config;
         let used_slots = config.slots.min(USED_SLOTS_MAX) as usize;
-        let evicts = |fault: &Fault| {
-            matches!(fault.kind, FaultKind::MemoryLimit { room: Room::ByEviction, .. })
-        };
         Self {
             seed: case.seed,
             shards: shards.clone(),
@@ -60,7 +57,7 @@ impl Setup {
                 .acl_file_changes_ms
                 .iter()
                 .any(|times| !times.is_empty() || config.has_old_nodes()),
-            evicts: case.faults.iter().any(evicts),
+            evicts: case.evicts(),
             used_slots,
             tags: draw_tags(case.seed, used_slots, config.slots),
         }

@@ -171,6 +171,7 @@ impl Run<'_> {
         } else {
             self.cut_over_finally()?;
         }
+        self.search_copy()?;
         self.wait_for("replica", |run| {
             Some(run.world.compare_redis_replicas().err()?.to_string())
         })?;
@@ -226,6 +227,19 @@ impl Run<'_> {
         self.operator.iter_mut().for_each(|it| it.changes_users = false);
         self.await_young_copy(open.other())?;
         self.wait_for("promotion", |run| copies::unequal(&run.world, open))
+    }
+
+    /// Searches the side that has taken over. It must have the documents and indexes that the source has acknowledged,
+    /// unless the source was lost.
+    fn search_copy(&mut self) -> Result<(), Failure> {
+        if self.following.standby.is_some_and(|standby| standby.loses_source) {
+            return Ok(());
+        }
+        let first = self.world.case.nodes_of(self.promoted().unwrap_or(Side::Target)).start;
+        let nodes = Vec::from_iter(self.world.case.cluster_of(first));
+        self.wait_for("service", |Run { world, .. }| {
+            world.sessions.search_finally(&mut world.net, &nodes)
+        })
     }
 
     fn promoted(&self) -> Option<Side> {
