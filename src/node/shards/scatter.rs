@@ -24,6 +24,8 @@ use data::tx::{Context, Extent, Lookups, Replies, Requests, Route, Timing};
 use std::collections::{BTreeMap, VecDeque};
 use strong::{Batch, Routed};
 
+const ONLY_DOCUMENTS: &str = "INDOUBT the documents are deleted, but their index may still exist";
+
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Scatter {
     /// The position of the first item in the client's batch.
@@ -36,6 +38,8 @@ pub(super) struct Scatter {
     lookups: Lookups,
     /// The execution times of the items. Those of the shares of a split request are added up.
     timing: Timing,
+    /// Whether the only item is FT.DROPINDEX with DD, and its first round has succeeded.
+    has_deleted_documents: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -96,7 +100,15 @@ impl Scatter {
             }
         }
         let (lookups, timing) = (Lookups::default(), Timing::default());
-        Self { first: *first, items, parts: Vec::new(), size: 0, lookups, timing }
+        Self {
+            first: *first,
+            items,
+            parts: Vec::new(),
+            size: 0,
+            lookups,
+            timing,
+            has_deleted_documents: false,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -112,6 +124,11 @@ impl Scatter {
         let mut replies = Replies::default();
         while let Some(item) = self.items.pop_front_if(|item| item.is_done()) {
             match item {
+                Item::Done(reply) | Item::Failed(reply)
+                    if self.has_deleted_documents && !reply.trim_ascii_end().ends_with(b"OK") =>
+                {
+                    replies.push_unanswered(&error(ONLY_DOCUMENTS, requests));
+                }
                 Item::Done(reply) => {
                     replies.push(&reply);
                     self.size = self.size.saturating_sub(reply.len());
@@ -274,6 +291,7 @@ impl Scatter {
                 (Item::Split(split), Some(share)) => {
                     split.on_reply(share, reply);
                     if split.has_deleted_documents() {
+                        self.has_deleted_documents = true;
                         self.items[at - self.first] = Item::Open(Route::Libraries);
                     }
                 }
