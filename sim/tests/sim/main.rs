@@ -6,6 +6,7 @@ mod docs;
 mod following;
 mod kills;
 mod page;
+mod search;
 mod shards;
 mod standby;
 mod torn;

@@ -12,6 +12,7 @@ use crate::{
     tx::{Rights, Tx},
 };
 use base::{
+    probe::{Mutant, planted},
     proto::{Args, reply::ReplyWriter},
     rng::Rng,
     shards::SlotSet,
@@ -73,6 +74,7 @@ impl Keyspace for View<'_> {
 pub fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
     called.reads_index()
         && called.name != "ft.info"
+        && !planted(Mutant::SearchesPartialIndex)
         && tables.indexes().get(word(args, 1)).is_some_and(|index| index.scan.is_some())
 }
 
@@ -112,7 +114,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
         tables,
         kind: indexing::kind_of(index.contents.definition()),
         wall_ms,
-        slots: tx.shown_slots(),
+        slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
         rights: tx.rights().filter(|rights| !rights.reads_all_in(StrongDb::FIRST, args)),
         request: (called, args),
         deadline,

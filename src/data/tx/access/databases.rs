@@ -12,6 +12,7 @@ use crate::store::{
 };
 use crate::tx::removal::IndexDrop;
 use base::{
+    probe::{Mutant, planted},
     protocol::Feature,
     record::Version,
     shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
@@ -293,7 +294,9 @@ impl Tx<'_> {
         name: &[u8],
         update: impl FnOnce(&mut LocalIndex, &Tables),
     ) {
-        self.tables();
+        if !planted(Mutant::SearchesUncommitted) {
+            self.tables();
+        }
         self.is_unrepeatable = true;
         self.tables.update_indexes(|tables, indexes| {
             if let Some(index) = indexes.get_mut(name) {

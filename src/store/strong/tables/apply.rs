@@ -170,7 +170,11 @@ impl Tables {
     pub fn reset(&mut self, version: Version) {
         self.forget_undo(self.savepoint());
         let keeps_undo = std::mem::take(&mut self.keeps_undo);
+        let kept = planted(Mutant::IndexSurvivesSnapshot).then(|| self.indexes.clone());
         StrongDb::all_stored().for_each(|db| self.flush(db, version));
+        if let Some(kept) = kept {
+            self.indexes = kept;
+        }
         for binding in &mut self.bindings {
             (binding.replaced, binding.lost) = (version, version);
             let refills = &mut self.databases[binding.slab_key].refills;
@@ -509,6 +513,14 @@ impl Tables {
 
     /// Rolls back all changes since `savepoint`. No open snapshot may have started after the savepoint.
     pub fn undo_to(&mut self, savepoint: Savepoint) {
+        let kept = planted(Mutant::UndoSkipsIndexes).then(|| self.indexes.clone());
+        self.undo_changes(savepoint);
+        if let Some(kept) = kept {
+            self.indexes = kept;
+        }
+    }
+
+    fn undo_changes(&mut self, savepoint: Savepoint) {
         let keeps_undo = std::mem::take(&mut self.keeps_undo);
         while self.undo.end() > savepoint.undo
             && let Some(step) = self.undo.pop()

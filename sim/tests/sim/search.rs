@@ -1,0 +1,40 @@
+//! The oracle `search` finds planted bugs.
+
+#![cfg(feature = "mutants")]
+
+use base::probe::{Mutant, plant};
+use sim::{
+    case::{Case, Feature, Features, Options},
+    regressions,
+    runner::{Simulator, run_case},
+};
+
+fn failing_oracle(case: &Case, mutant: Option<Mutant>) -> Option<&'static str> {
+    plant(mutant);
+    run_case(case, Simulator::Event, false).failure.map(|failure| failure.oracle)
+}
+
+#[test]
+fn planted_bugs_fail_their_regression_cases() {
+    for mutant in [
+        Mutant::IndexSurvivesSnapshot,
+        Mutant::SearchesPartialIndex,
+        Mutant::SearchesUncommitted,
+        Mutant::UndoSkipsIndexes,
+    ] {
+        let path = regressions::folder().join(format!("{}.json", mutant.name()));
+        let case = regressions::read(&path).expect("a case");
+        assert_eq!(failing_oracle(&case, Some(mutant)), Some("search"), "{mutant:?}");
+    }
+}
+
+#[test]
+fn a_shard_that_searches_moving_slots_is_found() {
+    let with = Options::with(&[Feature::Search, Feature::Shards]);
+    let options = Options { nodes: Some(1), without: Features::of(Feature::ALL), ..with };
+    let case = (0..30)
+        .map(|seed| Case::draw_with(seed, options))
+        .find(|case| failing_oracle(case, Some(Mutant::SearchesAllSlots)) == Some("search"))
+        .expect("a search that shows a document twice");
+    assert_eq!(failing_oracle(&case, None), None);
+}
