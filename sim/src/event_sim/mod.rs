@@ -451,6 +451,9 @@ impl<'c> World<'c> {
     }
 
     fn wake_session(&mut self, id: usize) {
+        if self.sessions.is_waiting(id, &self.net) {
+            return self.sessions.schedule_poll(id, &mut self.net);
+        }
         let shard_state = |id| self.node(id).filter(|_| !self.case.is_of_target(id))?.shard_state();
         let assignments = (0..self.hosts.len()).filter_map(shard_state).map(|own| &own.assignment);
         let newest = assignments.max_by_key(|assignment| assignment.number);

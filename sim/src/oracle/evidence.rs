@@ -8,6 +8,7 @@ use std::{
 use base::record::Db;
 use data::store::{Store, strong::StrongDb};
 
+use super::raft_log::digest_of_key;
 use crate::{
     case::Op,
     history::{Entry, Outcome},
@@ -189,7 +190,15 @@ impl Replica {
     pub fn of(store: &Store) -> Self {
         let flushed = Db::ALL.map(|db| store.flushed(db).to_bits());
         let mut replica = Self { records: BTreeMap::new(), flushed };
-        Db::ALL.into_iter().flat_map(|db| records(store, db)).for_each(|one| replica.insert(one));
+        for record in Db::ALL.into_iter().flat_map(|db| records(store, db)) {
+            if record.is_collection {
+                // The record of a tree has a number that differs between nodes.
+                let digest = digest_of_key(&store.strong, StrongDb::FIRST, record).to_string();
+                replica.insert(Record { value: Some(digest.as_bytes()), ..record });
+            } else {
+                replica.insert(record);
+            }
+        }
         replica
     }
 

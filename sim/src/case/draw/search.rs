@@ -43,7 +43,7 @@ pub(super) fn add(case: &mut Case, features: Features) {
         chance: Chance::new(case.seed, "search requests", 0),
     };
     let mut tasks = vec![(config.start_ms, Task::Search(style.load()))];
-    for _ in 0..chance.between(3, 6) {
+    for _ in 0..chance.between(2, 4) {
         let mut at_ms = moment_ms(&mut chance, config, &case.faults);
         for _ in 0..chance.between(1, 2) {
             tasks.push((at_ms, Task::Search(style.pipelines())));

@@ -120,10 +120,20 @@ impl<'c> Sessions<'c> {
             State::Planned(session) => self.begin(session, net, trace, view),
         };
         if matches!(self.all[id], State::Open(..)) {
-            let interval_us = 1000 + self.case.config.slowest_ms() * 500;
-            net.schedule(net.now_us + interval_us, Event::Session(id));
+            self.schedule_poll(id, net);
         }
         Ok(())
+    }
+
+    /// Whether a poll of the session would find nothing, which saves building a [`View`].
+    pub(super) fn is_waiting(&self, id: usize, net: &Net) -> bool {
+        let State::Open(_, Connection { end, until_us, .. }) = &self.all[id] else { return false };
+        net.ends[*end].inbox.is_empty() && !net.is_dead(*end) && net.now_us <= *until_us
+    }
+
+    pub(super) fn schedule_poll(&self, id: usize, net: &mut Net) {
+        let interval_us = 1000 + self.case.config.slowest_ms() * 500;
+        net.schedule(net.now_us + interval_us, Event::Session(id));
     }
 
     fn begin(&mut self, session: Session, net: &mut Net, trace: &mut Trace, view: &View) -> State {

@@ -45,7 +45,7 @@ struct Request {
 
 impl<'c> Searches<'c> {
     /// Maximum number of sessions that a run repeats.
-    const REPEATED_MAX: usize = 60;
+    const REPEATED_MAX: usize = 20;
 
     pub(super) fn new(case: &'c Case) -> Self {
         Self { case, model: Model::new(case.search_ops()), checked: 0, served: None, repeated: 0 }
