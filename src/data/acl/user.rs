@@ -337,15 +337,10 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
 }
 
 impl Rights for User {
-    fn allows_key(
-        &self,
-        db: StrongDb,
-        (called, args): (&Spec, Args<'_>),
-        key: &[u8],
-        access: Access,
-    ) -> bool {
-        self.all_selectors()
-            .any(|one| one.check(called, args, db.number(), &[(key, access)]).is_ok())
+    fn allows_key(&self, db: StrongDb, request: Args<'_>, key: &[u8]) -> bool {
+        let Ok(called) = Spec::of(request) else { return false };
+        let keys = [(key, if called.may_write { Access::Delete } else { Access::Read })];
+        self.all_selectors().any(|one| one.check(called, request, db.number(), &keys).is_ok())
     }
 
     fn fingerprint(&self) -> u64 {

@@ -455,7 +455,7 @@ impl Engine {
         let (stop, wait) = loop {
             turn.set_client(job.client());
             let (requests, first) = job.requests(&self.sessions)?;
-            let common = turn.options(mode);
+            let (common, version) = (turn.options(mode), turn.tables.version());
             let options = Options {
                 audience: Some(&self.subscriptions.audience),
                 info: turn.info,
@@ -473,7 +473,6 @@ impl Engine {
                 index_slice: path.index_slice(&self.log.limits),
                 ..common
             };
-            let version = turn.tables.version();
             let attribution = path.attribute(requests, &mut self.log.entry);
             let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
             let goes_on = |tx: &mut Tx<'_>, replies: &Replies, at| {

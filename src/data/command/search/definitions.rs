@@ -6,7 +6,7 @@ use crate::{
         error::CommandError::{self, Fixed},
         parse::{Checked, checked_key, word},
         run::words::Done,
-        spec::{Access, Spec},
+        spec::Spec,
     },
     tx::Tx,
 };
@@ -63,11 +63,7 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let Some(definition) = find(tx, word(args, 1)) else {
         return already_done(args, UNKNOWN, reply);
     };
-    let keys = if deletes {
-        documents_to_delete(tx, definition.name(), (called, args))?
-    } else {
-        Vec::new()
-    };
+    let keys = if deletes { documents_to_delete(tx, definition.name(), args)? } else { Vec::new() };
     tx.drop_index(definition.name(), &keys);
     reply.ok();
     Ok(())
@@ -76,7 +72,7 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 fn documents_to_delete(
     tx: &mut Tx<'_>,
     name: &[u8],
-    request: (&Spec, Args<'_>),
+    request: Args<'_>,
 ) -> Checked<'static, Vec<Vec<u8>>> {
     let (wall_ms, slots, mut keys) = (tx.wall_ms, tx.shown_slots(), Vec::new());
     tx.update_index(name, |index, tables| {
@@ -86,7 +82,7 @@ fn documents_to_delete(
         keys.extend(index.contents.keys().filter(is_shown).map(<[u8]>::to_vec));
     });
     if let Some(rights) = tx.rights()
-        && !keys.iter().all(|key| rights.allows_key(tx.db, request, key, Access::Delete))
+        && !keys.iter().all(|key| rights.allows_key(tx.db, request, key))
     {
         return Err(Fixed(DENIED));
     }

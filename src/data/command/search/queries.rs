@@ -6,7 +6,7 @@ use crate::{
         error::CommandError::{self, Fixed},
         parse::word,
         run::words::Done,
-        spec::{Access, Spec},
+        spec::Spec,
         time_limit::OVERDUE,
     },
     tx::{Rights, Tx},
@@ -33,7 +33,7 @@ struct View<'a> {
     slots: Option<SlotSet>,
     /// `None` if the user may read all keys.
     rights: Option<&'a dyn Rights>,
-    request: (&'a Spec, Args<'a>),
+    request: Args<'a>,
     deadline: Deadline,
     size_max: usize,
 }
@@ -49,9 +49,9 @@ impl Keyspace for View<'_> {
 
     fn is_visible(&self, key: &[u8]) -> bool {
         self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key, self.tables.slots()).0))
-            && self.rights.is_none_or(|rights| {
-                rights.allows_key(StrongDb::FIRST, self.request, key, Access::Read)
-            })
+            && self
+                .rights
+                .is_none_or(|rights| rights.allows_key(StrongDb::FIRST, self.request, key))
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {
@@ -116,7 +116,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
         wall_ms,
         slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
         rights: tx.rights().filter(|rights| !rights.reads_all_in(StrongDb::FIRST, args)),
-        request: (called, args),
+        request: args,
         deadline,
         size_max: tx.limits.reply_size_max,
     };

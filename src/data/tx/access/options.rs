@@ -1,7 +1,6 @@
 //! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
 
 use crate::{
-    command::spec::{Access, Spec},
     command::usage::KeyUsage,
     messages::{Audience, Events},
     store::strong::{StrongDb, Tables},
@@ -134,14 +133,8 @@ pub enum Mode {
 
 /// The permissions of a request's user, for the checks that depend on more than the request's arguments.
 pub trait Rights {
-    /// Whether a request may access a key that it does not name.
-    fn allows_key(
-        &self,
-        db: StrongDb,
-        request: (&Spec, Args<'_>),
-        key: &[u8],
-        access: Access,
-    ) -> bool;
+    /// Whether a request may read a key that it does not name or, if the request writes, delete it.
+    fn allows_key(&self, db: StrongDb, request: Args<'_>, key: &[u8]) -> bool;
     /// Returns a hash of the user's name and permissions.
     fn fingerprint(&self) -> u64;
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
