@@ -366,8 +366,8 @@ fn a_damaged_stream_stops_the_tool_and_leaves_the_target_consistent() {
         (then(&format!("{incr}*1 $5 MULTI {incr}*2 $4 IN")), "gave up", Some("2")),
         (then(&format!("{incr}*2 $3 INCR $1 a ")), "is damaged", Some("2")),
         (
-            then(&format!("{incr}*2 $8 JSON.DEL $1 a {incr}")),
-            "can't apply JSON.DEL \"a\"",
+            then(&format!("{incr}*2 $8 TOPK.ADD $1 a {incr}")),
+            "can't apply TOPK.ADD \"a\"",
             Some("2"),
         ),
         (then(&format!("{incr}*3 $5 RPUSH $1 a $1 x ")), "RPUSH", Some("1")),

@@ -64,10 +64,10 @@ fn rules_without_a_text_are_refused() {
 
 #[test]
 fn commands_of_redis_may_be_named_and_misspelled_ones_not() {
-    let named = user("~* +@all -replicaof -CLIENT|PAUSE +xinfo|stream -json.set -@search -get")
+    let named = user("~* +@all -replicaof -CLIENT|PAUSE +xinfo|stream -topk.add -@cuckoo -get")
         .expect("valid");
     let rules =
-        "off ~* resetchannels +@all -replicaof -client|pause +xinfo|stream -json.set -@search -get";
+        "off ~* resetchannels +@all -replicaof -client|pause +xinfo|stream -topk.add -@cuckoo -get";
     assert_eq!(String::from_utf8_lossy(&named.rules()), rules);
     assert!(may(&named, "CLIENT LIST") && !may(&named, "GET a"));
     for misspelled in ["-flushal", "-replicaoff", "-client|paus", "-json.", "-@jsonn", "-"] {

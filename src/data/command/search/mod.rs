@@ -13,10 +13,10 @@ use super::spec::{Spec, rows};
 
 pub(super) const ROWS: &[Spec] = rows! { Search
     "ft.create" -5 [] "write denyoom" "search"
-        "FT.CREATE index [options] SCHEMA field type [...]" "Create an index of hashes or JSON documents"
+        "FT.CREATE index [options] SCHEMA fields" "Create an index of hashes or JSON documents"
         definitions::create;
     "ft.alter" -6 [] "write denyoom" "search"
-        "FT.ALTER index SCHEMA ADD field type [...]" "Add fields to an index"
+        "FT.ALTER index SCHEMA ADD fields" "Add fields to an index"
         definitions::alter;
     "ft.dropindex" -2 [] "write" "search dangerous"
         "FT.DROPINDEX index [DD]" "Drop an index, and with DD its documents"
@@ -40,7 +40,7 @@ pub(super) const ROWS: &[Spec] = rows! { Search
         "FT.AGGREGATE index query [steps]" "Group, transform and sort the matches of a query"
         queries::query;
     "ft.cursor" -4 [] "readonly noscript" "search"
-        "FT.CURSOR READ|DEL index cursor [COUNT count]" "Continue or close an aggregation at the node that began it"
+        "FT.CURSOR READ|DEL index cursor [COUNT n]" "Continue or close an aggregation at the node that began it"
         queries::cursor;
     "ft.tagvals" 3 [] "readonly" "search"
         "FT.TAGVALS index field" "Return the distinct values of a TAG field"

@@ -66,7 +66,7 @@ fn a_batch_that_fails_changes_nothing() {
     let (before, good) = (contents(&host.tables), payload(&["SET k new", "FLUSHALL", "SET k v"]));
     for (bad, error) in [
         (payload(&["LPUSH k a"]), "command 4 of the batch (LPUSH) failed: WRONGTYPE"),
-        (payload(&["json.set k"]), "command 4 of the batch (JSON.SET) failed: ERR unknown"),
+        (payload(&["topk.add k"]), "command 4 of the batch (TOPK.ADD) failed: ERR unknown"),
         (payload(&["FUNCTION DELETE none"]), "(FUNCTION) failed: ERR Library not found"),
         (payload(&["EVAL error('no') 0"]), "(EVAL) failed: ERR"),
         (payload(&["FOLLOW STOP"]), "can't be part of a batch"),

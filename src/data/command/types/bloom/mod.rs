@@ -25,11 +25,11 @@ const ROWS: &[Spec] = rows! { Bloom
         "BF.MADD key item [item ...]" "Add items, and return for each whether it is new"
         commands::madd;
     "bf.insert" -4 [1 0 1 Update] "write denyoom" "bloom"
-        "BF.INSERT key [options] ITEMS item [item ...]"
+        "BF.INSERT key [options] ITEMS item [...]"
         "Add items; options: CAPACITY, ERROR, EXPANSION, NOCREATE, NONSCALING"
         commands::insert;
     "bf.reserve" -4 [1 0 1 Insert] "write denyoom" "bloom"
-        "BF.RESERVE key error-rate capacity [options]"
+        "BF.RESERVE key error capacity [options]"
         "Create an empty Bloom filter; options: EXPANSION, NONSCALING"
         commands::reserve;
     "bf.exists" 3 [1 0 1 Read] "readonly fast" "bloom"

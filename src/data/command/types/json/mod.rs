@@ -22,7 +22,7 @@ const ROWS: &[Spec] = rows! { Json
         "JSON.SET key path json [NX|XX]" "Set a JSON document, or values in it"
         setting::set;
     "json.mset" -4 [1 -1 3 Update] "write denyoom" "json"
-        "JSON.MSET key path json [key path json ...]" "Set values in several documents atomically"
+        "JSON.MSET key path json [...]" "Set values in several documents atomically"
         setting::mset;
     "json.merge" -4 [1 0 1 Update] "write denyoom" "json"
         "JSON.MERGE key path json" "Merge into values; null in an object deletes a member"
@@ -76,7 +76,7 @@ const ROWS: &[Spec] = rows! { Json
         "JSON.ARRINDEX key path json [start [stop]]" "Return the first index of a value in arrays, or -1"
         inspecting::arrindex;
     "json.arrinsert" -5 [1 0 1 Update] "write denyoom" "json"
-        "JSON.ARRINSERT key path index json [json ...]" "Insert into arrays and return their lengths"
+        "JSON.ARRINSERT key path index json [...]" "Insert into arrays and return their lengths"
         updating::arrinsert;
     "json.arrlen" -2 [1 0 1 Read] "readonly" "json"
         "JSON.ARRLEN key [path]" "Return the lengths of arrays"
