@@ -19,7 +19,8 @@ fn scrape(nodes: &Nodes, node: usize) -> BTreeMap<String, String> {
     for line in lines {
         let (name, value) = line.split_once(':').expect("a name and a value");
         let earlier = fields.insert(name.to_owned(), value.trim_end().to_owned());
-        assert_eq!(earlier, None, "{name} stands there twice");
+        // As in Redis, each module has a line of the same name.
+        assert!(earlier.is_none() || name == "module", "{name} stands there twice");
     }
     fields
 }
