@@ -63,9 +63,10 @@
 //! | crate | has | knows nothing of |
 //! |---|---|---|
 //! | [`base`] | time, randomness, slots, records, members, limits, buffers, RESP and text | everything below |
+//! | `json` | JSON documents: their encoding, text, paths and changes | all other crates |
+//! | `search` | search indexes, queries, aggregations and cursors | tables, logs, users |
 //! | `store` | tables, changes, their undo, and snapshots | commands, the layouts of types |
 //! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
-//! | `json` | JSON documents: their encoding, text, paths and changes | all other crates |
 //! | [`data`] | data types, commands, users, Lua: Redis as a pure library | nodes, logs |
 //! | `raft` | consensus: elections, replication, reads, leases, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, kept history, backups | commands, peers |

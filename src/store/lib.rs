@@ -1,4 +1,5 @@
-//! The records of this replica, with a digest of each slot.
+//! The tables in memory. [`strong`] has those of the strong databases, and [`sequence`] the elements of collections.
+//! The rest of [`Store`] has the records of databases 1 and 2, with a digest of each slot.
 //!
 //! Each slot has a hash table that maps a key to its newest record, tombstones included. The store forgets a key only
 //! through [`Store::flush`] and [`Store::remove`]; [`Store::find_dead`] finds the records that may be removed. Because

@@ -8,7 +8,7 @@ use crate::{
     query::tree::Proximity,
 };
 
-/// It keeps its memory from one document to the next.
+/// Buffers for the positions of words, which are reused from one document to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     tokens: Vec<Token>,

@@ -21,7 +21,7 @@ pub(crate) enum Scorer {
     Bm25Tanh,
     DisMax,
     DocScore,
-    /// It compares with PAYLOAD, which is refused. Without that option it gives 0, as in Redis.
+    /// This scorer needs the option PAYLOAD, which is refused. So every score is 0, as in Redis without that option.
     Hamming,
     #[default]
     TfIdf,
