@@ -50,7 +50,8 @@ pub(crate) fn fetch(server: &mut Remote) -> Result<SearchIndexes, Failure> {
     }
     if !indexes.definitions.is_empty() {
         indexes.warnings.push(format!(
-            "{} does not show whether its search indexes have aliases; add any with FT.ALIASADD",
+            "{} does not show whether its search indexes have aliases; add any with FT.ALIASADD. \
+             PHONETIC, TEMPORARY and synonyms are not seen either, and quorate lacks them",
             server.address
         ));
     }

@@ -29,6 +29,8 @@ pub struct Client {
     pub random: u64,
     /// The maximum bytes of a result.
     pub size_max: usize,
+    /// Whether the client is connected to another node. It can't read a cursor here, so it gets all rows at once.
+    pub is_remote: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -52,11 +54,6 @@ struct Cursor {
 impl Cursors {
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
-    }
-
-    /// Whether the cursor of a whole FT.CURSOR request is here.
-    pub fn has(&self, args: Args<'_>) -> bool {
-        id_in(args).is_some_and(|id| self.open.contains_key(&id))
     }
 
     /// Runs a whole FT.CURSOR READ or FT.CURSOR DEL request. After an error nothing is written.
@@ -107,11 +104,14 @@ impl Cursors {
     pub(crate) fn open(
         &mut self,
         table: Table,
-        options: CursorOptions,
+        mut options: CursorOptions,
         client: Client,
         reply: &mut ReplyWriter<'_>,
     ) -> Result<()> {
         self.expire(client.now_ms);
+        if client.is_remote {
+            options.count = usize::MAX;
+        }
         let size = size_of_rows(&table.rows);
         if table.rows.len() > options.count {
             let held: usize = self.open.values().map(|cursor| cursor.size).sum();

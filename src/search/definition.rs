@@ -76,6 +76,11 @@ impl Definition {
         self.is_on_json
     }
 
+    #[must_use]
+    pub fn prefixes(&self) -> &[Vec<u8>] {
+        &self.prefixes
+    }
+
     /// Whether the key has one of the prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))

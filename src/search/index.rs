@@ -197,3 +197,20 @@ impl Index {
         Ok(values)
     }
 }
+
+/// The memory of a dropped index, to be freed in steps.
+#[derive(Clone, Debug)]
+pub struct DroppedIndex(Index);
+
+impl DroppedIndex {
+    #[must_use]
+    pub const fn new(index: Index) -> Self {
+        Self(index)
+    }
+
+    /// Frees the memory of some hundred documents. Returns false once the rest is quick to drop.
+    pub fn free_some(&mut self) -> bool {
+        let Index { contents, failures, due_ms, .. } = &mut self.0;
+        [contents.free_some(), failures.free_some(), due_ms.free_some()].contains(&true)
+    }
+}

@@ -47,6 +47,6 @@ pub use cursors::{Client, Cursors};
 pub use definition::Definition;
 pub use document::{Document, HashFields, Keyspace};
 pub use error::{Error, MISSING_OPTIONS};
-pub use index::Index;
+pub use index::{DroppedIndex, Index};
 pub use merge::answer;
 pub use part::Part;

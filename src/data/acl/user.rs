@@ -339,8 +339,15 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
 impl Rights for User {
     fn allows_key(&self, db: StrongDb, request: Args<'_>, key: &[u8]) -> bool {
         let Ok(called) = Spec::of(request) else { return false };
-        let keys = [(key, if called.may_write { Access::Delete } else { Access::Read })];
+        let keys = [(key, Access::Read)];
         self.all_selectors().any(|one| one.check(called, request, db.number(), &keys).is_ok())
+    }
+
+    fn deletes_all_with(&self, db: StrongDb, request: Args<'_>, prefix: &[u8]) -> bool {
+        let Ok(called) = Spec::of(request) else { return false };
+        self.all_selectors().any(|one| {
+            one.may_write_all_with(prefix) && one.check(called, request, db.number(), &[]).is_ok()
+        })
     }
 
     fn fingerprint(&self) -> u64 {

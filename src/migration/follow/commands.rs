@@ -38,6 +38,8 @@ const NO_PRODUCERS: &str =
     "the entries of XADD with IDMP or IDMPAUTO are copied, but quorate lacks these options";
 const NO_POLYGONS: &str = "quorate lacks GEOSEARCHSTORE with BYPOLYGON; to leave out its results instead, add \
                            --skip-unsupported";
+const DIFFERENT_PATHS: &str = "the source changes JSON through a path with a filter, a union or `..`, for which Redis \
+    can have other results; check the copy with quorate compare";
 /// RENAME of a key that may have been left out. The key that it replaces must go in either case.
 const RENAME_IF_COPIED: &[u8] =
     b"if redis.call('EXISTS', KEYS[1]) == 0 then return redis.call('DEL', KEYS[2]) end \
@@ -223,6 +225,9 @@ impl<'a> Translator<'a> {
         raw: &[u8],
     ) -> Result<(), Halt> {
         let (skips, key) = (self.selection.skips_unsupported, args.get(1).unwrap_or_default());
+        if spec.name.starts_with("json.") && has_complex_path(spec, args) {
+            self.report.warn_once(DIFFERENT_PATHS);
+        }
         let mut words = Vec::new();
         match spec.name {
             // Redis also sends a BF.ADD that a full filter has refused. With BF.MADD that does not fail the batch.
@@ -403,6 +408,14 @@ impl<'a> Translator<'a> {
 /// Whether this PING is the one that a quorate source sends before the changes of a slot move.
 fn announces_slot_move(ping: Args<'_>) -> bool {
     ping.get(1) == Some(b"slots-moved") && !planted(Mutant::FollowsMovedKeys)
+}
+
+/// Whether a path of a JSON command may have a filter or overlapping matches.
+fn has_complex_path(spec: &Spec, args: Args<'_>) -> bool {
+    let step = if spec.name == "json.mset" { 3 } else { args.len() };
+    args.iter().skip(2).step_by(step).any(|path| {
+        path.contains(&b'?') || path.contains(&b',') || path.windows(2).any(|pair| pair == b"..")
+    })
 }
 
 fn has_unsupported_type(payload: &[u8]) -> bool {

@@ -173,6 +173,21 @@ impl Contents {
             Doc { forward, score: extract.score, length: draft.length, frequency_max };
     }
 
+    /// Frees a page of each container that has many allocations, and returns whether any page is left.
+    pub(crate) fn free_some(&mut self) -> bool {
+        let mut has_more = self.docs.free_some();
+        has_more |= self.text.terms.dictionary.free_some();
+        for field in &mut self.fields {
+            has_more |= field.sortable.free_some();
+            has_more |= match &mut field.structure {
+                Structure::Numbers(_) | Structure::Text => false,
+                Structure::Tags(tags) => tags.dictionary.free_some(),
+                Structure::Vectors(vectors) => vectors.free_some(),
+            };
+        }
+        has_more
+    }
+
     pub(crate) fn remove(&mut self, key: &[u8]) {
         let Some(doc) = self.docs.find(key) else { return };
         let Doc { forward, length, .. } = self.docs.remove(doc);

@@ -144,6 +144,12 @@ impl Vectors {
         }
     }
 
+    /// Frees the last page, and returns whether any is left. The vectors are unusable afterwards.
+    pub(crate) fn free_some(&mut self) -> bool {
+        self.pages.pop();
+        !self.pages.is_empty()
+    }
+
     fn stored(&self, position: u64) -> Stored<'_> {
         let (page, at) = self.locate(position);
         let (page, lower_size) = (&self.pages[page], self.space.size() - self.upper_size);

@@ -110,6 +110,11 @@ impl<V: Default> Dictionary<V> {
         entry.value
     }
 
+    /// Frees some entries, and returns whether any are left. The dictionary is unusable afterwards.
+    pub(crate) fn free_some(&mut self) -> bool {
+        self.entries.free_some()
+    }
+
     fn hash(&self, name: &[u8]) -> u32 {
         xxh3_64_with_seed(name, self.seed) as u32
     }

@@ -35,6 +35,12 @@ impl<T: Default> Paged<T> {
         &mut page[at]
     }
 
+    /// Frees the last page, and returns whether any is left.
+    pub(crate) fn free_some(&mut self) -> bool {
+        self.pages.pop();
+        !self.pages.is_empty()
+    }
+
     /// Replaces an element by the default value, without allocating.
     pub(crate) fn take(&mut self, at: u32) -> T {
         if self.get(at).is_some() { std::mem::take(self.at_mut(at)) } else { T::default() }

@@ -31,7 +31,7 @@ impl Server {
             index: Index::new(Definition::parse(workspace(create).pushed())?, 1),
             documents: BTreeMap::new(),
             cursors: Cursors::default(),
-            client: Client { owner: 1, now_ms: 0, random: 6, size_max: 16 << 20 },
+            client: Client { owner: 1, now_ms: 0, random: 6, size_max: 16 << 20, is_remote: false },
             style: Style::Resp,
             shards: 1,
             visible: b"",

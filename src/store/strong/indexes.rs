@@ -4,17 +4,21 @@
 //! which knows the layouts of documents, then indexes it again (`docs/internals/search.md`).
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
 use super::libraries::{Libraries, Library};
 use crate::cursor::PageCursor;
-use search::{Definition, Index};
+use search::{Definition, DroppedIndex, Index};
+
+/// Beyond this many dropped indexes the oldest is freed at once, so that no client can outpace the freeing.
+const DROPPED_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
 pub struct Indexes {
     by_name: BTreeMap<Box<[u8]>, LocalIndex>,
+    dropped: VecDeque<DroppedIndex>,
     /// Whether the definitions may have changed since [`Indexes::follow`].
     is_outdated: bool,
     has_work: bool,
@@ -56,7 +60,7 @@ impl Indexes {
         self.by_name.values_mut()
     }
 
-    /// Whether an index may be behind its definition or the keys.
+    /// Whether an index may be behind its definition or the keys, or has yet to be freed.
     #[inline]
     #[must_use]
     pub const fn has_work(&self) -> bool {
@@ -91,7 +95,8 @@ impl Indexes {
     /// Drops all contents, because a flush, a swap or a snapshot has replaced the keys.
     pub(super) fn on_keys_replaced(&mut self) {
         if !self.is_empty() {
-            *self = Self::default();
+            std::mem::take(&mut self.by_name).into_values().for_each(|old| self.discard(old));
+            self.memory = 0;
             self.on_definitions_changed();
         }
     }
@@ -106,19 +111,39 @@ impl Indexes {
             let name = Library::index_name(&library.name).unwrap_or_default();
             let index = match earlier.remove(name) {
                 Some(old) if Arc::ptr_eq(&old.library, library) => old,
-                old => {
+                mut old => {
                     let definition = library.index().expect("it was checked with its change");
+                    if let Some(altered) =
+                        old.take_if(|old| !old.contents.definition().has_same_schema(&definition))
+                    {
+                        self.discard(altered);
+                    }
                     LocalIndex::new(Arc::clone(library), definition, old, seed)
                 }
             };
             self.by_name.insert(name.into(), index);
         }
+        earlier.into_values().for_each(|old| self.discard(old));
+    }
+
+    fn discard(&mut self, index: LocalIndex) {
+        if self.dropped.len() == DROPPED_MAX {
+            self.dropped.pop_front();
+        }
+        self.dropped.push_back(DroppedIndex::new(index.contents));
+    }
+
+    /// Frees some memory of the dropped indexes, and returns whether any is left.
+    pub fn free_some(&mut self) -> bool {
+        self.dropped.retain_mut(DroppedIndex::free_some);
+        !self.dropped.is_empty()
     }
 
     pub(super) fn on_updated(&mut self) {
         let all = || self.by_name.values();
         self.memory = all().map(|index| index.contents.memory()).sum();
-        self.has_work = all().any(|index| index.scan.is_some() || !index.changed.is_empty());
+        self.has_work = !self.dropped.is_empty()
+            || all().any(|index| index.scan.is_some() || !index.changed.is_empty());
     }
 }
 
@@ -126,10 +151,8 @@ impl LocalIndex {
     fn new(library: Arc<Library>, definition: Definition, old: Option<Self>, seed: u64) -> Self {
         let aliases = definition.aliases.clone();
         match old {
-            Some(old) if old.contents.definition().has_same_schema(&definition) => {
-                Self { library, aliases, ..old }
-            }
-            _ => Self {
+            Some(old) => Self { library, aliases, ..old },
+            None => Self {
                 library,
                 aliases,
                 contents: Index::new(definition, seed),

@@ -20,7 +20,10 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::{Subscribe, may_block, search, spec::Scope},
+    command::{
+        Subscribe, may_block, search,
+        spec::{Scope, Spec},
+    },
     store::strong::Tables,
     tx::{Excerpt, Extent, Listing, Replies, Requests},
 };
@@ -303,9 +306,14 @@ impl Batch {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
     }
 
-    /// Whether the next request needs a search index that this node is still building.
+    /// Whether a request, or a command of a transaction, needs a search index that this node is still building.
     pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
-        search::must_wait(tables, self.requests.called(self.first), self.requests.args(self.first))
+        let waits =
+            |args| Spec::of(args).is_ok_and(|called| search::must_wait(tables, called, args));
+        (self.first..self.requests.len()).any(|at| {
+            search::must_wait(tables, self.requests.called(at), self.requests.args(at))
+                || self.requests.commands(at).any(waits)
+        })
     }
 
     /// Whether some requests may write, but probably none does.

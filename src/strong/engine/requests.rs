@@ -330,7 +330,7 @@ impl Engine {
     fn begin_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
         let Some(session) = self.sessions.get_mut(client) else { return };
         let Some(class) = session.begin_attempt(turn.now.mono) else { return };
-        if class == Class::Search && session.batches[0].awaits_index(turn.tables) {
+        if turn.tables.indexes().has_work() && session.batches[0].awaits_index(turn.tables) {
             session.progress_at = turn.now.mono;
             return;
         }
@@ -470,7 +470,8 @@ impl Engine {
                 propagates: self.log.propagates(),
                 shares_values: matches!(path, ReplyPath::Client(_)),
                 whole_size_max: path.whole_size_max(&self.log.limits),
-                index_slice: path.index_slice(&self.log.limits),
+                index_slice: self.log.limits.index_slice(),
+                is_forwarded: matches!(path, ReplyPath::Follower { .. }),
                 ..common
             };
             let attribution = path.attribute(requests, &mut self.log.entry);

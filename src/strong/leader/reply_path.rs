@@ -154,11 +154,6 @@ impl ReplyPath {
         true
     }
 
-    /// Returns how much of a search index a request may build. A follower's request can't be put off, so it builds all.
-    pub(crate) const fn index_slice(&self, limits: &Limits) -> usize {
-        if matches!(self, Self::Follower { .. }) { usize::MAX } else { limits.index_slice() }
-    }
-
     /// Logs that the changes since the last reply are those of unblocked commands. A follower would otherwise attribute
     /// them to the next request, and NOLOOP would hide them.
     pub(crate) fn log_unblocked(&self, entry: &mut Vec<u8>) {

@@ -22,7 +22,7 @@ const TOO_MANY: &str = "ERR there can be at most 10000 indexes";
 const TOO_LARGE: &str = "ERR the definition is too large: one can have 16 MiB, and all of them 64 MiB \
     together with the function libraries";
 const UNKNOWN: &str = "Unknown index name";
-const DENIED: &str = "NOPERM No permissions to delete all documents of the index";
+const DENIED: &str = "NOPERM No permissions to delete all keys with the prefixes of the index";
 
 /// Whether a request drops an index together with its documents.
 #[must_use]
@@ -63,7 +63,7 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let Some(definition) = find(tx, word(args, 1)) else {
         return already_done(args, UNKNOWN, reply);
     };
-    let keys = if deletes { documents_to_delete(tx, definition.name(), args)? } else { Vec::new() };
+    let keys = if deletes { documents_to_delete(tx, &definition, args)? } else { Vec::new() };
     tx.drop_index(definition.name(), &keys);
     reply.ok();
     Ok(())
@@ -71,21 +71,25 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 
 fn documents_to_delete(
     tx: &mut Tx<'_>,
-    name: &[u8],
+    definition: &Definition,
     request: Args<'_>,
 ) -> Checked<'static, Vec<Vec<u8>>> {
+    // The verdict does not depend on the documents, so no shard deletes what another refuses.
+    if let Some(rights) = tx.rights()
+        && !definition
+            .prefixes()
+            .iter()
+            .all(|prefix| rights.deletes_all_with(tx.db, request, prefix))
+    {
+        return Err(Fixed(DENIED));
+    }
     let (wall_ms, slots, mut keys) = (tx.wall_ms, tx.shown_slots(), Vec::new());
-    tx.update_index(name, |index, tables| {
+    tx.update_index(definition.name(), |index, tables| {
         indexing::prepare(index, tables, wall_ms, usize::MAX);
         let is_shown =
             |key: &&[u8]| slots.as_ref().is_none_or(|slots| slots.contains(tables.key(key).slot.0));
         keys.extend(index.contents.keys().filter(is_shown).map(<[u8]>::to_vec));
     });
-    if let Some(rights) = tx.rights()
-        && !keys.iter().all(|key| rights.allows_key(tx.db, request, key))
-    {
-        return Err(Fixed(DENIED));
-    }
     Ok(keys)
 }
 

@@ -16,7 +16,7 @@ const KEY_COST: usize = 8;
 const DOCUMENT_COST: usize = 128;
 
 /// Indexes all changed keys, so that the indexes keep up with any rate of writes, and about `slice` bytes of the
-/// documents that new indexes have yet to scan. Returns whether an index was being built.
+/// documents that new indexes have yet to scan. Returns whether the next turn should follow at once.
 #[inline]
 pub fn run_turn(tables: &mut Tables, wall_ms: u64, slice: usize) -> bool {
     if !tables.cursors.is_empty() {
@@ -26,14 +26,15 @@ pub fn run_turn(tables: &mut Tables, wall_ms: u64, slice: usize) -> bool {
 }
 
 fn update_all(tables: &mut Tables, wall_ms: u64, mut budget: usize) -> bool {
-    let mut was_building = false;
+    let mut wants_turn = false;
     tables.update_indexes(|tables, indexes| {
+        wants_turn = indexes.free_some();
         for index in indexes.iter_mut() {
-            was_building |= index.scan.is_some();
+            wants_turn |= index.scan.is_some();
             update(index, tables, wall_ms, &mut budget);
         }
     });
-    was_building
+    wants_turn
 }
 
 /// Makes an index show the keys as they are at `wall_ms`, unless its scan needs more than `budget`.

@@ -72,7 +72,7 @@ impl Keyspace for View<'_> {
 /// Whether a request needs an index that this node is still building.
 #[must_use]
 pub fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
-    called.reads_index()
+    (called.reads_index() || super::definitions::deletes_documents(called, args))
         && called.name != "ft.info"
         && !planted(Mutant::SearchesPartialIndex)
         && tables.indexes().get(word(args, 1)).is_some_and(|index| index.scan.is_some())
@@ -84,19 +84,24 @@ pub fn client(rights: Option<&dyn Rights>, wall_ms: u64, size_max: usize, rng: &
         owner: rights.map_or(0, Rights::fingerprint),
         now_ms: wall_ms,
         random: rng.bits(),
+        is_remote: false,
         size_max,
     }
 }
 
 fn client_of(tx: &mut Tx<'_>) -> Client {
     let rng = &mut Rng::new(tx.rng.bits());
-    client(tx.rights(), tx.wall_ms, tx.limits.reply_size_max, rng)
+    Client {
+        is_remote: tx.is_forwarded,
+        ..client(tx.rights(), tx.wall_ms, tx.limits.reply_size_max, rng)
+    }
 }
 
 /// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS and FT.INFO. A shard that is asked for some slots replies with its encoded part.
 pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let (called, name, deadline) = (Spec::of(args)?, word(args, 1), tx.deadline());
-    let (wall_ms, budget) = (tx.wall_ms, tx.index_slice);
+    // A follower's request can't be put off, so it builds the whole index.
+    let (wall_ms, budget) = (tx.wall_ms, if tx.is_forwarded { usize::MAX } else { tx.index_slice });
     tx.update_index(name, |index, tables| indexing::prepare(index, tables, wall_ms, budget));
     let tables = tx.peek_tables();
     let Some(index) = tables.indexes().get(name).filter(|_| tx.db == StrongDb::FIRST) else {

@@ -54,6 +54,8 @@ pub struct Options<'a> {
     pub whole_size_max: usize,
     /// The bytes of documents that a search may scan for an index that is being built, before it stops and waits.
     pub index_slice: usize,
+    /// Whether a follower has forwarded the requests of its client.
+    pub is_forwarded: bool,
     /// Whether each edit of a collection is logged with its commands for Redis replicas (`propagation`).
     pub propagates: bool,
 }
@@ -83,6 +85,7 @@ impl Options<'_> {
             shares_values: false,
             whole_size_max: usize::MAX,
             index_slice: usize::MAX,
+            is_forwarded: false,
             propagates: false,
         }
     }
@@ -133,8 +136,10 @@ pub enum Mode {
 
 /// The permissions of a request's user, for the checks that depend on more than the request's arguments.
 pub trait Rights {
-    /// Whether a request may read a key that it does not name or, if the request writes, delete it.
+    /// Whether a request may read a key that it does not name.
     fn allows_key(&self, db: StrongDb, request: Args<'_>, key: &[u8]) -> bool;
+    /// Whether this request may delete every possible key that begins with `prefix`.
+    fn deletes_all_with(&self, db: StrongDb, request: Args<'_>, prefix: &[u8]) -> bool;
     /// Returns a hash of the user's name and permissions.
     fn fingerprint(&self) -> u64;
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
