@@ -3,16 +3,16 @@
 //!
 //! This crate knows nothing of connections, commands or Raft, and does no I/O. The node tells it which peers it is
 //! connected to ([`Replica::set_connectivity`]), passes it frames and durable batches, and sends the frames that it
-//! returns ([`Replica::poll_output`]).
+//! returns ([`Replica::poll_output`]). The node also lends it the [`log::GroupCommit`], to which changes are appended.
 //!
 //! | type | owns |
 //! |---|---|
-//! | [`Replica`] | this node's records, their log, the versions that it assigns, and a [`Stream`] for each peer |
+//! | [`Replica`] | this node's records, the versions that it assigns, and a [`Stream`] for each peer |
 //! | [`Quorum`] | the operations of database 1 that wait for a majority |
 //! | [`GarbageCollector`] | the removal of tombstones, and the agreement with the peers that it needs |
 //! | [`Clock`] | whether this node's wall clock agrees with those of its peers |
 //!
-//! A write goes into the replica, the next batch of its log, and the stream to each peer. A *repair pass* compares two
+//! A write goes into the replica, the next batch of the log, and the stream to each peer. A *repair pass* compares two
 //! replicas by digests, and copies what a stream has not delivered. `docs/internals/leaderless.md` is the
 //! specification.
 
@@ -21,7 +21,7 @@ pub use crate::{
     error::{PeerError, Refused},
     gc::GarbageCollector,
     quorum::{IN_DOUBT, Outcome, Quorum, Requester, TOO_LATE},
-    replica::{Replica, group_commit::GroupCommit},
+    replica::Replica,
     stream::{Connectivity, OldTableMerged, Output, Route, Stream},
 };
 

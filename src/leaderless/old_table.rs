@@ -23,7 +23,7 @@ pub struct OldTable {
 
 /// Returns the number of records in the old table, including tombstones.
 pub(crate) const fn records(store: &Store) -> u64 {
-    store.live(Db::STRONG) + store.tombstones(Db::STRONG) - store.strong.keys_and_bytes().0
+    store.live(Db::STRONG) + store.tombstones(Db::STRONG)
 }
 
 impl OldTable {

@@ -13,6 +13,8 @@
 //!   checkpoint.tmp, identity.tmp     unfinished; removed by the next start
 //! ```
 //!
+//! [`GroupCommit`] collects the entries of all parts of a node into batches.
+//!
 //! A batch of entries is one frame. Frames are numbered in one sequence across segments and incarnations. Each has a
 //! *mark*: the highest frame known to be synced when it was written. A segment is begun only when the one before it is
 //! synced, so its name is a mark too, and only the last segment can have a torn end. The marks distinguish damage from
@@ -38,6 +40,7 @@ mod entry;
 mod fetch;
 pub mod frame;
 mod frame_reader;
+mod group_commit;
 pub mod header;
 mod identity;
 mod incarnations;
@@ -63,6 +66,7 @@ pub use disk::{Disk, DiskError, Stat};
 pub use entry::{ENTRY_HEAD_SIZE, Entry, EntryError};
 pub use fetch::{FETCH_SIZE_MAX, Fetch, Fetched};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};
+pub use group_commit::GroupCommit;
 pub use header::Owner;
 pub use identity::{
     Format, Home, Loss, RunInfo, recovered, renumbered, save_configuration, upgraded,

@@ -7,12 +7,14 @@ use crate::{
 use base::record::{Db, NodeId};
 use cluster::Cluster;
 use leaderless::{GarbageCollector, Replica};
+use log::GroupCommit;
 use strong::Engine;
 
 /// A read-only view of the components of a node that the checks inspect.
 #[derive(Clone, Copy, Debug)]
 pub struct Claims<'a> {
     pub(crate) replica: &'a Replica,
+    pub(crate) group_commit: &'a GroupCommit,
     pub(crate) peers: &'a Peers,
     pub(crate) gc: &'a GarbageCollector,
     pub(crate) membership: &'a Membership,
@@ -104,7 +106,7 @@ impl Claims<'_> {
     /// Whether the last change to a key is not durable yet.
     #[must_use]
     pub fn is_under_way(&self, db: Db, key: &[u8]) -> bool {
-        self.replica.group_commit.has_under_way(db, key)
+        self.group_commit.has_under_way(db, key)
     }
 
     /// Returns how far this node has applied a peer's stream: the peer's incarnation, the generation of the session,

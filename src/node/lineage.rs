@@ -4,7 +4,7 @@
 //! it in an archive, to tell a restored cluster from an unrelated one.
 
 use base::{members::ClusterIdentity, record::Db};
-use data::store::Store;
+use data::store::{Databases, Store};
 use log::Entry;
 
 /// The key of the record. Its value has identities in hexadecimal, separated by commas. While `restore --to` is
@@ -42,11 +42,11 @@ pub(crate) fn write_checkpoint(own: Option<ClusterIdentity>, store: &Store, out:
 pub(crate) fn problem(
     own: ClusterIdentity,
     archived: ClusterIdentity,
-    store: &Store,
+    Databases { store, strong }: Databases<'_>,
 ) -> Option<String> {
     let parents = store.get(Db::USERS, KEY).and_then(|record| decode(record.value?));
     let is_related =
-        parents.is_some_and(|all| !all.contains(&own)) || store.strong.shard_state().is_some();
+        parents.is_some_and(|all| !all.contains(&own)) || strong.shard_state().is_some();
     (archived.formed_ms() < own.formed_ms() && !is_related).then(|| {
         format!(
             "the archive has the data of an earlier cluster, {archived}, and this cluster was not restored from it. \

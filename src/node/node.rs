@@ -28,8 +28,9 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use cluster::Cluster;
-use data::store::Store;
+use data::store::{Databases, Store, strong::Tables};
 use leaderless::{GarbageCollector, Quorum, Replica};
+use log::GroupCommit;
 use net::{Links, Side, Target};
 use raft::Raft;
 use strong::Engine;
@@ -42,7 +43,11 @@ pub struct Node {
     pub(crate) clients: Clients,
     pub(crate) links: Links,
     pub(crate) peers: Peers,
+    /// The batches of the log, which all parts of the node append to.
+    pub(crate) group_commit: GroupCommit,
     pub(crate) replica: Replica,
+    /// The keys of the strong databases.
+    pub(crate) tables: Tables,
     pub(crate) strong: Engine,
     pub(crate) quorum: Quorum<ReplyTo>,
     pub(crate) cluster: Cluster,
@@ -87,8 +92,11 @@ impl Node {
             seed,
         } = config;
         let mut rng = Rng::new(seed);
-        let store = Store::new(slots, members.cluster_id(), rng.bits());
+        let table_seed = rng.bits();
+        let store = Store::new(slots, members.cluster_id(), table_seed);
         Self {
+            group_commit: GroupCommit::new(limits.batch_keys_bits),
+            tables: Tables::new(slots, table_seed),
             replica: Replica::new(store, &members, incarnation, limits, timing, now),
             peers: Peers::new(&members, now),
             strong: Engine::new(&members, limits, timing),
@@ -207,11 +215,12 @@ impl Node {
         self.clients.table.write_slices();
         self.resume_clients(now);
         self.run_timers(now);
-        self.gc.sweeper.look_for_expired(now, &mut self.replica);
+        self.gc.sweeper.look_for_expired(now, &mut self.replica, &mut self.group_commit);
         if self.can_sweep() {
-            self.gc.sweeper.sweep(now, &mut self.replica);
+            self.gc.sweeper.sweep(now, &mut self.replica, &mut self.group_commit);
         }
         self.replica.store.free_garbage();
+        self.tables.free_garbage();
         self.run_background(now);
         self.tick(now);
         self.resume_scripts(now);
@@ -222,7 +231,7 @@ impl Node {
     pub fn handle_shutdown(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.stopping.stops = false;
-        self.peers.logs.note(now, &mut self.replica.group_commit, true);
+        self.peers.logs.note(now, &mut self.group_commit, true);
         let drain = self.setup.timing.drain;
         let from = if planted(Mutant::DrainsTooLong) { now.mono + drain } else { now.mono };
         self.stopping.draining = Some(from + drain);
@@ -258,10 +267,10 @@ impl Node {
                 _ => self.clients.output(link),
             };
         }
-        if self.replica.group_commit.holds_all_frames() {
+        if self.group_commit.holds_all_frames() {
             return [&[]; 3];
         }
-        if self.replica.group_commit.holds_peers() {
+        if self.group_commit.holds_peers() {
             let (now, heartbeat) =
                 (self.monitoring.observer.turn_at(), self.setup.timing.heartbeat);
             let (open, delay) = (self.links.peer_mut(link), Millis(heartbeat.0 / 2));
@@ -313,7 +322,7 @@ impl Node {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let can_go_on =
             self.links.has_unfinished() || self.can_resume_clients() || self.can_write_checkpoint();
-        let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
+        let can_go_on = can_go_on || self.can_sweep() || self.databases().has_garbage();
         let can_go_on = can_go_on || self.can_drop_old_records() || self.clients.table.has_sliced();
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }
     }
@@ -330,8 +339,7 @@ impl Node {
         let mut peers_owed = peers_owed
             .map(|peer| peer.stream(&self.replica))
             .map(|stream| stream.outbox().len() > 0 || stream.repair().is_needed());
-        let owed =
-            clients_owed || peers_owed.any(|owed| owed) || !self.replica.group_commit.is_idle();
+        let owed = clients_owed || peers_owed.any(|owed| owed) || !self.group_commit.is_idle();
         !owed
             && !self.strong.has_unwritten()
             && !self.strong.can_hand_over()
@@ -346,6 +354,16 @@ impl Node {
     #[must_use]
     pub const fn store(&self) -> &Store {
         &self.replica.store
+    }
+
+    #[must_use]
+    pub const fn tables(&self) -> &Tables {
+        &self.tables
+    }
+
+    #[must_use]
+    pub const fn databases(&self) -> Databases<'_> {
+        Databases::of(&self.replica.store, &self.tables)
     }
     #[must_use]
     pub const fn incarnation(&self) -> u64 {
@@ -367,7 +385,7 @@ impl Node {
     /// Whether everything that this node has to log is durable.
     #[must_use]
     pub fn is_durable(&self) -> bool {
-        self.replica.group_commit.is_idle() && !self.strong.has_unwritten()
+        self.group_commit.is_idle() && !self.strong.has_unwritten()
     }
 
     /// Whether this node votes: the cluster is bootstrapped, and this node has either lost no data since then or has
@@ -491,7 +509,7 @@ impl Node {
 
     /// Whether so much data is waiting for the disk that nothing more may be written.
     pub(crate) const fn is_log_full(&self) -> bool {
-        self.replica.group_commit.gathered() > self.setup.limits.log_gathered_max
+        self.group_commit.gathered() > self.setup.limits.log_gathered_max
     }
 }
 
@@ -506,7 +524,7 @@ impl Node {
     #[inline]
     #[must_use]
     pub fn feeder_task(&self) -> Option<FeederTask> {
-        let following = self.store().strong.following();
+        let following = self.tables.following();
         if !self.standby.needs_feeder(following) || !self.is_in_first_shard() {
             return None;
         }
@@ -520,7 +538,7 @@ impl Node {
     }
 
     pub(crate) fn standby_problem(&self, now: Now) -> Option<(Kind, String)> {
-        self.standby.problem(self.store().strong.following(), self.is_in_first_shard(), now.wall_ms)
+        self.standby.problem(self.tables.following(), self.is_in_first_shard(), now.wall_ms)
     }
 
     pub(crate) fn is_in_first_shard(&self) -> bool {

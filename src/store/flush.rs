@@ -43,18 +43,17 @@ impl Store {
 
     /// Whether dead records are waiting to be freed.
     pub const fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty() || self.strong.has_garbage()
+        !self.garbage.is_empty()
     }
 
     /// Returns the number of objects that are waiting to be freed. One object may hold many records.
     #[must_use]
     pub fn garbage_count(&self) -> usize {
-        self.garbage.count() + self.strong.garbage_count()
+        self.garbage.count()
     }
 
     /// Frees some dead records.
     pub fn free_garbage(&mut self) {
         self.garbage.free_some();
-        self.strong.free_garbage();
     }
 }

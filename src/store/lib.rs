@@ -1,5 +1,5 @@
 //! The tables in memory. [`strong`] has those of the strong databases, and [`sequence`] the elements of collections.
-//! The rest of [`Store`] has the records of databases 1 and 2, with a digest of each slot.
+//! [`Store`] has the records of databases 1 and 2, with a digest of each slot. [`Databases`] counts over both.
 //!
 //! Each slot has a hash table that maps a key to its newest record, tombstones included. The store forgets a key only
 //! through [`Store::flush`] and [`Store::remove`]; [`Store::find_dead`] finds the records that may be removed. Because
@@ -23,6 +23,7 @@ use base::{
 
 mod arena;
 mod cursor;
+mod databases;
 mod flush;
 mod garbage;
 mod key;
@@ -37,19 +38,17 @@ mod table;
 
 use arena::{Arena, Handle};
 pub use cursor::PageCursor;
+pub use databases::Databases;
 use garbage::Garbage;
 pub use key::{Key, PREFETCH_MAX};
 use occupancy::Occupancy;
 pub use scan::{ScanCursor, ScanSource};
-use strong::StrongDb;
 pub use sweep::{Found, Search};
 pub use table::RECORD_COST;
 use table::Table;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Store {
-    /// The strong databases of the Raft engine.
-    pub strong: strong::Tables,
     databases: [Database; Db::STORED_COUNT],
     slots: u32,
     /// Flushed records that are not freed yet.
@@ -189,8 +188,7 @@ impl Store {
             flushed: Version::NONE,
         };
         let databases = std::array::from_fn(|_| database());
-        let strong = strong::Tables::new(slots, table_seed);
-        Self { strong, databases, slots, garbage: Garbage::default(), table_seed, digest_seed }
+        Self { databases, slots, garbage: Garbage::default(), table_seed, digest_seed }
     }
 
     pub const fn slots(&self) -> u32 {
@@ -254,19 +252,12 @@ impl Store {
 
     /// Returns the number of keys that hold a value.
     pub const fn live(&self, db: Db) -> u64 {
-        self.database(db).counts.live + self.of_strong(db).0
-    }
-
-    /// Like [`Store::live`], without the keys of the staging databases.
-    pub fn visible(&self, db: Db) -> u64 {
-        self.live(db) - if db == Db::STRONG { self.strong.staged_keys() } else { 0 }
+        self.database(db).counts.live
     }
 
     /// Returns the number of keys whose value has an expiry time, even if that has passed.
     pub fn expiring(&self, db: Db) -> u64 {
-        let strong =
-            StrongDb::all().filter(|_| db == Db::STRONG).map(|db| self.strong.counts(db).expiring);
-        self.database(db).counts.expiring + strong.sum::<u64>()
+        self.database(db).counts.expiring
     }
 
     /// Returns the average expiry time of the values that have one, in Unix milliseconds, or 0 if there are none.
@@ -288,12 +279,12 @@ impl Store {
 
     /// Bytes of all records, tombstones included, without the overhead of tables and allocator.
     pub const fn bytes(&self, db: Db) -> u64 {
-        self.database(db).counts.bytes + self.of_strong(db).1
+        self.database(db).counts.bytes
     }
 
-    /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
+    /// Returns the bytes of memory used by (values, tombstones), without the records of users.
     pub fn memory(&self) -> (u64, u64) {
-        Db::ALL.into_iter().fold((self.strong.memory(), 0), |(values, dead), db| {
+        Db::ALL.into_iter().fold((0, 0), |(values, dead), db| {
             let Counts { live, tombstones, bytes, dead_bytes, .. } = self.database(db).counts;
             let cost = RECORD_COST as u64;
             (values + bytes - dead_bytes + live * cost, dead + dead_bytes + tombstones * cost)
@@ -459,7 +450,6 @@ impl Store {
     /// # Panics
     /// If an invariant is broken.
     pub fn check(&self) {
-        self.strong.check();
         for db in Db::STORED {
             let database = self.database(db);
             let mut counts = Counts::default();
@@ -480,18 +470,6 @@ impl Store {
             assert_eq!(database.occupancy, Occupancy::of(tables));
             assert_eq!(database.counts, counts, "counts of database {}", db.number());
         }
-    }
-
-    /// Returns the record of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
-    /// and otherwise `db`.
-    pub fn held(&self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<Record<'_>> {
-        if db == Db::STRONG { self.strong.get(strong_db, key) } else { self.get(db, key) }
-    }
-
-    /// Returns the (keys, bytes) of all strong databases if `db` is database 0, under which they are counted, and
-    /// otherwise zeros.
-    const fn of_strong(&self, db: Db) -> (u64, u64) {
-        if db.number() == Db::STRONG.number() { self.strong.keys_and_bytes() } else { (0, 0) }
     }
 
     const fn database(&self, db: Db) -> &Database {

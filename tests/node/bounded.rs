@@ -152,9 +152,9 @@ fn long_scripts_take_turns() {
         cluster.send(greedy, request.repeat(20).as_bytes());
         // No timer runs.
         while cluster.deliver() {}
-        let store = cluster.node(leader).expect("it runs").store();
+        let tables = cluster.node(leader).expect("it runs").tables();
         assert_eq!(
-            store.strong.get(StrongDb::FIRST, b"n").and_then(|record| record.value),
+            tables.get(StrongDb::FIRST, b"n").and_then(|record| record.value),
             Some(&b"1"[..])
         );
         cluster.send(modest, request.as_bytes());

@@ -57,10 +57,11 @@ impl Cache {
     /// How many keys begin so, once all replicas are the same and within the limit.
     fn left(&mut self, prefix: &str) -> usize {
         assert!(self.cluster.advance_until(Millis(60_000), Cluster::agrees));
-        let store = self.cluster.node(0).expect("it is up").store();
-        assert!(store.memory().0 <= LIMIT + LIMIT / 16, "{:?}", store.memory());
-        let strong = store.strong.records().map(|(_, record)| record);
-        let values = store.records(self.db).chain(strong).filter(|record| record.value.is_some());
+        let databases = self.cluster.node(0).expect("it is up").databases();
+        assert!(databases.memory().0 <= LIMIT + LIMIT / 16, "{:?}", databases.memory());
+        let strong = databases.strong.records().map(|(_, record)| record);
+        let values =
+            databases.store.records(self.db).chain(strong).filter(|record| record.value.is_some());
         values.filter(|record| record.key.starts_with(prefix.as_bytes())).count()
     }
 }
@@ -167,11 +168,13 @@ fn a_cache_stays_full_and_its_tombstones_few_while_a_node_is_down() {
             let replies = cache.hundred(round % 2, &format!("SET new{round}.{{}} VALUE"));
             assert_eq!(replies, "OK\n".repeat(100));
             cache.cluster.advance(Millis(200));
-            for store in (0..2).map(|node| cache.cluster.node(node).expect("it is up").store()) {
+            for databases in
+                (0..2).map(|node| cache.cluster.node(node).expect("it is up").databases())
+            {
                 assert!(
-                    store.memory().1 < 2 * TOMBSTONES,
+                    databases.memory().1 < 2 * TOMBSTONES,
                     "{db:?}, round {round}: {:?}",
-                    store.memory()
+                    databases.memory()
                 );
             }
         }

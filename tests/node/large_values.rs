@@ -32,12 +32,12 @@ fn has(stage: &mut Stage, node: usize, name: &str) -> bool {
 }
 
 fn digest(stage: &Stage, node: usize) -> impl PartialEq + std::fmt::Debug + use<> {
-    stage.cluster.node(node).expect("it is up").store().strong.digest()
+    stage.cluster.node(node).expect("it is up").tables().digest()
 }
 
 /// Whether the node has loaded an image with pieces since its start.
 fn has_loaded_pieces(stage: &Stage, node: usize) -> bool {
-    stage.cluster.node(node).expect("it is up").store().strong.has_had_large_values()
+    stage.cluster.node(node).expect("it is up").tables().has_had_large_values()
 }
 
 #[test]

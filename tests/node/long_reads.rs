@@ -126,7 +126,8 @@ fn a_reader_that_stalls_is_closed_and_its_copy_is_freed_in_slices() {
     cluster.set_room(gone, 0);
     ask(&mut cluster, gone, "LRANGE list 0 -1\r\n");
     assert_eq!(ask(&mut cluster, other, "DEL list\r\n"), ":1\r\n");
-    let has_garbage = |cluster: &Cluster| cluster.node(nodes[0]).expect("up").store().has_garbage();
+    let has_garbage =
+        |cluster: &Cluster| cluster.node(nodes[0]).expect("up").databases().has_garbage();
     assert!(!has_garbage(&cluster));
     cluster.send(other, b"CLIENT KILL TYPE normal\r\n");
     while cluster.deliver() {}

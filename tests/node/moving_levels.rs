@@ -64,7 +64,8 @@ impl Shards {
         }
         let is_over = |cluster: &Cluster| {
             (0..6).all(|node| {
-                let live = cluster.node(node).map(|at| at.store().live(Db::ALL[usize::from(db)]));
+                let live =
+                    cluster.node(node).map(|at| at.databases().live(Db::ALL[usize::from(db)]));
                 let served =
                     levels(cluster, node).map(|of| of.served(ShardId(node as u16 / 3)).len());
                 (served, live) == (Some(1), Some(u64::from(node >= 3)))
@@ -154,8 +155,9 @@ fn keys_follow_their_slots_there_and_back_while_clients_write() {
         }
         shards.balance();
         for db in [Db::QUORUM, Db::EVENTUAL] {
-            let live =
-                Vec::from_iter((0..9).map(|node| shards.0.node(node).unwrap().store().live(db)));
+            let live = Vec::from_iter(
+                (0..9).map(|node| shards.0.node(node).unwrap().databases().live(db)),
+            );
             assert_eq!(
                 (live.iter().sum::<u64>(), live.iter().filter(|keys| **keys > 0).count()),
                 (603, 3 * held)
@@ -236,7 +238,7 @@ fn in_move() -> Shards {
     shards.begin_move();
     shards.0.advance(Millis(50));
     assert!(
-        shards.0.node(shards.leader(1)).expect("a node").store().live(Db::EVENTUAL) == 1
+        shards.0.node(shards.leader(1)).expect("a node").databases().live(Db::EVENTUAL) == 1
             && !shards.has_moved()
     );
     shards
@@ -367,7 +369,7 @@ fn a_write_for_a_slot_that_returns_outlasts_the_removal_of_the_last_other_shard(
 #[test]
 fn values_that_only_a_deposed_leader_has_taken_are_deleted_too() {
     let mut stage = Stage::new(2, 3);
-    let live = |it: &Stage, node| it.cluster.node(node).map(|at| at.store().live(Db::EVENTUAL));
+    let live = |it: &Stage, node| it.cluster.node(node).map(|at| at.databases().live(Db::EVENTUAL));
     assert_eq!(stage.ask(0, "SELECT 2;SET K2 old"), "+OK +OK");
     let taker = stage.leader(1);
     stage.add(1);
@@ -391,7 +393,7 @@ fn a_flush_that_meets_the_beginning_of_a_move_is_carried_out() {
         assert_eq!(stage.heard(client), "+OK");
         stage.send(0, if is_back { "SHARDS REMOVE 1" } else { "SHARDS ADD localhost:9001" });
         let has_logged = |it: &Stage| {
-            let logged = it.cluster.node(0).and_then(|node| node.store().strong.shard_state());
+            let logged = it.cluster.node(0).and_then(|node| node.tables().shard_state());
             logged.is_some_and(|own| own.holding.levels.moving.is_some())
         };
         assert!(stage.run_until(2000, has_logged));

@@ -10,7 +10,7 @@ fn write(cluster: &mut Cluster) -> (u64, Version) {
     let client = cluster.connect(0);
     assert_eq!(cluster.ask(client, b"SET a 1\n"), b"OK\n");
     let node = cluster.node(0).expect("it is up");
-    (node.raft().term().0, node.store().strong.version())
+    (node.raft().term().0, node.tables().version())
 }
 
 #[test]

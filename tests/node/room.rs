@@ -124,7 +124,7 @@ fn moves_only_into_room(db: Db, limits: Limits, memory: u64, disk: u64) {
         leave_disk(stage, 1, disk);
     };
     let has_value = |stage: &Stage, node| {
-        stage.cluster.node(node).expect("it is up").store().bytes(db) > 200_000
+        stage.cluster.node(node).expect("it is up").databases().bytes(db) > 200_000
     };
     assert_eq!(stage.ask_in(db.number(), 0, &format!("*3;$3;SET;$3;K2;$200000;{value}")), "+OK");
     set_room(&mut stage, memory, disk);

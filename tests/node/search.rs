@@ -12,7 +12,7 @@ fn fill(stage: &mut Stage, count: usize) {
 }
 
 fn memory(stage: &Stage, node: usize) -> u64 {
-    stage.cluster.node(node).expect("it is up").store().strong.memory()
+    stage.cluster.node(node).expect("it is up").tables().memory()
 }
 
 #[test]
@@ -110,4 +110,41 @@ fn all_shards_are_searched_and_lose_their_documents_with_the_index() {
         "+OK :4 -Unknown"
     );
     assert_eq!(stage.ask(4, &format!("{CREATE};FLUSHDB;FT._LIST;{CREATE}")), "+OK +OK +OK");
+}
+
+#[test]
+fn a_forwarded_aggregation_returns_all_rows_instead_of_a_cursor_at_the_leader() {
+    let mut stage = Stage::new(1, 3);
+    fill(&mut stage, 2);
+    assert_eq!(stage.ask(0, CREATE), "+OK");
+    let requests =
+        "MULTI;HSET d3 n 3;FT.AGGREGATE i * LOAD 1 n SORTBY 1 @n WITHCURSOR COUNT 1;EXEC";
+    assert_eq!(
+        stage.ask(stage.followers(0)[0], requests),
+        "+OK +QUEUED +QUEUED :1 :3 n 1 n 2 n 3 :0"
+    );
+}
+
+#[test]
+fn no_shard_deletes_documents_for_a_user_who_may_not_delete_all() {
+    let mut stage = Stage::new(2, 3);
+    fill(&mut stage, 8);
+    assert_eq!(stage.ask(0, "FT.CREATE i PREFIX 1 d SCHEMA n NUMERIC"), "+OK");
+    stage.add(1);
+    stage.until_owned(3, 3);
+    stage.run(1000);
+    for (keys, expected) in [
+        ("~d[2-8]", "-NOPERM :8"),
+        ("~d ~d1*", "-NOPERM :8"),
+        ("%R~d*", "-NOPERM :8"),
+        ("~d*", "+OK -i:"),
+    ] {
+        assert_eq!(stage.ask(0, &format!("ACL SETUSER ann reset on >pw +@search {keys}")), "+OK");
+        let dropped = stage.ask(4, "AUTH ann pw;FT.DROPINDEX i DD");
+        assert_eq!(
+            format!("{dropped} {}", stage.ask(4, COUNT)),
+            format!("+OK {expected}"),
+            "{keys}"
+        );
+    }
 }

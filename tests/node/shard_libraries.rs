@@ -28,7 +28,7 @@ impl Stage {
 
     /// The names of the libraries in a node's tables.
     fn libraries(&self, node: usize) -> String {
-        let all = self.cluster.node(node).expect("it is up").store().strong.libraries();
+        let all = self.cluster.node(node).expect("it is up").tables().libraries();
         Vec::from_iter(all.iter().map(|library| String::from_utf8_lossy(&library.name))).join(" ")
     }
 }
@@ -121,7 +121,7 @@ fn a_cluster_that_joins_has_the_libraries_in_place_of_its_own_before_it_is_given
     let (first, second) = (stage.leader(0), stage.leader(1));
     stage.add(1);
     let is_given_slots = |stage: &Stage| {
-        let logged = stage.cluster.node(first).and_then(|it| it.store().strong.shard_state());
+        let logged = stage.cluster.node(first).and_then(|it| it.tables().shard_state());
         logged.is_some_and(|logged| logged.assignment.has_several())
     };
     assert!(stage.run_until(2000, is_given_slots));

@@ -45,7 +45,7 @@ pub fn peer(data: &[u8]) {
         finish_turn(&mut node, now, &mut NullTransport, &mut disk);
         assert!(node.wants_read(link) || node.poll_dirty().is_none());
     }
-    node.store().check();
+    node.databases().check();
 }
 
 fn round_trip(mut bytes: &[u8]) {

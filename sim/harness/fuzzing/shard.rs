@@ -17,5 +17,7 @@ pub fn shard(data: &[u8]) {
     let from = usize::from(mode & 1);
     cluster.forge((from, 1 - from), usize::from(mode >> 1 & 1), messages);
     cluster.advance(Millis(2000));
-    (0..cluster.len()).filter_map(|node| cluster.node(node)).for_each(|node| node.store().check());
+    (0..cluster.len())
+        .filter_map(|node| cluster.node(node))
+        .for_each(|node| node.databases().check());
 }

@@ -110,8 +110,8 @@ fn parts(bytes: &[u8]) -> bool {
         finish_turn(&mut node, now, &mut peer::NullTransport, &mut disk);
         disk.work(&mut node, now);
     }
-    node.store().strong.check();
-    node.store().strong.records().next().is_some()
+    node.tables().check();
+    node.tables().records().next().is_some()
 }
 
 /// Injects messages into a cluster that is in its first term, while a follower has a write in progress.
@@ -133,7 +133,7 @@ fn messages(mode: u8, bytes: &[u8]) -> bool {
     for step in 0..600 {
         cluster.nudge(step);
     }
-    (0..3).filter_map(|at| cluster.node(at)).for_each(|node| node.store().strong.check());
+    (0..3).filter_map(|at| cluster.node(at)).for_each(|node| node.tables().check());
     sized(bytes).all(|message| name_of_message(message).is_some())
 }
 

@@ -4,7 +4,7 @@
 //! requests, as in the real command; only the connections are simulated.
 
 use base::record::Db;
-use data::store::Store;
+use data::store::{Databases, Store, strong::Tables};
 use node::backup::{BackupReader, ClusterCopy, Next, Piece};
 
 use super::{
@@ -215,7 +215,7 @@ impl World<'_> {
         let entry = &mut self.history[index];
         (entry.end_us, entry.outcome) = (Some(now_us), outcome);
         if let Some(copy) = copy.filter(|_| entry.outcome == Outcome::Done) {
-            let mut replica = Replica::of(&copy.into_store());
+            let mut replica = Replica::of(Databases::of(&copy.into_store(), &Tables::new(1, 0)));
             replica.records.extend(image.records);
             self.backups.push(Taken { entry: index, replica });
         }

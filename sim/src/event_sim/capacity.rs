@@ -36,7 +36,8 @@ impl World<'_> {
     /// Sets `max-memory` at all members of the cluster of `node`, or removes the limit if `room` is `None`.
     pub(super) fn limit_memory(&mut self, node: usize, room: Option<Room>) {
         let members = self.case.cluster_of(node);
-        let used = members.clone().filter_map(|id| Some(self.node(id)?.store().memory().0)).max();
+        let used =
+            members.clone().filter_map(|id| Some(self.node(id)?.databases().memory().0)).max();
         let used = used.unwrap_or(0);
         let limit = match room {
             None => MemoryLimit::default(),
@@ -113,7 +114,7 @@ impl World<'_> {
             self.advance(step_ms)?;
             ends.iter().for_each(|end| _ = self.net.read(*end, usize::MAX));
             for (id, bound) in bounds.iter().enumerate() {
-                let used = self.node(id).map_or(0, |node| node.store().memory().0);
+                let used = self.node(id).map_or(0, |node| node.databases().memory().0);
                 if used > *bound {
                     let detail =
                         format!("n{id} has {used} bytes of data, and had room for {bound}");
@@ -128,7 +129,7 @@ impl World<'_> {
     fn leave_room(&mut self, id: usize, oversized: &Oversized) -> u64 {
         let &Oversized { resource, room, .. } = oversized;
         let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
-        let used = members.map(|node| node.store().memory().0).max().unwrap_or(0);
+        let used = members.map(|node| node.databases().memory().0).max().unwrap_or(0);
         let (now, host) = (self.now(id), &mut self.hosts[id]);
         let Some(node) = host.node.as_mut() else { return u64::MAX };
         node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });

@@ -370,9 +370,9 @@ impl World<'_> {
         let (mut same, mut counts) = (true, true);
         for db in Db::ALL {
             let nodes = core.iter().filter(|node| self.must_agree(**node, db));
-            let stores = nodes.filter_map(|node| self.node(*node)).map(Node::store);
-            let images: Vec<_> = stores
-                .map(|store| ((digest(store, db), store.flushed(db)), store.live(db)))
+            let databases = nodes.filter_map(|node| self.node(*node)).map(Node::databases);
+            let images: Vec<_> = databases
+                .map(|all| ((digest(all, db), all.store.flushed(db)), all.live(db)))
                 .collect();
             same &= images.iter().all(|image| image.0 == images[0].0);
             // Key counts may differ for a value that expired according to a clock which was later set back.
@@ -395,7 +395,7 @@ impl World<'_> {
 
     /// Returns the data of all running members.
     pub(super) fn replicas(&self) -> Vec<(usize, Replica)> {
-        self.members().map(|(id, node)| (id, Replica::of(node.store()))).collect()
+        self.members().map(|(id, node)| (id, Replica::of(node.databases()))).collect()
     }
 
     /// Returns the first failure of a disk or of a node's limits, or a refused SELECT.
@@ -543,7 +543,7 @@ impl World<'_> {
     /// Returns a member and the key of one of its hashes that has expiring or expired fields, if there is one.
     fn expiring_hash(&self) -> Option<(usize, String)> {
         self.members().find_map(|(id, node)| {
-            let (_, record) = node.store().strong.records().find(|(_, it)| has_deadline(it))?;
+            let (_, record) = node.tables().records().find(|(_, it)| has_deadline(it))?;
             Some((id, String::from_utf8_lossy(record.key).into_owned()))
         })
     }

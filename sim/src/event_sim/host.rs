@@ -571,9 +571,9 @@ impl World<'_> {
         self.version_monotonicity.note_horizon(id, node.claims().horizon());
         self.version_monotonicity.note_flushes(id, node.store(), node.is_durable());
 
-        self.watches.sample(id, node.store());
+        self.watches.sample(id, node.databases());
         if node.raft().leads().is_some() {
-            self.watches.sample_leader(node.store());
+            self.watches.sample_leader(node.databases());
         }
         let incarnation = self.hosts[id].incarnation;
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use base::record::Db;
-use data::store::{Store, strong::StrongDb};
+use data::store::{Databases, strong::StrongDb};
 
 use super::raft_log::digest_of_key;
 use crate::{
@@ -168,32 +168,32 @@ impl Observed {
 
 /// Returns a node's records of a database, as clients see them. For database 0 they come from the table that the Raft
 /// log maintains, not from a table left by a release before Raft.
-pub fn records(store: &Store, db: Db) -> impl Iterator<Item = Record<'_>> {
+pub fn records(databases: Databases<'_>, db: Db) -> impl Iterator<Item = Record<'_>> {
     let first = |(db, record)| (db == StrongDb::FIRST).then_some(record);
-    let strong = (db == Db::STRONG).then(|| store.strong.records().filter_map(first));
+    let strong = (db == Db::STRONG).then(|| databases.strong.records().filter_map(first));
     strong
         .into_iter()
         .flatten()
-        .chain((db != Db::STRONG).then(|| store.records(db)).into_iter().flatten())
+        .chain((db != Db::STRONG).then(|| databases.store.records(db)).into_iter().flatten())
 }
 
 /// Returns a value that changes whenever the result of `records` changes.
-pub fn digest(store: &Store, db: Db) -> u128 {
+pub fn digest(databases: Databases<'_>, db: Db) -> u128 {
     if db == Db::STRONG {
-        store.strong.version().to_bits()
+        databases.strong.version().to_bits()
     } else {
-        store.digest(db, 0, store.slots())
+        databases.store.digest(db, 0, databases.store.slots())
     }
 }
 
 impl Replica {
-    pub fn of(store: &Store) -> Self {
-        let flushed = Db::ALL.map(|db| store.flushed(db).to_bits());
+    pub fn of(databases: Databases<'_>) -> Self {
+        let flushed = Db::ALL.map(|db| databases.store.flushed(db).to_bits());
         let mut replica = Self { records: BTreeMap::new(), flushed };
-        for record in Db::ALL.into_iter().flat_map(|db| records(store, db)) {
+        for record in Db::ALL.into_iter().flat_map(|db| records(databases, db)) {
             if record.is_collection {
                 // The record of a tree has a number that differs between nodes.
-                let digest = digest_of_key(&store.strong, StrongDb::FIRST, record).to_string();
+                let digest = digest_of_key(databases.strong, StrongDb::FIRST, record).to_string();
                 replica.insert(Record { value: Some(digest.as_bytes()), ..record });
             } else {
                 replica.insert(record);

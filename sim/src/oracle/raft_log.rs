@@ -80,7 +80,7 @@ impl RaftLog {
         else {
             return Ok(has_leapt);
         };
-        let (tables, leads) = (&node.store().strong, raft.leads().is_some());
+        let (tables, leads) = (node.tables(), raft.leads().is_some());
         let now = (applied, tables.version(), leads);
         let before = self.seen.insert(id, now);
         if before == Some(now) {

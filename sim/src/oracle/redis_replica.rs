@@ -69,7 +69,7 @@ impl Writes {
 
 /// Checks that a replica has the strings of the leader.
 pub fn compare(replica: &StringKeys, leader: &Node) -> Result<(), Failure> {
-    let strings = leader.store().strong.records().filter_map(|(db, record)| {
+    let strings = leader.tables().records().filter_map(|(db, record)| {
         string_of(db, &record).map(|(key, value)| (key, (value, record.expires_at_ms)))
     });
     let wanted: StringKeys = strings.collect();

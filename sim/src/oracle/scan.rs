@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::record::{Db, Record, Version};
-use data::store::{Store, strong::StrongDb};
+use data::store::{Databases, strong::StrongDb};
 use node::Node;
 
 use super::{Failure, Held, Observed};
@@ -59,9 +59,9 @@ impl Watches {
         if !lists_its_tables(node, *db) {
             return;
         }
-        let lasting = records(node.store(), *db).into_iter().filter(is_lasting);
+        let lasting = records(node.databases(), *db).into_iter().filter(is_lasting);
         let held = lasting.map(|record| (record.key.to_vec(), (record.version, false))).collect();
-        let digest = fingerprint(node.store(), *db);
+        let digest = fingerprint(node.databases(), *db);
         let (begun, client, node, db) = (index, entry.client, entry.node, *db);
         self.open.push(Watch { begun, goes_on, client, node, db, digest, held });
     }
@@ -74,16 +74,16 @@ impl Watches {
         let Some(watch) = self.open.iter_mut().find(moves) else { return };
         watch.node = entry.node;
         match node.filter(|node| lists_its_tables(node, watch.db)) {
-            Some(node) => watch.compare(node.store()),
+            Some(node) => watch.compare(node.databases()),
             None => watch.held.clear(),
         }
     }
 
     /// Called after each turn of a node. Updates its open iterations for the keys that were removed or written.
-    pub fn sample(&mut self, node: usize, store: &Store) {
+    pub fn sample(&mut self, node: usize, databases: Databases<'_>) {
         for watch in self.open.iter_mut().filter(|watch| watch.node == node) {
-            if fingerprint(store, watch.db) != watch.digest {
-                watch.compare(store);
+            if fingerprint(databases, watch.db) != watch.digest {
+                watch.compare(databases);
             }
         }
     }
@@ -91,10 +91,10 @@ impl Watches {
     /// Called after each turn of a leader. A follower that is behind lets the leader run its reads of database 0, so a
     /// key that the leader lacks counts as written: it may be missing, but only if a client has asked to delete it.
     /// A key with another version at the leader also counts as written: one turn may delete, scan and rewrite it.
-    pub fn sample_leader(&mut self, store: &Store) {
+    pub fn sample_leader(&mut self, databases: Databases<'_>) {
         let strong = self.open.iter_mut().filter(|watch| watch.db == Db::STRONG);
         for (key, (version, written)) in strong.flat_map(|watch| &mut watch.held) {
-            let record = store.strong.get(StrongDb::FIRST, key);
+            let record = databases.strong.get(StrongDb::FIRST, key);
             *written |= record.is_none_or(|record| record.version != *version);
         }
     }
@@ -137,12 +137,12 @@ impl Watches {
 
 impl Watch {
     /// Drops the keys that `store` lacks, and marks those of which it has another version.
-    fn compare(&mut self, store: &Store) {
-        self.digest = fingerprint(store, self.db);
+    fn compare(&mut self, databases: Databases<'_>) {
+        self.digest = fingerprint(databases, self.db);
         self.held.retain(|key, (version, written)| {
             let record = match self.db {
-                Db::STRONG => store.strong.get(StrongDb::FIRST, key),
-                db => store.get(db, key),
+                Db::STRONG => databases.strong.get(StrongDb::FIRST, key),
+                db => databases.store.get(db, key),
             };
             let Some(record) = record.filter(is_lasting) else { return false };
             *written |= record.version != *version;
@@ -159,11 +159,11 @@ fn lists_its_tables(node: &Node, db: Db) -> bool {
     db != Db::STRONG || node.raft_applied().is_some_and(is_committed)
 }
 
-fn records(store: &Store, db: Db) -> Vec<Record<'_>> {
+fn records(databases: Databases<'_>, db: Db) -> Vec<Record<'_>> {
     if db != Db::STRONG {
-        return store.records(db).collect();
+        return databases.store.records(db).collect();
     }
-    let first = store.strong.records().filter(|(db, _)| *db == StrongDb::FIRST);
+    let first = databases.strong.records().filter(|(db, _)| *db == StrongDb::FIRST);
     first.map(|(_, record)| record).collect()
 }
 
@@ -173,10 +173,10 @@ const fn is_lasting(record: &Record<'_>) -> bool {
 }
 
 /// Returns a number that changes whenever the keys of a database change.
-fn fingerprint(store: &Store, db: Db) -> u128 {
+fn fingerprint(databases: Databases<'_>, db: Db) -> u128 {
     match db {
-        Db::STRONG => store.strong.version().to_bits(),
-        db => store.digest(db, 0, store.slots()),
+        Db::STRONG => databases.strong.version().to_bits(),
+        db => databases.store.digest(db, 0, databases.store.slots()),
     }
 }
 

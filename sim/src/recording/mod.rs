@@ -229,7 +229,7 @@ impl Recording {
         view.compare_store(
             at,
             id,
-            (node.store(), node.raft_applied().is_some()),
+            (node.databases(), node.raft_applied().is_some()),
             &mut self.changes,
         );
         let office = view.office_now(at, id, node.raft());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::record::{Db, NodeId};
-use data::store::Store;
+use data::store::Databases;
 use raft::{Raft, Term};
 
 use super::moment::Moment;
@@ -50,10 +50,10 @@ impl View {
         &mut self,
         at: Moment,
         node: usize,
-        (store, is_whole): (&Store, bool),
+        (databases, is_whole): (Databases<'_>, bool),
         changes: &mut Vec<Change>,
     ) {
-        let digests = Db::ALL.map(|db| digest(store, db));
+        let digests = Db::ALL.map(|db| digest(databases, db));
         // Tables that are loading a snapshot have its version before they have its keys.
         let is_loading = std::mem::replace(&mut self.is_loading, !is_whole) || !is_whole;
         if digests == self.digests && !is_loading {
@@ -61,7 +61,7 @@ impl View {
         }
         self.digests = digests;
         let mut gone = std::mem::take(&mut self.held);
-        for record in Db::ALL.into_iter().flat_map(|db| records(store, db)) {
+        for record in Db::ALL.into_iter().flat_map(|db| records(databases, db)) {
             let key = (record.db.number(), record.key.to_vec());
             let version = record.version.to_bits();
             if gone.remove(&key) != Some(version) {

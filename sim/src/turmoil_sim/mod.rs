@@ -198,7 +198,7 @@ impl Run {
     fn replicas(&self) -> Vec<(usize, Replica)> {
         let nodes = self.shared.nodes.borrow();
         let up = nodes.iter().enumerate().filter_map(|(id, node)| Some((id, node.as_ref()?)));
-        up.map(|(id, node)| (id, Replica::of(node.borrow().store()))).collect()
+        up.map(|(id, node)| (id, Replica::of(node.borrow().databases()))).collect()
     }
 
     fn observe(&self, history: Vec<Entry>, settled: bool) -> Observed {
@@ -249,7 +249,7 @@ impl Shared {
         for (number, node) in self.nodes.borrow().iter().enumerate() {
             let Some(node) = node else { continue };
             let node = node.borrow();
-            let checked = catch_unwind(AssertUnwindSafe(|| node.store().check()));
+            let checked = catch_unwind(AssertUnwindSafe(|| node.databases().check()));
             if checked.is_err() {
                 let detail = format!("the store of n{number} breaks an invariant of its own");
                 return Err(Failure::new(Kind::Safety, "store", &detail));

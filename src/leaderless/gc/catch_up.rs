@@ -15,14 +15,15 @@ use base::{
     record::{Db, NodeId, Record},
     time::Now,
 };
+use log::GroupCommit;
 use net::wire::Frame;
 
 impl GarbageCollector {
     /// Raises and logs the horizon, starts a sweep, and notifies all peers. Up to `hlc`, this node must hold exactly
     /// the records that the cluster has.
-    pub(super) fn raise_horizon(&mut self, replica: &mut Replica, hlc: u64) {
+    pub(super) fn raise_horizon(&mut self, replica: &mut Replica, log: &mut GroupCommit, hlc: u64) {
         replica.horizon.raise(hlc);
-        replica.log_horizon();
+        replica.log_horizon(log);
         self.sweeper.begin();
         replica.announce_horizon();
     }
@@ -32,6 +33,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
         from: NodeId,
         hlc: u64,
@@ -42,7 +44,7 @@ impl GarbageCollector {
         }
         let is_prepared = horizon.prepared().is_some_and(|open| open.hlc == hlc);
         if is_prepared && !horizon.is_behind() && !horizon.is_contested() {
-            self.raise_horizon(replica, hlc);
+            self.raise_horizon(replica, log, hlc);
             return false;
         }
         reached(Hook::FellBehind);
@@ -52,8 +54,8 @@ impl GarbageCollector {
             replica.streams.members.name(from)
         );
         horizon.fall_behind(hlc);
-        replica.log_horizon();
-        quorum.pause(now, replica);
+        replica.log_horizon(log);
+        quorum.pause(now, replica, log);
         true
     }
 
@@ -62,6 +64,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
     ) {
         let horizon = &mut replica.horizon;
@@ -83,7 +86,7 @@ impl GarbageCollector {
                 "all members that had removed tombstones without this node have lost data: keys of \
                  databases 1 and 2 that they had deleted may be back"
             );
-            self.give_up_horizon(now, replica, quorum);
+            self.give_up_horizon(now, replica, log, quorum);
         }
     }
 
@@ -93,9 +96,10 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
     ) {
-        self.raise_horizon(replica, replica.horizon.hlc());
+        self.raise_horizon(replica, log, replica.horizon.hlc());
         if !planted(Mutant::KeepsRefusedPasses) {
             replica.watermarks.void_passes();
             // The peers' earlier repair passes no longer count, so each is asked for a new one.
@@ -106,7 +110,7 @@ impl GarbageCollector {
                 replica.streams.request(peer, &Frame::ShowAll);
             }
         }
-        maybe_resume_quorum(now, replica, quorum);
+        maybe_resume_quorum(now, replica, log, quorum);
     }
 
     /// Called when this node's repair pass towards a peer has ended.
@@ -114,6 +118,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
         member: NodeId,
     ) {
@@ -124,8 +129,8 @@ impl GarbageCollector {
         } else if horizon.source() == Some((member, Step::Checking)) {
             reached(Hook::CaughtUp);
             tracing::info!("this node has caught up in databases 1 and 2");
-            self.raise_horizon(replica, replica.horizon.known());
-            maybe_resume_quorum(now, replica, quorum);
+            self.raise_horizon(replica, log, replica.horizon.known());
+            maybe_resume_quorum(now, replica, log, quorum);
         }
     }
 
@@ -147,6 +152,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         encoded: &[u8],
     ) {
@@ -157,7 +163,7 @@ impl GarbageCollector {
             if held.visible(now.wall_ms).is_some() {
                 self.unmerged.push(&held);
             }
-            replica.remove(db, key, version);
+            replica.remove(log, db, key, version);
         }
     }
 
@@ -168,6 +174,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         dead: &[Dead],
     ) {
@@ -204,7 +211,7 @@ impl GarbageCollector {
                 self.unmerged.push(&held);
             }
             reached(Hook::DeletedRemoved);
-            replica.remove(*db, key, *version);
+            replica.remove(log, *db, key, *version);
         }
     }
 }
@@ -213,6 +220,7 @@ impl GarbageCollector {
 pub(super) fn maybe_resume_quorum(
     now: Now,
     replica: &mut Replica,
+    log: &mut GroupCommit,
     quorum: &mut Quorum<impl Requester>,
 ) {
     let (horizon, streams) = (&mut replica.horizon, &replica.streams);
@@ -224,9 +232,9 @@ pub(super) fn maybe_resume_quorum(
             return;
         }
         horizon.confirm();
-        replica.log_horizon();
+        replica.log_horizon(log);
     }
     if replica.streams.links.votes && !quorum.votes() {
-        quorum.start_voting(now, replica);
+        quorum.start_voting(now, replica, log);
     }
 }

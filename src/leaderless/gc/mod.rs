@@ -17,6 +17,7 @@ use base::{
     record::NodeId,
     time::{Instant, Now},
 };
+use log::GroupCommit;
 use net::wire::{self, Frame};
 
 pub use state::GarbageCollector;
@@ -53,6 +54,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
         from: NodeId,
         is_response: bool,
@@ -72,22 +74,22 @@ impl GarbageCollector {
                 if is_response {
                     replica.with_stream(from, |stream| stream.horizon.on_received(hlc, behind));
                 }
-                if self.on_horizon(now, replica, quorum, from, hlc) {
+                if self.on_horizon(now, replica, log, quorum, from, hlc) {
                     self.due_at = Some(now.mono);
                     return Ok(true);
                 }
-                catch_up::maybe_resume_quorum(now, replica, quorum);
+                catch_up::maybe_resume_quorum(now, replica, log, quorum);
             }
             (Frame::Round { hlc, members, ready }, false) => {
                 let round = Round { hlc, coordinator: from, members: Votes::of_bits(members) };
-                self.on_round(now, replica, round, ready);
+                self.on_round(now, replica, log, round, ready);
             }
             (Frame::Prepared { hlc }, false) => self.on_prepared(now, replica, from, hlc),
             // The coordinator's rounds up to `hlc` have ended. They ended without a new horizon, unless this node has
             // already received one.
             (Frame::RoundOver { hlc }, true) => {
                 if replica.horizon.prepared().is_some_and(|open| open.hlc == hlc) {
-                    rounds::abort(now, replica, quorum, Votes::from_iter([from]));
+                    rounds::abort(now, replica, log, quorum, Votes::from_iter([from]));
                 }
             }
             (Frame::ShowAll, false) => replica.streams.restart_repair(from, now),
@@ -105,6 +107,7 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
         from: NodeId,
         frame: Frame<'_>,
@@ -112,33 +115,33 @@ impl GarbageCollector {
     ) -> Result<(), PeerError> {
         match frame {
             Frame::Compare { db, flushed, first, span, digests } => {
-                replica.on_flushed_at(now, db, flushed)?;
+                replica.on_flushed_at(now, log, db, flushed)?;
                 let bits = replica
                     .differing(from, db, first, span, digests)
                     .ok_or(PeerError::Unexpected)?;
                 let answer = Frame::Differ { db, flushed: replica.store.flushed(db), bits: &bits };
                 // The last request of a pass has no digests, and only asks whether everything before it was received.
                 if digests.is_empty() {
-                    replica.on_full_pass(now, from);
+                    replica.on_full_pass(now, log, from);
                     self.on_pass_ended(now, replica, from);
-                    let route = Route::Response(replica.group_commit.wait_for_all());
+                    let route = Route::Response(log.wait_for_all());
                     replica.streams.send(from, route, &answer);
                 } else {
                     answer.encode(out);
                 }
             }
             Frame::Differ { db, flushed, bits } => {
-                replica.on_flushed_at(now, db, flushed)?;
+                replica.on_flushed_at(now, log, db, flushed)?;
                 if replica.on_differ(from, db, bits, out)? {
-                    self.on_cleaned_by(now, replica, quorum, from);
+                    self.on_cleaned_by(now, replica, log, quorum, from);
                 }
             }
             Frame::Offer { db, entries } => replica.on_offer(from, db, entries, out)?,
             Frame::Want { bits, dead } => {
                 let dead = replica.on_want(from, bits, dead, out)?;
-                self.drop_dead(now, replica, from, &dead);
+                self.drop_dead(now, replica, log, from, &dead);
             }
-            Frame::Copy { record } => self.on_copy(now, replica, quorum, from, record)?,
+            Frame::Copy { record } => self.on_copy(now, replica, log, quorum, from, record)?,
             _ => return Err(PeerError::Unexpected),
         }
         Ok(())
@@ -149,23 +152,24 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
         from: NodeId,
         record: &[u8],
     ) -> Result<(), Refused> {
         reached(Hook::CopyTaken);
-        if replica.on_old_record(from, record) {
+        if replica.on_old_record(log, from, record) {
             return Ok(());
         }
-        self.give_way(now, replica, from, record);
-        match replica.merge(now, from, record) {
+        self.give_way(now, replica, log, from, record);
+        match replica.merge(now, log, from, record) {
             // The coordinator of a prepared round may refuse this record, so database 1 pauses until that is known.
             Err(Refused::Contests) => {
                 if replica.horizon.needed().is_none() {
-                    quorum.pause(now, replica);
+                    quorum.pause(now, replica, log);
                 }
                 self.due_at = Some(now.mono);
-                replica.merge_contesting(record)
+                replica.merge_contesting(log, record)
             }
             merged => merged,
         }

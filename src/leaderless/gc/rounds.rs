@@ -24,6 +24,7 @@ use base::{
     record::NodeId,
     time::Now,
 };
+use log::GroupCommit;
 use net::wire::Frame;
 
 impl GarbageCollector {
@@ -32,20 +33,21 @@ impl GarbageCollector {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
         is_stopping: bool,
     ) {
         if self.due_at.is_some_and(|due| due > now.mono) {
             return;
         }
-        self.find_source(now, replica, quorum);
+        self.find_source(now, replica, log, quorum);
         if !is_stopping && self.needs_round(now, replica) {
-            self.coordinate_round(now, replica);
+            self.coordinate_round(now, replica, log);
         }
-        self.advance_round(now, replica);
-        ask_for_outcome(now, replica, quorum);
+        self.advance_round(now, replica, log);
+        ask_for_outcome(now, replica, log, quorum);
         if replica.horizon.needed().is_some() {
-            maybe_resume_quorum(now, replica, quorum);
+            maybe_resume_quorum(now, replica, log, quorum);
         }
         let horizon = &replica.horizon;
         let goes_on =
@@ -61,7 +63,14 @@ impl GarbageCollector {
 
     /// Handles a coordinator's request to take part in a round. `ready` is true if the coordinator has sent all its
     /// records.
-    pub(super) fn on_round(&mut self, now: Now, replica: &mut Replica, round: Round, ready: bool) {
+    pub(super) fn on_round(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        round: Round,
+        ready: bool,
+    ) {
         if let Some(Prepared { hlc, .. }) = replica.horizon.prepared()
             && round.hlc <= hlc
         {
@@ -75,7 +84,7 @@ impl GarbageCollector {
             return;
         }
         if round.hlc > joined {
-            self.join_round(now, replica, round);
+            self.join_round(now, replica, log, round);
         }
         if let Some(attempt) = &mut self.attempt {
             attempt.asked_at = now.mono;
@@ -126,19 +135,19 @@ impl GarbageCollector {
                 && COVERED.into_iter().any(|db| replica.store.has_dead_until(db, clock)))
     }
 
-    fn coordinate_round(&mut self, now: Now, replica: &mut Replica) {
+    fn coordinate_round(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         let Some(members) = participants(replica) else { return };
         let coordinator = replica.streams.members.me();
         // The lowest bits distinguish the rounds of different coordinators.
         let hlc = (replica.clock() | 63) + 1 + coordinator.bit() as u64;
-        self.join_round(now, replica, Round { hlc, coordinator, members });
+        self.join_round(now, replica, log, Round { hlc, coordinator, members });
     }
 
-    fn join_round(&mut self, now: Now, replica: &mut Replica, round: Round) {
+    fn join_round(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit, round: Round) {
         reached(Hook::RoundJoined);
         replica.raise_clock(round.hlc);
         // The watermark lets returning members tell which of their records the others had.
-        self.sweeper.raise_watermark(replica);
+        self.sweeper.raise_watermark(replica, log);
         let has_started_passes = std::mem::replace(&mut self.has_started_passes, true);
         let (live, mut ends) = (replica.streams.links.live, Vec::new());
         for stream in replica.streams.iter_mut().filter(|stream| live.contains(stream.id)) {
@@ -150,7 +159,7 @@ impl GarbageCollector {
         self.attempt = Some(Attempt { round, ends, ready: Votes::default(), asked_at: now.mono });
     }
 
-    fn advance_round(&mut self, now: Now, replica: &mut Replica) {
+    fn advance_round(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         let Some(Attempt { round, ends, ready, asked_at }) = self.attempt.clone() else {
             return;
         };
@@ -165,17 +174,17 @@ impl GarbageCollector {
                 .is_some_and(|stream| stream.is_caught_up() && stream.outbox.acked() >= *end)
         };
         let has_handed_over = ends.iter().all(has);
-        let is_promised = replica.promise() >= round.hlc;
+        let is_promised = replica.promise(log) >= round.hlc;
         let is_ready = has_handed_over && is_promised;
         if round.coordinator != replica.streams.members.me() {
             if is_ready && ready.contains(round.coordinator) {
                 reached(Hook::RoundPrepared);
                 self.attempt = None;
                 replica.horizon.prepare(round);
-                replica.log_horizon();
+                replica.log_horizon(log);
             }
         } else if is_ready && ends.iter().all(|(id, _)| ready.contains(*id)) {
-            self.commit_round(now, replica, round);
+            self.commit_round(now, replica, log, round);
         } else if is_promised {
             // The clock reading is promised durably, so no round can reuse it after a restart.
             let (hlc, members) = (round.hlc, round.members.bits());
@@ -185,7 +194,13 @@ impl GarbageCollector {
         }
     }
 
-    fn commit_round(&mut self, now: Now, replica: &mut Replica, round: Round) {
+    fn commit_round(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        round: Round,
+    ) {
         reached(Hook::HorizonRaised);
         let limit = replica.limits.tombstones_size_max;
         (self.attempt, self.next_round_at) = (None, now.mono + replica.timing.heartbeat);
@@ -200,30 +215,36 @@ impl GarbageCollector {
                 );
             }
         }
-        self.raise_horizon(replica, round.hlc);
+        self.raise_horizon(replica, log, round.hlc);
     }
 }
 
 /// Asks the coordinators of the rounds that this node has prepared for their outcome.
-fn ask_for_outcome(now: Now, replica: &mut Replica, quorum: &mut Quorum<impl Requester>) {
+fn ask_for_outcome(
+    now: Now,
+    replica: &mut Replica,
+    log: &mut GroupCommit,
+    quorum: &mut Quorum<impl Requester>,
+) {
     let Some(Prepared { hlc, coordinators }) = replica.horizon.prepared() else { return };
     let streams = &mut replica.streams;
     coordinators.iter(streams.ids).for_each(|peer| streams.request(peer, &Frame::Prepared { hlc }));
     // A coordinator that has left the cluster can't refuse any record, so its rounds are aborted.
     let gone = coordinators.without(streams.members.ids().collect());
-    abort(now, replica, quorum, gone);
+    abort(now, replica, log, quorum, gone);
 }
 
 /// Aborts the prepared rounds of these coordinators.
 pub(super) fn abort(
     now: Now,
     replica: &mut Replica,
+    log: &mut GroupCommit,
     quorum: &mut Quorum<impl Requester>,
     coordinators: Votes,
 ) {
     if replica.horizon.abort(coordinators) {
-        replica.log_horizon();
-        maybe_resume_quorum(now, replica, quorum);
+        replica.log_horizon(log);
+        maybe_resume_quorum(now, replica, log, quorum);
     }
 }
 

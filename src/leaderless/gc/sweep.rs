@@ -31,6 +31,7 @@ use base::{
 use net::wire;
 
 use data::store::{Found, PageCursor, Search, Store};
+use log::GroupCommit;
 
 /// Maximum number of records that one slice of a sweep visits. This many take some tens of microseconds.
 const LOOKED_AT_PER_SLICE: usize = 1024;
@@ -104,6 +105,7 @@ impl Sweeper {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         watermark: &wire::Watermark<'_>,
         takes_old_table: bool,
@@ -136,7 +138,7 @@ impl Sweeper {
                 }
             }
             Effect::Higher => {
-                replica.log_watermark();
+                replica.log_watermark(log);
                 self.begin();
             }
             Effect::None => {}
@@ -153,7 +155,7 @@ impl Sweeper {
             replica.watermarks.on_row(from, incarnation, applied_clocks);
         }
         if promised > 0 {
-            let wait = replica.group_commit.wait_for_all();
+            let wait = log.wait_for_all();
             replica.watermarks.on_applied(from, AppliedClock { incarnation, hlc: promised }, wait);
         }
         Ok(())
@@ -162,7 +164,7 @@ impl Sweeper {
     /// Once all members have completed a repair pass towards this node, starts new passes towards them to pass on what
     /// it has received. This node can then promise to assign no more versions up to its clock.
     #[inline]
-    pub fn maybe_whole(&mut self, now: Now, replica: &mut Replica) {
+    pub fn maybe_whole(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         if replica.horizon.is_behind() {
             return;
         }
@@ -170,7 +172,7 @@ impl Sweeper {
         if let Some(clock) = joined {
             reached(Hook::WatermarkTaken);
             replica.raise_clock(clock);
-            replica.log_watermark();
+            replica.log_watermark(log);
         }
         self.begin();
         replica.restart_repairs(now);
@@ -189,10 +191,10 @@ impl Sweeper {
     }
 
     /// Updates this node's own mark, and raises the watermark if something can then be removed.
-    pub fn look_at_watermark(&mut self, now: Now, replica: &mut Replica) {
+    pub fn look_at_watermark(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         if replica.watermarks.is_whole() {
-            let (incarnation, hlc) = (replica.incarnation(), replica.promise());
-            let wait = replica.group_commit.wait_for_all();
+            let (incarnation, hlc) = (replica.incarnation(), replica.promise(log));
+            let wait = log.wait_for_all();
             replica.watermarks.on_applied(
                 replica.streams.members.me(),
                 AppliedClock { incarnation, hlc },
@@ -218,16 +220,16 @@ impl Sweeper {
                 },
                 "no watermark depends on what an incarnation that is over had applied",
             );
-            replica.log_watermark();
+            replica.log_watermark(log);
             self.begin();
             self.next = now.mono + Millis(HEARTBEATS * replica.timing.heartbeat.0);
         }
     }
 
     /// Raises the watermark as far as possible, whether or not anything can then be removed.
-    pub(super) fn raise_watermark(&mut self, replica: &mut Replica) {
+    pub(super) fn raise_watermark(&mut self, replica: &mut Replica, log: &mut GroupCommit) {
         if replica.watermarks.raise(watermark_reach(replica)) {
-            replica.log_watermark();
+            replica.log_watermark(log);
             self.begin();
         }
     }
@@ -242,7 +244,7 @@ impl Sweeper {
     }
 
     /// Begins a sweep if a value has expired.
-    pub fn look_for_expired(&mut self, now: Now, replica: &mut Replica) {
+    pub fn look_for_expired(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         if self.look_at.is_none_or(|at| at > now.mono) {
             return;
         }
@@ -256,12 +258,12 @@ impl Sweeper {
         }
         if replica.streams.members.len() == 1 {
             // In a larger cluster this happens with each heartbeat.
-            self.look_at_watermark(now, replica);
+            self.look_at_watermark(now, replica, log);
         }
     }
 
     /// Runs one slice of the sweep.
-    pub fn sweep(&mut self, now: Now, replica: &mut Replica) {
+    pub fn sweep(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         let (watermark, over_ms) = (replica.watermarks.watermark().clone(), over_ms(now, replica));
         let kept_ms = if planted(Mutant::ExpiredAtOnce) { 0 } else { replica.timing.skew_max.0 };
         let (mut budget, mut found) = (LOOKED_AT_PER_SLICE, Vec::new());
@@ -296,7 +298,7 @@ impl Sweeper {
             });
             for Found { key, version, goes } in found.drain(..) {
                 if goes {
-                    self.remove_dead(replica, db, &key, version);
+                    self.remove_dead(replica, log, db, &key, version);
                 } else {
                     reached(Hook::ExpiredDropped);
                     replica.store.drop_value(db, &key, version);
@@ -305,7 +307,14 @@ impl Sweeper {
         }
     }
 
-    fn remove_dead(&mut self, replica: &mut Replica, db: Db, key: &[u8], version: Version) {
+    fn remove_dead(
+        &mut self,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        db: Db,
+        key: &[u8],
+        version: Version,
+    ) {
         taken_out(db.number(), key, version.to_bits());
         let held = replica.store.get(db, key);
         let removed = &mut self.removed;
@@ -316,7 +325,7 @@ impl Sweeper {
             reached(Hook::TombstoneRemoved);
             removed.tombstones += 1;
         }
-        replica.remove(db, key, version);
+        replica.remove(log, db, key, version);
     }
 }
 

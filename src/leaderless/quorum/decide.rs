@@ -23,6 +23,7 @@ use base::{
     time::{Instant, Now},
 };
 use data::command::op::{Action, Answer, Held};
+use log::GroupCommit;
 use net::wire::{self, Frame, Watermark};
 
 /// The error reply when a member has a record that this node can't accept.
@@ -49,6 +50,7 @@ impl<T: Requester> Quorum<T> {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         number: Number,
         shown: Report,
@@ -59,7 +61,7 @@ impl<T: Requester> Quorum<T> {
             Stage::Querying(querying) => {
                 querying.tally.add(from, shown);
                 if !task.is_flush() {
-                    self.decide_from(now, replica, Some(number));
+                    self.decide_from(now, replica, log, Some(number));
                 }
             }
             Stage::Replicating(replicating) if shown.reaches(replicating.version) => {
@@ -79,15 +81,21 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Decides a task if possible, and then those that wait for it.
-    pub(super) fn decide_from(&mut self, now: Now, replica: &mut Replica, first: Option<Number>) {
+    pub(super) fn decide_from(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        first: Option<Number>,
+    ) {
         let mut next = first;
         while let Some(number) = next {
-            next = self.decide(now, replica, number);
+            next = self.decide(now, replica, log, number);
         }
     }
 
     /// Decides the tasks that are waiting for transfer budget, until the budget is used up.
-    pub(super) fn run_queue(&mut self, now: Now, replica: &mut Replica) {
+    pub(super) fn run_queue(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         for _ in 0..self.queue.len() {
             if self.charged >= self.limits.requests_size_max {
                 break;
@@ -95,25 +103,25 @@ impl<T: Requester> Quorum<T> {
             let Some(number) = self.queue.pop_front() else { break };
             if let Some(querying) = self.tasks.get_mut(number).and_then(Task::querying) {
                 querying.queued = false;
-                self.decide_from(now, replica, Some(number));
+                self.decide_from(now, replica, log, Some(number));
             }
         }
     }
 
     /// Decides the oldest flush if possible, and then the tasks that wait for it.
-    pub(super) fn try_flush(&mut self, now: Now, replica: &mut Replica) {
+    pub(super) fn try_flush(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         while let Some(flush) = self.flushes.front().copied() {
-            self.decide_from(now, replica, Some(flush));
+            self.decide_from(now, replica, log, Some(flush));
             if self.flushes.front() == Some(&flush) {
                 return;
             }
-            self.decide_all(now, replica);
+            self.decide_all(now, replica, log);
         }
     }
 
-    pub(super) fn decide_all(&mut self, now: Now, replica: &mut Replica) {
+    pub(super) fn decide_all(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         for number in self.all() {
-            self.decide_from(now, replica, Some(number));
+            self.decide_from(now, replica, log, Some(number));
         }
     }
 
@@ -168,7 +176,13 @@ impl<T: Requester> Quorum<T> {
 
     /// Performs the next step of a task. Returns the task to try next, if any: the same one, or the next one on its
     /// key.
-    fn decide(&mut self, now: Now, replica: &mut Replica, number: Number) -> Option<Number> {
+    fn decide(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        number: Number,
+    ) -> Option<Number> {
         // A learner that is behind the horizon refuses old records, so it would wrongly treat their keys as deleted.
         let is_behind = !self.votes && replica.horizon.needed().is_some();
         let barred = is_behind || self.waits_for_flush(number);
@@ -178,10 +192,10 @@ impl<T: Requester> Quorum<T> {
         match task.next_step(own, quorums) {
             Step::Wait => None,
             Step::Fetch(version) => {
-                self.fetch(now, replica, number, version);
+                self.fetch(now, replica, log, number, version);
                 None
             }
-            Step::TakeFlush(version) => match replica.merge_flush(now, Db::QUORUM, version) {
+            Step::TakeFlush(version) => match replica.merge_flush(now, log, Db::QUORUM, version) {
                 Ok(()) => Some(number),
                 Err(_) => self.finish(number, INVALID_RECORD),
             },
@@ -193,8 +207,8 @@ impl<T: Requester> Quorum<T> {
                 None
             }
             Step::Decide => {
-                let decided = self.execute(now, replica, number);
-                self.on_decided(replica, number, decided)
+                let decided = self.execute(now, replica, log, number);
+                self.on_decided(replica, log, number, decided)
             }
         }
     }
@@ -214,14 +228,20 @@ impl<T: Requester> Quorum<T> {
 
     /// Executes a task on this node's replica. If the task depends on the key's value, the replica is already as new as
     /// every report.
-    fn execute(&mut self, now: Now, replica: &mut Replica, number: Number) -> Decided {
+    fn execute(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        number: Number,
+    ) -> Decided {
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
         let Stage::Querying(querying) = &task.stage else { return Decided::Queued };
         let best = querying.tally.best().version;
         let watermark = Version::at(querying.tally.watermark(), self.me, 0);
         let above = best.max(watermark);
         let Some(op) = task.looks.then(|| task.op()).flatten() else {
-            return self.assign(now, replica, number, above);
+            return self.assign(now, replica, log, number, above);
         };
         let (key, store) = (op.key, &replica.store);
         let record = store.get(Db::QUORUM, key);
@@ -238,7 +258,7 @@ impl<T: Requester> Quorum<T> {
         }
         let deletes_nothing = matches!(op.action, Action::Delete) && visible.is_none();
         if !op.is_read() && !deletes_nothing {
-            return self.assign(now, replica, number, above);
+            return self.assign(now, replica, log, number, above);
         }
         let version = record.map_or_else(|| store.flushed(Db::QUORUM), |record| record.version);
         let holders = querying.tally.holders(version);
@@ -256,6 +276,7 @@ impl<T: Requester> Quorum<T> {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         number: Number,
         best: Version,
     ) -> Decided {
@@ -269,19 +290,19 @@ impl<T: Requester> Quorum<T> {
         if task.origin.deadline().is_some_and(|until| self.has_passed(now, until)) {
             return Decided::Over(TOO_LATE);
         }
-        let batch = replica.group_commit.gathering();
+        let batch = log.gathering();
         let db = Db::QUORUM;
         let (version, answer) = match task.op() {
-            None => (replica.flush(now, db), Answer::Ok),
+            None => (replica.flush(now, log, db), Answer::Ok),
             Some(op) => {
                 let (record, answer) = match op.action {
                     Action::Set { expiry } => {
                         // A SET whose expiry time is in the past is stored as an expired value. A tombstone is only
                         // written over a local value, and other members may have a value that this node has not seen.
                         let end = expiry.unheld(now.wall_ms).unwrap_or(Some(now.wall_ms));
-                        (Some(replica.set(now, db, op.key, op.value, end)), Answer::Ok)
+                        (Some(replica.set(now, log, db, op.key, op.value, end)), Answer::Ok)
                     }
-                    _ => (replica.delete(now, db, op.key), Answer::Integer(1)),
+                    _ => (replica.delete(now, log, db, op.key), Answer::Integer(1)),
                 };
                 let record = record.unwrap_or_default();
                 (Record::decode(record).map_or(best, |record| record.version), answer)
@@ -299,6 +320,7 @@ impl<T: Requester> Quorum<T> {
     fn on_decided(
         &mut self,
         replica: &mut Replica,
+        log: &GroupCommit,
         number: Number,
         decided: Decided,
     ) -> Option<Number> {
@@ -319,7 +341,7 @@ impl<T: Requester> Quorum<T> {
             Decided::Read(version, answer) => {
                 let replicating = Replicating { version, answer, assigned: false };
                 let (next, answered, holders) = self.begin_replicating(number, replicating);
-                self.replicate_read(replica, number, answered, holders);
+                self.replicate_read(replica, log, number, answered, holders);
                 next
             }
         }
@@ -349,6 +371,7 @@ impl<T: Requester> Quorum<T> {
     fn replicate_read(
         &mut self,
         replica: &mut Replica,
+        log: &GroupCommit,
         number: Number,
         answered: Votes,
         holders: Votes,
@@ -363,7 +386,7 @@ impl<T: Requester> Quorum<T> {
             && let Some(task) = self.tasks.get(number)
         {
             let key = task.key();
-            if let Some(batch) = replica.group_commit.wait_for_key(Db::QUORUM, key) {
+            if let Some(batch) = log.wait_for_key(Db::QUORUM, key) {
                 self.tasks.logged(number, batch);
             } else if let Some(task) = self.tasks.on_vote(self.me, number) {
                 return self.on_replicated(task);
@@ -377,9 +400,16 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Asks a member that reported `version` for the full record.
-    fn fetch(&mut self, now: Now, replica: &mut Replica, number: Number, version: Version) {
+    fn fetch(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        number: Number,
+        version: Version,
+    ) {
         if !self.charge(number, FETCH_SIZE) {
-            self.on_decided(replica, number, Decided::Queued);
+            self.on_decided(replica, log, number, Decided::Queued);
             return;
         }
         let Some(task) = self.tasks.get_mut(number) else { return };
@@ -397,7 +427,7 @@ impl<T: Requester> Quorum<T> {
         }
         // No reachable member has reported this version. Query again: either another member has it, or no majority ever
         // had it.
-        self.restart(now, replica, number);
+        self.restart(now, replica, log, number);
     }
 
     /// Reserves `size` bytes of the transfer budget for a task. Returns whether they fit, which is always so if no

@@ -35,7 +35,7 @@ use base::{
 use chains::Chains;
 use data::command::op::{Answer, Op};
 use inflight::{Inflight, Number};
-use log::Batch;
+use log::{Batch, GroupCommit};
 use net::wire::{self, Frame};
 use questions::Questions;
 
@@ -185,27 +185,34 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Starts an operation. It must be unconditional, because this protocol can't read and write a key atomically.
-    pub fn submit(&mut self, now: Now, replica: &mut Replica, origin: T, op: &Op<'_>) {
+    pub fn submit(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        origin: T,
+        op: &Op<'_>,
+    ) {
         let number = self.open(Task::new(origin, Some(op), now.mono));
         if let Some(before) = self.chains.begin(xxh3_64(op.key), number) {
             self.link(before, number);
         }
-        self.ask(now, replica, number);
+        self.ask(now, replica, log, number);
     }
 
     /// Starts a FLUSHDB, which is a single version below which all records count as deleted. It queries a majority for
     /// their clocks, which are above every version that those members have, and so above every write acknowledged
     /// earlier. The flush gets a higher version, and is acknowledged when a majority has it.
-    pub fn flush(&mut self, now: Now, replica: &mut Replica, origin: T) {
+    pub fn flush(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit, origin: T) {
         let number = self.open(Task::new(origin, None, now.mono));
         self.flushes.push_back(number);
-        self.ask(now, replica, number);
+        self.ask(now, replica, log, number);
     }
 
-    pub fn start_voting(&mut self, now: Now, replica: &mut Replica) {
+    pub fn start_voting(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         self.votes = replica.horizon.needed().is_none();
         for number in self.all() {
-            self.ask(now, replica, number);
+            self.ask(now, replica, log, number);
         }
     }
 
@@ -218,7 +225,13 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Switches to the quorums of a new configuration, and repeats the queries of all undecided tasks (M3).
-    pub fn set_members(&mut self, now: Now, replica: &mut Replica, members: &Members) {
+    pub fn set_members(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        members: &Members,
+    ) {
         self.quorums = Quorums::of(members.configuration());
         self.is_learner = !members.own().is_voter;
         self.own.clear();
@@ -229,18 +242,25 @@ impl<T: Requester> Quorum<T> {
         for task in self.tasks.set_quorums(self.quorums) {
             self.on_replicated(task);
         }
-        members.peers().for_each(|peer| self.on_live(now, replica, peer, false));
-        self.all().into_iter().for_each(|number| self.restart(now, replica, number));
+        members.peers().for_each(|peer| self.on_live(now, replica, log, peer, false));
+        self.all().into_iter().for_each(|number| self.restart(now, replica, log, number));
     }
 
     /// Called when the link to a voting peer comes up, or when a peer starts voting. `resumed` is true if the stream
     /// continues where it left off. Repeats the queries that the peer has not answered.
-    pub fn on_live(&mut self, now: Now, replica: &mut Replica, peer: NodeId, resumed: bool) {
+    pub fn on_live(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        peer: NodeId,
+        resumed: bool,
+    ) {
         let resumed = resumed && !self.voided.contains(peer);
         if !resumed {
             // Positions in an earlier stream are meaningless, and so are the reports of an earlier incarnation.
             self.tasks.on_restarted(peer);
-            self.discard(now, replica, peer);
+            self.discard(now, replica, log, peer);
         }
         if !replica.streams.links.voting.contains(peer) {
             return;
@@ -264,19 +284,31 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Discards a peer's reports and acknowledgements, because it may have lost that data.
-    pub fn discard(&mut self, now: Now, replica: &mut Replica, peer: NodeId) {
+    pub fn discard(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        peer: NodeId,
+    ) {
         self.tasks.retract(peer);
         self.questions.on_lost(peer);
         for number in self.all() {
             let querying = self.tasks.get_mut(number).and_then(Task::querying);
             if querying.is_some_and(|querying| querying.tally.answered().contains(peer)) {
-                self.restart(now, replica, number);
+                self.restart(now, replica, log, number);
             }
         }
     }
 
     /// Called when the link to a peer is lost, so that its open queries will not be answered.
-    pub fn on_lost(&mut self, now: Now, replica: &mut Replica, peer: NodeId) {
+    pub fn on_lost(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        peer: NodeId,
+    ) {
         self.questions.on_lost(peer);
         self.again.remove(&peer);
         self.copied.retain(|(to, _)| *to != peer);
@@ -289,7 +321,7 @@ impl<T: Requester> Quorum<T> {
                 restart.push(number);
             }
         }
-        restart.into_iter().for_each(|number| self.restart(now, replica, number));
+        restart.into_iter().for_each(|number| self.restart(now, replica, log, number));
     }
 
     /// Called when a voting peer has durably applied this node's stream up to `pos`.
@@ -299,7 +331,13 @@ impl<T: Requester> Quorum<T> {
         }
     }
 
-    pub fn on_durable(&mut self, now: Now, replica: &mut Replica, batch: Batch) {
+    pub fn on_durable(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        batch: Batch,
+    ) {
         while let Some(task) = self.tasks.next_durable(batch) {
             self.on_replicated(task);
         }
@@ -307,7 +345,7 @@ impl<T: Requester> Quorum<T> {
             && first.key().0 <= batch
         {
             let ((_, number), shown) = first.remove_entry();
-            self.on_report(now, replica, self.me, number, shown);
+            self.on_report(now, replica, log, self.me, number, shown);
         }
     }
 
@@ -334,13 +372,13 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Continues waiting tasks, and sends the queries that were collected in this turn.
-    pub fn end_turn(&mut self, now: Now, replica: &mut Replica) {
+    pub fn end_turn(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         self.is_ending_turn = true;
         while let Some(number) = self.deferred.pop_first() {
-            self.decide_from(now, replica, Some(number));
+            self.decide_from(now, replica, log, Some(number));
         }
-        self.run_queue(now, replica);
-        self.try_flush(now, replica);
+        self.run_queue(now, replica, log);
+        self.try_flush(now, replica, log);
         self.is_ending_turn = false;
         self.copied.clear();
         if self.tasks.span() == 0 && self.gathering.is_empty() && self.again.is_empty() {
@@ -372,30 +410,36 @@ impl<T: Requester> Quorum<T> {
     }
 
     /// Abandons the tasks whose deadline has passed. All tasks have the same timeout, so the oldest expires first.
-    pub fn expire(&mut self, now: Now, replica: &mut Replica) {
+    pub fn expire(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         while self.next_deadline().is_some_and(|deadline| deadline <= now.mono) {
-            self.give_up_oldest(now, replica, "no majority answered in time");
+            self.give_up_oldest(now, replica, log, "no majority answered in time");
         }
     }
 
     /// Stops voting and abandons all tasks, because peers may refuse their records and still acknowledge them.
-    pub(crate) fn pause(&mut self, now: Now, replica: &mut Replica) {
+    pub(crate) fn pause(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         if self.votes {
             self.stop_voting();
         }
-        self.give_up_all(now, replica);
+        self.give_up_all(now, replica, log);
     }
 
     /// Abandons all tasks of a node that has been out of date.
-    pub fn give_up_all(&mut self, now: Now, replica: &mut Replica) {
+    pub fn give_up_all(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         while self.tasks.oldest().is_some() {
-            self.give_up_oldest(now, replica, "this node catches up with the others");
+            self.give_up_oldest(now, replica, log, "this node catches up with the others");
         }
     }
 
     /// Abandons the oldest task. A write that already has a version is answered as in doubt, and any other task is
     /// refused.
-    fn give_up_oldest(&mut self, now: Now, replica: &mut Replica, why: &'static str) {
+    fn give_up_oldest(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+        why: &'static str,
+    ) {
         let Some(number) = self.tasks.oldest() else { return };
         let Some(task) = self.tasks.get(number) else { return };
         let flush = task.is_flush() && task.is_querying();
@@ -410,9 +454,9 @@ impl<T: Requester> Quorum<T> {
         };
         self.given_up += 1;
         let next = self.end(number, outcome);
-        self.decide_from(now, replica, next);
+        self.decide_from(now, replica, log, next);
         if flush {
-            self.decide_all(now, replica);
+            self.decide_all(now, replica, log);
         }
     }
 
@@ -453,7 +497,7 @@ impl<T: Requester> Quorum<T> {
 
     /// Schedules a task's query for the end of the turn. If this node votes, it also adds its own report, as soon as
     /// that is durable.
-    fn ask(&mut self, now: Now, replica: &mut Replica, number: Number) {
+    fn ask(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit, number: Number) {
         let Some(task) = self.tasks.get(number).filter(|_| self.serves()) else { return };
         self.gathering.push(number);
         if !self.votes {
@@ -461,23 +505,23 @@ impl<T: Requester> Quorum<T> {
         }
         if task.is_flush() {
             let shown = Report::clock(replica, self.me);
-            return self.on_report(now, replica, self.me, number, shown);
+            return self.on_report(now, replica, log, self.me, number, shown);
         }
-        let (key, group_commit) = (task.key(), &replica.group_commit);
+        let key = task.key();
         let shown = Report::of(replica, key);
-        match group_commit.wait_for_key(Db::QUORUM, key) {
+        match log.wait_for_key(Db::QUORUM, key) {
             Some(batch) => {
                 self.own.insert((batch, number), shown);
             }
-            None => self.on_report(now, replica, self.me, number, shown),
+            None => self.on_report(now, replica, log, self.me, number, shown),
         }
     }
 
     /// Discards a task's reports and repeats its query, because the reported state is unavailable or no longer counts.
-    fn restart(&mut self, now: Now, replica: &mut Replica, number: Number) {
+    fn restart(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit, number: Number) {
         if let Some(querying) = self.tasks.get_mut(number).and_then(Task::querying) {
             (querying.tally, querying.fetching) = Default::default();
-            self.ask(now, replica, number);
+            self.ask(now, replica, log, number);
         }
     }
 

@@ -9,6 +9,7 @@ use base::{
     time::Now,
 };
 use data::store::PREFETCH_MAX;
+use log::GroupCommit;
 use net::wire::{self, Frame};
 
 impl<T: Requester> Quorum<T> {
@@ -20,22 +21,25 @@ impl<T: Requester> Quorum<T> {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), PeerError> {
         match frame {
-            Frame::Query { id, db: Db::QUORUM, keys } => self.on_query(replica, from, id, keys),
+            Frame::Query { id, db: Db::QUORUM, keys } => {
+                self.on_query(replica, log, from, id, keys)
+            }
             Frame::QueryFull { id, db: Db::QUORUM, keys } => {
-                self.on_query_full(replica, from, id, keys)
+                self.on_query_full(replica, log, from, id, keys)
             }
             Frame::Answers { id, db: Db::QUORUM, watermark, entries } => self
-                .on_answers(now, replica, from, id, watermark, entries)
+                .on_answers(now, replica, log, from, id, watermark, entries)
                 .ok_or(PeerError::Unexpected),
             Frame::FullAnswers { id, db: Db::QUORUM, records } => {
-                self.on_full_answers(now, replica, from, id, records)
+                self.on_full_answers(now, replica, log, from, id, records)
             }
             Frame::Flushed { db: Db::QUORUM, version } => {
-                match replica.merge_flush(now, Db::QUORUM, version) {
+                match replica.merge_flush(now, log, Db::QUORUM, version) {
                     Ok(()) => reached(Hook::FlushTaken),
                     Err(_) => {
                         tracing::warn!("flush ignored: its version is later than any clock shows")
@@ -52,6 +56,7 @@ impl<T: Requester> Quorum<T> {
     fn on_query(
         &self,
         replica: &mut Replica,
+        log: &GroupCommit,
         from: NodeId,
         id: u64,
         keys: &[u8],
@@ -64,12 +69,12 @@ impl<T: Requester> Quorum<T> {
         for key in replica.store.prefetching(Db::QUORUM, wire::keys(keys)) {
             let key = key.ok_or(PeerError::Unexpected)?;
             show(Report::of(replica, key));
-            wait = wait.max(replica.group_commit.wait_for_key(Db::QUORUM, key));
+            wait = wait.max(log.wait_for_key(Db::QUORUM, key));
         }
         if keys.is_empty() {
             show(Report::clock(replica, self.me));
             show(Report::flush(replica));
-            wait = replica.group_commit.wait_for_all();
+            wait = log.wait_for_all();
         }
         let watermark = replica.known_absent();
         replica.streams.send(
@@ -85,6 +90,7 @@ impl<T: Requester> Quorum<T> {
     fn on_query_full(
         &self,
         replica: &mut Replica,
+        log: &GroupCommit,
         from: NodeId,
         id: u64,
         keys: &[u8],
@@ -98,7 +104,7 @@ impl<T: Requester> Quorum<T> {
             wire::push_record(&mut records, record.unwrap_or_default());
         }
         let version = replica.store.flushed(db);
-        let route = Route::Response(replica.group_commit.wait_for_all());
+        let route = Route::Response(log.wait_for_all());
         if version > Version::NONE {
             replica.streams.send(from, route, &Frame::Flushed { db, version });
         }
@@ -110,6 +116,7 @@ impl<T: Requester> Quorum<T> {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         id: u64,
         watermark: u64,
@@ -126,8 +133,8 @@ impl<T: Requester> Quorum<T> {
         if let (Some(task), [number], [clock, flushed]) = (flush, &*tasks, &*shown) {
             let shown = if task.is_querying() { *clock } else { *flushed };
             let shown = Report { watermark: 0, ..shown };
-            self.on_report(now, replica, from, *number, shown);
-            self.try_flush(now, replica);
+            self.on_report(now, replica, log, from, *number, shown);
+            self.try_flush(now, replica, log);
             return Some(());
         }
         for (numbers, shown) in tasks.chunks(PREFETCH_MAX).zip(shown.chunks(PREFETCH_MAX)) {
@@ -135,10 +142,10 @@ impl<T: Requester> Quorum<T> {
             let keys = tasks.filter(|task| task.is_querying()).map(|task| (Db::QUORUM, task.key()));
             replica.store.prefetch(keys);
             for (number, shown) in numbers.iter().zip(shown) {
-                self.on_report(now, replica, from, *number, *shown);
+                self.on_report(now, replica, log, from, *number, *shown);
             }
         }
-        self.try_flush(now, replica);
+        self.try_flush(now, replica, log);
         Some(())
     }
 
@@ -146,6 +153,7 @@ impl<T: Requester> Quorum<T> {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         from: NodeId,
         id: u64,
         records: &[u8],
@@ -164,16 +172,16 @@ impl<T: Requester> Quorum<T> {
                 return Err(PeerError::Unexpected);
             }
             let merge = if self.votes { Replica::merge } else { Replica::merge_fetched };
-            if merge(replica, now, from, bytes).is_err_and(|why| why != Refused::Contests) {
+            if merge(replica, now, log, from, bytes).is_err_and(|why| why != Refused::Contests) {
                 let next = self.finish(id, INVALID_RECORD);
-                self.decide_from(now, replica, next);
+                self.decide_from(now, replica, log, next);
                 return Ok(());
             }
         }
         if Report::of(replica, &key).reaches(version) {
-            self.decide_from(now, replica, Some(id));
+            self.decide_from(now, replica, log, Some(id));
         } else {
-            self.restart(now, replica, id);
+            self.restart(now, replica, log, id);
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ const DEADLINE: Instant = Instant::from_micros(900_000);
 struct World {
     quorum: Quorum<u64>,
     replica: Replica,
+    group_commit: GroupCommit,
     /// The frames that the test has not looked at yet.
     sent: Vec<Output>,
     now: Now,
@@ -56,12 +57,16 @@ impl World {
         });
         replica.streams.iter_mut().for_each(|stream| stream.outbox.reset());
         let mut quorum = Quorum::new(&members, Limits::DEFAULT, Timing::DEFAULT);
-        quorum.start_voting(now, &mut replica);
-        Self { quorum, replica, sent: Vec::new(), now, tickets: 0 }
+        let mut group_commit = GroupCommit::new(Limits::DEFAULT.batch_keys_bits);
+        quorum.start_voting(now, &mut replica, &mut group_commit);
+        Self { quorum, replica, group_commit, sent: Vec::new(), now, tickets: 0 }
     }
 
-    fn with<T>(&mut self, act: impl FnOnce(&mut Quorum<u64>, Now, &mut Replica) -> T) -> T {
-        act(&mut self.quorum, self.now, &mut self.replica)
+    fn with<T>(
+        &mut self,
+        act: impl FnOnce(&mut Quorum<u64>, Now, &mut Replica, &mut GroupCommit) -> T,
+    ) -> T {
+        act(&mut self.quorum, self.now, &mut self.replica, &mut self.group_commit)
     }
 
     fn origin(&mut self) -> u64 {
@@ -71,7 +76,7 @@ impl World {
 
     fn submit(&mut self, op: Op<'_>) {
         let origin = self.origin();
-        self.with(|quorum, now, replica| quorum.submit(now, replica, origin, &op));
+        self.with(|quorum, now, replica, log| quorum.submit(now, replica, log, origin, &op));
     }
 
     fn get(&mut self) {
@@ -117,10 +122,11 @@ impl World {
     fn answer(&mut self, from: NodeId, id: u64, shown: &[Report]) {
         let mut entries = Vec::new();
         shown.iter().for_each(|one| wire::push_state(&mut entries, one.version, one.record));
-        self.with(|quorum, now, replica| {
+        self.with(|quorum, now, replica, log| {
             quorum.handle_frame(
                 now,
                 replica,
+                log,
                 from,
                 Frame::Answers { id, db: Db::QUORUM, watermark: 0, entries: &entries },
             )
@@ -137,10 +143,11 @@ impl World {
     fn send(&mut self, from: NodeId, id: u64, record: &[u8]) {
         let mut records = Vec::new();
         wire::push_record(&mut records, record);
-        let heard = self.with(|quorum, now, replica| {
+        let heard = self.with(|quorum, now, replica, log| {
             quorum.handle_frame(
                 now,
                 replica,
+                log,
                 from,
                 Frame::FullAnswers { id, db: Db::QUORUM, records: &records },
             )
@@ -149,10 +156,10 @@ impl World {
     }
 
     fn durable(&mut self) {
-        let (batch, bytes, _) = self.replica.group_commit.take();
+        let (batch, bytes, _) = self.group_commit.take();
         bytes.clear();
-        self.replica.group_commit.on_durable(batch);
-        self.with(|quorum, now, replica| quorum.on_durable(now, replica, batch));
+        self.group_commit.on_durable(batch);
+        self.with(|quorum, now, replica, log| quorum.on_durable(now, replica, log, batch));
     }
 
     /// Lets a peer acknowledge this node's whole stream.
@@ -172,7 +179,9 @@ impl World {
 
     fn merge(&mut self, hlc: u64, value: &str) -> Report {
         let bytes = record(hlc, Some(value));
-        self.replica.merge(self.now, NodeId(1), &bytes).expect("within the bound");
+        self.replica
+            .merge(self.now, &mut self.group_commit, NodeId(1), &bytes)
+            .expect("within the bound");
         self.own()
     }
 
@@ -290,7 +299,7 @@ fn a_late_answer_counts_for_a_read_that_is_written_back() {
     world.get();
     let id = world.query(A);
     world.answer(A, id, &[NOTHING]);
-    world.with(|quorum, now, replica| quorum.on_lost(now, replica, A));
+    world.with(|quorum, now, replica, log| quorum.on_lost(now, replica, log, A));
     assert_eq!(world.answers(), []);
     world.answer(B, id, &[own]);
     assert_eq!(world.answers(), [bulk("v")]);
@@ -316,7 +325,7 @@ fn a_record_that_nobody_in_reach_has_is_not_waited_for() {
     world.hear(A, shown(10));
     world.asked(A);
     world.replica.streams.links.voting.retract(A);
-    world.with(|quorum, now, replica| quorum.on_lost(now, replica, A));
+    world.with(|quorum, now, replica, log| quorum.on_lost(now, replica, log, A));
     world.hear(B, NOTHING);
     assert_eq!(world.answers(), [Answer::Nil], "no majority ever had it");
 }
@@ -348,7 +357,7 @@ fn a_flush_is_above_the_clocks_of_a_majority() {
     world.merge(10, "v");
     world.durable();
     let origin = world.origin();
-    world.with(|quorum, now, replica| quorum.flush(now, replica, origin));
+    world.with(|quorum, now, replica, log| quorum.flush(now, replica, log, origin));
     world.get();
     let asked = world.asked(A);
     assert_eq!(asked.len(), 2, "{asked:?}");
@@ -388,8 +397,8 @@ fn a_peer_with_a_new_stream_is_asked_about_writes_in_flight() {
     world.set("v");
     world.hear(A, NOTHING);
     world.durable();
-    world.with(|quorum, now, replica| quorum.on_lost(now, replica, B));
-    world.with(|quorum, now, replica| quorum.on_live(now, replica, B, false));
+    world.with(|quorum, now, replica, log| quorum.on_lost(now, replica, log, B));
+    world.with(|quorum, now, replica, log| quorum.on_live(now, replica, log, B, false));
     let asked = world.asked(B);
     let [Asked::Query(..), Asked::Copy(Some(_)), Asked::Query(id, 1)] = asked[..] else {
         panic!("{asked:?}")
@@ -405,10 +414,10 @@ fn a_peer_that_comes_back_is_asked_what_it_did_not_answer() {
     world.get();
     for peer in [A, B] {
         world.asked(peer);
-        world.with(|quorum, now, replica| quorum.on_lost(now, replica, peer));
+        world.with(|quorum, now, replica, log| quorum.on_lost(now, replica, log, peer));
     }
     assert_eq!(world.quorum.questions.len(), 0);
-    world.with(|quorum, now, replica| quorum.on_live(now, replica, B, true));
+    world.with(|quorum, now, replica, log| quorum.on_live(now, replica, log, B, true));
     world.hear(B, NOTHING);
     assert_eq!(world.answers(), [Answer::Nil]);
 }
@@ -508,10 +517,11 @@ fn a_learner_without_data_does_not_trust_its_own_copy() {
     for (peer, answers) in [(A, 0), (B, 1)] {
         let (id, shown) = (world.query(peer), (stale.version.hlc(), &entries[..]));
         world
-            .with(|quorum, now, replica| {
+            .with(|quorum, now, replica, log| {
                 quorum.handle_frame(
                     now,
                     replica,
+                    log,
                     peer,
                     Frame::Answers { id, db: Db::QUORUM, watermark: shown.0, entries: shown.1 },
                 )
@@ -527,8 +537,8 @@ fn reads_that_move_records_wait_for_room() {
     world.quorum.limits.requests_size_max = 10;
     for key in [b"a", b"b"] {
         let origin = world.origin();
-        world.with(|quorum, now, replica| {
-            quorum.submit(now, replica, origin, &Op::new(key, Action::Get))
+        world.with(|quorum, now, replica, log| {
+            quorum.submit(now, replica, log, origin, &Op::new(key, Action::Get))
         });
     }
     let id = world.query(A);
@@ -547,9 +557,9 @@ fn a_lost_write_back_is_repeated_although_the_stream_resumes() {
     world.hear(A, NOTHING);
     world.durable();
     let mut reconnect = |resumed| {
-        world.with(|quorum, now, replica| {
-            quorum.on_lost(now, replica, A);
-            quorum.on_live(now, replica, A, resumed);
+        world.with(|quorum, now, replica, log| {
+            quorum.on_lost(now, replica, log, A);
+            quorum.on_live(now, replica, log, A, resumed);
         });
         world.asked(A)
     };
@@ -568,7 +578,7 @@ fn a_relayed_write_does_not_replace_a_newer_one_after_a_freeze_within_a_turn() {
     for is_frozen in [false, true] {
         let mut world = World::new();
         let op = Op::set(b"k", b"relayed");
-        world.with(|quorum, now, replica| quorum.submit(now, replica, RELAYED, &op));
+        world.with(|quorum, now, replica, log| quorum.submit(now, replica, log, RELAYED, &op));
         let id = world.query(A);
         // These inputs have the time at which the turn began, even if they have arrived during a freeze.
         let other = world.merge(5000, "other");

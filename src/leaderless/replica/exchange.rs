@@ -21,6 +21,7 @@ use base::{
     time::{Instant, Now},
 };
 use data::store::Store;
+use log::GroupCommit;
 use net::wire::{self, Frame, Welcome};
 
 /// The peers and their links.
@@ -156,8 +157,14 @@ impl Replica {
     }
 
     /// Starts a repair pass to a peer. The one after it is due at `next_at`.
-    pub fn start_repair(&mut self, to: NodeId, next_at: Instant, out: &mut Vec<u8>) {
-        self.write_watermark(to, true, out);
+    pub fn start_repair(
+        &mut self,
+        log: &mut GroupCommit,
+        to: NodeId,
+        next_at: Instant,
+        out: &mut Vec<u8>,
+    ) {
+        self.write_watermark(log, to, true, out);
         let Some(stream) = self.streams.get_mut(to) else { return };
         stream.repair_at = next_at;
         stream.repair.start(repair_pass(&self.store, &self.limits, out));
@@ -195,10 +202,16 @@ impl Replica {
 
     /// Writes the GC watermark for a peer, and how far this node has applied each member's stream. Does so only if
     /// these have changed, or if a repair pass `begins`.
-    pub fn write_watermark(&mut self, to: NodeId, begins: bool, out: &mut Vec<u8>) {
+    pub fn write_watermark(
+        &mut self,
+        log: &mut GroupCommit,
+        to: NodeId,
+        begins: bool,
+        out: &mut Vec<u8>,
+    ) {
         let has_all = |stream: &Stream| stream.is_caught_up() && !stream.outbox.has_unsent();
         let promises = self.watermarks.is_whole() && self.stream(to).is_some_and(has_all);
-        let promised = if promises { self.promise() } else { 0 };
+        let promised = if promises { self.promise(log) } else { 0 };
         let (hlc, incarnations) = self.watermark_to_send();
         let mut row = Vec::with_capacity(incarnations.len() * 2);
         // A node that is behind the horizon lacks deletions, so other nodes must not rely on what it has applied.
@@ -228,6 +241,7 @@ impl Replica {
     /// If it neither starts a new session nor continues where this node has stopped.
     pub fn handle_begin(
         &mut self,
+        log: &GroupCommit,
         from: NodeId,
         generation: u64,
         pos: u64,
@@ -240,7 +254,7 @@ impl Replica {
         }
         // The last link may have broken before this was acknowledged.
         if pos > 0 {
-            self.acknowledge(from);
+            self.acknowledge(log, from);
         }
         Ok(())
     }
@@ -253,6 +267,7 @@ impl Replica {
     pub fn handle_stream(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         from: NodeId,
         frame: &Frame<'_>,
         size: usize,
@@ -263,10 +278,10 @@ impl Replica {
             return Err(PeerError::Gap { cursor, pos });
         }
         let merged = match *frame {
-            Frame::Record { record, .. } => self.merge_streamed(now, from, record),
+            Frame::Record { record, .. } => self.merge_streamed(now, log, from, record),
             Frame::Flush { db, version, .. } if db != Db::STRONG => {
                 reached(Hook::FlushTaken);
-                self.merge_flush(now, db, version)
+                self.merge_flush(now, log, db, version)
             }
             _ => Err(Refused::Strong),
         };
@@ -282,18 +297,18 @@ impl Replica {
     }
 
     /// Acknowledges what was applied of a peer's stream, once it is durable.
-    pub fn acknowledge(&mut self, peer: NodeId) {
-        let wait = self.group_commit.wait_for_all();
+    pub fn acknowledge(&mut self, log: &GroupCommit, peer: NodeId) {
+        let wait = log.wait_for_all();
         self.with_stream(peer, |stream| stream.owe_ack(wait));
         if wait.is_none() {
-            self.send_acks();
+            self.send_acks(log);
         }
     }
 
     /// Sends the acknowledgements whose batch is durable.
-    pub fn send_acks(&mut self) {
+    pub fn send_acks(&mut self, log: &GroupCommit) {
         for peer in self.streams.members.peers().collect::<Votes>().iter(self.streams.ids) {
-            let is_durable = |batch| self.group_commit.is_durable(batch);
+            let is_durable = |batch| log.is_durable(batch);
             if let Some(ack) =
                 self.streams.get_mut(peer).and_then(|stream| stream.take_ack(is_durable))
             {
@@ -308,10 +323,11 @@ impl Replica {
     pub(crate) fn on_flushed_at(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         db: Db,
         flushed: Version,
     ) -> Result<(), Refused> {
-        if db == Db::STRONG { Ok(()) } else { self.merge_flush(now, db, flushed) }
+        if db == Db::STRONG { Ok(()) } else { self.merge_flush(now, log, db, flushed) }
     }
 
     /// Returns a bitmap of the peer's digests that differ from this node's. Each digest covers `span` slots.
@@ -354,30 +370,35 @@ impl Replica {
     }
 
     /// Handles a record of a repair pass if it belongs to the peer's old (pre-Raft) table, and returns whether it does.
-    pub(crate) fn on_old_record(&mut self, from: NodeId, record: &[u8]) -> bool {
+    pub(crate) fn on_old_record(
+        &mut self,
+        log: &mut GroupCommit,
+        from: NodeId,
+        record: &[u8],
+    ) -> bool {
         let Ok(old @ Record { db: Db::STRONG, .. }) = Record::decode(record) else { return false };
         if self.takes(from, Db::STRONG) && self.old.lacks(&self.store, old.key, old.version) {
-            self.take(&old, record);
+            self.take(log, &old, record);
         }
         true
     }
 
     /// Called when a peer has completed a repair pass, in which it offered this node all records that it held.
-    pub(crate) fn on_full_pass(&mut self, now: Now, from: NodeId) {
+    pub(crate) fn on_full_pass(&mut self, now: Now, log: &GroupCommit, from: NodeId) {
         if self.watermarks.on_pass_complete(from) {
             self.streams.restart_repair(from, now);
         }
         say(Word::RepairPassEnded(from.0));
         self.with_stream(from, Stream::on_full_pass);
-        self.maybe_refilled();
+        self.maybe_refilled(log);
     }
 
     /// Marks the replica as possibly incomplete, until each peer has completed a repair pass. `is_only_the_end` is
     /// whether only the end of the log was lost.
-    pub fn begin_refill(&mut self, is_only_the_end: bool) {
-        self.lose(is_only_the_end);
+    pub fn begin_refill(&mut self, log: &mut GroupCommit, is_only_the_end: bool) {
+        self.lose(log, is_only_the_end);
         self.refill = Refill::RepairPasses;
-        self.maybe_refilled();
+        self.maybe_refilled(log);
     }
 
     /// Whether this node may have lost a tombstone, and still holds the value that it deleted.
@@ -385,15 +406,15 @@ impl Replica {
         self.refill == Refill::RepairPasses && SWEPT.into_iter().any(|db| self.holds(db))
     }
 
-    pub fn maybe_refilled(&mut self) {
+    pub fn maybe_refilled(&mut self, log: &GroupCommit) {
         if self.refill == Refill::RepairPasses && self.streams().all(Stream::has_full_pass) {
-            self.refill = Refill::Durable(self.group_commit.wait_for_all());
+            self.refill = Refill::Durable(log.wait_for_all());
         }
     }
 
     /// Returns true once, when a replica that had lost data durably has as much of it as its peers have.
-    pub fn poll_refilled(&mut self) -> bool {
-        self.refill.poll_done(&self.group_commit)
+    pub fn poll_refilled(&mut self, log: &GroupCommit) -> bool {
+        self.refill.poll_done(log)
     }
 
     /// Whether this node accepts the records of a database from the peer's current repair pass.

@@ -20,15 +20,13 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use data::store::{PageCursor, Store};
-use group_commit::GroupCommit;
 use horizon::{Horizon, Taken};
-use log::{Batch, Entry, incarnation_after};
+use log::{Batch, Entry, GroupCommit, incarnation_after};
 use net::wire;
 use refill::Refill;
 use watermark::{Watermark, Watermarks};
 
 mod exchange;
-pub(crate) mod group_commit;
 pub(crate) mod horizon;
 mod operations;
 mod refill;
@@ -41,10 +39,7 @@ const COUNTER_BITS: u32 = Version::COUNTER_BITS;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Replica {
-    /// The tables of all databases. The strong databases keep theirs here too.
     pub store: Store,
-    /// The batches of the node's log, which all its components append to.
-    pub group_commit: GroupCommit,
     pub wall_clock: Clock,
     pub old: OldTable,
     pub(crate) watermarks: Watermarks,
@@ -90,7 +85,6 @@ impl Replica {
         let grace = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
         Self {
             store,
-            group_commit: GroupCommit::new(limits.batch_keys_bits),
             wall_clock: Clock::new(members.len(), timing.skew_max, grace, now),
             old: OldTable::default(),
             watermarks,
@@ -169,10 +163,10 @@ impl Replica {
     }
 
     /// Replays an entry of the log, and advances the clock so that new versions will be above the replayed ones.
-    pub fn recover(&mut self, entry: Entry<'_>) {
+    pub fn recover(&mut self, log: &mut GroupCommit, entry: Entry<'_>) {
         let hlc = match entry {
             Entry::Bound { hlc } => {
-                self.group_commit.recover_bound(hlc);
+                log.recover_bound(hlc);
                 hlc
             }
             Entry::Drop { db, key, version } => {
@@ -228,13 +222,8 @@ impl Replica {
         self.hybrid_clock.hlc
     }
 
-    /// Whether database 0 or 1, whose writes need a majority, has any key or tombstone.
-    pub fn has_chosen(&self) -> bool {
-        self.holds(Db::STRONG) || self.holds(Db::QUORUM)
-    }
-
     /// Whether a database has a key or a tombstone.
-    pub fn holds(&self, db: Db) -> bool {
+    pub(crate) fn holds(&self, db: Db) -> bool {
         self.store.live(db) + self.store.tombstones(db) > 0
     }
 
@@ -251,19 +240,25 @@ impl Replica {
 
     /// Removes a record if it has exactly this version, and returns whether it did. No older record of the key may be
     /// merged afterwards.
-    pub(crate) fn remove(&mut self, db: Db, key: &[u8], version: Version) -> bool {
+    pub(crate) fn remove(
+        &mut self,
+        log: &mut GroupCommit,
+        db: Db,
+        key: &[u8],
+        version: Version,
+    ) -> bool {
         let removed = self.store.remove(db, key, version);
         if removed {
             self.note_user(db, key);
-            self.group_commit.log_removal(db, key, version);
+            log.log_removal(db, key, version);
         }
         removed
     }
 
     /// Removes all records outside database 0 whose versions were assigned by one of `nodes`.
-    pub fn remove_versions_of(&mut self, nodes: &[NodeId]) {
+    pub fn remove_versions_of(&mut self, log: &mut GroupCommit, nodes: &[NodeId]) {
         // Drop the GC watermark first, or the removed records below it would count as deleted.
-        self.lose(false);
+        self.lose(log, false);
         let slots = self.store.slots();
         for (db, slot) in
             SWEPT.into_iter().flat_map(|db| (0..slots).map(move |slot| (db, Slot(slot))))
@@ -278,32 +273,31 @@ impl Replica {
                 true
             });
             for (key, version) in theirs {
-                self.remove(db, &key, version);
+                self.remove(log, db, &key, version);
             }
         }
     }
 
     /// Logs the GC watermark, before anything is removed or refused because of it.
-    pub(crate) fn log_watermark(&mut self) {
-        let Watermark { hlc, incarnations } = self.watermarks.watermark();
-        self.group_commit.log_watermark(*hlc, incarnations);
-        let hlc = *hlc;
+    pub(crate) fn log_watermark(&mut self, log: &mut GroupCommit) {
+        let (hlc, incarnations) = Self::encoded(self.watermarks.watermark());
+        log.log_watermark(hlc, &incarnations);
         self.raise_clock(hlc);
     }
 
     /// Logs the state of the horizon. Nothing is sent to peers until the entry is synced.
-    pub(crate) fn log_horizon(&mut self) {
-        self.group_commit.log_before_talking(&self.horizon.entry());
+    pub(crate) fn log_horizon(&mut self, log: &mut GroupCommit) {
+        log.log_before_talking(&self.horizon.entry());
         self.raise_clock(self.horizon.known());
     }
 
     /// Drops the GC watermark because this node has lost data. See also [`Horizon::lose`].
-    pub(crate) fn lose(&mut self, is_only_the_end: bool) {
+    pub(crate) fn lose(&mut self, log: &mut GroupCommit, is_only_the_end: bool) {
         self.watermarks.lose();
-        self.log_watermark();
+        self.log_watermark(log);
         if !self.horizon.is_unused() {
             self.horizon.lose(is_only_the_end);
-            self.log_horizon();
+            self.log_horizon(log);
         }
     }
 
@@ -346,36 +340,47 @@ impl Replica {
 
     /// Records that the disk has made `batch` durable, which took `batch_time`.
     #[inline]
-    pub fn on_batch_written(&mut self, batch: Batch, batch_time: Millis) {
+    pub fn on_batch_written(&mut self, log: &mut GroupCommit, batch: Batch, batch_time: Millis) {
         // Other batches may not have been synced, and so don't show how long a bound takes.
-        let has_delayed_bound =
-            self.group_commit.latest_bound() > self.group_commit.durable_bound();
-        self.group_commit.on_durable(batch);
+        let has_delayed_bound = log.latest_bound() > log.durable_bound();
+        log.on_durable(batch);
         if has_delayed_bound {
             let reach = reach(self.timing.skew_max, batch_time);
             if std::mem::replace(&mut self.reach, reach) < reach {
-                self.group_commit.extend_bound(self.hybrid_clock.hlc, reach);
+                log.extend_bound(self.hybrid_clock.hlc, reach);
             }
         }
     }
 
     /// Returns the timestamp up to which no incarnation of this node will assign another version. It is limited by the
     /// durable bound, which is renewed if the clock is above it.
-    pub(crate) fn promise(&mut self) -> u64 {
-        self.group_commit.renew_bound(self.hybrid_clock.hlc, self.reach);
-        self.hybrid_clock.hlc.min(self.group_commit.durable_bound())
+    pub(crate) fn promise(&mut self, log: &mut GroupCommit) -> u64 {
+        log.renew_bound(self.hybrid_clock.hlc, self.reach);
+        self.hybrid_clock.hlc.min(log.durable_bound())
     }
 
     /// Merges a peer's record of database 1 or 2. It is ignored if there is a newer one, or if its key is
     /// known to be deleted.
-    pub(crate) fn merge(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
-        self.merge_from(now, (from, true), encoded)
+    pub(crate) fn merge(
+        &mut self,
+        now: Now,
+        log: &mut GroupCommit,
+        from: NodeId,
+        encoded: &[u8],
+    ) -> Result<(), Refused> {
+        self.merge_from(now, log, (from, true), encoded)
     }
 
     /// Like `merge`, for a record of a peer's stream. Its acknowledgement is a vote in database 1, so a node that is
     /// behind must not drop it silently.
     #[inline]
-    fn merge_streamed(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
+    fn merge_streamed(
+        &mut self,
+        now: Now,
+        log: &mut GroupCommit,
+        from: NodeId,
+        encoded: &[u8],
+    ) -> Result<(), Refused> {
         if self.horizon.is_behind()
             && let Ok(Record { db: Db::QUORUM, key, version, .. }) = Record::decode(encoded)
             && self.horizon.takes(Db::QUORUM, version, from) == Some(Taken::Never)
@@ -383,19 +388,26 @@ impl Replica {
         {
             return Err(Refused::Contests);
         }
-        self.merge(now, from, encoded)
+        self.merge(now, log, from, encoded)
     }
 
     /// Like `merge`, for a record that a voting member currently holds. If this node has no watermark of its own, it
     /// has removed no tombstones, so an absent key has merely not been copied yet.
-    pub fn merge_fetched(&mut self, now: Now, from: NodeId, encoded: &[u8]) -> Result<(), Refused> {
-        self.merge_from(now, (from, self.watermarks.is_sound()), encoded)
+    pub fn merge_fetched(
+        &mut self,
+        now: Now,
+        log: &mut GroupCommit,
+        from: NodeId,
+        encoded: &[u8],
+    ) -> Result<(), Refused> {
+        self.merge_from(now, log, (from, self.watermarks.is_sound()), encoded)
     }
 
     #[inline]
     fn merge_from(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         (from, is_doubted): (NodeId, bool),
         encoded: &[u8],
     ) -> Result<(), Refused> {
@@ -416,30 +428,34 @@ impl Replica {
         {
             return Err(Refused::Contests);
         }
-        self.take(&record, encoded);
+        self.take(log, &record, encoded);
         Ok(())
     }
 
     /// Merges a record that was refused because it [contests](Refused::Contests) a round. Database 1 must be paused on
     /// this node.
-    pub(crate) fn merge_contesting(&mut self, encoded: &[u8]) -> Result<(), Refused> {
+    pub(crate) fn merge_contesting(
+        &mut self,
+        log: &mut GroupCommit,
+        encoded: &[u8],
+    ) -> Result<(), Refused> {
         let record = Record::decode(encoded).map_err(Refused::Malformed)?;
         if self.is_newer(record.db, record.key, record.version) {
             if !self.horizon.is_contested() {
                 reached(Hook::RoundContested);
                 self.horizon.contest();
-                self.log_horizon();
+                self.log_horizon(log);
             }
-            self.take(&record, encoded);
+            self.take(log, &record, encoded);
         }
         Ok(())
     }
 
     #[inline]
-    fn take(&mut self, record: &Record<'_>, encoded: &[u8]) {
+    fn take(&mut self, log: &mut GroupCommit, record: &Record<'_>, encoded: &[u8]) {
         if self.store.merge(record) {
             self.note_user(record.db, record.key);
-            self.group_commit.log_record(record.db, record.key, encoded);
+            log.log_record(record.db, record.key, encoded);
         }
     }
 
@@ -475,12 +491,13 @@ impl Replica {
     pub(crate) fn merge_flush(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         db: Db,
         version: Version,
     ) -> Result<(), Refused> {
         self.witness(now, version)?;
         if self.store.flush(db, version) {
-            self.group_commit.log_flush(db, version);
+            log.log_flush(db, version);
         }
         Ok(())
     }

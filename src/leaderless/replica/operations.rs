@@ -11,6 +11,7 @@ use data::{
     command::op::{Action, Answer, Held, Op},
     store::Key,
 };
+use log::GroupCommit;
 
 impl Replica {
     /// Returns the value of a key, unless it is deleted or expired.
@@ -32,7 +33,13 @@ impl Replica {
     }
 
     /// Runs an operation, unless it is a write and this node refuses those.
-    pub fn perform(&mut self, now: Now, db: Db, op: &Op<'_>) -> Answer<'static> {
+    pub fn perform(
+        &mut self,
+        now: Now,
+        log: &mut GroupCommit,
+        db: Db,
+        op: &Op<'_>,
+    ) -> Answer<'static> {
         if !op.is_read()
             && let Some(refusal) = self.write_refusal()
         {
@@ -41,12 +48,14 @@ impl Replica {
         match op.action {
             Action::Set { expiry } => {
                 match expiry.unheld(now.wall_ms) {
-                    Some(expires_at_ms) => _ = self.set(now, db, op.key, op.value, expires_at_ms),
-                    None => _ = self.delete(now, db, op.key),
+                    Some(expires_at_ms) => {
+                        _ = self.set(now, log, db, op.key, op.value, expires_at_ms)
+                    }
+                    None => _ = self.delete(now, log, db, op.key),
                 }
                 Answer::Ok
             }
-            Action::Delete => Answer::Integer(self.delete(now, db, op.key).is_some().into()),
+            Action::Delete => Answer::Integer(self.delete(now, log, db, op.key).is_some().into()),
             _ => op.answer(self.read(now.wall_ms, db, op.key), now.wall_ms).into_owned(),
         }
     }
@@ -55,40 +64,42 @@ impl Replica {
     pub fn set(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         db: Db,
         key: &[u8],
         value: &[u8],
         expires_at_ms: Option<u64>,
     ) -> &[u8] {
         let written =
-            self.write(now, db, self.store.key(key), Some((value, expires_at_ms)), |_| true);
+            self.write(now, log, db, self.store.key(key), Some((value, expires_at_ms)), |_| true);
         written.expect("a new version is above that of the last flush")
     }
 
     /// Deletes a key and returns the encoded tombstone, or `None` if there is no value to delete.
-    pub fn delete(&mut self, now: Now, db: Db, key: &[u8]) -> Option<&[u8]> {
-        self.delete_if(now, db, key, |held| held.visible(now.wall_ms).is_some())
+    pub fn delete(&mut self, now: Now, log: &mut GroupCommit, db: Db, key: &[u8]) -> Option<&[u8]> {
+        self.delete_if(now, log, db, key, |held| held.visible(now.wall_ms).is_some())
     }
 
     /// Like `delete`, but deletes any record for which `is_meant` returns true.
     pub fn delete_if(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         db: Db,
         key: &[u8],
         is_meant: impl Fn(&Record<'_>) -> bool,
     ) -> Option<&[u8]> {
         let written =
-            self.write(now, db, self.store.key(key), None, |held| held.is_some_and(&is_meant));
+            self.write(now, log, db, self.store.key(key), None, |held| held.is_some_and(&is_meant));
         written.inspect(|_| reached(Hook::TombstoneAssigned))
     }
 
     /// Deletes everything in `db`, and returns the version of the flush.
-    pub fn flush(&mut self, now: Now, db: Db) -> Version {
+    pub fn flush(&mut self, now: Now, log: &mut GroupCommit, db: Db) -> Version {
         let version = self.hybrid_clock.assign(now, None);
         self.store.flush(db, version);
-        self.group_commit.bound(self.hybrid_clock.hlc, self.reach);
-        self.group_commit.log_flush(db, version);
+        log.bound(self.hybrid_clock.hlc, self.reach);
+        log.log_flush(db, version);
         self.streams.iter_mut().for_each(|stream| _ = stream.outbox.push_flush(db, version));
         version
     }
@@ -98,6 +109,7 @@ impl Replica {
     fn write(
         &mut self,
         now: Now,
+        log: &mut GroupCommit,
         db: Db,
         hashed: Key<'_>,
         value: Option<(&[u8], Option<u64>)>,
@@ -120,8 +132,8 @@ impl Replica {
         if db == Db::USERS {
             self.changed_users.push(key.into());
         }
-        self.group_commit.bound(self.hybrid_clock.hlc, self.reach);
-        self.group_commit.log_record(db, key, encoded);
+        log.bound(self.hybrid_clock.hlc, self.reach);
+        log.log_record(db, key, encoded);
         self.streams.iter_mut().for_each(|stream| _ = stream.outbox.push_record(encoded));
         Some(encoded)
     }

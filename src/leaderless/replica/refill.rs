@@ -1,8 +1,7 @@
 //! Tracks when a node that lost data has fetched as much of it as its peers have. The data directory remembers the loss
 //! until then.
 
-use super::group_commit::GroupCommit;
-use log::Batch;
+use log::{Batch, GroupCommit};
 
 /// What this node still waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -7,6 +7,7 @@ use base::{
     time::{Instant, Now},
 };
 use data::store::Store;
+use log::GroupCommit;
 use net::wire::{FRAME_SIZE_MAX, Frame, FrameStep, Welcome};
 use quorate_leaderless::{
     Connectivity, GarbageCollector, PeerError, Quorum, Replica, Requester, Route,
@@ -32,6 +33,7 @@ impl Requester for Nobody {
 
 struct Member {
     replica: Replica,
+    group_commit: GroupCommit,
     quorum: Quorum<Nobody>,
     gc: GarbageCollector,
     peer: NodeId,
@@ -51,25 +53,28 @@ impl Member {
         });
         let (quorum, peer) =
             (Quorum::new(&members, limits, timing), members.peers().next().expect("a peer"));
-        Self { replica, quorum, gc: GarbageCollector::default(), peer }
+        let group_commit = GroupCommit::new(Limits::DEFAULT.batch_keys_bits);
+        Self { replica, group_commit, quorum, gc: GarbageCollector::default(), peer }
     }
 
     /// Handles frames, and returns what the member sends in response at once.
     fn receive(&mut self, mut bytes: &[u8]) -> Result<Vec<u8>, PeerError> {
-        let (Self { replica, quorum, gc, peer }, mut out) = (self, Vec::new());
+        let (Self { replica, group_commit: log, quorum, gc, peer }, mut out) = (self, Vec::new());
         while let FrameStep::Complete { frame, consumed } = Frame::next(bytes, FRAME_SIZE_MAX) {
             bytes = &bytes[consumed..];
             match frame {
-                Frame::Begin { generation, pos } => replica.handle_begin(*peer, generation, pos)?,
+                Frame::Begin { generation, pos } => {
+                    replica.handle_begin(log, *peer, generation, pos)?
+                }
                 Frame::Record { .. } => {
-                    replica.handle_stream(NOW, *peer, &frame, consumed)?;
-                    replica.acknowledge(*peer);
+                    replica.handle_stream(NOW, log, *peer, &frame, consumed)?;
+                    replica.acknowledge(log, *peer);
                 }
                 Frame::Ack { generation, pos } => _ = replica.handle_ack(*peer, generation, pos)?,
                 Frame::Watermark(watermark) => {
-                    gc.sweeper.handle_watermark(NOW, replica, *peer, &watermark, false)?
+                    gc.sweeper.handle_watermark(NOW, replica, log, *peer, &watermark, false)?
                 }
-                _ => gc.handle_repair_frame(NOW, replica, quorum, *peer, frame, &mut out)?,
+                _ => gc.handle_repair_frame(NOW, replica, log, quorum, *peer, frame, &mut out)?,
             }
         }
         Ok(out)
@@ -85,10 +90,10 @@ impl Member {
     }
 
     fn sync(&mut self) {
-        let (batch, entries, _) = self.replica.group_commit.take();
+        let (batch, entries, _) = self.group_commit.take();
         entries.clear();
-        self.replica.group_commit.on_durable(batch);
-        self.replica.send_acks();
+        self.group_commit.on_durable(batch);
+        self.replica.send_acks(&self.group_commit);
     }
 
     fn stream(&mut self) -> Vec<u8> {
@@ -133,7 +138,7 @@ fn connect(sender: &mut Member, receiver: &mut Member) -> Option<u64> {
 fn a_write_is_acknowledged_only_when_it_is_durable() {
     let (mut sender, mut receiver) = pair();
     connect(&mut sender, &mut receiver);
-    sender.replica.set(NOW, DB, b"k", b"v", None);
+    sender.replica.set(NOW, &mut sender.group_commit, DB, b"k", b"v", None);
     receiver.receive(&sender.stream()).expect("in order");
     assert_eq!(receiver.value(b"k"), Some(&b"v"[..]));
     assert_eq!(receiver.responses(), []);
@@ -147,9 +152,9 @@ fn a_write_is_acknowledged_only_when_it_is_durable() {
 fn a_stream_with_a_gap_is_refused_and_resumes_on_the_next_link() {
     let (mut sender, mut receiver) = pair();
     assert_eq!(connect(&mut sender, &mut receiver), None);
-    sender.replica.set(NOW, DB, b"lost", b"1", None);
+    sender.replica.set(NOW, &mut sender.group_commit, DB, b"lost", b"1", None);
     let lost = sender.stream().len() as u64;
-    sender.replica.set(NOW, DB, b"next", b"2", None);
+    sender.replica.set(NOW, &mut sender.group_commit, DB, b"next", b"2", None);
     assert_eq!(receiver.receive(&sender.stream()), Err(PeerError::Gap { cursor: 0, pos: lost }));
     assert_eq!(receiver.value(b"next"), None);
     assert_eq!(connect(&mut sender, &mut receiver), Some(0));
@@ -160,11 +165,11 @@ fn a_stream_with_a_gap_is_refused_and_resumes_on_the_next_link() {
 #[test]
 fn a_repair_pass_copies_what_was_written_before_the_session() {
     let (mut sender, mut receiver) = pair();
-    sender.replica.set(NOW, DB, b"k", b"v", None);
+    sender.replica.set(NOW, &mut sender.group_commit, DB, b"k", b"v", None);
     connect(&mut sender, &mut receiver);
     assert_eq!(sender.stream(), [], "nothing is kept for a peer that was never connected");
     let mut requests = Vec::new();
-    sender.replica.start_repair(RECEIVER, Instant::FAR, &mut requests);
+    sender.replica.start_repair(&mut sender.group_commit, RECEIVER, Instant::FAR, &mut requests);
     for _ in 0..20 {
         receiver.sync();
         let responses =

@@ -24,6 +24,7 @@ use data::{
     store::Store,
 };
 use leaderless::Replica;
+use log::GroupCommit;
 
 /// The start of the key of a member's record. Its id follows.
 const PREFIX: &[u8] = b"\0acl-file ";
@@ -113,7 +114,13 @@ impl AclFiles {
 
     /// Writes this node's record if it is outdated. A file without users may be half written, so it counts only after
     /// ACL LOAD or ACL SAVE.
-    pub(crate) fn report(&mut self, now: Now, logged: &LoggedCopy, replica: &mut Replica) {
+    pub(crate) fn report(
+        &mut self,
+        now: Now,
+        logged: &LoggedCopy,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+    ) {
         let Some(own) = self.own.as_ref().filter(|_| self.reported != Some(logged.stamp())) else {
             return;
         };
@@ -131,7 +138,7 @@ impl AclFiles {
             }
             let (key, mut value) = (key_of(replica.me()), Vec::new());
             own.encode(Body::of(&mut value).flag(self.is_saved).flag(self.is_on_new_disk));
-            if replica.perform(now, Db::USERS, &Op::set(&key, &value)) != Answer::Ok {
+            if replica.perform(now, log, Db::USERS, &Op::set(&key, &value)) != Answer::Ok {
                 return;
             }
         }
@@ -194,13 +201,18 @@ pub(crate) fn read_reports(
     next
 }
 
-pub(crate) fn delete_reports_of_former_members(now: Now, members: &Members, replica: &mut Replica) {
+pub(crate) fn delete_reports_of_former_members(
+    now: Now,
+    members: &Members,
+    replica: &mut Replica,
+    log: &mut GroupCommit,
+) {
     let is_former =
         |key: &&[u8]| key.starts_with(PREFIX) && members.ids().all(|id| key_of(id) != *key);
     let live = replica.store.records(Db::USERS).filter(|record| record.value.is_some());
     let keys = Vec::from_iter(live.map(|record| record.key).filter(is_former).map(Vec::from));
     for key in keys {
-        replica.perform(now, Db::USERS, &Op::new(&key, Action::Delete));
+        replica.perform(now, log, Db::USERS, &Op::new(&key, Action::Delete));
     }
 }
 

@@ -25,8 +25,10 @@ use data::{
         script,
     },
     messages::Events,
+    store::strong::Tables,
 };
 use leaderless::Replica;
+use log::GroupCommit;
 
 /// Key of a record in the first shard whose version is that of the last SCRIPT FLUSH.
 pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
@@ -69,6 +71,8 @@ pub(crate) struct CatalogWriter<'a> {
     pub(crate) accounts: &'a mut Accounts,
 
     pub(crate) replica: &'a mut Replica,
+    pub(crate) group_commit: &'a mut GroupCommit,
+    pub(crate) tables: &'a Tables,
     pub(crate) settings: &'a mut Settings,
     /// How full the disk is, which decides whether scripts are stored as records.
     pub(crate) fullness: Fullness,
@@ -92,7 +96,7 @@ impl CatalogWriter<'_> {
     }
 
     pub(crate) fn write(&mut self, op: &Op<'_>) -> Answer<'static> {
-        self.replica.perform(self.now, Db::USERS, op)
+        self.replica.perform(self.now, self.group_commit, Db::USERS, op)
     }
 
     fn edit_records(&mut self, edit: &Edit) -> Answer<'static> {
@@ -104,7 +108,7 @@ impl CatalogWriter<'_> {
             users,
             initial: &users.initial,
             by_certificate: self.accounts.access.asks_certificates,
-            is_sharded: self.replica.store.strong.sharded().is_some(),
+            is_sharded: self.tables.sharded().is_some(),
         }) {
             Ok(updates) => updates,
             Err(error) => return Answer::Error(error.into()),
@@ -198,7 +202,7 @@ impl CatalogWriter<'_> {
     pub(crate) fn catalog_after(&self, last: &Catalog) -> Catalog {
         let mut next = last.clone();
         next.initial = self.accounts.users.initial().rules().into();
-        let logged = &self.replica.store.strong.users().catalog;
+        let logged = &self.tables.users().catalog;
         if logged.number > last.users_stamp() {
             next.set_users(logged);
         }

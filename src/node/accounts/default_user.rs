@@ -8,6 +8,7 @@ use super::{admission::Admission, logged::LoggedCopy};
 use base::{record::Db, time::Now};
 use data::acl::{DEFAULT_USER, PasswordHash, Users};
 use leaderless::Replica;
+use log::GroupCommit;
 
 /// Startup actions that wait until this node has the users of its cluster.
 #[derive(Clone, Debug, Default, Hash)]
@@ -18,11 +19,16 @@ pub(crate) struct Pending {
 }
 
 /// Deletes the stored rules of the default user. Returns false if there are none.
-pub(super) fn delete_rules(now: Now, logged: &LoggedCopy, replica: &mut Replica) -> bool {
+pub(super) fn delete_rules(
+    now: Now,
+    logged: &LoggedCopy,
+    replica: &mut Replica,
+    log: &mut GroupCommit,
+) -> bool {
     if logged.stamp() > 0 {
-        logged.reset_default_user(now, replica)
+        logged.reset_default_user(now, replica, log)
     } else {
-        replica.delete(now, Db::USERS, DEFAULT_USER).is_some()
+        replica.delete(now, log, Db::USERS, DEFAULT_USER).is_some()
     }
 }
 
@@ -35,12 +41,13 @@ impl Pending {
         admission: &Admission,
         logged: &LoggedCopy,
         replica: &mut Replica,
+        log: &mut GroupCommit,
     ) -> bool {
         if !self.reset || !admission.serves() || replica.write_refusal().is_some() {
             return false;
         }
         self.reset = false;
-        let is_deleted = delete_rules(now, logged, replica);
+        let is_deleted = delete_rules(now, logged, replica, log);
         if is_deleted {
             tracing::warn!(
                 "the user default was reset at all nodes: it may do everything, with the password of \

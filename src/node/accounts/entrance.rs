@@ -20,6 +20,7 @@ use crate::{
 use base::time::Now;
 use cluster::Cluster;
 use leaderless::Replica;
+use log::GroupCommit;
 
 pub(crate) const NO_USERS: &str = "LOADING this node does not have the users of its cluster yet, and needs a member \
     that has them; use another node, or try again soon";
@@ -73,6 +74,7 @@ impl Accounts {
         now: Now,
         data: Data,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         peers: &mut Peers,
         table: &mut Connections,
     ) -> bool {
@@ -85,7 +87,7 @@ impl Accounts {
         if self.admission.stage() != before {
             self.on_stage_changed(now, before, table);
         }
-        self.pending.maybe_reset(now, &self.admission, &self.logged, replica)
+        self.pending.maybe_reset(now, &self.admission, &self.logged, replica, log)
     }
 
     /// Sends peers the digest of this node's users if it has changed, and warns the operator if the password file has

@@ -19,6 +19,7 @@ use data::{
     store::Store,
 };
 use leaderless::Replica;
+use log::GroupCommit;
 
 /// Key of the record that `--reset-default-user` writes. Its value is the version of the rules that no longer apply.
 pub const RESET_KEY: &[u8] = b"\0reset ";
@@ -66,10 +67,15 @@ impl LoggedCopy {
 
     /// Resets the default user at all nodes that this one reaches. The leader logs that when it gets the record.
     /// Returns false if there is nothing to reset.
-    pub(super) fn reset_default_user(&self, now: Now, replica: &mut Replica) -> bool {
+    pub(super) fn reset_default_user(
+        &self,
+        now: Now,
+        replica: &mut Replica,
+        log: &mut GroupCommit,
+    ) -> bool {
         let version = self.users.version(DEFAULT_USER).to_bits().to_le_bytes();
         self.rules(DEFAULT_USER).is_some()
-            && replica.perform(now, Db::USERS, &Op::set(RESET_KEY, &version)) == Answer::Ok
+            && replica.perform(now, log, Db::USERS, &Op::set(RESET_KEY, &version)) == Answer::Ok
     }
 
     /// Reads the two records. Returns the stored users if they are newer, and otherwise the current ones.
@@ -87,14 +93,14 @@ impl LoggedCopy {
     }
 
     /// Writes the record if it is outdated, which it also is after a member with older users has written it.
-    pub(crate) fn store(&mut self, now: Now, replica: &mut Replica) {
+    pub(crate) fn store(&mut self, now: Now, replica: &mut Replica, log: &mut GroupCommit) {
         if self.stored >= self.stamp() || now.mono + STORE_BURST < self.busy_until {
             return;
         }
         let mut bytes = Vec::new();
         self.users.encode(Body::of(&mut bytes));
         let fits = bytes.len() <= VALUE_SIZE_MAX;
-        if fits && replica.perform(now, Db::USERS, &Op::set(USERS_KEY, &bytes)) == Answer::Ok {
+        if fits && replica.perform(now, log, Db::USERS, &Op::set(USERS_KEY, &bytes)) == Answer::Ok {
             self.stored = self.stamp();
             self.busy_until =
                 self.busy_until.max(now.mono) + Millis((bytes.len() / STORE_RATE) as u64);
@@ -117,6 +123,7 @@ mod tests {
         let at = |ms: u64| Now { mono: Instant::ZERO + Millis(ms), wall_ms: 1000 + ms };
         let (store, members) = (Store::new(4, 1, 2), Members::single(9000));
         let mut replica = Replica::new(store, &members, 1, Limits::DEFAULT, Timing::DEFAULT, at(0));
+        let log = &mut GroupCommit::new(Limits::DEFAULT.batch_keys_bits);
         // At 128 kB/s, one copy of these users takes 100 ms.
         let mut users = Catalog::default();
         users.merge(b"joe", Version::NONE.with_tag(1), Some(&[b'k'; 12_800]));
@@ -129,7 +136,7 @@ mod tests {
                 users.number += 1;
                 copy.replace(Arc::new(users.clone()));
             }
-            copy.store(at(ms), &mut replica);
+            copy.store(at(ms), &mut replica, log);
             let version = replica.store.get(Db::USERS, USERS_KEY).expect("a copy").version;
             if version != last {
                 stored_at.push(ms);

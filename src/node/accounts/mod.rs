@@ -43,7 +43,7 @@ use data::{
 };
 use default_user::Pending;
 use leaderless::Replica;
-use log::Loss;
+use log::{GroupCommit, Loss};
 use logged::LoggedCopy;
 use scripts::Scripts;
 use unauthenticated::Unauthenticated;
@@ -320,6 +320,7 @@ impl Accounts {
         &self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
     ) -> Result<(), &'static str> {
         if self.starting_users.as_ref().is_some_and(|file| file.rules(DEFAULT_USER).is_some()) {
             if self.users.default_user().is_open() && !self.awaits_acl_file(replica.me()) {
@@ -330,7 +331,7 @@ impl Accounts {
             }
         } else if self.is_default_user_stored(&replica.store) {
             if replica.write_refusal().is_some()
-                || !default_user::delete_rules(now, &self.logged, replica)
+                || !default_user::delete_rules(now, &self.logged, replica, log)
             {
                 return Err(
                     "the password can't replace the stored user default; start once with --reset-default-user",

@@ -81,7 +81,7 @@ impl CatalogWriter<'_> {
     /// Writes the record of a cached script. If that is not possible now, the next use of the script tries again.
     pub(crate) fn store_script(&mut self, hash: &Hash) {
         if self.accounts.scripts.peek(hash).is_some_and(|it| self.fits(&it.text, it.is_loaded))
-            && self.replica.group_commit.gathered() < GATHERED_MAX
+            && self.group_commit.gathered() < GATHERED_MAX
             && let Some(value) = self.accounts.scripts.get(hash).map(|cached| cached.value())
             && self.write(&Op::set(&key_of(hash), &value)) == Answer::Ok
         {

@@ -98,7 +98,7 @@ fn foreign_archive_problem(node: &Node) -> Option<(Kind, String)> {
     let archived = node.monitoring.stats.load.measured?.archived_cluster?;
     // A node that is catching up may not have the record or the shard state yet.
     let own = node.cluster.identity().filter(|_| node.votes() && node.strong.import().is_done())?;
-    Some((Kind::ArchiveForeign, lineage::problem(own, archived, &node.replica.store)?))
+    Some((Kind::ArchiveForeign, lineage::problem(own, archived, node.databases())?))
 }
 
 /// Returns the problems for a stalled disk at this node and at its peers. A write that waits for space on a full
@@ -107,7 +107,7 @@ fn stall_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     let is_stalled = node.capacity.stalls.is_stalled() && !node.capacity.disk.is_stalled();
     let own = is_stalled.then(|| {
         let text = format!(
-            "a write to the disk has taken more than {} s, so this node does not store writes in time; check \
+            "a write to the disk has taken more than {} s, so this node does not databases writes in time; check \
              the disk, and stop no other node meanwhile",
             STALL.0 / 1000
         );
@@ -207,11 +207,10 @@ pub(super) fn outage_warning(node: &Node) -> Option<&'static str> {
 
 fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     let disk = &node.capacity.disk;
-    let is_full = disk.is_full(&node.replica.store);
-    let is_low = disk.is_low(&node.replica.store) || node.checkpoint.has_no_room;
+    let is_full = disk.is_full(node.databases());
+    let is_low = disk.is_low(node.databases()) || node.checkpoint.has_no_room;
     let low = disk.space.bytes.filter(|_| is_low).map(|(free, total)| {
-        let [free, total, needed] =
-            [free, total, checkpoint_estimate(&node.replica.store)].map(size);
+        let [free, total, needed] = [free, total, checkpoint_estimate(node.databases())].map(size);
         let left = format!("{free} of {total} are left, and a checkpoint needs {needed}");
         (Kind::DiskLow, format!("the disk is filling up: {left}; free some space"))
     });
@@ -225,11 +224,11 @@ fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
 }
 
 fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
-    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
-    let (counted, limit) = (capacity::counted(store), settings.memory_max);
+    let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
+    let (counted, limit) = (capacity::counted(databases), settings.memory_max);
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
-    let full = node.capacity.is_out_of_memory(store, settings).then(|| {
-        if counted > store.memory().0 {
+    let full = node.capacity.is_out_of_memory(databases, settings).then(|| {
+        if counted > databases.memory().0 {
             let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
                         down: start these, or raise the limit";
             return (Kind::MemoryFull, text.to_owned());

@@ -175,28 +175,28 @@ fn clients(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
     };
     line(text, format_args!("paused_actions:{actions}"));
     line(text, format_args!("paused_timeout_milliseconds:{}", end.since(now.mono).0));
-    let is_stored = node.clients.accounts.is_default_user_stored(&node.replica.store);
+    let is_stored = node.clients.accounts.is_default_user_stored(node.store());
     line(text, format_args!("default_user_stored:{}", u8::from(is_stored)));
 }
 
 fn memory(node: &Node, _: Asker<'_>, text: &mut String) {
-    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
-    let counted = capacity::counted(store);
+    let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
+    let counted = capacity::counted(databases);
     node.monitoring.stats.load.write_memory(counted, settings.memory_max, text);
-    let bytes: u64 = Db::ALL.into_iter().map(|db| store.bytes(db)).sum();
+    let bytes: u64 = Db::ALL.into_iter().map(|db| databases.bytes(db)).sum();
     // Keys, values and versions, without the overhead of tables and buffers.
     line(text, format_args!("used_memory_dataset:{bytes}"));
     line(text, format_args!("number_of_cached_scripts:{}", node.clients.accounts.scripts.len()));
     line(text, format_args!("maxmemory_policy:{}", settings.policy));
     line(text, format_args!("mem_counted_for_evict:{counted}"));
     line(text, format_args!("mem_replication_backlog:{}", node.strong.entries_size()));
-    line(text, format_args!("mem_undo:{}", store.strong.overhead()));
+    line(text, format_args!("mem_undo:{}", databases.strong.overhead()));
     if let Some(resident) = node.monitoring.stats.load.resident() {
         line(text, format_args!("mem_not_counted_for_evict:{}", resident.saturating_sub(counted)));
     }
     write_overhead(node, text);
     line(text, format_args!("active_defrag_running:0"));
-    line(text, format_args!("lazyfree_pending_objects:{}", store.garbage_count()));
+    line(text, format_args!("lazyfree_pending_objects:{}", databases.garbage_count()));
 }
 
 pub(super) fn cluster(speaks_cluster: bool, text: &mut String) {
@@ -204,11 +204,11 @@ pub(super) fn cluster(speaks_cluster: bool, text: &mut String) {
 }
 
 fn persistence(node: &Node, _: Asker<'_>, text: &mut String) {
-    let (checkpoint, group_commit) = (&node.checkpoint, &node.replica.group_commit);
+    let (checkpoint, group_commit) = (&node.checkpoint, &node.group_commit);
     let saving = u8::from(!checkpoint.is_idle());
     let percent = checkpoint.percent(node.replica.store.slots());
     let space = node.capacity.disk.space;
-    let [saves, writes] = [checkpoint.has_no_room, node.capacity.disk.is_full(&node.replica.store)]
+    let [saves, writes] = [checkpoint.has_no_room, node.capacity.disk.is_full(node.databases())]
         .map(|no| if no { "err" } else { "ok" });
     // In Redis' fields the log is the append-only file, and a checkpoint is the snapshot.
     line(text, format_args!("loading:0"));
@@ -311,9 +311,9 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     }
     replication_ids(&node.cluster, text);
     redis_replicas(node, asker, text);
-    if let Some(source) = node.store().strong.following().source() {
+    if let Some(source) = node.tables.following().source() {
         line(text, format_args!("following_source:{source}"));
-        let age_ms = node.store().strong.following().age_ms(asker.now.wall_ms);
+        let age_ms = node.tables.following().age_ms(asker.now.wall_ms);
         line(text, format_args!("following_age_ms:{}", age_ms.map_or(-1, i128::from)));
     }
     line(text, format_args!("members:{}", node.members.len()));
@@ -355,7 +355,7 @@ pub(super) fn replication_ids(cluster: &Cluster, text: &mut String) {
 /// Writes the connected members in the format in which a Redis master lists its replicas. A member's offset is this
 /// node's log offset minus the bytes that the member has not acknowledged.
 fn replicas(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
-    let logged = node.replica.group_commit.logged();
+    let logged = node.group_commit.logged();
     let offset = if node.members.len() > 1 { logged } else { 0 };
     line(text, format_args!("connected_slaves:{}", connected(&node.peers).count()));
     for (index, peer) in connected(&node.peers).enumerate() {
@@ -469,13 +469,7 @@ fn strong(node: &Node, _: Asker<'_>, text: &mut String) {
     }
     line(text, format_args!("cross_slot_requests:{}", cross_slot_requests(node)));
     let floor = node.strong.import().floor(node.raft().term());
-    line(
-        text,
-        format_args!(
-            "highest_version:{:032x}",
-            floor.max(replica.store.strong.version()).to_bits()
-        ),
-    );
+    line(text, format_args!("highest_version:{:032x}", floor.max(node.tables.version()).to_bits()));
     line(text, format_args!("highest_ballot:{}", node.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
@@ -486,15 +480,14 @@ fn strong(node: &Node, _: Asker<'_>, text: &mut String) {
 fn log(node: &Node, text: &mut String) {
     let strong = &node.strong;
     let members = &node.members;
-    let replica = &node.replica;
     let which = numbering::name(strong.all_are_strong());
     line(text, format_args!("strong_databases:{which}"));
-    if let Some(shard_state) = replica.store.strong.sharded() {
+    if let Some(shard_state) = node.tables.sharded() {
         line(text, format_args!("shard_id:{}", shard_state.me));
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {
-        line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
+        line(text, format_args!("keys_{}:{}", db.name(), node.databases().live(db)));
     }
     line(text, format_args!("leader:{}", leader(node).map_or("", |id| members.name(id))));
     line(text, format_args!("term:{}", strong.raft().term().0));
@@ -505,7 +498,7 @@ fn log(node: &Node, text: &mut String) {
 }
 
 fn keyspace(node: &Node, Asker { now, .. }: Asker<'_>, text: &mut String) {
-    for db in numbered(&node.replica.store, node.strong.all_are_strong()) {
+    for db in numbered(node.databases(), node.strong.all_are_strong()) {
         database(db, now, text);
     }
 }

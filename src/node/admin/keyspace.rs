@@ -2,7 +2,7 @@
 
 use base::record::Db;
 use data::store::{
-    Store,
+    Databases,
     strong::{StrongDb, Tables},
 };
 
@@ -29,15 +29,18 @@ impl Numbered {
 }
 
 /// Returns the counts of the databases that contain keys.
-pub(super) fn numbered(store: &Store, all_are_strong: bool) -> impl Iterator<Item = Numbered> {
+pub(super) fn numbered(
+    databases: Databases<'_>,
+    all_are_strong: bool,
+) -> impl Iterator<Item = Numbered> {
     let all = StrongDb::all().map(move |db| {
         let number = db.number();
         let level = Db::new(number).filter(|_| !all_are_strong).unwrap_or(Db::STRONG);
         if level == Db::STRONG {
-            return Numbered::strong(&store.strong, db);
+            return Numbered::strong(databases.strong, db);
         }
-        let (keys, expiring) = (store.live(level), store.expiring(level));
-        let average_end = store.average_end(level);
+        let (keys, expiring) = (databases.live(level), databases.expiring(level));
+        let average_end = databases.store.average_end(level);
         Numbered { number, level, keys, expiring, average_end, with_deadline: 0 }
     });
     all.filter(|db| db.keys > 0)

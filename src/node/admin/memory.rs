@@ -84,22 +84,22 @@ fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 pub(crate) fn account(node: &Node) -> Account {
-    let store = &node.replica.store;
+    let databases = node.databases();
     let streams: u64 =
         node.peers.iter().map(|peer| peer.stream(&node.replica).outbox().len() as u64).sum();
     let owed =
         node.peers.iter().map(|peer| Behind::of(peer.stream(&node.replica), &node.strong).bytes);
     let mut records = [0; StrongDb::COUNT];
     for db in Db::ALL {
-        records[db.index()] = store.visible(db) + store.tombstones(db);
+        records[db.index()] = databases.visible(db) + databases.store.tombstones(db);
     }
     // At this point `records[0]` counts the keys of all strong databases. Move each count to its own number.
     for (db, at) in StrongDb::all().zip(0..).skip(1) {
-        let keys = store.strong.counts(db).keys;
+        let keys = databases.strong.counts(db).keys;
         (records[0], records[at]) = (records[0] - keys, records[at] + keys);
     }
-    let sum = |count: fn(&data::store::Store, Db) -> u64| {
-        Db::ALL.into_iter().map(|db| count(store, db)).sum::<u64>()
+    let sum = |count: fn(data::store::Databases<'_>, Db) -> u64| {
+        Db::ALL.into_iter().map(|db| count(databases, db)).sum::<u64>()
     };
     let measured = node.monitoring.stats.load.measured.unwrap_or_default();
     Account {
@@ -110,12 +110,12 @@ pub(crate) fn account(node: &Node) -> Account {
         peer_most: owed.max().unwrap_or(0),
         buffers: node.clients.census(&node.strong).buffered as u64,
         clients: node.clients.census(&node.strong).open as u64,
-        log: node.replica.group_commit.gathered() as u64,
-        undo: store.strong.overhead() as u64,
+        log: node.group_commit.gathered() as u64,
+        undo: databases.strong.overhead() as u64,
         records,
-        keys: sum(|store, db| store.visible(db)),
-        tombstones: sum(|store, db| store.tombstones(db)),
-        dataset: sum(|store, db| store.bytes(db)),
+        keys: sum(|databases, db| databases.visible(db)),
+        tombstones: sum(|databases, db| databases.store.tombstones(db)),
+        dataset: sum(|databases, db| databases.bytes(db)),
     }
 }
 

@@ -95,9 +95,9 @@ pub(super) fn metrics(node: &Node, now: Now) -> String {
     let has = |name| (name, u8::from(problems.iter().any(|problem| problem.kind.name() == name)));
     out.begin("problem", "Whether this node has the problem.").by("problem", Kind::NAMES.map(has));
     out.begin("following", "Whether the cluster follows another server, and refuses other writes.")
-        .is(u8::from(node.store().strong.following().is_on()));
+        .is(u8::from(node.tables.following().is_on()));
     out.begin("following_age_seconds", "The copy has all writes of its source that are older.")
-        .maybe(node.store().strong.following().age_ms(now.wall_ms).map(|ms| ms as f64 / 1e3));
+        .maybe(node.tables.following().age_ms(now.wall_ms).map(|ms| ms as f64 / 1e3));
     request_metrics(node, &mut out);
     cluster_metrics(node, &mut out);
     peer_metrics(node, now, &mut out);
@@ -200,26 +200,25 @@ fn peer_metrics(node: &Node, now: Now, out: &mut Metrics) {
 }
 
 fn storage_metrics(node: &Node, out: &mut Metrics) {
-    let (store, checkpoint) = (&node.replica.store, &node.checkpoint);
+    let (databases, checkpoint) = (node.databases(), &node.checkpoint);
     let (measured, limit) = (
         node.monitoring.stats.load.measured.unwrap_or_default(),
         node.monitoring.observer.settings.memory_max,
     );
-    let (logged, (free, total)) =
-        (node.replica.group_commit.logged(), measured.space.bytes.unzip());
+    let (logged, (free, total)) = (node.group_commit.logged(), measured.space.bytes.unzip());
     out.begin("keys", "Keys with a value.")
-        .by("level", Db::ALL.map(|db| (db.name(), store.visible(db))));
+        .by("level", Db::ALL.map(|db| (db.name(), databases.visible(db))));
     out.begin("database_keys", "The same by the number of their database.");
-    for db in numbered(store, node.strong.all_are_strong()) {
+    for db in numbered(databases, node.strong.all_are_strong()) {
         out.sample("", &[("db", &db.number.to_string()), ("level", db.level.name())], db.keys);
     }
     out.begin("tombstones", "Deleted keys that are remembered.")
-        .by("level", Db::ALL.map(|db| (db.name(), store.tombstones(db))));
+        .by("level", Db::ALL.map(|db| (db.name(), databases.store.tombstones(db))));
     out.begin("evicted_keys_total", "Keys that this node has evicted.")
         .is(node.capacity.eviction.evicted);
     out.begin("memory_bytes", "Memory of the process.").by("purpose", memory_by_purpose(node));
     out.begin("memory_counted_bytes", "What counts against max-memory.")
-        .is(capacity::counted(store));
+        .is(capacity::counted(databases));
     out.begin("memory_limit_bytes", "max-memory.").maybe((limit > 0).then_some(limit));
     out.begin("log_sync_duration_seconds", "Syncs of the log.").histogram(&[], &measured.log_syncs);
     out.begin("log_written_bytes_total", "Bytes written to the log.").is(logged);

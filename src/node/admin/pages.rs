@@ -66,8 +66,8 @@ pub(crate) fn status_json(node: &Node, now: Now) -> String {
 
 fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String {
     let problems = problems(node, now);
-    let (store, load, settings) =
-        (&node.replica.store, &node.monitoring.stats.load, &node.monitoring.observer.settings);
+    let (databases, load, settings) =
+        (node.databases(), &node.monitoring.stats.load, &node.monitoring.observer.settings);
     let (free, total) = node.capacity.disk.space.bytes.unzip();
     replies::to_line(&page::Page {
         status: status(node, now, &problems),
@@ -81,8 +81,8 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
             applied: node.strong.applied().index.0,
         },
         strong_databases: numbering::name(node.strong.all_are_strong()),
-        following: store.strong.following().source().map(str::to_owned),
-        following_age_ms: store.strong.following().age_ms(now.wall_ms),
+        following: databases.strong.following().source().map(str::to_owned),
+        following_age_ms: databases.strong.following().age_ms(now.wall_ms),
         slots: page::Slots { all: node.setup.slots, without_leader: slots_vacant(node) },
         highest_ballot: node.strong.ballot(),
         databases: levels(node, now).into(),
@@ -94,13 +94,13 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
             waiting_for_leader: node.strong.waiting_for_leader(),
         },
         memory: page::Memory {
-            data_bytes: capacity::counted(store),
+            data_bytes: capacity::counted(databases),
             limit_bytes: (settings.memory_max > 0).then_some(settings.memory_max),
             resident_bytes: load.resident(),
         },
         disk: page::Disk { free_bytes: free, total_bytes: total },
         history: load.measured.and_then(|all| {
-            let files = node.checkpoint.files_size(node.replica.group_commit.logged());
+            let files = node.checkpoint.files_size(node.group_commit.logged());
             Some(all.history?.report(now.wall_ms, files, all.archive))
         }),
         slow: node.monitoring.observer.slow_log.latest_requests(hides_clients, SLOW_SHOWN),
@@ -131,14 +131,14 @@ fn status(node: &Node, now: Now, problems: &[Problem]) -> Status {
 }
 
 fn levels(node: &Node, now: Now) -> [page::Level; Db::COUNT] {
-    let (store, load) = (&node.replica.store, &node.monitoring.stats.load);
+    let (databases, load) = (node.databases(), &node.monitoring.stats.load);
     Db::ALL.map(|db| {
-        let own = numbered(store, node.strong.all_are_strong()).filter(|one| one.level == db);
+        let own = numbered(databases, node.strong.all_are_strong()).filter(|one| one.level == db);
         let own = own.map(|one| page::Database { number: one.number, keys: one.keys });
         page::Level {
             number: db.number(),
             level: db.name(),
-            keys: store.visible(db),
+            keys: databases.visible(db),
             keyspace: own.collect(),
             requests: load.begun[db.index()],
             latency_us: load.recent(now.mono, db).map(Into::into),

@@ -61,7 +61,7 @@ impl Part {
 }
 
 fn age_of_copy(node: &Node, now: Now) -> String {
-    match node.store().strong.following().age_ms(now.wall_ms) {
+    match node.tables.following().age_ms(now.wall_ms) {
         Some(ms) => format!("at most {:.1} s old", ms as f64 / 1e3),
         None => "of unknown age".to_owned(),
     }
@@ -93,8 +93,8 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     if let Some(change) = change {
         line(format_args!("change     {change}"));
     }
-    if let Some(source) = node.store().strong.following().source() {
-        let standby_of = node.store().strong.following().standby_source();
+    if let Some(source) = node.tables.following().source() {
+        let standby_of = node.tables.following().standby_source();
         let end = standby_of.map_or("FOLLOW STOP", |_| "`quorate promote`");
         line(format_args!("following  {source}; other writes are refused until {end}"));
         line(format_args!("copy       {}", age_of_copy(node, now)));
@@ -120,7 +120,7 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
         if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
     line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
     if let Some(history) = node.monitoring.stats.load.measured.and_then(|all| all.history) {
-        let files = node.checkpoint.files_size(node.replica.group_commit.logged());
+        let files = node.checkpoint.files_size(node.group_commit.logged());
         line(format_args!("history    {}", history.describe(now.wall_ms, files)));
     }
     line(format_args!(

@@ -15,9 +15,8 @@ use base::{
     record::{Db, NodeId},
     time::{Instant, Millis, Now},
 };
-use data::{store::Store, tx::checkpoint_room};
-use leaderless::Replica;
-use log::ENTRY_HEAD_SIZE;
+use data::{store::Databases, tx::checkpoint_room};
+use log::{ENTRY_HEAD_SIZE, GroupCommit};
 use raft::Raft;
 
 /// Time after which the writes that were in flight when the disk stalled have arrived.
@@ -87,13 +86,13 @@ impl Disk {
     }
 
     /// Whether writes that add data will be refused once the data have grown by a tenth.
-    pub(crate) fn is_low(&self, store: &Store) -> bool {
-        self.space.fullness >= Fullness::Low || self.usable() < room_wanted(store) as i64
+    pub(crate) fn is_low(&self, databases: Databases<'_>) -> bool {
+        self.space.fullness >= Fullness::Low || self.usable() < room_wanted(databases) as i64
     }
 
     /// Whether writes that add data are refused.
-    pub(crate) fn is_full(&self, store: &Store) -> bool {
-        self.space.fullness >= Fullness::Full || self.usable() < room_kept(store)
+    pub(crate) fn is_full(&self, databases: Databases<'_>) -> bool {
+        self.space.fullness >= Fullness::Full || self.usable() < room_kept(databases)
     }
 
     /// Returns the free bytes above the reserve, as if no checkpoint were in progress and all writes were done.
@@ -123,8 +122,7 @@ impl Disk {
 
     /// Updates the number of bytes that are in the log or on their way to it.
     #[inline]
-    pub(crate) fn count_logged(&mut self, replica: &Replica, raft: &Raft) {
-        let log = &replica.group_commit;
+    pub(crate) fn count_logged(&mut self, log: &GroupCommit, raft: &Raft) {
         // Entries of the strong databases wait in Raft's memory until the disk takes more.
         let with_entries = log.stored() + raft.size_after(raft.durable());
         self.logged = with_entries.max(log.logged() + log.gathered() as u64);
@@ -150,13 +148,13 @@ impl Disk {
     pub(crate) fn measure(
         &mut self,
         now: Now,
-        replica: &Replica,
+        databases: Databases<'_>,
+        log: &GroupCommit,
         raft: &Raft,
         checkpoint: &mut Checkpoint,
         delay: Millis,
     ) {
-        self.count_logged(replica, raft);
-        let log = &replica.group_commit;
+        self.count_logged(log, raft);
         match self.space.bytes {
             Some((free, total)) if checkpoint.is_idle() || self.own == Gauge::default() => {
                 let usable = i64::try_from(free).unwrap_or(i64::MAX) - Space::reserve(total) as i64;
@@ -166,10 +164,10 @@ impl Disk {
             None => self.own = Gauge::default(),
         }
         self.is_tight = self.space.fullness >= Fullness::Full
-            || self.usable().min(self.usable_at_majority()) < room_kept(&replica.store) + AMPLE;
-        self.plan_checkpoint(now, replica, checkpoint);
-        let delay = if self.is_low(&replica.store) { Millis(0) } else { delay };
-        checkpoint.follow_size(now.mono, entries_size(&replica.store), log.logged(), delay);
+            || self.usable().min(self.usable_at_majority()) < room_kept(databases) + AMPLE;
+        self.plan_checkpoint(now, databases, log, checkpoint);
+        let delay = if self.is_low(databases) { Millis(0) } else { delay };
+        checkpoint.follow_size(now.mono, entries_size(databases), log.logged(), delay);
     }
 
     /// Called at the end of a turn. Accounts for what the log has used, because overwrites fill the disk too.
@@ -177,13 +175,14 @@ impl Disk {
     pub(crate) fn watch(
         &mut self,
         now: Now,
-        replica: &Replica,
+        databases: Databases<'_>,
+        log: &GroupCommit,
         raft: &Raft,
         checkpoint: &mut Checkpoint,
     ) {
-        self.count_logged(replica, raft);
+        self.count_logged(log, raft);
         if self.is_tight {
-            self.plan_checkpoint(now, replica, checkpoint);
+            self.plan_checkpoint(now, databases, log, checkpoint);
         }
     }
 
@@ -199,20 +198,25 @@ impl Disk {
 
     /// Allows a checkpoint only if it fits, and starts one early if space is scarce and the checkpoint would free much
     /// of it.
-    fn plan_checkpoint(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
-        let store = &replica.store;
+    fn plan_checkpoint(
+        &mut self,
+        now: Now,
+        databases: Databases<'_>,
+        log: &GroupCommit,
+        checkpoint: &mut Checkpoint,
+    ) {
         if !checkpoint.is_idle() {
             return;
         }
-        let (size, entries) = (checkpoint_estimate(store), entries_size(store));
+        let (size, entries) = (checkpoint_estimate(databases), entries_size(databases));
         let (free, usable, save_at) = (self.free(), self.usable(), &mut self.save_at);
         checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
-        let files = checkpoint.files_size(replica.group_commit.logged());
+        let files = checkpoint.files_size(log.logged());
         // A checkpoint would soon not fit any more.
         let is_last_chance = free < 2 * size && files > size + size / 4;
         // Writes are being refused, and the files contain much deleted data.
         let is_needed =
-            usable < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
+            usable < room_kept(databases) && files > entries + entries / 32 + CHECKPOINT_MIN;
         let pays = is_last_chance || is_needed || files > free.max(2 * size);
         if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
             checkpoint.want();
@@ -221,28 +225,29 @@ impl Disk {
 }
 
 /// Returns the size in bytes that a checkpoint would have, with some to spare.
-pub(crate) fn checkpoint_estimate(store: &Store) -> u64 {
-    let records = records_size(store);
+pub(crate) fn checkpoint_estimate(databases: Databases<'_>) -> u64 {
+    let records = records_size(databases);
     records + records / 8 + CHECKPOINT_MIN
 }
 
 /// Returns the bytes to keep free for a checkpoint, besides the reserve.
-pub(super) fn room_kept(store: &Store) -> i64 {
-    checkpoint_room((records_size(store) + CHECKPOINT_MIN) as i64)
+pub(super) fn room_kept(databases: Databases<'_>) -> i64 {
+    checkpoint_room((records_size(databases) + CHECKPOINT_MIN) as i64)
 }
 
 /// Returns the free bytes below which the disk is low.
-pub(crate) fn room_wanted(store: &Store) -> u64 {
+pub(crate) fn room_wanted(databases: Databases<'_>) -> u64 {
     // A tenth more data takes its own size in the log, and more than that in a checkpoint.
-    room_kept(store) as u64 + records_size(store) / 4
+    room_kept(databases) as u64 + records_size(databases) / 4
 }
 
 /// Returns the size in bytes of all records when they are written as entries of a file.
-pub(crate) fn entries_size(store: &Store) -> u64 {
-    let count: u64 = Db::STORED.into_iter().map(|db| store.live(db) + store.tombstones(db)).sum();
-    records_size(store) + count * ENTRY_HEAD_SIZE as u64
+pub(crate) fn entries_size(databases: Databases<'_>) -> u64 {
+    let count: u64 =
+        Db::STORED.into_iter().map(|db| databases.live(db) + databases.store.tombstones(db)).sum();
+    records_size(databases) + count * ENTRY_HEAD_SIZE as u64
 }
 
-fn records_size(store: &Store) -> u64 {
-    Db::STORED.into_iter().map(|db| store.bytes(db)).sum()
+fn records_size(databases: Databases<'_>) -> u64 {
+    Db::STORED.into_iter().map(|db| databases.bytes(db)).sum()
 }

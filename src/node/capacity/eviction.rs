@@ -22,7 +22,7 @@ use base::{
 use data::store::strong::StrongDb;
 use data::{
     command::{eviction::Order, op::Answer, parameters::Settings},
-    store::{PageCursor, RECORD_COST, Store},
+    store::{Databases, PageCursor, RECORD_COST},
 };
 
 const SAMPLE: usize = 64;
@@ -77,7 +77,7 @@ pub(crate) struct Candidate {
 
 /// The state and settings by which victims are chosen.
 pub(crate) struct Cache<'a> {
-    pub(crate) store: &'a Store,
+    pub(crate) databases: Databases<'a>,
     pub(crate) settings: &'a Settings,
     pub(crate) usage: &'a Usage,
     pub(crate) peers: &'a Peers,
@@ -96,21 +96,26 @@ pub(crate) struct Cache<'a> {
 
 impl Eviction {
     /// Returns whether this turn should evict keys. [`Eviction::next_victim`] then names them.
-    pub(crate) fn begin(&mut self, now: Now, store: &Store, settings: &Settings) -> bool {
+    pub(crate) fn begin(
+        &mut self,
+        now: Now,
+        databases: Databases<'_>,
+        settings: &Settings,
+    ) -> bool {
         if std::mem::take(&mut self.is_asked) {
             self.active_until = now.mono + PAUSE;
         }
         let (is_idle, due_at) = (now.mono >= self.active_until, self.due_at.take());
         let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
         let slack = if leaves_it { settings.memory_max / SLACK_PART } else { 0 };
-        if excess(store, settings) <= slack || !has_candidates(store, settings) {
+        if excess(databases, settings) <= slack || !has_candidates(databases, settings) {
             return false;
         }
         if leaves_it || due_at.is_some_and(|due| due > now.mono) {
             self.due_at = Some(due_at.unwrap_or(now.mono + PAUSE));
             return false;
         }
-        let grown = counted(store).saturating_sub(self.counted.max(settings.memory_max));
+        let grown = counted(databases).saturating_sub(self.counted.max(settings.memory_max));
         self.looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
         true
     }
@@ -119,7 +124,7 @@ impl Eviction {
     /// has done its share.
     pub(crate) fn next_victim(&mut self, now: Now, cache: &Cache<'_>) -> Option<(Candidate, u32)> {
         self.due_at = loop {
-            if excess(cache.store, cache.settings) <= self.pending {
+            if excess(cache.databases, cache.settings) <= self.pending {
                 break None;
             } else if cache.is_held_up || cache.is_clock_wrong {
                 break Some(now.mono + PAUSE);
@@ -133,7 +138,7 @@ impl Eviction {
                 break Some(now.mono + PAUSE);
             }
         };
-        self.counted = counted(cache.store);
+        self.counted = counted(cache.databases);
         None
     }
 
@@ -158,7 +163,7 @@ impl Eviction {
         // The keys of a moving slot can't be evicted. If they were sampled, they would be chosen again at once.
         let moves = match db {
             Db::STRONG => cache
-                .store
+                .databases
                 .strong
                 .shard_state()
                 .is_some_and(|shard_state| !shard_state.serves(slot)),
@@ -183,20 +188,20 @@ impl Eviction {
             }
             sample.len() < SAMPLE && *looks > 0
         };
-        let store = cache.store;
+        let databases = cache.databases;
         let rest = match db {
             _ if !is_ours => None,
-            Db::STRONG => store.strong.page(*strong_db, slot, *page, look),
-            _ => store.page(db, Slot(slot), *page, look),
+            Db::STRONG => databases.strong.page(*strong_db, slot, *page, look),
+            _ => databases.store.page(db, Slot(slot), *page, look),
         };
-        let round = store.slots() as usize * Db::COUNT;
+        let round = databases.store.slots() as usize * Db::COUNT;
         *page = rest.unwrap_or_default();
         if rest.is_none() {
             let has_keys = |next: &StrongDb| {
                 db == Db::STRONG
                     && is_ours
                     && next > strong_db
-                    && store.strong.counts(*next).keys > 0
+                    && databases.strong.counts(*next).keys > 0
             };
             let next = StrongDb::all().find(has_keys);
             *strong_db = next.unwrap_or_default();
@@ -231,7 +236,7 @@ impl Eviction {
     /// Returns the bytes that evicting the victim frees. Returns `None` if the key was written or used, or the policy
     /// has changed, since it was chosen.
     fn confirm(&self, victim: &Candidate, cache: &Cache<'_>) -> Option<u32> {
-        let held = cache.store.held((victim.db, victim.strong_db), &victim.key)?;
+        let held = cache.databases.held((victim.db, victim.strong_db), &victim.key)?;
         let is_same = held.version == victim.version && worth(&held, cache)? <= victim.worth;
         (is_same && self.may_evict(victim.db, cache))
             .then(|| (held.encoded_size() + RECORD_COST) as u32)
@@ -239,20 +244,26 @@ impl Eviction {
 }
 
 /// Whether the policy allows any key to be evicted.
-pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
-    policy.order.is_some() && caches.iter().any(|db| has_evictable(store, db, policy.volatile))
+pub(super) fn has_candidates(
+    databases: Databases<'_>,
+    Settings { policy, caches, .. }: &Settings,
+) -> bool {
+    policy.order.is_some() && caches.iter().any(|db| has_evictable(databases, db, policy.volatile))
 }
 
 /// Whether the policy would evict keys of some database if that database were listed in `max-memory-databases`.
-pub(super) fn spares_a_database(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
-    let is_spared = |db| !caches.has(db) && has_evictable(store, db, policy.volatile);
+pub(super) fn spares_a_database(
+    databases: Databases<'_>,
+    Settings { policy, caches, .. }: &Settings,
+) -> bool {
+    let is_spared = |db| !caches.has(db) && has_evictable(databases, db, policy.volatile);
     policy.order.is_some() && Db::ALL.into_iter().any(is_spared)
 }
 
 /// Whether a database has keys that a policy can evict. The keys of a source that the cluster follows are all kept.
-fn has_evictable(store: &Store, db: Db, is_volatile: bool) -> bool {
-    let keys = if is_volatile { store.expiring(db) } else { store.live(db) };
-    keys > 0 && !(db == Db::STRONG && store.strong.following().is_on())
+fn has_evictable(databases: Databases<'_>, db: Db, is_volatile: bool) -> bool {
+    let keys = if is_volatile { databases.expiring(db) } else { databases.live(db) };
+    keys > 0 && !(db == Db::STRONG && databases.strong.following().is_on())
 }
 
 /// Returns how valuable a record is: lower values are evicted first. Returns `None` if it must not be evicted.

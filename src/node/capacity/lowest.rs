@@ -8,7 +8,7 @@ use base::{
 };
 use data::{
     command::{eviction::Policy, parameters::Settings},
-    store::Store,
+    store::Databases,
 };
 
 /// How often a follower sends its limit. `VALID` is how long a leader applies it.
@@ -27,11 +27,11 @@ impl Lowest {
     pub(crate) fn poll_unsent(
         &mut self,
         now: Instant,
-        store: &Store,
+        databases: Databases<'_>,
         settings: &Settings,
     ) -> Option<u64> {
-        let is_above = settings.caches.has(Db::STRONG) && excess(store, settings) > 0;
-        if !is_above || !has_candidates(store, settings) {
+        let is_above = settings.caches.has(Db::STRONG) && excess(databases, settings) > 0;
+        if !is_above || !has_candidates(databases, settings) {
             return self.sent_at.take().map(|_| 0);
         }
         self.sent_at.take_if(|at| *at + REPEAT <= now);

@@ -1,31 +1,31 @@
 //! What counts against the limit on memory.
 
-use data::{command::parameters::Settings, store::Store};
+use data::{command::parameters::Settings, store::Databases};
 
 /// This many bytes of tombstones don't count, so that a deletion makes room at once. There are more only when
 /// tombstones must wait for a member that is down, or after very many values have expired.
 const TOMBSTONES_FREE: u64 = 64 << 20;
 
 /// Returns the bytes that count against the memory limit. The result is the same on all replicas with the same data.
-pub(crate) fn counted(store: &Store) -> u64 {
-    let (values, tombstones) = store.memory();
+pub(crate) fn counted(databases: Databases<'_>) -> u64 {
+    let (values, tombstones) = databases.memory();
     values + tombstones.saturating_sub(TOMBSTONES_FREE)
 }
 
 /// Returns the bytes that eviction must free.
-pub(super) fn excess(store: &Store, settings: &Settings) -> u64 {
+pub(super) fn excess(databases: Databases<'_>, settings: &Settings) -> u64 {
     let limit = settings.memory_max;
-    if limit == 0 { 0 } else { charged(store, limit).saturating_sub(limit) }
+    if limit == 0 { 0 } else { charged(databases, limit).saturating_sub(limit) }
 }
 
 /// Like `counted`, but tombstones crowd out at most half of `limit`: each eviction creates another tombstone, so
 /// evicting further would only empty a cache.
-pub(super) fn charged(store: &Store, limit: u64) -> u64 {
-    counted(store).min(store.memory().0 + limit / 2)
+pub(super) fn charged(databases: Databases<'_>, limit: u64) -> u64 {
+    counted(databases).min(databases.memory().0 + limit / 2)
 }
 
 /// Whether the limit is exceeded because tombstones take more than half of it.
-pub(super) fn has_too_many_tombstones(store: &Store, settings: &Settings) -> bool {
-    let (limit, counted) = (settings.memory_max, counted(store));
-    limit > 0 && counted > limit && counted - store.memory().0 > limit / 2
+pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Settings) -> bool {
+    let (limit, counted) = (settings.memory_max, counted(databases));
+    limit > 0 && counted > limit && counted - databases.memory().0 > limit / 2
 }

@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
-    store::{RECORD_COST, Store},
+    store::{Databases, RECORD_COST},
     tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom, checkpoint_room},
 };
 
@@ -65,17 +65,17 @@ impl Capacity {
     /// Checks that there is memory and disk space for a request. `of_size` is the error that its size has caused.
     pub(crate) fn admit(
         &mut self,
-        (store, settings): (&Store, &Settings),
+        (databases, settings): (Databases<'_>, &Settings),
         db: Db,
         called: &Spec,
         args: Args<'_>,
         of_size: Option<&'static str>,
     ) -> Result<(), &'static str> {
-        let shortage = self.shortage(store, settings);
+        let shortage = self.shortage(databases, settings);
         if let Some(error) = shortage.or(of_size)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
-            && !is_for_other_shards(store, db, called, args)
+            && !is_for_other_shards(databases, db, called, args)
         {
             return Err(error);
         }
@@ -87,12 +87,12 @@ impl Capacity {
     pub(crate) fn touch(
         &mut self,
         now: Instant,
-        (store, db): (&Store, Db),
+        (databases, db): (Databases<'_>, Db),
         called: &Spec,
         args: Args<'_>,
     ) {
         let touch = if db == Db::STRONG { Usage::touch_and_report } else { Usage::touch };
-        let mut touch = |key| touch(&mut self.usage, now, store, key);
+        let mut touch = |key| touch(&mut self.usage, now, databases, key);
         match called.only_key(args) {
             Some(key) => touch(key),
             None => called.keys_of(args).iter().for_each(|(key, _)| touch(key)),
@@ -105,20 +105,24 @@ impl Capacity {
     }
 
     /// Returns the error for writes that add data, if they are currently refused.
-    pub(crate) fn shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
-        if self.disk.is_full(store) {
+    pub(crate) fn shortage(
+        &self,
+        databases: Databases<'_>,
+        settings: &Settings,
+    ) -> Option<&'static str> {
+        if self.disk.is_full(databases) {
             return Some(NO_DISK);
         }
-        self.memory_shortage(store, settings)
+        self.memory_shortage(databases, settings)
     }
 
     /// Returns what the requests that this node runs as the leader may add, to its memory and to a majority's disks.
-    pub(crate) fn headroom(&self, store: &Store, settings: &Settings) -> Headroom {
+    pub(crate) fn headroom(&self, databases: Databases<'_>, settings: &Settings) -> Headroom {
         let disk_free = self.disk.usable_at_majority();
-        let disk_left = disk_free - room_kept(store);
+        let disk_left = disk_free - room_kept(databases);
         let mut headroom = Headroom {
             shortage: (disk_left < 0).then_some(NO_DISKS),
-            memory: store.strong.memory() as i64,
+            memory: databases.strong.memory() as i64,
             memory_max: Headroom::UNLIMITED,
             memory_left: Headroom::UNLIMITED,
             excess: settings.memory_excess as i64,
@@ -127,12 +131,12 @@ impl Capacity {
             disk_left,
         };
         if let limit @ 1.. = settings.memory_max.min(Headroom::UNLIMITED as u64) {
-            let shortage = self.memory_shortage(store, settings);
-            let has_candidates = eviction::has_candidates(store, settings);
+            let shortage = self.memory_shortage(databases, settings);
+            let has_candidates = eviction::has_candidates(databases, settings);
             let lag = if has_candidates { eviction_lag_max(settings) } else { 0 };
             headroom.shortage = headroom.shortage.or(shortage);
             headroom.memory_max = limit as i64;
-            headroom.memory_left = (limit + lag) as i64 - charged(store, limit) as i64;
+            headroom.memory_left = (limit + lag) as i64 - charged(databases, limit) as i64;
             headroom.evicts = has_candidates && shortage.is_none();
         }
         headroom
@@ -142,20 +146,21 @@ impl Capacity {
     /// room for it.
     pub(crate) fn shortage_for(
         &self,
-        store: &Store,
+        databases: Databases<'_>,
         settings: &Settings,
         size: usize,
     ) -> Option<&'static str> {
         if Headroom::is_small(size as i64, settings.memory_excess as i64) {
             return None;
-        } else if size as i64 > self.disk.usable() - room_kept(store) {
+        } else if size as i64 > self.disk.usable() - room_kept(databases) {
             return Some(EXCEEDS_DISK);
         }
         let (size, limit) = (size as u64, settings.memory_max);
         if size <= settings.memory_excess || limit == 0 {
             return None;
         }
-        let kept = if eviction::has_candidates(store, settings) { 0 } else { counted(store) };
+        let kept =
+            if eviction::has_candidates(databases, settings) { 0 } else { counted(databases) };
         (kept + size > limit).then_some(EXCEEDS_MEMORY)
     }
 
@@ -163,25 +168,29 @@ impl Capacity {
     /// `pending` bytes of the operations that have not stored their records yet.
     pub(crate) fn shortage_for_records(
         &self,
-        store: &Store,
+        databases: Databases<'_>,
         settings: &Settings,
         size: usize,
         pending: usize,
     ) -> Option<&'static str> {
         let all = (size + pending) as i64;
-        let left = self.disk.usable().min(self.disk.usable_at_majority()) - room_kept(store);
+        let left = self.disk.usable().min(self.disk.usable_at_majority()) - room_kept(databases);
         let is_small = Headroom::is_small(all, settings.memory_excess as i64);
         if !is_small && all + checkpoint_room(all) > left {
             return Some(EXCEEDS_DISK);
         }
-        self.shortage_for(store, settings, size)
+        self.shortage_for(databases, settings, size)
     }
 
-    fn memory_shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
-        self.is_out_of_memory(store, settings).then(|| {
-            if has_too_many_tombstones(store, settings) {
+    fn memory_shortage(
+        &self,
+        databases: Databases<'_>,
+        settings: &Settings,
+    ) -> Option<&'static str> {
+        self.is_out_of_memory(databases, settings).then(|| {
+            if has_too_many_tombstones(databases, settings) {
                 TOO_MANY_TOMBSTONES
-            } else if eviction::spares_a_database(store, settings) {
+            } else if eviction::spares_a_database(databases, settings) {
                 NOT_A_CACHE
             } else {
                 NO_MEMORY
@@ -189,12 +198,13 @@ impl Capacity {
         })
     }
 
-    pub(crate) fn is_out_of_memory(&self, store: &Store, settings: &Settings) -> bool {
-        let excess = excess(store, settings);
+    pub(crate) fn is_out_of_memory(&self, databases: Databases<'_>, settings: &Settings) -> bool {
+        let excess = excess(databases, settings);
         let is_over = excess > 0
-            && (!eviction::has_candidates(store, settings) || excess > eviction_lag_max(settings));
+            && (!eviction::has_candidates(databases, settings)
+                || excess > eviction_lag_max(settings));
         let fits_no_key = (1..RECORD_COST as u64).contains(&settings.memory_max);
-        is_over || fits_no_key || has_too_many_tombstones(store, settings)
+        is_over || fits_no_key || has_too_many_tombstones(databases, settings)
     }
 }
 
@@ -204,8 +214,8 @@ fn eviction_lag_max(settings: &Settings) -> u64 {
 }
 
 /// Whether a request may add data to this shard.
-pub(crate) fn adds_data(store: &Store, db: Db, called: &Spec, args: Args<'_>) -> bool {
-    called.is("denyoom") && !is_for_other_shards(store, db, called, args)
+pub(crate) fn adds_data(databases: Databases<'_>, db: Db, called: &Spec, args: Args<'_>) -> bool {
+    called.is("denyoom") && !is_for_other_shards(databases, db, called, args)
 }
 
 pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
@@ -213,8 +223,8 @@ pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
 }
 
 /// Whether other shards own all keys of a request in `db`. Those shards then decide whether they have room.
-fn is_for_other_shards(store: &Store, db: Db, called: &Spec, args: Args<'_>) -> bool {
-    let Some(ShardState { me, holding, .. }) = store.strong.sharded() else { return false };
+fn is_for_other_shards(databases: Databases<'_>, db: Db, called: &Spec, args: Args<'_>) -> bool {
+    let Some(ShardState { me, holding, .. }) = databases.strong.sharded() else { return false };
     let owners = if db == Db::STRONG { &holding.owners } else { &holding.levels.owners };
     let is_own = |key| owners.of(Slot::of(key, owners.slots()).0).shard == *me;
     let keys = called.keys_of(args);
@@ -225,7 +235,10 @@ fn is_for_other_shards(store: &Store, db: Db, called: &Spec, args: Args<'_>) -> 
 mod tests {
     use super::*;
     use base::record::{Db, NodeId, Record, Version};
-    use data::command::eviction::Policy;
+    use data::{
+        command::eviction::Policy,
+        store::{Store, strong::Tables},
+    };
 
     #[test]
     fn tombstones_displace_half_of_a_cache_and_then_stop_writes() {
@@ -249,8 +262,10 @@ mod tests {
             policy,
             ..Settings::new(&base::limits::Limits::DEFAULT, true)
         };
-        let shortage = |limit| Capacity::default().shortage(&store, &with(limit));
-        assert_eq!(excess(&store, &with(1 << 20)), 0, "the value stays");
+        let tables = Tables::new(4, 2);
+        let databases = Databases::of(&store, &tables);
+        let shortage = |limit| Capacity::default().shortage(databases, &with(limit));
+        assert_eq!(excess(databases, &with(1 << 20)), 0, "the value stays");
         assert_eq!(shortage(1 << 20), Some(TOO_MANY_TOMBSTONES));
         assert_eq!(shortage(8 << 20), None);
     }

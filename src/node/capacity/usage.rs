@@ -24,7 +24,7 @@ use data::{
         eviction::Order,
         usage::{Estimate, IDLE_TIME_UNDER_LFU, KeyUsage, Measure},
     },
-    store::Store,
+    store::Databases,
 };
 
 /// Maximum bytes of key hashes that are sent to the other members in one turn. They do not learn of further uses in
@@ -113,14 +113,14 @@ impl Usage {
         }
     }
 
-    pub(crate) fn touch(&mut self, now: Instant, store: &Store, key: &[u8]) {
-        self.touch_hashed(now, store, xxh3_64(key));
+    pub(crate) fn touch(&mut self, now: Instant, databases: Databases<'_>, key: &[u8]) {
+        self.touch_hashed(now, databases, xxh3_64(key));
     }
 
     /// Records a use of a key of the strong databases, and queues its hash to be sent to the other members.
-    pub(crate) fn touch_and_report(&mut self, now: Instant, store: &Store, key: &[u8]) {
+    pub(crate) fn touch_and_report(&mut self, now: Instant, databases: Databases<'_>, key: &[u8]) {
         let hash = xxh3_64(key);
-        self.touch_hashed(now, store, hash);
+        self.touch_hashed(now, databases, hash);
         self.report(&hash.to_le_bytes());
     }
 
@@ -132,8 +132,8 @@ impl Usage {
     }
 
     /// Records which keys the clients of a peer use, as far as a frame shows it.
-    pub(crate) fn on_frame(&mut self, now: Instant, store: &Store, frame: &Frame<'_>) {
-        let touch = |key| self.touch(now, store, key);
+    pub(crate) fn on_frame(&mut self, now: Instant, databases: Databases<'_>, frame: &Frame<'_>) {
+        let touch = |key| self.touch(now, databases, key);
         match *frame {
             Frame::Record { record, .. } => {
                 let written = Record::decode(record).ok().filter(|record| record.value.is_some());
@@ -152,16 +152,16 @@ impl Usage {
     }
 
     /// Records the uses that another member has sent. `hashes` comes from its [`Usage::take_unsent`].
-    pub(crate) fn on_reported(&mut self, now: Instant, store: &Store, hashes: &[u8]) {
+    pub(crate) fn on_reported(&mut self, now: Instant, databases: Databases<'_>, hashes: &[u8]) {
         hashes
             .as_chunks()
             .0
             .iter()
-            .for_each(|hash| self.touch_hashed(now, store, u64::from_le_bytes(*hash)));
+            .for_each(|hash| self.touch_hashed(now, databases, u64::from_le_bytes(*hash)));
     }
 
-    fn touch_hashed(&mut self, now: Instant, store: &Store, hash: u64) {
-        let keys = Db::ALL.into_iter().map(|db| store.live(db)).sum::<u64>() as usize;
+    fn touch_hashed(&mut self, now: Instant, databases: Databases<'_>, hash: u64) {
+        let keys = Db::ALL.into_iter().map(|db| databases.live(db)).sum::<u64>() as usize;
         self.touch_among(now, keys, hash);
     }
 

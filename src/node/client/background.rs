@@ -19,7 +19,7 @@ use leaderless::{
     Replica,
     keyspace::{KeySearch, RandomSearch},
 };
-use log::Batch;
+use log::{Batch, GroupCommit};
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.
 pub(crate) const OPS_PER_SLICE: usize = 256;
@@ -102,9 +102,10 @@ impl Background {
         &mut self,
         wall_ms: u64,
         replica: &Replica,
+        log: &GroupCommit,
         table: &mut Connections,
     ) -> Option<Slice> {
-        let at = self.first_ready(|batch| replica.group_commit.is_durable(batch))?;
+        let at = self.first_ready(|batch| log.is_durable(batch))?;
         self.queue.rotate_left(at);
         let mut running = self.queue.pop_front()?;
         let is_done = match &mut running.job {
@@ -120,7 +121,7 @@ impl Background {
             Job::Random(search) => search.step(&replica.store, wall_ms),
         };
         // Each search waits for one batch only, so that a steady flow of writes can't keep it waiting.
-        let wait = replica.group_commit.wait_for_all().filter(|_| running.unsynced.is_none());
+        let wait = log.wait_for_all().filter(|_| running.unsynced.is_none());
         match &running.job {
             // This KEYS holds key names already, so it stays first.
             Job::Keys(_) if !is_done => self.queue.push_front(running),

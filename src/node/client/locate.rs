@@ -14,9 +14,8 @@ use base::{
     record::{Db, NodeId, Version},
     time::{Instant, Millis},
 };
-use data::store::strong::StrongDb;
-use leaderless::Replica;
-use log::Batch;
+use data::{store::Databases, store::strong::StrongDb};
+use log::{Batch, GroupCommit};
 
 /// How long members have to answer.
 const TIMEOUT: Millis = Millis(1000);
@@ -82,7 +81,7 @@ impl Locates {
         &mut self,
         now: Instant,
         is_stopping: bool,
-        replica: &Replica,
+        log: &GroupCommit,
         members: &Members,
         leader: Option<NodeId>,
         table: &mut Connections,
@@ -91,7 +90,7 @@ impl Locates {
             return;
         }
         let over = self.open.extract_if(.., |_, locate| {
-            locate.wait.is_none_or(|batch| replica.group_commit.is_durable(batch))
+            locate.wait.is_none_or(|batch| log.is_durable(batch))
                 && (locate.missing.count() == 0 || locate.until <= now || is_stopping)
         });
         for (_, locate) in over {
@@ -121,12 +120,12 @@ impl Locates {
 impl Holding {
     /// Returns the version of a key that this node holds, with its flags.
     pub(crate) fn own(
-        replica: &Replica,
+        databases: Databases<'_>,
         votes: bool,
         both @ (db, _): (Db, StrongDb),
         key: &[u8],
     ) -> Self {
-        let record = replica.store.held(both, key);
+        let record = databases.held(both, key);
         let version = record.map_or(Version::NONE, |record| record.version);
         let mut flags = 0;
         if record.is_some_and(|record| record.value.is_none()) {

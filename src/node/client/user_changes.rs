@@ -8,8 +8,7 @@ use crate::{
 };
 use base::{limits::Timing, proto::Stored, time::Instant};
 use data::{acl::Edit, command::op::Answer};
-use leaderless::GroupCommit;
-use log::Batch;
+use log::{Batch, GroupCommit};
 
 pub(crate) const NOT_READY: &str = "NOREPLICAS a change of users needs a leader, and members that have compared \
     their users; nothing changed";

@@ -27,9 +27,8 @@ use base::{
     time::{Instant, Millis},
 };
 use data::command::op::Answer;
-use leaderless::GroupCommit;
 use leaderless::{Replica, Stream};
-use log::Batch;
+use log::{Batch, GroupCommit};
 use raft::{Index, Question};
 use strong::{Engine, Replication};
 
@@ -124,8 +123,8 @@ pub(crate) struct Status {
     pub(crate) is_stopping: bool,
 }
 
-fn is_durable(replica: &Replica, batch: Option<Batch>) -> bool {
-    batch.is_none_or(|batch| replica.group_commit.is_durable(batch))
+fn is_durable(log: &GroupCommit, batch: Option<Batch>) -> bool {
+    batch.is_none_or(|batch| log.is_durable(batch))
 }
 
 impl LocalWait {
@@ -187,18 +186,19 @@ impl Waiting {
     fn maybe_reply(
         &mut self,
         status: Status,
-        replica: &mut Replica,
+        replica: &Replica,
+        log: &mut GroupCommit,
         strong: &Engine,
         table: &mut Connections,
     ) -> bool {
         if let Some(local) = &mut self.local {
-            local.advance(strong, &mut replica.group_commit, !status.is_synced);
+            local.advance(strong, log, !status.is_synced);
         }
         let (count, can_grow) = self.count(replica, strong, status.quorum);
         let late = self.until.is_some_and(|until| until <= status.now);
         let enough = count >= self.replicas || !can_grow;
         let is_here = |local: LocalWait| match local.holds {
-            LocalCondition::Batch(batch) => is_durable(replica, batch),
+            LocalCondition::Batch(batch) => is_durable(log, batch),
             _ => false,
         };
         let waits = self.local.is_some_and(|local| {
@@ -255,7 +255,7 @@ impl Waiting {
 
 impl Replicating {
     /// Ends the wait for the peers if it is over. Returns whether the answer can be sent.
-    fn advance(&mut self, status: Status, replica: &Replica) -> bool {
+    fn advance(&mut self, status: Status, replica: &Replica, log: &GroupCommit) -> bool {
         if let Some(until) = self.until {
             let is_replicated =
                 !self.stream_ends.iter().any(|end| self.waits_for(end, status, replica));
@@ -267,7 +267,7 @@ impl Replicating {
             }
             self.until = None;
         }
-        is_durable(replica, self.batch)
+        is_durable(log, self.batch)
     }
 
     fn waits_for(&self, end: &StreamEnd, status: Status, replica: &Replica) -> bool {
@@ -322,10 +322,11 @@ impl Waits {
         caller: Caller,
         answer: Answer<'static>,
         replica: &Replica,
+        log: &GroupCommit,
         awaited: Awaited,
         until: Instant,
     ) {
-        let (batch, stream_ends) = (replica.group_commit.wait_for_all(), stream_ends(replica));
+        let (batch, stream_ends) = (log.wait_for_all(), stream_ends(replica));
 
         self.replicating.push(Replicating {
             caller,
@@ -341,12 +342,13 @@ impl Waits {
     pub(crate) fn run(
         &mut self,
         status: Status,
-        replica: &mut Replica,
+        replica: &Replica,
+        log: &mut GroupCommit,
         strong: &Engine,
         table: &mut Connections,
     ) {
-        self.answer_replicated(status, replica, table);
-        self.open.retain_mut(|waiting| !waiting.maybe_reply(status, replica, strong, table));
+        self.answer_replicated(status, replica, log, table);
+        self.open.retain_mut(|waiting| !waiting.maybe_reply(status, replica, log, strong, table));
     }
 
     #[inline]
@@ -382,8 +384,14 @@ impl Waits {
         self.replicating.retain(|waiting| waiting.caller.0 != link);
     }
 
-    fn answer_replicated(&mut self, status: Status, replica: &Replica, table: &mut Connections) {
-        let over = self.replicating.extract_if(.., |waiting| waiting.advance(status, replica));
+    fn answer_replicated(
+        &mut self,
+        status: Status,
+        replica: &Replica,
+        log: &GroupCommit,
+        table: &mut Connections,
+    ) {
+        let over = self.replicating.extract_if(.., |waiting| waiting.advance(status, replica, log));
         for Replicating { caller, answer, .. } in over {
             table.reply(caller, |writer| answer.write(writer));
         }

@@ -19,12 +19,12 @@ use base::{
     record::Db,
     time::Instant,
 };
-use data::tx::MODULES_NEED_UPGRADE;
 use data::{
     acl::{Context, DEFAULT_USER, Denial, Login, LoginError, User},
     command::{CommandError, Spec},
     store::strong::StrongDb,
 };
+use data::{store::Databases, tx::MODULES_NEED_UPGRADE};
 
 const NO_LOGIN: &str = "NOAUTH Authentication required.";
 const HOW_TO_LOG_IN: &str = "send AUTH password, or AUTH user password";
@@ -98,9 +98,9 @@ pub(super) fn check_again(call: &mut Call<'_>, queued: &Stored) -> Result<(), St
         return Ok(());
     }
     let level = call.node.clients.table.current().connection.db();
-    let store = call.node.store();
+    let databases = call.node.databases();
     let adds = |args: &Args<'_>| {
-        Spec::of(*args).is_ok_and(|called| adds_data(store, level, called, *args))
+        Spec::of(*args).is_ok_and(|called| adds_data(databases, level, called, *args))
     };
     let size = queued.iter().filter(adds).map(Args::size).sum();
     shortage_for(call.node, size).map_or(Ok(()), |error| Err(error.to_owned()))
@@ -174,7 +174,7 @@ fn check_room(
 /// Once the log has used the modules, a member without them is refused instead.
 #[inline(never)]
 fn has_modules(node: &Node) -> bool {
-    (node.store().strong.has_had_modules() || node.cluster.all_have(Feature::Modules))
+    (node.tables.has_had_modules() || node.cluster.all_have(Feature::Modules))
         && !node.shards.as_ref().is_some_and(|shards| shards.lack_modules())
 }
 
@@ -187,28 +187,30 @@ fn check_limits(
     args: Args<'_>,
 ) -> Result<(), &'static str> {
     let of_size = if called.may_write { shortage_for(node, args.size()) } else { None };
-    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
+    let (databases, settings) =
+        (Databases::of(&node.replica.store, &node.tables), &node.monitoring.observer.settings);
     let connection = &node.clients.table.current().connection;
-    node.capacity.admit((store, settings), connection.db(), called, args, of_size)?;
+    node.capacity.admit((databases, settings), connection.db(), called, args, of_size)?;
     // EXEC checks the queued requests again, and only then are their keys used.
     if tracks_usage(settings)
         && called.touches()
         && !connection.multi.is_open()
         && (!connection.is_no_touch || called.name == "touch")
     {
-        node.capacity.touch(now, (store, connection.db()), called, args);
+        node.capacity.touch(now, (databases, connection.db()), called, args);
     }
     Ok(())
 }
 
 /// Returns the error for a write of `size` bytes by the current client, if it is too large for the room that is left.
 fn shortage_for(node: &mut Node, size: usize) -> Option<&'static str> {
-    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
+    let (databases, settings) =
+        (Databases::of(&node.replica.store, &node.tables), &node.monitoring.observer.settings);
     if node.clients.table.current().connection.db() == Db::STRONG {
-        return node.capacity.shortage_for(store, settings, size);
+        return node.capacity.shortage_for(databases, settings, size);
     }
-    node.capacity.disk.count_logged(&node.replica, node.strong.raft());
-    node.capacity.shortage_for_records(store, settings, size, node.quorum.load().1)
+    node.capacity.disk.count_logged(&node.group_commit, node.strong.raft());
+    node.capacity.shortage_for_records(databases, settings, size, node.quorum.load().1)
 }
 
 /// Returns whether the client's user may make a request. If not, answers it with the reason.

@@ -128,7 +128,7 @@ impl<'n> Call<'n> {
 
     /// Holds the reply back until everything that this node has logged is durable, because the reply may show it.
     pub(super) fn wait_for_log(&mut self) {
-        self.running.wait = self.node.replica.group_commit.wait_for_all().map(Wait::Durable);
+        self.running.wait = self.node.group_commit.wait_for_all().map(Wait::Durable);
     }
 
     /// Counts the time until the reply is sent toward the latency of a database.

@@ -198,7 +198,7 @@ pub(super) fn unblock<'a>(
         reply.integer(0);
         return Ok(());
     };
-    node.strong.end_block(blocked, ending, &node.replica.store.strong);
+    node.strong.end_block(blocked, ending, &node.tables);
     let caller = call.defer_alone();
     call.node.clients.unblocks.begin(caller, blocked);
     Ok(())

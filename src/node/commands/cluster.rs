@@ -202,7 +202,7 @@ fn slot(call: &Call<'_>, args: Args<'_>) -> Option<Slot> {
 /// Lets `show` reply with the keys of a slot in this node's replica that the client may see.
 fn with_keys(call: &mut Call<'_>, slot: Slot, show: impl FnOnce(KeysInSlot<'_>)) {
     let (user, db) = (call.connection().limited_user(), call.connection().selected());
-    let (store, wall_ms) = (call.node.store(), call.now.wall_ms);
-    show(KeysInSlot { store, db, slot, wall_ms, user: user.as_deref() });
+    let (databases, wall_ms) = (call.node.databases(), call.now.wall_ms);
+    show(KeysInSlot { databases, db, slot, wall_ms, user: user.as_deref() });
     call.wait_for_log();
 }

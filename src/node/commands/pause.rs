@@ -127,7 +127,7 @@ fn writes(node: &Node, called: &Spec, args: Args<'_>) -> bool {
             !cached.is_some_and(|cached| lua::declares_no_writes(&cached.text))
         }
         "fcall" => {
-            let found = node.replica.store.strong.libraries().function(word(args, 1));
+            let found = node.tables.libraries().function(word(args, 1));
             !found.is_some_and(|(library, at)| library.functions[at].flags.is_read_only())
         }
         "pfcount" => true,

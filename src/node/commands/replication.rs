@@ -85,9 +85,9 @@ pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
     leaderless::check_served_here(call, key)?;
     let (db, caller) = (call.connection().selected(), call.defer());
     let own =
-        (call.node.members.me(), Holding::own(&call.node.replica, call.node.votes(), db, key));
-    let Node { clients, replica, peers, .. } = &mut *call.node;
-    let wait = replica.group_commit.wait_for_key(db.0, key);
+        (call.node.members.me(), Holding::own(call.node.databases(), call.node.votes(), db, key));
+    let Node { clients, group_commit, peers, .. } = &mut *call.node;
+    let wait = group_commit.wait_for_key(db.0, key);
     clients.locates.begin(call.now.mono, caller, (db, key), own, wait, peers);
     call.node.run_waiting_requests(call.now);
     Ok(())

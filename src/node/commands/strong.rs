@@ -251,10 +251,10 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
         None => Vec::from_iter(lookup.resolved),
     };
     let node = &mut *call.node;
-    let (store, settings) = (&node.replica.store, &node.monitoring.observer.settings);
-    let shortage = node.capacity.shortage(store, settings);
+    let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
+    let shortage = node.capacity.shortage(databases, settings);
     let shortage =
-        shortage.or_else(|| node.capacity.shortage_for(store, settings, request.args.size()));
+        shortage.or_else(|| node.capacity.shortage_for(databases, settings, request.args.size()));
     let address = Address { member: node.members.me(), link: call.link };
     let context = &Context {
         shortage: shortage.map(Cow::Borrowed),

@@ -173,7 +173,7 @@ impl Node {
         self.strong.slow_commands.least = observer.slow_from();
         self.strong.lua_mut().set_monitored(observer.monitors.is_on());
         let headroom =
-            self.raft().leads().map(|_| self.capacity.headroom(self.store(), self.settings()));
+            self.raft().leads().map(|_| self.capacity.headroom(self.databases(), self.settings()));
         self.with_strong(now, |strong, turn| {
             turn.headroom = headroom;
             strong.end_turn(turn);

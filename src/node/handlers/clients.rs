@@ -28,6 +28,7 @@ use base::{
 use data::{
     acl::Passwords,
     command::{op::Answer, parameters::Settings},
+    store::Databases,
     store::strong::StrongDb,
 };
 use strong::Unblock;
@@ -126,8 +127,7 @@ impl Node {
         self.monitoring.on_measured(now.mono, measured, &self.replica, &self.strong);
         // Entries of the strong databases wait in Raft's memory until the disk takes more.
         let entries = self.raft().size_after(self.raft().durable()) as usize;
-        let (waiting, is_full) =
-            (self.replica.group_commit.gathered() + entries, self.is_log_full());
+        let (waiting, is_full) = (self.group_commit.gathered() + entries, self.is_log_full());
         let was_cut_off = self.capacity.disk.is_cut_off;
         self.capacity.disk.on_space(now, measured.space, waiting, is_full);
         if self.capacity.disk.is_cut_off {
@@ -138,11 +138,12 @@ impl Node {
             // The pauses between dials have grown meanwhile, although the peers were not at fault.
             self.peers.iter_mut().for_each(|peer| peer.links.hurry(now.mono));
         }
-        let files = self.checkpoint.files_size(self.replica.group_commit.logged());
+        let files = self.checkpoint.files_size(self.group_commit.logged());
         let delay = measured.history.map(|history| history.delay(files)).unwrap_or_default();
         self.capacity.disk.measure(
             now,
-            &self.replica,
+            Databases::of(&self.replica.store, &self.tables),
+            &self.group_commit,
             self.strong.raft(),
             &mut self.checkpoint,
             delay,
@@ -172,7 +173,7 @@ impl Node {
 
     pub(crate) fn on_disk_space(&mut self, from: NodeId, usable: u64) {
         let disk = &mut self.capacity.disk;
-        disk.count_logged(&self.replica, self.strong.raft());
+        disk.count_logged(&self.group_commit, self.strong.raft());
         disk.on_reported(from, i64::try_from(usable).unwrap_or(i64::MAX), self.strong.raft());
         disk.compare(self.members.me(), &self.peers);
     }
@@ -220,7 +221,7 @@ impl Node {
     pub fn handle_not_saved(&mut self, now: Now) {
         self.capacity.disk.on_not_saved(now);
         self.checkpoint.on_failed();
-        self.strong.end_checkpoint(&mut self.replica.store.strong, false);
+        self.strong.end_checkpoint(&mut self.tables, false);
     }
 
     /// Whether a client waits for CONFIG REWRITE. The driver then calls [`Node::handle_rewritten`].
@@ -234,7 +235,7 @@ impl Node {
 
     /// Returns the bytes that old history must leave free on the disk. A checkpoint in progress is using them already.
     pub fn disk_room_wanted(&self) -> u64 {
-        let wanted = capacity::disk::room_wanted(&self.replica.store);
+        let wanted = capacity::disk::room_wanted(self.databases());
         if self.checkpoint.is_idle() { wanted } else { 0 }
     }
 
@@ -299,7 +300,18 @@ impl Node {
         let Self { replica, peers, gc, membership, cluster, strong, capacity, .. } = self;
         let observer = &self.monitoring.observer;
         let accounts = &self.clients.accounts;
-        Claims { replica, peers, gc, membership, cluster, strong, capacity, observer, accounts }
+        Claims {
+            replica,
+            group_commit: &self.group_commit,
+            peers,
+            gc,
+            membership,
+            cluster,
+            strong,
+            capacity,
+            observer,
+            accounts,
+        }
     }
 }
 
@@ -376,7 +388,7 @@ impl Node {
         let sent_first_line = !was_undecided && table.current().connection.is_undecided();
         table.end_run(now);
         if matches!(input, Input::Eof | Input::Shutdown) && table.get(link).is_some() {
-            self.strong.end_block(link, Unblock::Left, &self.replica.store.strong);
+            self.strong.end_block(link, Unblock::Left, &self.tables);
         }
         if sent_first_line {
             self.clients.pauses.expect(now, link, table);
@@ -398,7 +410,7 @@ impl Node {
     /// Releases replies that waited for the disk.
     pub(crate) fn release(&mut self, now: Now) {
         self.clients.table.release(now, |wait| match wait {
-            Wait::Durable(batch) => self.replica.group_commit.is_durable(batch),
+            Wait::Durable(batch) => self.group_commit.is_durable(batch),
             Wait::Saved(count) => count <= self.checkpoint.completed(),
         });
     }
@@ -434,8 +446,8 @@ impl Node {
     pub(crate) fn forget_client(&mut self, link: LinkId) {
         self.clients.forget(link);
         self.clients.listeners.forget(link, &mut self.strong);
-        self.clients.replicas.forget(link, &mut self.replica.store.strong);
-        self.strong.forget(link, &mut self.replica.store.strong);
+        self.clients.replicas.forget(link, &mut self.tables);
+        self.strong.forget(link, &mut self.tables);
         self.shards.iter_mut().for_each(|shards| shards.forget_client(link));
         self.levels.iter_mut().for_each(|levels| levels.forget(link));
         self.monitoring.observer.monitors.forget(link);
@@ -465,7 +477,7 @@ impl Node {
         let mut source = Source {
             may_serve: self.peers.service == Service::Full,
             strong: &mut self.strong,
-            tables: &mut self.replica.store.strong,
+            tables: &mut self.tables,
             table: &mut self.clients.table,
             rng: &mut self.rng,
             settings: &self.monitoring.observer.settings,
@@ -514,8 +526,8 @@ impl Node {
     }
 
     pub(crate) fn on_locate(&mut self, from: NodeId, id: u64, db: (Db, StrongDb), key: &[u8]) {
-        let Holding { version, flags } = Holding::own(&self.replica, self.votes(), db, key);
-        let wait = self.replica.group_commit.wait_for_key(db.0, key);
+        let Holding { version, flags } = Holding::own(self.databases(), self.votes(), db, key);
+        let wait = self.group_commit.wait_for_key(db.0, key);
         if let Some(peer) = self.peers.get_mut(from) {
             peer.answer_when_durable(wait, &Frame::Located { id, version, flags });
         }
@@ -528,7 +540,11 @@ impl Node {
     #[inline]
     pub(crate) fn note_usage(&mut self, now: Now, frame: &Frame<'_>) {
         if capacity::tracks_usage(self.settings()) {
-            self.capacity.usage.on_frame(now.mono, &self.replica.store, frame);
+            self.capacity.usage.on_frame(
+                now.mono,
+                Databases::of(&self.replica.store, &self.tables),
+                frame,
+            );
         }
     }
 
@@ -541,21 +557,28 @@ impl Node {
     ) {
         let until = now.mono + self.setup.timing.heartbeat;
         let awaited = wait::Awaited::Connected;
-        self.clients.waits.answer_when_replicated(caller, answer, &self.replica, awaited, until);
+        self.clients.waits.answer_when_replicated(
+            caller,
+            answer,
+            &self.replica,
+            &self.group_commit,
+            awaited,
+            until,
+        );
     }
 
     /// Answers the requests that wait for other members or for a time, such as WAIT, if they are complete.
     #[inline]
     pub(crate) fn run_waiting_requests(&mut self, now: Now) {
         let (is_synced, is_stopping) = (self.settings().synced, self.stopping.draining.is_some());
-        let Self { clients, members, peers, replica, strong, .. } = self;
+        let Self { clients, members, peers, replica, group_commit: log, strong, .. } = self;
         let Clients { waits, locates, named, sleeps, client_pause, table, .. } = clients;
         if !waits.is_empty() {
             let (quorum, in_reach) = (members.quorum(), peers.in_reach());
             let status = wait::Status { now: now.mono, quorum, in_reach, is_synced, is_stopping };
-            waits.run(status, replica, strong, table);
+            waits.run(status, replica, log, strong, table);
         }
-        locates.run(now.mono, is_stopping, replica, members, strong.raft().leader(), table);
+        locates.run(now.mono, is_stopping, log, members, strong.raft().leader(), table);
         named.run(now.mono, is_stopping, table);
         sleeps.run(now, is_stopping, table);
         if strong.poll_handed_over() {

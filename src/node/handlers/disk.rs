@@ -11,7 +11,6 @@ use base::{
     time::Now,
 };
 use cluster::Startup;
-use leaderless::Replica;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
 use raft::DataLoss;
 
@@ -31,7 +30,7 @@ impl Node {
     /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
     /// own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
-        let shard_state = self.replica.store.strong.shard_state();
+        let shard_state = self.tables.shard_state();
         let is_shard = shard_state
             .map_or_else(|| report.format.is_some_and(Format::has_shards), ShardState::is_sharded);
         (is_shard && self.members.len() == 1 && report.loss == Loss::More)
@@ -39,7 +38,7 @@ impl Node {
     }
 
     fn recover_strong(&mut self, part: &[u8]) {
-        self.strong.recover(part, &mut self.replica.store.strong);
+        self.strong.recover(part, &mut self.tables);
         self.replica.old.drop_before(
             &mut self.replica.store,
             self.strong.import().next_slot,
@@ -53,7 +52,7 @@ impl Node {
         self.strong.learn_configuration(&self.configuration().clone());
         self.replica.old.look_again();
         if self.members.len() == 1 {
-            self.strong.adopt_backup(&self.replica.store.strong);
+            self.strong.adopt_backup(&self.tables);
             if found.loss != Loss::None {
                 self.strong.handle_disaster_recovery(found.loss == Loss::Tail && !found.disaster);
                 self.set_data_loss(now, DataLoss::Accepted);
@@ -76,17 +75,17 @@ impl Node {
             }
             _ => {}
         }
-        self.replica.recover(entry);
+        self.replica.recover(&mut self.group_commit, entry);
     }
 
     /// Begins this incarnation, after the log was replayed.
     pub fn recovered(&mut self, now: Now, found: Found) {
         self.replica.begin_incarnation(found.incarnation);
-        self.replica.group_commit.begin_at(found.next);
+        self.group_commit.begin_at(found.next);
         self.resume_configuration(now);
         let lost = found.loss != Loss::None;
         self.resume_strong(now, &found);
-        if self.replica.store.strong.sharded().is_some() {
+        if self.tables.sharded().is_some() {
             self.expect_shards();
         } else if lost && found.had_shards && !planted(Mutant::ForgetsShards) {
             self.ensure_shards();
@@ -97,12 +96,12 @@ impl Node {
             history: found.history.clone(),
             loss: found.loss,
             is_restored: found.restored,
-            has_old_data: self.replica.has_chosen(),
+            has_old_data: self.databases().has_chosen(),
             is_disaster: found.disaster,
         };
         self.with_cluster(now, |cluster, _, _| cluster.handle_startup(now.mono, &startup));
         if lost {
-            self.replica.begin_refill(found.loss == Loss::Tail);
+            self.replica.begin_refill(&mut self.group_commit, found.loss == Loss::Tail);
         } else {
             self.gc.sweeper.sweep_leftovers(&mut self.replica);
         }
@@ -123,18 +122,18 @@ impl Node {
     /// Reports that the log is durable up to `batch`, and releases the replies and acknowledgements that waited for it.
     pub fn handle_durable(&mut self, now: Now, batch: Batch) {
         let now = self.replica.wall_clock.read(now);
-        let held = self.replica.group_commit.holds_peers();
+        let held = self.group_commit.holds_peers();
         let batch_time = self.monitoring.observer.on_durable(now);
-        self.replica.on_batch_written(batch, batch_time);
+        self.replica.on_batch_written(&mut self.group_commit, batch, batch_time);
         self.checkpoint.on_durable(batch);
         self.strong.handle_written(now.mono, &mut self.rng);
-        if held && !self.replica.group_commit.holds_peers() {
+        if held && !self.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.links.mark_dirty(link));
         }
         self.on_log_durable(now, batch);
-        self.with_replica(Replica::send_acks);
+        self.with_replica(|replica, log| replica.send_acks(log));
         self.release(now);
     }
 
@@ -142,7 +141,7 @@ impl Node {
     pub fn handle_saved(&mut self, now: Now) {
         let now = self.replica.wall_clock.read(now);
         self.checkpoint.on_saved(now);
-        self.strong.end_checkpoint(&mut self.replica.store.strong, true);
+        self.strong.end_checkpoint(&mut self.tables, true);
         tracing::info!(bytes = self.checkpoint.last_size(), "checkpoint complete");
         self.release(now);
     }
@@ -176,7 +175,7 @@ impl Node {
 
     /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
     pub fn poll_recovered(&mut self) -> bool {
-        self.votes() && self.replica.poll_refilled()
+        self.votes() && self.replica.poll_refilled(&self.group_commit)
     }
 
     /// Returns commands that would recreate the records that this node has discarded. The driver must have them on disk
@@ -187,7 +186,7 @@ impl Node {
 
     /// Returns the next batch for the log. Call this only while the disk is not writing a batch.
     pub fn poll_append(&mut self) -> Option<Append<'_>> {
-        let logged = self.replica.group_commit.logged();
+        let logged = self.group_commit.logged();
         if self.checkpoint.is_due(logged, self.setup.limits.checkpoint_log_min) {
             self.checkpoint.want();
         }
@@ -195,35 +194,32 @@ impl Node {
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.has_unwritten() {
             self.supersede();
-            self.replica.group_commit.log_with(|room, out| self.strong.poll_write(room, out));
+            self.group_commit.log_with(|room, out| self.strong.poll_write(room, out));
         }
-        if self.replica.group_commit.gathered() == 0
-            && !(may_rotate && self.checkpoint.wants_segment())
-        {
+        if self.group_commit.gathered() == 0 && !(may_rotate && self.checkpoint.wants_segment()) {
             return None;
         }
         if self.clients.accounts.logged.stamp() > 0 {
             // The batch may have the copy of the users, without which an earlier release would admit deleted ones.
             self.supersede();
         }
-        let rotate =
-            may_rotate && self.checkpoint.on_batch(self.replica.group_commit.gathering(), logged);
+        let rotate = may_rotate && self.checkpoint.on_batch(self.group_commit.gathering(), logged);
         if rotate {
             self.supersede();
-            let size = entries_size(&self.replica.store);
+            let size = entries_size(self.databases());
             self.checkpoint.on_begun(size, self.strong.needs_checkpoint());
-            self.strong.begin_checkpoint(&mut self.replica.store.strong);
+            self.strong.begin_checkpoint(&mut self.tables);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
         }
-        let (batch, entries, sync) = self.replica.group_commit.take();
+        let (batch, entries, sync) = self.group_commit.take();
         self.monitoring.observer.on_handed();
         Some(Append { batch, entries, sync, rotate })
     }
 
     /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.
     fn supersede(&mut self) {
-        let tables = &self.replica.store.strong;
+        let tables = &self.tables;
         let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
         let has_users = tables.has_had_users() || self.clients.accounts.logged.stamp() > 0;
         let needs_format_8 = tables.has_had_deadlines()
@@ -263,7 +259,7 @@ impl Node {
         }
         if self.checkpoint.takes_entries()
             && self.strong.poll_checkpoint(
-                &mut self.replica.store.strong,
+                &mut self.tables,
                 self.setup.limits.checkpoint_slice,
                 &mut self.slice,
             )
@@ -271,8 +267,8 @@ impl Node {
             self.checkpoint.on_entries(self.slice.len());
             return Some(CheckpointPart::Entries(&self.slice));
         }
-        let bound = self.replica.group_commit.latest_bound();
-        let unlogged = self.replica.group_commit.wait_for_all();
+        let bound = self.group_commit.latest_bound();
+        let unlogged = self.group_commit.wait_for_all();
         let size = self.setup.limits.checkpoint_slice;
 
         let others = |out: &mut Vec<u8>| {
@@ -297,15 +293,15 @@ impl Node {
         self.replica.handle_durable(batch);
         if self.members.len() == 1 {
             // In a larger cluster, nodes do this with each heartbeat.
-            self.gc.sweeper.look_at_watermark(now, &mut self.replica);
+            self.gc.sweeper.look_at_watermark(now, &mut self.replica, &mut self.group_commit);
         }
-        let group_commit = &self.replica.group_commit;
+        let group_commit = &self.group_commit;
         self.peers
             .iter_mut()
             .for_each(|peer| peer.release_answers(|batch| group_commit.is_durable(batch)));
 
         self.deliver_durable_answers(now);
 
-        self.with_quorum(|quorum, replica| quorum.on_durable(now, replica, batch));
+        self.with_quorum(|quorum, replica, log| quorum.on_durable(now, replica, log, batch));
     }
 }

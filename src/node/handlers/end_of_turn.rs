@@ -21,10 +21,13 @@ use base::{
     shards::USERS_KEY,
     time::{Earliest, Instant, Now, Stopwatch},
 };
-use data::command::{
-    Spec,
-    op::{self, Op},
-    parameters::Settings,
+use data::{
+    command::{
+        Spec,
+        op::{self, Op},
+        parameters::Settings,
+    },
+    store::Databases,
 };
 use leaderless::{OldTableMerged, Outcome, Stream};
 use raft::DataLoss;
@@ -66,7 +69,7 @@ impl Node {
         self.end_turn_of_clients(now);
         self.send_frames(now);
         self.count_script_calls(now);
-        self.peers.logs.note(now, &mut self.replica.group_commit, false);
+        self.peers.logs.note(now, &mut self.group_commit, false);
     }
 
     /// Decides what this node may do in this turn: whether its disk has room, whether it votes, and who the members
@@ -74,7 +77,14 @@ impl Node {
     fn update_status(&mut self, now: Now) {
         self.monitoring.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
-        self.capacity.disk.watch(now, &self.replica, self.strong.raft(), &mut self.checkpoint);
+        let databases = Databases::of(&self.replica.store, &self.tables);
+        self.capacity.disk.watch(
+            now,
+            databases,
+            &self.group_commit,
+            self.strong.raft(),
+            &mut self.checkpoint,
+        );
         self.maybe_start_voting(now);
         if self.membership.due_at.is_some() {
             self.run_membership(now);
@@ -94,9 +104,9 @@ impl Node {
         }
         self.end_turn_of_strong(now);
         if !self.quorum.is_idle() {
-            self.with_quorum(|quorum, replica| quorum.end_turn(now, replica));
+            self.with_quorum(|quorum, replica, log| quorum.end_turn(now, replica, log));
         }
-        self.gc.sweeper.maybe_whole(now, &mut self.replica);
+        self.gc.sweeper.maybe_whole(now, &mut self.replica, &mut self.group_commit);
         self.run_recovery(now);
     }
 
@@ -145,7 +155,7 @@ impl Node {
         while let Some(excerpt) =
             self.clients.table.poll_dropped().or_else(|| self.strong.poll_dropped())
         {
-            excerpt.discard(&mut self.replica.store.strong);
+            excerpt.discard(&mut self.tables);
         }
     }
 
@@ -219,9 +229,9 @@ impl Node {
             let timeout = self.setup.timing.silence;
             self.monitoring.observer.reach.look(now.mono, &self.members, &self.peers, timeout);
         }
-        self.with_leaderless(|replica, quorum, gc, _| {
-            gc.run(now, replica, quorum, is_stopping);
-            quorum.expire(now, replica);
+        self.with_leaderless(|replica, log, quorum, gc, _| {
+            gc.run(now, replica, log, quorum, is_stopping);
+            quorum.expire(now, replica, log);
         });
     }
 }
@@ -256,7 +266,7 @@ impl Node {
     }
 
     fn can_run_background(&self) -> bool {
-        let is_durable = |batch| self.replica.group_commit.is_durable(batch);
+        let is_durable = |batch| self.group_commit.is_durable(batch);
         self.clients.background.is_ready(is_durable) && !self.is_log_full() && !self.is_crowded()
     }
 
@@ -266,8 +276,8 @@ impl Node {
         }
         let mut watch = Stopwatch::start(self.strong.hooks().clock);
         let Clients { background, table, .. } = &mut self.clients;
-        let link = background.next_client(|batch| self.replica.group_commit.is_durable(batch));
-        if let Some(slice) = background.run(now.wall_ms, &self.replica, table) {
+        let link = background.next_client(|batch| self.group_commit.is_durable(batch));
+        if let Some(slice) = background.run(now.wall_ms, &self.replica, &self.group_commit, table) {
             self.submit_slice(now, slice);
         }
         let observer = &mut self.monitoring.observer;
@@ -285,8 +295,9 @@ impl Node {
 
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
-        let (store, own) = (&self.replica.store, &self.monitoring.observer.settings);
-        if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, store, own) {
+        let databases = Databases::of(&self.replica.store, &self.tables);
+        let own = &self.monitoring.observer.settings;
+        if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, databases, own) {
             self.strong.send_memory_limit(limit, own.policy);
         }
         if self.clients.client_pause.is_on() {
@@ -294,7 +305,7 @@ impl Node {
             return;
         }
         let settings = &self.capacity.lowest.applied_to(now.mono, own);
-        if !self.capacity.eviction.begin(now, store, settings) {
+        if !self.capacity.eviction.begin(now, databases, settings) {
             return;
         }
         while let Some((Candidate { db, strong_db, key, .. }, size)) =
@@ -303,27 +314,29 @@ impl Node {
             if db == Db::QUORUM {
                 let origin = self.capacity.eviction.expect_answer(size, settings);
                 let delete = Op::new(&key, op::Action::Delete);
-                self.with_quorum(|quorum, replica| quorum.submit(now, replica, origin, &delete));
+                self.with_quorum(|quorum, replica, log| {
+                    quorum.submit(now, replica, log, origin, &delete)
+                });
             } else {
                 self.capacity.eviction.evicted += u64::from(match db {
                     Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),
-                    _ => self.replica.delete(now, db, &key).is_some(),
+                    _ => self.replica.delete(now, &mut self.group_commit, db, &key).is_some(),
                 });
             }
         }
-        self.strong.propose(&self.replica.store.strong);
+        self.strong.propose(&self.tables);
     }
 
     fn next_victim(&mut self, now: Now, settings: &Settings) -> Option<(Candidate, u32)> {
         let cache = Cache {
-            store: &self.replica.store,
+            databases: Databases::of(&self.replica.store, &self.tables),
             settings,
             usage: &self.capacity.usage,
             peers: &self.peers,
             is_clock_wrong: self.replica.wall_clock.is_wrong(),
             quorum: self.members.quorum(),
             is_held_up: self.is_log_full() || self.capacity.disk.is_stalled(),
-            takes_strong: self.strong.takes_writes() && !self.store().strong.following().is_on(),
+            takes_strong: self.strong.takes_writes() && !self.tables.following().is_on(),
             moving: self.levels.as_ref().and_then(|levels| levels.moving()),
             takes_quorum: self.votes() && !self.is_crowded(),
         };
@@ -356,7 +369,14 @@ impl Node {
             accounts.admission.awaits_acl_file = accounts.awaits_acl_file(self.members.me());
         }
         let data = accounts.own_data(votes, &self.cluster, is_first);
-        if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
+        if accounts.admit(
+            now,
+            data,
+            &mut self.replica,
+            &mut self.group_commit,
+            &mut self.peers,
+            table,
+        ) {
             self.read_changed_users(now);
         }
         self.clients.accounts.send_users_report(&mut self.peers);
@@ -379,9 +399,9 @@ impl Node {
     fn end_turn_of_strong(&mut self, now: Now) {
         let is_new = !self.strong.import().is_done()
             && if self.cluster.is_bootstrapped() {
-                self.votes() && !self.replica.holds(Db::STRONG)
+                self.votes() && !self.databases().holds(Db::STRONG)
             } else {
-                !self.replica.has_chosen()
+                !self.databases().has_chosen()
             };
         self.strong.set_new(is_new);
         if self.strong.is_started() && self.strong.incarnation() < self.incarnation() {
@@ -481,7 +501,7 @@ impl Node {
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
             return self.strong.import_next(
                 &self.replica.store,
-                self.replica.old.highest(),
+                self.replica.old.highest().max(self.tables.version()),
                 &mut self.rng,
             );
         }
@@ -510,8 +530,12 @@ impl Node {
         let Self { setup, members, cluster, monitoring, peers, .. } = self;
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
         let process = Process { setup, members, cluster, monitoring, clock, incarnation };
-        let (store, has_limit) = (&self.replica.store, monitoring.observer.settings.memory_max > 0);
-        let leaderless_memory = if has_limit { counted(store) - store.strong.memory() } else { 0 };
+        let (databases, has_limit) = (
+            Databases::of(&self.replica.store, &self.tables),
+            monitoring.observer.settings.memory_max > 0,
+        );
+        let leaderless_memory =
+            if has_limit { counted(databases) - self.tables.memory() } else { 0 };
         let shards_lack_modules = self.shards.as_ref().is_some_and(|shards| shards.lack_modules());
         let info = ScriptInfo { now, process, peers, leaderless_memory, shards_lack_modules };
         let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
@@ -521,7 +545,7 @@ impl Node {
             limits,
             clock: self.strong.hooks().clock,
             running: self.strong.hooks().running,
-            tables: &mut self.replica.store.strong,
+            tables: &mut self.tables,
             rng: &mut self.rng,
             is_reluctant,
 

@@ -21,7 +21,10 @@ use base::{
     time::{Millis, Now},
 };
 use cluster::{NotVoting, Report};
-use data::store::{Store, strong::StrongDb};
+use data::{
+    store::Databases,
+    store::{Store, strong::StrongDb},
+};
 use leaderless::{PeerError, Refused, Replica, Stream};
 use net::Side;
 use raft::Unfit;
@@ -63,7 +66,7 @@ impl Node {
             self.on_overdue_ping(link, from);
         }
         if let Some((from, _)) = applied(&self.replica, side).filter(|at| Some(*at) != before) {
-            self.with_replica(|replica| replica.acknowledge(from));
+            self.with_replica(|replica, log| replica.acknowledge(log, from));
         }
         if let Some(from) = delayed {
             self.with_strong(now, |strong, turn| strong.handle_receiving(turn, from));
@@ -110,7 +113,7 @@ impl Node {
                 Side::Accepted { from: Some(from), begun: false },
                 Frame::Begin { generation, pos },
             ) => {
-                self.with_replica(|replica| replica.handle_begin(from, generation, pos))?;
+                self.with_replica(|replica, log| replica.handle_begin(log, from, generation, pos))?;
                 self.links.set_side(link, Side::Accepted { from: Some(from), begun: true });
             }
             (Side::Accepted { from: Some(from), begun: true }, frame) => {
@@ -209,8 +212,8 @@ impl Node {
             Side::Dialed { to, .. } => (to, true),
             Side::Accepted { .. } => return Err(Hangup::Unexpected),
         };
-        let has_fallen_behind = self.with_leaderless(|replica, quorum, gc, _| {
-            gc.handle_horizon_frame(now, replica, quorum, from, is_answer, frame)
+        let has_fallen_behind = self.with_leaderless(|replica, log, quorum, gc, _| {
+            gc.handle_horizon_frame(now, replica, log, quorum, from, is_answer, frame)
         })?;
         if has_fallen_behind {
             // The peers must stop copying from this node, and WAIT must not count records that they refused.
@@ -240,7 +243,11 @@ impl Node {
                 }
             }
             Notification::Used(keys) if tracks_usage(self.settings()) => {
-                self.capacity.usage.on_reported(now.mono, &self.replica.store, &keys);
+                self.capacity.usage.on_reported(
+                    now.mono,
+                    Databases::of(&self.replica.store, &self.tables),
+                    &keys,
+                );
             }
             Notification::Nothing | Notification::Used(_) => {}
         }
@@ -262,7 +269,7 @@ impl Node {
         frame: &Frame<'_>,
         size: usize,
     ) -> Result<(), PeerError> {
-        let applied = self.replica.handle_stream(now, from, frame, size);
+        let applied = self.replica.handle_stream(now, &mut self.group_commit, from, frame, size);
         if matches!(applied, Err(PeerError::Refused(why)) if why != Refused::Contests) {
             self.monitoring.stats.ahead += 1;
         }
@@ -279,8 +286,10 @@ impl Node {
     ) -> Result<(), PeerError> {
         // The last request of a pass has no digests.
         let ends_pass = matches!(frame, Frame::Compare { digests: [], .. });
-        let handled = self.with_leaderless(|replica, quorum, gc, links| {
-            links.write(link, |out| gc.handle_repair_frame(now, replica, quorum, from, frame, out))
+        let handled = self.with_leaderless(|replica, log, quorum, gc, links| {
+            links.write(link, |out| {
+                gc.handle_repair_frame(now, replica, log, quorum, from, frame, out)
+            })
         });
         handled.ok_or(PeerError::Unexpected)??;
         if ends_pass {
@@ -293,7 +302,7 @@ impl Node {
     fn on_relay(&mut self, from: NodeId, id: u64, key: &[u8]) {
         let answer = self.replica.store.encoded(Db::EVENTUAL, key).unwrap_or_default();
         // Wait for all writes, not only those of this key, or answers would overtake each other.
-        let wait = self.replica.group_commit.wait_for_all();
+        let wait = self.group_commit.wait_for_all();
         if let Some(peer) = self.peers.get_mut(from) {
             peer.answer_when_durable(wait, &Frame::Answer { id, answer });
         }
@@ -318,8 +327,8 @@ impl Node {
             Frame::Ping { asked_ms } => self.on_ping(now, link, from, asked_ms),
             Frame::Watermark(watermark) => {
                 let takes = self.peers.get(from).is_some_and(|peer| self.takes_old_table(peer));
-                let Self { gc, replica, .. } = self;
-                gc.sweeper.handle_watermark(now, replica, from, &watermark, takes)?;
+                let Self { gc, replica, group_commit: log, .. } = self;
+                gc.sweeper.handle_watermark(now, replica, log, from, &watermark, takes)?;
             }
             Frame::Compare { .. } | Frame::Offer { .. } | Frame::Copy { .. } => {
                 self.on_repair(now, link, from, frame)?
@@ -359,7 +368,9 @@ impl Node {
             Frame::Recover { nonce } => self.on_recover(now, from, nonce),
             Frame::Relay { id, key } => self.on_relay(from, id, key),
             Frame::Query { .. } | Frame::QueryFull { .. } | Frame::Flushed { .. } => {
-                self.with_quorum(|quorum, replica| quorum.handle_frame(now, replica, from, frame))?;
+                self.with_quorum(|quorum, replica, log| {
+                    quorum.handle_frame(now, replica, log, from, frame)
+                })?;
             }
             Frame::Logged { last } => {
                 self.on_logged(from, last, |stream| stream.cursor().incarnation)
@@ -411,7 +422,9 @@ impl Node {
                 if self.with_cluster(now, |cluster, _, _| {
                     cluster.handle_vote_claim(from, directory_id, formed)
                 }) {
-                    self.with_quorum(|quorum, replica| quorum.on_live(now, replica, from, false));
+                    self.with_quorum(|quorum, replica, log| {
+                        quorum.on_live(now, replica, log, from, false)
+                    });
                 }
             }
             Frame::DisasterStarting { nonce, directory_id, merged } => {
@@ -426,7 +439,9 @@ impl Node {
                 });
             }
             Frame::Answers { .. } | Frame::FullAnswers { .. } | Frame::Flushed { .. } => {
-                self.with_quorum(|quorum, replica| quorum.handle_frame(now, replica, from, frame))?;
+                self.with_quorum(|quorum, replica, log| {
+                    quorum.handle_frame(now, replica, log, from, frame)
+                })?;
             }
             Frame::Logged { last } => self.on_logged(from, last, Stream::peer_incarnation),
             Frame::Strong { is_last, part } => {

@@ -17,6 +17,7 @@ use base::{
 };
 use data::command::op::{Answer, Op};
 use leaderless::{GarbageCollector, Quorum, Replica};
+use log::GroupCommit;
 use net::Links;
 
 /// Calls of the crate `leaderless` that depend on the links, or may send frames.
@@ -24,10 +25,22 @@ impl Node {
     #[inline]
     pub(crate) fn with_leaderless<T>(
         &mut self,
-        call: impl FnOnce(&mut Replica, &mut Quorum<ReplyTo>, &mut GarbageCollector, &mut Links) -> T,
+        call: impl FnOnce(
+            &mut Replica,
+            &mut GroupCommit,
+            &mut Quorum<ReplyTo>,
+            &mut GarbageCollector,
+            &mut Links,
+        ) -> T,
     ) -> T {
         self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
-        let result = call(&mut self.replica, &mut self.quorum, &mut self.gc, &mut self.links);
+        let result = call(
+            &mut self.replica,
+            &mut self.group_commit,
+            &mut self.quorum,
+            &mut self.gc,
+            &mut self.links,
+        );
         self.peers.take_outputs(&mut self.replica, &mut self.links);
         result
     }
@@ -35,14 +48,17 @@ impl Node {
     #[inline]
     pub(crate) fn with_quorum<T>(
         &mut self,
-        call: impl FnOnce(&mut Quorum<ReplyTo>, &mut Replica) -> T,
+        call: impl FnOnce(&mut Quorum<ReplyTo>, &mut Replica, &mut GroupCommit) -> T,
     ) -> T {
-        self.with_leaderless(|replica, quorum, _, _| call(quorum, replica))
+        self.with_leaderless(|replica, log, quorum, _, _| call(quorum, replica, log))
     }
 
     #[inline]
-    pub(crate) fn with_replica<T>(&mut self, call: impl FnOnce(&mut Replica) -> T) -> T {
-        self.with_leaderless(|replica, _, _, _| call(replica))
+    pub(crate) fn with_replica<T>(
+        &mut self,
+        call: impl FnOnce(&mut Replica, &mut GroupCommit) -> T,
+    ) -> T {
+        self.with_leaderless(|replica, log, _, _, _| call(replica, log))
     }
 }
 
@@ -74,7 +90,7 @@ impl Node {
         {
             levels.submit(now.mono, (client, origin), db, op);
         } else if db == Db::QUORUM {
-            self.with_quorum(|quorum, replica| quorum.submit(now, replica, origin, op));
+            self.with_quorum(|quorum, replica, log| quorum.submit(now, replica, log, origin, op));
         } else if self.peers.service == Service::Relayed {
             self.peers.relays.submit(now.mono, origin, op);
         } else {
@@ -99,8 +115,8 @@ impl Node {
 
     /// Runs an operation on this node's replica alone, and answers it when what it shows is durable.
     fn run_on_replica(&mut self, now: Now, origin: ReplyTo, db: Db, op: &Op<'_>) {
-        let answer = self.replica.perform(now, db, op);
-        match self.replica.group_commit.wait_for_key(db, op.key) {
+        let answer = self.replica.perform(now, &mut self.group_commit, db, op);
+        match self.group_commit.wait_for_key(db, op.key) {
             Some(batch) => self.clients.unsynced.push_back((batch, origin, answer)),
             None => self.deliver_answer(now, origin, answer),
         }
@@ -108,10 +124,8 @@ impl Node {
 
     /// Delivers the answers that have waited for a batch of the log which is now durable.
     pub(crate) fn deliver_durable_answers(&mut self, now: Now) {
-        while let Some((_, origin, answer)) = self
-            .clients
-            .unsynced
-            .pop_front_if(|(batch, ..)| self.replica.group_commit.is_durable(*batch))
+        while let Some((_, origin, answer)) =
+            self.clients.unsynced.pop_front_if(|(batch, ..)| self.group_commit.is_durable(*batch))
         {
             self.deliver_answer(now, origin, answer);
         }
@@ -156,9 +170,9 @@ impl Node {
             }
             return;
         }
-        self.with_quorum(|quorum, replica| quorum.flush(now, replica, part(Db::QUORUM)));
-        self.replica.flush(now, Db::EVENTUAL);
-        match self.replica.group_commit.wait_for_all() {
+        self.with_quorum(|quorum, replica, log| quorum.flush(now, replica, log, part(Db::QUORUM)));
+        self.replica.flush(now, &mut self.group_commit, Db::EVENTUAL);
+        match self.group_commit.wait_for_all() {
             Some(batch) => self.clients.unsynced.push_back((batch, part(Db::EVENTUAL), Answer::Ok)),
             None => self.deliver_answer(now, part(Db::EVENTUAL), Answer::Ok),
         }
@@ -193,7 +207,9 @@ impl Node {
     /// the key, or empty if it has none.
     pub(crate) fn on_answered(&mut self, now: Now, from: NodeId, id: u64, record: &[u8]) {
         let Some(relay) = self.peers.relays.take(id) else { return };
-        if !record.is_empty() && self.replica.merge_fetched(now, from, record).is_err() {
+        if !record.is_empty()
+            && self.replica.merge_fetched(now, &mut self.group_commit, from, record).is_err()
+        {
             let refusal = Refusal::of(&self.cluster, "a member sent a bad record");
             return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
         }
@@ -264,6 +280,8 @@ impl Node {
         let context = &mut LevelsContext {
             now,
             replica: &mut self.replica,
+            group_commit: &mut self.group_commit,
+            tables: &self.tables,
             peers: &self.peers,
             rng: &mut self.rng,
             shards: self.shards.as_deref_mut()?,

@@ -33,9 +33,9 @@ impl Node {
     fn unreadable_for(&self, protocol: Protocol) -> Option<&'static str> {
         if self.clients.accounts.logged.stamp() > 0 && !protocol.has(Feature::LoggedUsers) {
             Some("users")
-        } else if self.store().strong.has_had_staging() && !protocol.has(Feature::Staging) {
+        } else if self.tables.has_had_staging() && !protocol.has(Feature::Staging) {
             Some("following state")
-        } else if self.store().strong.has_had_modules() && !protocol.has(Feature::Modules) {
+        } else if self.tables.has_had_modules() && !protocol.has(Feature::Modules) {
             Some("JSON, Bloom filters or search indexes")
         } else {
             None
@@ -287,7 +287,7 @@ impl Node {
         self.with_cluster(now, |cluster, batch, _| {
             cluster.handle_connected(to, incarnation, batch)
         });
-        self.with_quorum(|quorum, replica| quorum.on_live(now, replica, to, is_resumed));
+        self.with_quorum(|quorum, replica, log| quorum.on_live(now, replica, log, to, is_resumed));
         if let Some(peer) = self.peers.get_mut(to) {
             peer.welcomed_at.0 = now.mono;
         }
@@ -322,7 +322,8 @@ impl Node {
     fn start_repair(&mut self, now: Now, to: NodeId, link: LinkId) {
         let interval = self.setup.timing.repair;
         let next_at = now.mono + interval + Millis(self.rng.below(interval.0 / 4 + 1));
-        self.links.write(link, |out| self.replica.start_repair(to, next_at, out));
+        self.links
+            .write(link, |out| self.replica.start_repair(&mut self.group_commit, to, next_at, out));
     }
 }
 
@@ -356,8 +357,14 @@ impl Node {
                     .with_stream(id, |stream| stream.postpone_repair(now.mono + timing.heartbeat)),
                 Due::Live { link, is_pinged } => {
                     if is_pinged {
-                        self.gc.sweeper.look_at_watermark(now, &mut self.replica);
-                        self.links.write(link, |out| self.replica.write_watermark(id, false, out));
+                        self.gc.sweeper.look_at_watermark(
+                            now,
+                            &mut self.replica,
+                            &mut self.group_commit,
+                        );
+                        self.links.write(link, |out| {
+                            self.replica.write_watermark(&mut self.group_commit, id, false, out)
+                        });
                     }
                     if self
                         .replica
@@ -454,7 +461,7 @@ impl Node {
 
     /// Notes how long the disk has been working on the same batch, and how long it has lacked committed entries.
     pub(crate) fn watch_stalls(&mut self, now: Now) {
-        let (batch, raft) = (self.replica.group_commit.under_way(), self.strong.raft());
+        let (batch, raft) = (self.group_commit.under_way(), self.strong.raft());
         self.capacity.stalls.look(now.mono, batch, raft.leader_commit(), raft.durable());
     }
 
@@ -580,7 +587,7 @@ impl Node {
                     self.on_unreachable(now, to);
                 }
                 self.with_cluster(now, |cluster, _, _| cluster.handle_disconnected(to));
-                self.with_quorum(|quorum, replica| quorum.on_lost(now, replica, to));
+                self.with_quorum(|quorum, replica, log| quorum.on_lost(now, replica, log, to));
                 while self.peers.relays.to == Some(to) && self.peers.relays.has_sent() {
                     self.give_up_relay(now);
                 }

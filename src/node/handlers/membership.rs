@@ -58,12 +58,7 @@ impl Node {
             }
             self.advance_change(now);
         }
-        if self
-            .membership
-            .unsaved
-            .take_if(|batch| self.replica.group_commit.is_durable(*batch))
-            .is_some()
-        {
+        if self.membership.unsaved.take_if(|batch| self.group_commit.is_durable(*batch)).is_some() {
             self.actions.push_back(Action::SaveConfiguration);
         }
     }
@@ -239,11 +234,11 @@ impl Node {
             Stage::Steady => {}
         }
         let bytes = configuration.encode();
-        self.replica.group_commit.log_before_talking(&Entry::Configuration {
+        self.group_commit.log_before_talking(&Entry::Configuration {
             ballot: Ballot::NONE,
             configuration: &bytes,
         });
-        self.membership.unsaved = Some(self.replica.group_commit.gathering());
+        self.membership.unsaved = Some(self.group_commit.gathering());
         self.send_frames(now);
         self.peers.send_to_all(&mut self.links, &Frame::Configuration { configuration: &bytes });
     }
@@ -262,7 +257,7 @@ impl Node {
         if self.replica.store.get(Db::USERS, USERS_KEY).is_some_and(is_theirs) {
             self.follow_logged_users(now, Default::default());
         }
-        self.replica.remove_versions_of(removed);
+        self.replica.remove_versions_of(&mut self.group_commit, removed);
     }
 
     fn set_members(&mut self, now: Now, members: Members) {
@@ -273,10 +268,10 @@ impl Node {
         self.gc.on_links_changed(now, &self.setup.timing);
         self.monitoring.stats.forget_lags();
         self.with_cluster(now, |cluster, _, rng| cluster.set_members(&members, rng));
-        self.with_quorum(|quorum, replica| quorum.set_members(now, replica, &members));
+        self.with_quorum(|quorum, replica, log| quorum.set_members(now, replica, log, &members));
         self.members = members;
         self.update_service();
-        self.replica.maybe_refilled();
+        self.replica.maybe_refilled(&self.group_commit);
         self.actions.push_back(Action::SetMembers);
     }
 
@@ -310,7 +305,7 @@ impl Node {
         let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
         Report {
             is_synced: is_replicated && is_complete && (!leaves || is_idle),
-            bytes: capacity::counted(&self.replica.store),
+            bytes: capacity::counted(self.databases()),
         }
     }
 

@@ -66,7 +66,7 @@ impl Node {
         if self.numbering.is_auto() {
             let mut entry = Vec::new();
             self.strong.write_numbering(&mut entry);
-            self.replica.group_commit.log_entries(&entry);
+            self.group_commit.log_entries(&entry);
         }
     }
 
@@ -100,7 +100,7 @@ impl Node {
             return self.reply(caller.0, caller.1, |reply| reply.error(&error));
         }
         let is_adding =
-            self.store().strong.shard_state().is_some_and(|own| own.assignment.shards.len() > 1);
+            self.tables.shard_state().is_some_and(|own| own.assignment.shards.len() > 1);
         if self.has_several_shards() || is_adding {
             return self.send_change(now, caller, change);
         }
@@ -113,6 +113,7 @@ impl Node {
             caller,
             answer,
             &self.replica,
+            &self.group_commit,
             Awaited::All,
             until,
         );
@@ -121,7 +122,7 @@ impl Node {
     /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that
     /// value if this cluster is empty and its flag allows it.
     pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
-        let is_empty = self.replica.store.strong.keys_and_bytes().0 == 0
+        let is_empty = self.tables.keys_and_bytes().0 == 0
             && !self.has_keys_of_weaker_levels()
             && self.strong.committed_shard_state().is_none();
         if is_empty

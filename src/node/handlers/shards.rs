@@ -19,7 +19,7 @@ use base::{
     shards::{Catalog, ShardId, ShardState},
     time::Now,
 };
-use data::{crossings::Crossings, store::strong::Tables};
+use data::{crossings::Crossings, store::Databases, store::strong::Tables};
 use net::Target;
 use std::sync::Arc;
 use strong::{Engine, OriginId};
@@ -29,15 +29,15 @@ const NOT_THE_LEADER: &str =
 
 macro_rules! local_status {
     ($node:ident) => {{
-        let store = &$node.replica.store;
+        let databases = Databases::of(&$node.replica.store, &$node.tables);
         LocalStatus {
             members: &$node.members,
             is_synced: $node.monitoring.observer.settings.synced,
             directory: &$node.directory,
-            keys: store.strong.keys_and_bytes().0 - store.strong.staged_keys()
-                + store.live(Db::QUORUM)
-                + store.live(Db::EVENTUAL),
-            bytes: memory::counted(store),
+            keys: $node.tables.keys_and_bytes().0 - $node.tables.staged_keys()
+                + databases.live(Db::QUORUM)
+                + databases.live(Db::EVENTUAL),
+            bytes: memory::counted(databases),
             memory_max: $node.monitoring.observer.settings.memory_max,
             all_have_users: $node.clients.accounts.all_have_catalog(&$node.peers),
             all_are_here: $node
@@ -46,7 +46,7 @@ macro_rules! local_status {
                 .all(|peer| peer.votes_in_reach() && peer.stream(&$node.replica).is_whole()),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
-            has_modules: store.strong.has_had_modules() || $node.cluster.all_have(Feature::Modules),
+            has_modules: $node.tables.has_had_modules() || $node.cluster.all_have(Feature::Modules),
             has_busy_member: $node.monitoring.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
 
@@ -91,7 +91,7 @@ impl Node {
         link: LinkId,
     ) -> Option<(&mut Shards, (&mut Engine, &Tables))> {
         let shards = self.shards.as_deref_mut().filter(|shards| shards.has(link))?;
-        Some((shards, (&mut self.strong, &self.replica.store.strong)))
+        Some((shards, (&mut self.strong, &self.tables)))
     }
 
     /// Passes a link to the shard component. The link started like a member's, but its hello is that of an origin.
@@ -99,11 +99,7 @@ impl Node {
         self.links.remove(link);
         self.ensure_shards();
         if let Some(shards) = &mut self.shards {
-            shards.on_origin(
-                now.mono,
-                (link, hello),
-                (&mut self.strong, &self.replica.store.strong),
-            );
+            shards.on_origin(now.mono, (link, hello), (&mut self.strong, &self.tables));
         }
     }
 }
@@ -159,7 +155,7 @@ impl Node {
                 (local_status, &reached),
                 &mut self.strong,
                 &mut Merging {
-                    tables: &mut self.replica.store.strong,
+                    tables: &mut self.tables,
                     rng: &mut self.rng,
                     wall_ms: now.wall_ms,
                     reply_size_max: self.monitoring.observer.settings.requests.reply_size_max,
@@ -170,26 +166,29 @@ impl Node {
             self.share_users(now);
             let is_wanted = tracks_usage(&self.monitoring.observer.settings);
             if let Some(used) = self.strong.poll_keys_used_by_origins(is_wanted) {
-                self.capacity.usage.on_reported(now.mono, &self.replica.store, &used);
+                self.capacity.usage.on_reported(
+                    now.mono,
+                    Databases::of(&self.replica.store, &self.tables),
+                    &used,
+                );
                 self.capacity.usage.report(&used);
             }
         }
     }
 
     fn begin_turn_of_shards(&mut self, now: Now) {
-        let shortage =
-            self.capacity.shortage(&self.replica.store, &self.monitoring.observer.settings);
+        let shortage = self.capacity.shortage(self.databases(), &self.monitoring.observer.settings);
         self.strong.set_shortage(shortage);
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());
         let (address, shard_state) =
-            (self.members.address(self.members.me()), self.replica.store.strong.shard_state());
+            (self.members.address(self.members.me()), self.tables.shard_state());
         self.strong.set_forgotten(shards.is_reminded(now.mono, address, shard_state.is_some()));
         if shards.is_review_due(&self.strong) {
             let own = local_status!(self).own_state(&self.strong);
             self.with_strong(now, |strong, turn| shards.review(&own, strong, turn));
         }
-        if shards.take_inputs(now.mono, &mut self.strong, &self.replica.store.strong) {
+        if shards.take_inputs(now.mono, &mut self.strong, &self.tables) {
             let own = local_status!(self).own_state(&self.strong);
             let numbering = Proposal {
                 all_are_strong: self.numbering.all_are_strong(),
@@ -199,7 +198,7 @@ impl Node {
                 shards.update_shard_state(&own, numbering, strong, turn)
             });
         }
-        if shards.lacks_libraries(&self.strong, &self.replica.store.strong) {
+        if shards.lacks_libraries(&self.strong, &self.tables) {
             self.with_strong(now, |strong, turn| shards.copy_libraries(strong, turn));
         }
         let proposed = shards.proposed_numbering.take();
@@ -245,7 +244,7 @@ impl Node {
     /// Whether the cluster has several shards, so that the leader of the first shard makes all changes to users and
     /// scripts.
     pub(crate) fn has_several_shards(&self) -> bool {
-        self.clients.accounts.catalog().is_some() || self.replica.store.strong.sharded().is_some()
+        self.clients.accounts.catalog().is_some() || self.tables.sharded().is_some()
     }
 
     /// Forwards a client's change to the leader of the first shard, which must make it.
@@ -261,8 +260,7 @@ impl Node {
     /// Must run before the turn of the strong databases, and before any other change to the assignment.
     pub(crate) fn log_users(&mut self, now: Now) {
         self.read_changed_users(now);
-        let logged =
-            self.replica.store.strong.logged_shard_state().map(|(_, shard_state)| shard_state);
+        let logged = self.tables.logged_shard_state().map(|(_, shard_state)| shard_state);
         let leads =
             |it: &&Arc<ShardState>| it.me == ShardId::FIRST && self.strong.serving_term().is_some();
         let shard_state = logged.filter(leads).cloned();

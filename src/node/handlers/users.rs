@@ -37,8 +37,9 @@ macro_rules! catalog_writer {
         $crate::accounts::catalog_writer::CatalogWriter {
             now: $now,
             accounts: &mut $node.clients.accounts,
-
             replica: &mut $node.replica,
+            group_commit: &mut $node.group_commit,
+            tables: &$node.tables,
             settings: &mut $node.monitoring.observer.settings,
             fullness: $node.capacity.disk.space.fullness,
         }
@@ -50,8 +51,8 @@ pub(crate) use catalog_writer;
 impl Node {
     /// Whether changes of users go through the log. While a member has protocol 19, they are written as records.
     pub(crate) fn logs_users(&self) -> bool {
-        let is_converted = self.clients.accounts.logged.stamp() > 0
-            || self.replica.store.strong.users().catalog.number > 0;
+        let is_converted =
+            self.clients.accounts.logged.stamp() > 0 || self.tables.users().catalog.number > 0;
         is_converted
             || (self.cluster.all_have(Feature::LoggedUsers) && !planted(Mutant::UsersOutsideLog))
     }
@@ -163,7 +164,7 @@ impl Node {
             stamp: clients.accounts.logged.stamp(),
             is_at_connected_peers: clients.accounts.agrees_with(&self.peers),
         };
-        let (time, log) = ((now.mono, &self.setup.timing), &self.replica.group_commit);
+        let (time, log) = ((now.mono, &self.setup.timing), &self.group_commit);
         clients.user_changes.run(time, spread, log, &mut clients.table);
     }
 
@@ -184,7 +185,7 @@ impl Node {
     /// Logs what this node knows and the log lacks: users that a disaster has removed from the log, or a reset of the
     /// default user. Must run before the requests of a turn.
     pub(crate) fn complete_logged_users(&mut self, now: Now) {
-        let (copy, logged) = (&self.clients.accounts.logged, self.replica.store.strong.users());
+        let (copy, logged) = (&self.clients.accounts.logged, self.tables.users());
         let is_due = logged.catalog.number < copy.stamp() || copy.resets(&logged.catalog);
         if !is_due || !self.strong.takes_writes() {
             return;
@@ -207,7 +208,7 @@ impl Node {
     pub(crate) fn log_user_queries(&mut self, now: Now, catalog: &Catalog) {
         while let Some((query, edit)) = self.shards.as_mut().and_then(|it| it.poll_user_query()) {
             let request = self.user_request(now, edit);
-            let is_ready = self.replica.store.strong.users().catalog.number > 0
+            let is_ready = self.tables.users().catalog.number > 0
                 || catalog_writer!(self, now).has_all_of(catalog);
             let mut result = None;
             if is_ready {
@@ -232,7 +233,7 @@ impl Node {
     /// node that does not vote relies on the record instead, because its log may come from a removed member (M11).
     #[inline]
     pub(crate) fn follow_committed_users(&mut self, now: Now) {
-        let (tables, own) = (&self.replica.store.strong, self.clients.accounts.logged.stamp());
+        let (tables, own) = (&self.tables, self.clients.accounts.logged.stamp());
         let logged = &tables.users().catalog;
         if (own == 0 && logged.number == 0) || !self.votes() {
             return;
@@ -240,7 +241,7 @@ impl Node {
         if logged.number > own && self.strong.has_committed_users(tables) {
             self.follow_logged_users(now, Arc::clone(logged));
         }
-        self.clients.accounts.logged.store(now, &mut self.replica);
+        self.clients.accounts.logged.store(now, &mut self.replica, &mut self.group_commit);
     }
 
     pub(crate) fn follow_logged_users(&mut self, now: Now, users: Arc<Catalog>) {
@@ -270,7 +271,7 @@ impl Node {
         let now = self.replica.wall_clock.read(now);
         self.read_changed_users(now);
         if self.clients.accounts.catalog().is_none() {
-            self.clients.accounts.enforce_login(now, &mut self.replica)?;
+            self.clients.accounts.enforce_login(now, &mut self.replica, &mut self.group_commit)?;
             self.read_changed_users(now);
         }
         Ok(())
@@ -339,7 +340,7 @@ impl Node {
         if self.clients.accounts.catalog().is_some() {
             self.clients.accounts.declared_events = None;
         } else if self.votes() && !self.monitoring.observer.is_catching_up {
-            let is_standby = self.standby.needs_feeder(self.store().strong.following());
+            let is_standby = self.standby.needs_feeder(self.tables.following());
             catalog_writer!(self, now).declare_events(is_standby);
         }
     }
@@ -348,7 +349,7 @@ impl Node {
     /// [`Node::complete_logged_users`], and before the requests of a turn.
     pub(crate) fn follow_acl_files(&mut self, now: Now) {
         self.read_changed_users(now);
-        let following = self.replica.store.strong.following();
+        let following = self.tables.following();
         // A cluster can become a standby only while it is unused.
         let may_log = !self.standby.is_pending(following);
         if self.standby.needs_feeder(following) && self.clients.accounts.has_starting_users() {
@@ -380,7 +381,12 @@ impl Node {
             self.clients.accounts.acl_files.on_recovering(&self.replica);
         } else if self.clients.accounts.catalog().is_none() {
             let accounts = &mut self.clients.accounts;
-            accounts.acl_files.report(now, &accounts.logged, &mut self.replica);
+            accounts.acl_files.report(
+                now,
+                &accounts.logged,
+                &mut self.replica,
+                &mut self.group_commit,
+            );
         }
     }
 
@@ -389,7 +395,7 @@ impl Node {
     fn log_acl_files(&mut self, now: Now) {
         let Some(term) = self.raft().leads() else { return };
         let (accounts, store) = (&self.clients.accounts, &self.replica.store);
-        let stamp = store.strong.users().catalog.number;
+        let stamp = self.tables.users().catalog.number;
         let is_ready = || {
             let may_convert = || self.logs_users() && accounts.agrees_with(&self.peers);
             self.strong.is_serving()
@@ -402,11 +408,11 @@ impl Node {
         }
         let users = match stamp {
             0 => Arc::new(accounts.unlogged_users(store)),
-            _ => Arc::clone(&store.strong.users().catalog),
+            _ => Arc::clone(&self.tables.users().catalog),
         };
         let mut history = FileHistory::of(&users);
         let next = acl_file::read_reports(&mut history, &self.members, store)
-            .filter(|_| store.strong.following().standby_source().is_none());
+            .filter(|_| self.tables.following().standby_source().is_none());
         self.clients.accounts.acl_files.checked = Some((term.0, stamp));
         if history == FileHistory::of(&users) {
             return;
@@ -435,6 +441,11 @@ impl Node {
         if let (Some(_), Some((member, _))) = (logged.flatten(), &next) {
             tracing::info!(member = self.members.name(*member), changed, "applying the ACL file");
         }
-        acl_file::delete_reports_of_former_members(now, &self.members, &mut self.replica);
+        acl_file::delete_reports_of_former_members(
+            now,
+            &self.members,
+            &mut self.replica,
+            &mut self.group_commit,
+        );
     }
 }

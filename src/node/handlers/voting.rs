@@ -24,7 +24,7 @@ impl Node {
         now: Now,
         input: impl FnOnce(&mut Cluster, Batch, &mut Rng) -> T,
     ) -> T {
-        let result = input(&mut self.cluster, self.replica.group_commit.gathering(), &mut self.rng);
+        let result = input(&mut self.cluster, self.group_commit.gathering(), &mut self.rng);
         for peer in self.peers.iter_mut() {
             let known = self.cluster.peer(peer.id);
             peer.votes = known.is_some_and(cluster::Peer::votes);
@@ -39,7 +39,7 @@ impl Node {
     }
 
     fn on_cluster_output(&mut self, now: Now, output: Output) {
-        let log = &mut self.replica.group_commit;
+        let log = &mut self.group_commit;
         match output {
             Output::Request { to, frame } => {
                 if let Some(peer) = self.peers.get_mut(to) {
@@ -70,7 +70,7 @@ impl Node {
                     .send_to_all(&mut self.links, &Frame::Cluster { identity: identity.to_bits() });
             }
             Output::DiscardAcks(member) => {
-                self.with_quorum(|quorum, replica| quorum.discard(now, replica, member));
+                self.with_quorum(|quorum, replica, log| quorum.discard(now, replica, log, member));
                 self.distrust_donor(member);
             }
             Output::FenceChanged => {
@@ -104,7 +104,7 @@ impl Node {
     /// Returns the last durable frame of the log to report to peers, or 0 while it must not be reported.
     #[inline]
     pub(crate) fn log_position(&self) -> Seq {
-        let log = &self.replica.group_commit;
+        let log = &self.group_commit;
         if self.cluster.position_needs().is_some_and(|batch| log.is_durable(batch)) {
             log.position()
         } else {
@@ -137,9 +137,9 @@ impl Node {
         }
         if self.has_shards() {
             // Waiting operations were accepted before this node knew which slots its shard serves (S8).
-            self.with_quorum(|quorum, replica| quorum.give_up_all(now, replica));
+            self.with_quorum(|quorum, replica, log| quorum.give_up_all(now, replica, log));
         }
-        self.with_quorum(|quorum, replica| quorum.start_voting(now, replica));
+        self.with_quorum(|quorum, replica, log| quorum.start_voting(now, replica, log));
         self.with_cluster(now, |cluster, _, _| cluster.announce_vote());
         if self.members.configuration().is_changing() {
             // Earlier repair passes lacked the data that this node has recovered (M7).
@@ -167,7 +167,7 @@ impl Node {
     /// offer all their records. `is_only_the_end` is whether only the end of the log was lost.
     pub(crate) fn fetch_lost_data(&mut self, now: Now, is_only_the_end: bool) {
         self.close_peer_links(now);
-        self.replica.begin_refill(is_only_the_end);
+        self.replica.begin_refill(&mut self.group_commit, is_only_the_end);
         if self.cluster.is_lost() {
             self.begin_recovery(now);
         }
@@ -230,7 +230,7 @@ impl Node {
         });
         let Some(is_bootstrap) = merged else { return };
         if is_bootstrap {
-            self.strong.adopt_backup(&self.replica.store.strong);
+            self.strong.adopt_backup(&self.tables);
         }
         // All members have agreed to continue from the most up-to-date log.
         if !self.strong.has_recovered() {

@@ -14,8 +14,7 @@ use base::{
     record::NodeId,
     time::{Instant, Millis, Now},
 };
-use leaderless::GroupCommit;
-use log::{Entry, Seq};
+use log::{Entry, GroupCommit, Seq};
 use std::{
     collections::BTreeMap,
     hash::{Hash, Hasher},

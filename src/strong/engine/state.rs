@@ -486,11 +486,10 @@ impl Engine {
     }
 
     /// Appends the next import entry, unless too much of the log is uncommitted or not durable. `highest` is a version
-    /// above all that this node has promised.
+    /// at or above all that this node has promised or has in its tables.
     pub fn import_next(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
         let has_room = self.log.unsettled_size() <= self.log.limits.entries_window;
         let Some(leader) = self.leader.as_mut().filter(|_| has_room) else { return };
-        let highest = highest.max(store.strong.version());
         let importer =
             leader.importer.get_or_insert_with(|| Importer::new(self.log.import(), highest));
         let mut entry = Vec::new();

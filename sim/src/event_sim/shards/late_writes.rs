@@ -113,11 +113,11 @@ impl Write {
     }
 
     fn is_stored_at(&self, node: &Node) -> bool {
-        let (store, key) = (node.store(), self.key.as_bytes());
+        let (databases, key) = (node.databases(), self.key.as_bytes());
         let record = if self.db == Db::STRONG {
-            store.strong.get(StrongDb::FIRST, key)
+            databases.strong.get(StrongDb::FIRST, key)
         } else {
-            store.get(self.db, key)
+            databases.store.get(self.db, key)
         };
         record.is_some_and(|record| record.value == Some(OLD.as_bytes()))
     }

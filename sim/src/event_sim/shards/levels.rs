@@ -341,13 +341,15 @@ impl<'a> LevelClient<'a> {
 fn agreed<'w>(world: &'w World<'_>, first: usize, key: &[u8]) -> Option<Option<Record<'w>>> {
     let copy = |number: usize| {
         let node = world.node(number)?;
-        let (store, configuration) = (node.store(), node.configuration());
+        let (databases, configuration) = (node.databases(), node.configuration());
         let serves = match node.shard_state() {
-            Some(own) => own.holding.levels.serves(own.me, Slot::of(key, store.slots()).0),
-            None => first == 0 && store.strong.shard_state().is_none(),
+            Some(own) => {
+                own.holding.levels.serves(own.me, Slot::of(key, databases.store.slots()).0)
+            }
+            None => first == 0 && databases.strong.shard_state().is_none(),
         };
         let is_member = node.votes() && !node.is_removed() && !configuration.is_changing();
-        let copy = (store.get(Db::EVENTUAL, key), store.flushed(Db::EVENTUAL));
+        let copy = (databases.store.get(Db::EVENTUAL, key), databases.store.flushed(Db::EVENTUAL));
         (serves && is_member && node.is_durable()).then_some(copy)
     };
     let own = copy(first)?;

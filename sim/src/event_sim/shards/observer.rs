@@ -144,7 +144,7 @@ impl Observer {
             let turns = world.hosts[number].all_turns;
             let has_run = std::mem::replace(&mut self.nodes[number].turns, turns) != turns;
             let Some(node) = world.node(number).filter(|_| has_run) else { continue };
-            let (tables, leads) = (&node.store().strong, node.raft().leads());
+            let (tables, leads) = (node.tables(), node.raft().leads());
             let progress = (tables.version(), node.raft_applied(), leads);
             let seen = &mut self.nodes[number];
             let before = std::mem::replace(&mut seen.progress, progress);
@@ -301,7 +301,7 @@ impl Observer {
                     format!("other members than the plan lists, {:?}", listed.members)
                 }
                 _ if let Some(slot) = foreign_slot(node) => format!("keys of slot {slot}"),
-                _ if node.store().strong.digest() != first.store().strong.digest() => {
+                _ if node.tables().digest() != first.tables().digest() => {
                     "other keys than the first member of its shard".to_owned()
                 }
                 Some(_) => return None,
@@ -335,7 +335,7 @@ fn moving(shard_state: Option<&ShardState>) -> Option<u32> {
 
 /// Returns a slot for which the node has keys although its shard does not own it.
 fn foreign_slot(node: &Node) -> Option<u32> {
-    let tables = &node.store().strong;
+    let tables = node.tables();
     let shard_state = tables.shard_state()?;
     let used = Vec::from_iter(StrongDb::all().filter(|db| tables.counts(*db).keys > 0));
     let foreign =

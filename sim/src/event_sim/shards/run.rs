@@ -234,7 +234,7 @@ impl Run<'_> {
             world.sessions.search_finally(&mut world.net, open)
         })?;
         let nodes = (0..self.world.hosts.len()).filter_map(|node| self.world.node(node));
-        nodes.for_each(|node| node.store().strong.check());
+        nodes.for_each(|node| node.tables().check());
         self.wait_for("replica", |run| {
             Some(run.world.compare_redis_replicas().err()?.to_string())
         })?;

@@ -122,8 +122,8 @@ fn flush_db<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> St
     }
     let ((link, ticket), node) = (call.next_caller(), &mut *call.node);
     if db == Db::QUORUM {
-        node.with_quorum(|quorum, replica| {
-            quorum.flush(call.now, replica, ReplyTo::Client { link, ticket })
+        node.with_quorum(|quorum, replica, log| {
+            quorum.flush(call.now, replica, log, ReplyTo::Client { link, ticket })
         });
         return Ok(Done::Alone(0));
     }
@@ -131,7 +131,7 @@ fn flush_db<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> St
         refusal.write(reply);
         return Ok(Done::Now(None));
     }
-    node.replica.flush(call.now, db);
+    node.replica.flush(call.now, &mut node.group_commit, db);
     reply.ok();
     Ok(after_log(call))
 }
@@ -144,7 +144,7 @@ fn memory_usage<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         Some(record) => reply.integer((record.encoded_size() + RECORD_COST) as i64),
         None => reply.null(),
     }
-    Ok(Done::Now(replica.group_commit.wait_for_key(db, key).map(Wait::Durable)))
+    Ok(Done::Now(call.node.group_commit.wait_for_key(db, key).map(Wait::Durable)))
 }
 
 /// RECORDS returns a part of this node's replica for a backup.
@@ -206,5 +206,5 @@ fn viewer(call: &mut Call<'_>) -> Option<Arc<User>> {
 
 /// Makes a reply that is already written wait for the log, because it may show any recent write.
 fn after_log(call: &Call<'_>) -> Done {
-    Done::Now(call.node.replica.group_commit.wait_for_all().map(Wait::Durable))
+    Done::Now(call.node.group_commit.wait_for_all().map(Wait::Durable))
 }

@@ -155,7 +155,7 @@ fn is_small(node: &Node, work: Work<'_>) -> bool {
 
 fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> Done {
     let (now, db) = (call.now, call.connection().db());
-    let Node { replica, monitoring, clients, strong, capacity, .. } = &mut *call.node;
+    let Node { replica, group_commit, monitoring, clients, strong, capacity, .. } = &mut *call.node;
     if let Work::Command(called, args) = work
         && called.is_split()
     {
@@ -165,8 +165,16 @@ fn run_on_replica(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) -> 
     let clocks = (replica.wall_clock.shown_ms(now.mono), strong.hooks().clock);
     let traffic = &mut monitoring.stats.traffic;
     let usage = capacity.usage_view(now.mono, &monitoring.observer.settings);
-    let records =
-        &mut OnReplica { now, db, replica, traffic, usage, wait: None, has_written: false };
+    let records = &mut OnReplica {
+        now,
+        db,
+        replica,
+        group_commit,
+        traffic,
+        usage,
+        wait: None,
+        has_written: false,
+    };
     let counts = work.run(&mut clients.executor, records, clocks, reply);
     let (wait, has_keys) = (records.wait, counts.with_keys > 0);
     if records.has_written {

@@ -10,7 +10,7 @@ use data::{
     tx::Records,
 };
 use leaderless::Replica;
-use log::Batch;
+use log::{Batch, GroupCommit};
 use smallvec::SmallVec;
 
 /// The operations of a request. Most requests have one.
@@ -21,6 +21,7 @@ pub(super) struct OnReplica<'a> {
     pub(super) now: Now,
     pub(super) db: Db,
     pub(super) replica: &'a mut Replica,
+    pub(super) group_commit: &'a mut GroupCommit,
 
     pub(super) traffic: &'a mut Traffic,
     pub(super) usage: UsageView<'a>,
@@ -32,14 +33,14 @@ pub(super) struct OnReplica<'a> {
 impl Records for OnReplica<'_> {
     fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
         if !op.is_read() {
-            let answer = self.replica.perform(self.now, self.db, op);
+            let answer = self.replica.perform(self.now, self.group_commit, self.db, op);
             self.has_written = true;
-            self.wait = self.wait.max(self.replica.group_commit.wait_for_key(self.db, op.key));
+            self.wait = self.wait.max(self.group_commit.wait_for_key(self.db, op.key));
             return answer;
         }
         let held = self.replica.read(self.now.wall_ms, self.db, op.key);
         self.traffic.on_looked_up(held.is_some());
-        self.wait = self.wait.max(self.replica.group_commit.wait_for_key(self.db, op.key));
+        self.wait = self.wait.max(self.group_commit.wait_for_key(self.db, op.key));
         op.answer(held, self.now.wall_ms)
     }
 

@@ -7,7 +7,7 @@ use base::{
 };
 use data::{
     acl::User,
-    store::{PageCursor, Store, strong::StrongDb},
+    store::{Databases, PageCursor, strong::StrongDb},
 };
 
 /// Maximum number of records that one request visits. Hash tags can put any number of keys into one slot.
@@ -17,7 +17,7 @@ const FOUND_SIZE_MAX: usize = 16 * 1024 * 1024;
 const TOO_MANY: &str = "ERR the slot has too many keys for one request; use SCAN";
 
 pub(crate) struct KeysInSlot<'a> {
-    pub(crate) store: &'a Store,
+    pub(crate) databases: Databases<'a>,
     pub(crate) db: (Db, StrongDb),
     pub(crate) slot: Slot,
     pub(crate) wall_ms: u64,
@@ -28,7 +28,7 @@ pub(crate) struct KeysInSlot<'a> {
 impl KeysInSlot<'_> {
     pub(crate) fn count(&self, reply: &mut ReplyWriter<'_>) {
         if let (Db::STRONG, db) = self.db {
-            return reply.integer(self.store.strong.slot(db, self.slot.0).0 as i64);
+            return reply.integer(self.databases.strong.slot(db, self.slot.0).0 as i64);
         }
         let mut count = 0;
         let is_whole = self.visit(|_| {
@@ -65,8 +65,8 @@ impl KeysInSlot<'_> {
             (record.visible(self.wall_ms).is_none() || look(record.key)) && seen < SEEN_MAX
         };
         let rest = match self.db {
-            (Db::STRONG, db) => self.store.strong.page(db, self.slot.0, from, visit),
-            (level, _) => self.store.page(level, self.slot, from, visit),
+            (Db::STRONG, db) => self.databases.strong.page(db, self.slot.0, from, visit),
+            (level, _) => self.databases.store.page(level, self.slot, from, visit),
         };
         rest.is_none()
     }

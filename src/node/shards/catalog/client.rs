@@ -143,7 +143,7 @@ impl CatalogClient {
 
     /// Returns whether this node would still know of the last STRONGDATABASES after a crash.
     fn poll_switch_durable(&mut self, catalog_writer: &CatalogWriter<'_>) -> bool {
-        let (accounts, log) = (&catalog_writer.accounts, &catalog_writer.replica.group_commit);
+        let (accounts, log) = (&catalog_writer.accounts, &catalog_writer.group_commit);
         let (version, is_stored) = match accounts.catalog() {
             Some(catalog) => (catalog.version(SWITCHED_KEY), !accounts.is_dirty),
             None => (catalog_writer.version(SWITCHED_KEY), true),

@@ -4,13 +4,16 @@ use crate::{
     capacity::Capacity, connections::Connections, peers::Peers, reply_to::ReplyTo, shards::Shards,
 };
 use base::{members::Members, rng::Rng, time::Now};
-use data::command::parameters::Settings;
+use data::{command::parameters::Settings, store::strong::Tables};
 use leaderless::{Quorum, Replica};
+use log::GroupCommit;
 use strong::Engine;
 
 pub(crate) struct LevelsContext<'a> {
     pub(crate) now: Now,
     pub(crate) replica: &'a mut Replica,
+    pub(crate) group_commit: &'a mut GroupCommit,
+    pub(crate) tables: &'a Tables,
     pub(crate) peers: &'a Peers,
     pub(crate) rng: &'a mut Rng,
     pub(crate) shards: &'a mut Shards,

@@ -9,6 +9,7 @@ use super::{
     walk::{Walk, digest_of},
 };
 use base::{record::fields::Fields, shards::Move, slot::Slot, time::Instant};
+use data::store::Databases;
 use log::Batch;
 use net::encoding::{Encoding, Plain};
 use strong::{Obstacle, OriginId};
@@ -49,12 +50,15 @@ impl IncomingMove {
 
     /// Writes received values. The move must be committed and still open.
     pub(super) fn on_values(&mut self, context: &mut LevelsContext<'_>, values: &[u8]) {
-        let (capacity, store, settings) =
-            (&context.capacity, &context.replica.store, context.settings);
-        let of_size = || capacity.shortage_for_records(store, settings, values.len(), 0);
+        let (capacity, databases, settings) = (
+            &context.capacity,
+            Databases::of(&context.replica.store, context.tables),
+            context.settings,
+        );
+        let of_size = || capacity.shortage_for_records(databases, settings, values.len(), 0);
         if !matches!(self.state, ReceiveState::Writing) {
             return;
-        } else if capacity.shortage(store, settings).or_else(of_size).is_some() {
+        } else if capacity.shortage(databases, settings).or_else(of_size).is_some() {
             return self.end(context, Progress::Refused(Obstacle::Full));
         }
         let (mut fields, slots) = (Fields::of(values), context.replica.store.slots());
@@ -75,9 +79,10 @@ impl IncomingMove {
         context: &mut LevelsContext<'_>,
         Value { db, key, value, expires_at_ms }: Value<'_>,
     ) {
-        let (replica, at_ms) = (&mut *context.replica, self.moving.at_ms);
+        let (replica, log, at_ms) =
+            (&mut *context.replica, &mut *context.group_commit, self.moving.at_ms);
         let before = replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
-        replica.set(context.now, db, key, value, expires_at_ms);
+        replica.set(context.now, log, db, key, value, expires_at_ms);
 
         let after = replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
         self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
@@ -95,7 +100,9 @@ impl IncomingMove {
     pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, digests: &MemberDigests) {
         match &mut self.state {
             ReceiveState::Clearing(walk) => {
-                if !context.is_busy && walk.clear(context.now, context.replica, |_| true) {
+                if !context.is_busy
+                    && walk.clear(context.now, context.replica, context.group_commit, |_| true)
+                {
                     self.state = ReceiveState::Writing;
                 }
             }
@@ -104,7 +111,7 @@ impl IncomingMove {
             }
             ReceiveState::Checking | ReceiveState::Ended | ReceiveState::Writing => {}
         }
-        let log = &context.replica.group_commit;
+        let log = &context.group_commit;
         if matches!(self.state, ReceiveState::Writing) && self.reported != Some(self.taken) {
             let (batch, size) =
                 *self.unreported.get_or_insert_with(|| (log.wait_for_all(), self.taken));

@@ -303,7 +303,8 @@ impl Mover {
         }
         if context.is_busy || context.replica.write_refusal().is_some() {
             self.wake_at(context.now.mono + LOOK);
-        } else if !self.leftovers.clear(context.now, context.replica, is_left) {
+        } else if !self.leftovers.clear(context.now, context.replica, context.group_commit, is_left)
+        {
             self.wake_at(Instant::ZERO);
         }
     }

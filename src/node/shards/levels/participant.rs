@@ -97,7 +97,8 @@ impl MoveParticipant {
     }
 
     fn count(&mut self, context: &mut LevelsContext<'_>, looks: bool) {
-        let (replica, Move { slots, at_ms, .. }) = (&mut *context.replica, &self.moving);
+        let (replica, log) = (&mut *context.replica, &mut *context.group_commit);
+        let Move { slots, at_ms, .. } = &self.moving;
         let present = || {
             let digests =
                 LEVELS.map(|db| replica.store.digest(db, slots.start, slots.end - slots.start));
@@ -127,17 +128,17 @@ impl MoveParticipant {
         }
         if !context.settings.synced {
             // Sync, because the other shard deletes its copy on the strength of this node's digest.
-            replica.group_commit.force_sync();
+            log.force_sync();
         }
         let stream = |stream: &Stream| (stream.id(), stream.generation(), stream.outbox().end());
-        let (batch, streams) = (replica.group_commit.wait_for_all(), replica.streams().map(stream));
+        let (batch, streams) = (log.wait_for_all(), replica.streams().map(stream));
         count.end =
             Some(DigestBarrier { batch, streams: streams.collect(), sends_at: Instant::ZERO });
     }
 
     fn send_digest(&mut self, context: &mut LevelsContext<'_>, me: ShardId) {
         let Some(DigestInProgress { digest, end: Some(end), .. }) = &mut self.count else { return };
-        let (now, replica) = (context.now.mono, &*context.replica);
+        let (now, replica, log) = (context.now.mono, &*context.replica, &*context.group_commit);
         // The digest does not cover tombstones, and one that arrived late could hide a later write.
         let has_arrived = |(id, generation, end): &(NodeId, u64, u64)| {
             let has = |stream: &Stream| {
@@ -146,7 +147,7 @@ impl MoveParticipant {
             replica.stream(*id).is_none_or(|stream| stream.is_whole() && has(stream))
         };
         if end.sends_at <= now
-            && end.batch.is_none_or(|batch| replica.group_commit.is_durable(batch))
+            && end.batch.is_none_or(|batch| log.is_durable(batch))
             && end.streams.iter().all(has_arrived)
         {
             end.sends_at = now + context.shards.timing.heartbeat;

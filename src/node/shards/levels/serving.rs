@@ -15,10 +15,10 @@ use base::{
 };
 use data::{
     command::op::{Action, Answer, Op},
-    store::{PageCursor, ScanCursor, Store},
+    store::{Databases, PageCursor, ScanCursor, Store},
 };
 use leaderless::{Replica, keyspace::Scan};
-use log::Batch;
+use log::{Batch, GroupCommit};
 use std::collections::BTreeMap;
 use strong::OriginId;
 
@@ -101,8 +101,9 @@ impl ServedParts {
         &mut self,
         now: Instant,
         replica: &Replica,
+        log: &GroupCommit,
     ) -> Vec<(Requester, PartResult)> {
-        let is_durable = |batch| replica.group_commit.is_durable(batch);
+        let is_durable = |batch| log.is_durable(batch);
         let finished =
             self.open.extract_if(.., |_, of| of.missing == 0 && of.batch.is_none_or(is_durable));
         let clock = replica.clock();
@@ -157,7 +158,7 @@ impl ServedPart {
                 Outcome::Page(if next == 0 { ScanCursor::at(end).0 } else { next }, keys)
             }
         };
-        self.batch = context.replica.group_commit.wait_for_all();
+        self.batch = context.group_commit.wait_for_all();
         Some(outcome)
     }
 
@@ -168,31 +169,40 @@ impl ServedPart {
         (db, origin): (Db, ReplyTo),
         op: &Op<'_>,
     ) -> Answer<'static> {
-        let LevelsContext { now, replica, capacity, settings, quorum, .. } = context;
-        let store = &replica.store;
+        let LevelsContext {
+            now,
+            replica,
+            group_commit: log,
+            tables,
+            capacity,
+            settings,
+            quorum,
+            ..
+        } = context;
+        let databases = Databases::of(&replica.store, tables);
         if self.requester != Requester::Own {
-            let pending = quorum.load().1 + replica.group_commit.gathered();
+            let pending = quorum.load().1 + log.gathered();
             let of_size =
-                || capacity.shortage_for_records(store, settings, op.value.len(), pending);
+                || capacity.shortage_for_records(databases, settings, op.value.len(), pending);
             if matches!(op.action, Action::Set { .. })
-                && let Some(shortage) = capacity.shortage(store, settings).or_else(of_size)
+                && let Some(shortage) = capacity.shortage(databases, settings).or_else(of_size)
             {
                 return Answer::Error(shortage.into());
             }
             if capacity::tracks_usage(settings) {
-                capacity.usage.touch(now.mono, store, op.key);
+                capacity.usage.touch(now.mono, databases, op.key);
             }
             capacity.eviction.is_asked = true;
         }
-        let held = op.shows_value().then(|| store.get(db, op.key)?.value).flatten();
+        let held = op.shows_value().then(|| replica.store.get(db, op.key)?.value).flatten();
         self.size += held.map_or(0, <[u8]>::len);
         if db == Db::QUORUM {
             self.missing += 1;
-            quorum.submit(*now, replica, origin, op);
+            quorum.submit(*now, replica, log, origin, op);
             return Answer::Nil;
         }
-        let answer = replica.perform(*now, db, op);
-        self.batch = self.batch.max(replica.group_commit.wait_for_key(db, op.key));
+        let answer = replica.perform(*now, log, db, op);
+        self.batch = self.batch.max(log.wait_for_key(db, op.key));
         answer
     }
 
@@ -202,15 +212,15 @@ impl ServedPart {
         context: &mut LevelsContext<'_>,
         (db, origin): (Db, ReplyTo),
     ) -> Option<Answer<'static>> {
-        let LevelsContext { now, replica, quorum, .. } = context;
+        let LevelsContext { now, replica, group_commit: log, quorum, .. } = context;
         if db == Db::QUORUM {
             self.missing += 1;
-            quorum.flush(*now, replica, origin);
+            quorum.flush(*now, replica, log, origin);
             return None;
         }
         let refusal = replica.write_refusal();
         if refusal.is_none() {
-            replica.flush(*now, db);
+            replica.flush(*now, log, db);
         }
         refusal
     }

@@ -170,7 +170,7 @@ impl Levels {
     /// Runs after the databases. Answers the finished parts, and ends those that will get no answer.
     pub(crate) fn end_turn(&mut self, context: &mut LevelsContext<'_>) {
         for (requester, result) in
-            self.served_parts.take_finished(context.now.mono, context.replica)
+            self.served_parts.take_finished(context.now.mono, context.replica, context.group_commit)
         {
             match requester {
                 Requester::Origin(origin) => {

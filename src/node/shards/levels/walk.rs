@@ -8,6 +8,7 @@ use base::{
 };
 use data::store::{PageCursor, Store};
 use leaderless::Replica;
+use log::GroupCommit;
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 pub(super) const LEVELS: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
@@ -66,6 +67,7 @@ impl Walk {
         &mut self,
         now: Now,
         replica: &mut Replica,
+        log: &mut GroupCommit,
         wanted: impl Fn(u32) -> bool,
     ) -> bool {
         let mut keys = Vec::new();
@@ -74,7 +76,7 @@ impl Walk {
             keys.len() < DELETED_PER_TURN
         });
         for (db, key) in keys {
-            replica.delete_if(now, db, &key, is_no_tombstone);
+            replica.delete_if(now, log, db, &key, is_no_tombstone);
         }
         is_over
     }

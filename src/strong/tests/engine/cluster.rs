@@ -7,14 +7,17 @@ use base::{
     limits::{Limits, RequestLimits, Timing},
     members::Members,
     proto::{Stored, Style},
-    record::{NodeId, Version},
+    record::NodeId,
     rng::Rng,
     time::{Instant, Millis, Now},
 };
 use data::{
     command::Spec,
     messages::Events,
-    store::{Store, strong::StrongDb},
+    store::{
+        Store,
+        strong::{StrongDb, Tables},
+    },
     tx::{Context, Extent, Replies, Requests},
 };
 use net::{
@@ -68,7 +71,7 @@ struct Frames {
 
 struct Member {
     engine: Engine,
-    store: Store,
+    tables: Tables,
     disk: Vec<u8>,
     /// When the write in progress completes.
     written_at: Instant,
@@ -79,7 +82,7 @@ impl Member {
         let all = Vec::from_iter((0..SIZE).map(|at| format!("127.0.0.1:{}", 7000 + at)));
         let members = Members::form(&all[at], &all).expect("a valid test cluster");
         let engine = Engine::new(&members, Limits::DEFAULT, Timing::DEFAULT);
-        Self { engine, store: Store::new(SLOTS, 1, 1), disk: Vec::new(), written_at: Instant::ZERO }
+        Self { engine, tables: Tables::new(SLOTS, 1), disk: Vec::new(), written_at: Instant::ZERO }
     }
 }
 
@@ -136,7 +139,7 @@ impl Cluster {
         while let Some(log::Entry::Strong(part)) =
             log::Entry::split_first(&mut rest).expect("a valid test cluster")
         {
-            member.engine.recover(part, &mut member.store.strong);
+            member.engine.recover(part, &mut member.tables);
         }
         member.disk = disk;
         self.with(at, |next, turn| next.start(turn, engine.incarnation() + 1));
@@ -217,8 +220,7 @@ impl Cluster {
     }
 
     pub(crate) fn assert_equal_tables(&self) {
-        let digests =
-            Vec::from_iter(self.members.iter().map(|member| member.store.strong.digest()));
+        let digests = Vec::from_iter(self.members.iter().map(|member| member.tables.digest()));
         assert_eq!(digests, [digests[0]; SIZE]);
     }
 
@@ -227,10 +229,10 @@ impl Cluster {
         at: usize,
         work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
     ) -> T {
-        let Member { engine, store, .. } = &mut self.members[at];
+        let Member { engine, tables, .. } = &mut self.members[at];
         let turn = &mut Turn {
             now: self.now,
-            tables: &mut store.strong,
+            tables,
             rng: &mut self.rng,
             is_reluctant: false,
             is_paused: false,
@@ -272,13 +274,13 @@ impl Cluster {
     }
 
     fn end_turn(&mut self, at: usize) {
-        let Member { engine, store, written_at, .. } = &mut self.members[at];
+        let Member { engine, tables, written_at, .. } = &mut self.members[at];
         let is_idle = *written_at <= self.now.mono;
         if is_idle {
             engine.handle_written(self.now.mono, &mut self.rng);
         }
         if engine.imports() {
-            engine.import_next(store, Version::NONE, &mut self.rng);
+            engine.import_next(&Store::new(SLOTS, 1, 1), tables.version(), &mut self.rng);
         }
         self.with(at, Engine::end_turn);
         let Member { engine, disk, written_at, .. } = &mut self.members[at];

@@ -52,7 +52,7 @@ impl Copies {
         self.seen.resize(world.hosts.len(), None);
         for id in 0..world.hosts.len() {
             let Some(node) = world.node(id) else { continue };
-            let (Some(applied), tables) = (node.raft_applied(), &node.store().strong) else {
+            let (Some(applied), tables) = (node.raft_applied(), node.tables()) else {
                 continue;
             };
             let progress = Some((applied, tables.version()));
@@ -94,7 +94,7 @@ impl Copies {
         node: &Node,
         writers: &[Writer<'_>],
     ) -> Result<(), Failure> {
-        let (tables, cluster) = (&node.store().strong, id / case.cluster_size());
+        let (tables, cluster) = (node.tables(), id / case.cluster_size());
         let Some(applied) = node.raft_applied() else { return Ok(()) };
         let (staged, main): (Vec<_>, Vec<_>) =
             tables.following().positions().partition(|(stream, _)| stream.starts_with(b"new:"));
@@ -183,7 +183,7 @@ pub(super) fn stale_node(world: &World<'_>, side: Side) -> Option<usize> {
         .case
         .nodes_of(side)
         .filter(|id| world.case.is_of_target(*id) || has_slots(world, *id));
-    let tables = |id| Some(&world.node(id)?.store().strong);
+    let tables = |id| Some(world.node(id)?.tables());
     let is_cut_over =
         |it: &Tables| it.has_followed() && !it.following().is_on() && it.following().epoch() == 0;
     if nodes.clone().filter_map(tables).any(is_cut_over) {
@@ -203,7 +203,7 @@ pub(super) fn unequal(world: &World<'_>, open: Side) -> Option<String> {
         let Some(leader) = world.leader_of(first).and_then(|id| world.node(id)) else {
             return Some(format!("the cluster of n{first} has no leader"));
         };
-        let (tables, side) = (&leader.store().strong, world.case.side_of(first));
+        let (tables, side) = (leader.tables(), world.case.side_of(first));
         // A late fence may reach a shard that has been removed since.
         if side == open && tables.following().is_on() && has_slots(world, first) {
             return Some(format!("the cluster of n{first} still follows"));
@@ -244,7 +244,7 @@ fn earliest_time(case: &Case, side: Side, wall_ms: u64) -> u64 {
 /// Whether a node is in the first cluster of its side, or in a shard that serves slots.
 pub(super) fn has_slots(world: &World<'_>, id: usize) -> bool {
     let first = world.case.nodes_of(world.case.side_of(id)).start;
-    let shard_state = world.node(id).and_then(|node| node.store().strong.shard_state());
+    let shard_state = world.node(id).and_then(|node| node.tables().shard_state());
     world.case.cluster_of(first).contains(&id)
         || shard_state.is_some_and(|own| !own.served().is_empty())
 }

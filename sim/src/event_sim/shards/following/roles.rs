@@ -37,7 +37,7 @@ impl Roles {
         self.applied.resize(world.hosts.len() / size, None);
         for id in 0..world.hosts.len() {
             let Some(node) = world.node(id) else { continue };
-            let (applied, tables) = (node.raft_applied().map(|it| it.index), &node.store().strong);
+            let (applied, tables) = (node.raft_applied().map(|it| it.index), node.tables());
             self.applied[id / size] = self.applied[id / size].max(applied);
             if applied.is_some() && !tables.following().is_on() && has_slots(world, id) {
                 let highest = &mut self.versions[world.case.side_of(id) as usize];
@@ -113,7 +113,7 @@ impl Roles {
         world.case.nodes_of(side).filter_map(|id| {
             let (node, last) = (world.node(id)?, self.applied[id / world.case.cluster_size()]?);
             let is_current = node.raft_applied()?.index >= last && has_slots(world, id);
-            is_current.then(|| (id, &node.store().strong))
+            is_current.then(|| (id, node.tables()))
         })
     }
 }

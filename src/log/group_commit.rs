@@ -16,9 +16,9 @@ use base::{
     probe::{Hook, Mutant, claims, planted, reached},
     record::{Db, NodeId, Version},
 };
-use log::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq};
-use net::wire;
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{Batch, Entry, PAYLOAD_SIZE_MAX, Seq};
 
 #[derive(Clone, Debug, Hash)]
 pub struct GroupCommit {
@@ -78,6 +78,7 @@ impl Touched {
         Self { batch, keys, used: Vec::new(), flushed: [false; Db::COUNT], exact }
     }
 
+    #[inline]
     fn mark_dirty(&mut self, hash: u64) {
         self.exact.push(hash);
         let bit = self.bit(hash);
@@ -89,6 +90,7 @@ impl Touched {
         }
     }
 
+    #[inline]
     fn touches(&self, db: Db, hash: u64) -> bool {
         let bit = self.bit(hash);
         let key = self.keys.get(bit / 64).is_some_and(|word| word >> (bit % 64) & 1 == 1);
@@ -113,7 +115,7 @@ impl Touched {
 
 impl GroupCommit {
     /// `bits` is the size of each batch's bitmap.
-    pub(crate) fn new(bits: usize) -> Self {
+    pub fn new(bits: usize) -> Self {
         Self {
             gathering: Touched::new(Batch(1), bits),
             handed: Touched::new(Batch(0), bits),
@@ -142,15 +144,16 @@ impl GroupCommit {
     }
 
     /// Replays a bound from the log.
-    pub(crate) fn recover_bound(&mut self, hlc: u64) {
+    pub fn recover_bound(&mut self, hlc: u64) {
         self.bound = self.bound.max(hlc);
         (self.bound_handed, self.bound_durable) = (self.bound, self.bound);
     }
-    pub(crate) fn log_record(&mut self, db: Db, key: &[u8], encoded: &[u8]) {
+    #[inline]
+    pub fn log_record(&mut self, db: Db, key: &[u8], encoded: &[u8]) {
         self.gathering.mark_dirty(hash(db, key));
         Entry::encode_record(encoded, &mut self.bytes);
     }
-    pub(crate) fn log_flush(&mut self, db: Db, version: Version) {
+    pub fn log_flush(&mut self, db: Db, version: Version) {
         if let Some(flushed) = self.gathering.flushed.get_mut(db.index()) {
             *flushed = true;
         }
@@ -161,13 +164,9 @@ impl GroupCommit {
         Entry::Known { member, incarnation }.encode(&mut self.bytes);
     }
 
-    /// Logs the GC watermark, and the members' incarnations that it covers.
-    pub(crate) fn log_watermark(&mut self, hlc: u64, incarnations: &[u64]) {
-        let mut bytes = Vec::new();
-        incarnations
-            .iter()
-            .for_each(|incarnation| wire::push_incarnation(&mut bytes, *incarnation));
-        Entry::Watermark { hlc, incarnations: &bytes }.encode(&mut self.bytes);
+    /// Logs the GC watermark, and the encoded incarnations of the members that it covers.
+    pub fn log_watermark(&mut self, hlc: u64, incarnations: &[u8]) {
+        Entry::Watermark { hlc, incarnations }.encode(&mut self.bytes);
     }
 
     /// Adds an entry that must be synced before any further frame is sent to peers.
@@ -189,7 +188,7 @@ impl GroupCommit {
     pub fn log_entries(&mut self, entries: &[u8]) {
         self.bytes.extend_from_slice(entries);
     }
-    pub(crate) fn log_removal(&mut self, db: Db, key: &[u8], version: Version) {
+    pub fn log_removal(&mut self, db: Db, key: &[u8], version: Version) {
         self.gathering.mark_dirty(hash(db, key));
         Entry::Drop { db, key, version }.encode(&mut self.bytes);
     }
@@ -199,7 +198,8 @@ impl GroupCommit {
     }
 
     /// Called when a version was assigned at `hlc`. Keeps the bound at least half of `reach` above it.
-    pub(crate) fn bound(&mut self, hlc: u64, reach: u64) {
+    #[inline]
+    pub fn bound(&mut self, hlc: u64, reach: u64) {
         if hlc.saturating_add(reach / 2) > self.bound && !planted(Mutant::BoundNotAhead) {
             self.log_bound(hlc.saturating_add(reach));
         }
@@ -214,7 +214,7 @@ impl GroupCommit {
     }
 
     /// Raises the bound of the open batch, if that has one, after `reach` has grown.
-    pub(crate) fn extend_bound(&mut self, hlc: u64, reach: u64) {
+    pub fn extend_bound(&mut self, hlc: u64, reach: u64) {
         if self.has_gathered_bound() {
             self.log_bound(self.bound.max(hlc.saturating_add(reach)));
         }
@@ -226,7 +226,7 @@ impl GroupCommit {
 
     /// Raises the bound above a clock reading that this node wants to promise for the GC watermark. Frames to peers
     /// need not wait for this.
-    pub(crate) fn renew_bound(&mut self, hlc: u64, reach: u64) {
+    pub fn renew_bound(&mut self, hlc: u64, reach: u64) {
         if hlc > self.bound {
             self.log_bound(hlc.saturating_add(reach));
         }
@@ -240,7 +240,7 @@ impl GroupCommit {
     }
 
     /// Returns the last durable bound. Later incarnations will assign versions above it.
-    pub(crate) const fn durable_bound(&self) -> u64 {
+    pub const fn durable_bound(&self) -> u64 {
         self.bound_durable
     }
 
@@ -275,6 +275,7 @@ impl GroupCommit {
     }
 
     /// The last batch that is not durable, if there is one.
+    #[inline]
     pub fn wait_for_all(&self) -> Option<Batch> {
         let gathering = (!self.bytes.is_empty()).then_some(self.gathering.batch);
         let batch = gathering.or_else(|| self.is_at_work().then_some(self.handed.batch));
@@ -295,16 +296,19 @@ impl GroupCommit {
     }
 
     /// Whether everything is durable.
+    #[inline]
     pub fn is_idle(&self) -> bool {
         self.bytes.is_empty() && !self.is_at_work()
     }
 
     /// Returns the batch that the disk is writing, if any.
+    #[inline]
     pub fn under_way(&self) -> Option<Batch> {
         self.is_at_work().then_some(self.handed.batch)
     }
 
     /// Whether the disk is writing a batch.
+    #[inline]
     fn is_at_work(&self) -> bool {
         self.durable < self.handed.batch
     }
@@ -336,6 +340,7 @@ impl GroupCommit {
 
     /// Closes the open batch for the disk to write. Returns its number, its entries, and whether they must be synced.
     /// The caller must clear the entries.
+    #[inline]
     pub fn take(&mut self) -> (Batch, &mut Vec<u8>, bool) {
         debug_assert!(!self.is_at_work(), "one batch at a time");
         std::mem::swap(&mut self.gathering, &mut self.handed);
@@ -346,6 +351,7 @@ impl GroupCommit {
     }
 
     /// Records that all batches up to `batch` are durable.
+    #[inline]
     pub fn on_durable(&mut self, batch: Batch) {
         debug_assert!(batch <= self.handed.batch, "durable before it was handed over");
         self.durable = self.durable.max(batch);
@@ -355,6 +361,7 @@ impl GroupCommit {
     }
 }
 
+#[inline]
 fn hash(db: Db, key: &[u8]) -> u64 {
     xxh3_64(key).wrapping_add(u64::from(db.number()))
 }

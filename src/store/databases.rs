@@ -1,0 +1,93 @@
+//! A view of all databases of a node, for limits and statistics.
+
+use base::record::{Db, Record};
+
+use crate::{
+    Store,
+    strong::{StrongDb, Tables},
+};
+
+/// All strong databases are counted under [`Db::STRONG`], together with the records that a release before Raft has left
+/// in the store.
+#[derive(Clone, Copy, Debug)]
+pub struct Databases<'a> {
+    pub store: &'a Store,
+    pub strong: &'a Tables,
+}
+
+impl<'a> Databases<'a> {
+    #[inline]
+    pub const fn of(store: &'a Store, strong: &'a Tables) -> Self {
+        Self { store, strong }
+    }
+
+    /// Returns the number of keys that hold a value.
+    #[inline]
+    pub const fn live(self, db: Db) -> u64 {
+        self.store.live(db) + self.strong_keys_and_bytes(db).0
+    }
+
+    /// Like [`Databases::live`], without the keys of the staging databases.
+    pub fn visible(self, db: Db) -> u64 {
+        self.live(db) - if db == Db::STRONG { self.strong.staged_keys() } else { 0 }
+    }
+
+    /// Whether a database has a key or a tombstone.
+    pub const fn holds(self, db: Db) -> bool {
+        self.live(db) + self.store.tombstones(db) > 0
+    }
+
+    /// Whether database 0 or 1, whose writes need a majority, has any key or tombstone.
+    pub const fn has_chosen(self) -> bool {
+        self.holds(Db::STRONG) || self.holds(Db::QUORUM)
+    }
+
+    /// Returns the number of keys whose value has an expiry time, even if that has passed.
+    pub fn expiring(self, db: Db) -> u64 {
+        let strong =
+            StrongDb::all().filter(|_| db == Db::STRONG).map(|db| self.strong.counts(db).expiring);
+        self.store.expiring(db) + strong.sum::<u64>()
+    }
+
+    /// Bytes of all records, tombstones included, without the overhead of tables and allocator.
+    #[inline]
+    pub const fn bytes(self, db: Db) -> u64 {
+        self.store.bytes(db) + self.strong_keys_and_bytes(db).1
+    }
+
+    /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
+    #[inline]
+    pub fn memory(self) -> (u64, u64) {
+        let (values, tombstones) = self.store.memory();
+        (values + self.strong.memory(), tombstones)
+    }
+
+    /// Returns the record of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
+    /// and otherwise `db`.
+    pub fn held(self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<Record<'a>> {
+        if db == Db::STRONG { self.strong.get(strong_db, key) } else { self.store.get(db, key) }
+    }
+
+    /// Whether dead records are waiting to be freed.
+    #[inline]
+    pub const fn has_garbage(self) -> bool {
+        self.store.has_garbage() || self.strong.has_garbage()
+    }
+
+    /// Returns the number of objects that are waiting to be freed. One object may hold many records.
+    pub fn garbage_count(self) -> usize {
+        self.store.garbage_count() + self.strong.garbage_count()
+    }
+
+    /// # Panics
+    /// If an invariant of the tables is broken.
+    pub fn check(self) {
+        self.strong.check();
+        self.store.check();
+    }
+
+    #[inline]
+    const fn strong_keys_and_bytes(self, db: Db) -> (u64, u64) {
+        if db.number() == Db::STRONG.number() { self.strong.keys_and_bytes() } else { (0, 0) }
+    }
+}
