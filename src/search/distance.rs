@@ -8,7 +8,11 @@
 
 use std::ops::AddAssign;
 
+use prefetch_index::prefetch_index;
+
 const LANES: usize = 16;
+/// The upper halves of this many numbers fill a cache line.
+const LINE: usize = 2 * LANES;
 /// The upper 16 bits of a FLOAT32 differ from it by less than this fraction.
 const TRUNCATION: f64 = 1.0 / 128.0;
 /// The squared lengths for which neither overflow nor underflow can spoil the lower bound.
@@ -137,6 +141,8 @@ pub(crate) struct Origin {
     space: Space,
     /// The numbers, unless they are FLOAT64.
     singles: Vec<f32>,
+    /// For each whole [`LINE`] of `singles`, the numbers at even and at odd positions.
+    lines: Vec<[[f32; LANES]; 2]>,
     /// The numbers, if they are FLOAT64.
     doubles: Vec<f64>,
     pub(crate) square: f64,
@@ -152,7 +158,10 @@ impl Origin {
             space.widen(upper, lower, &mut singles);
             sum(&singles, &singles, |a, b| a * b)
         };
-        Self { space, singles, doubles, square }
+        let split =
+            |line: &[f32; LINE]| [0, 1].map(|odd| std::array::from_fn(|lane| line[2 * lane + odd]));
+        let lines = singles.as_chunks().0.iter().map(split).collect();
+        Self { space, singles, lines, doubles, square }
     }
 
     pub(crate) fn distance(&self, to: Stored<'_>, scratch: &mut Vec<f32>) -> f64 {
@@ -168,26 +177,41 @@ impl Origin {
         self.finish(total, to.square)
     }
 
-    /// Whether the upper half alone proves that the distance is above `limit`.
-    pub(crate) fn is_beyond(&self, to: Stored<'_>, limit: f64) -> bool {
+    /// Whether the upper half alone proves that the distance is above `limit`. Meanwhile prefetches `ahead`, the upper
+    /// half of a later vector.
+    pub(crate) fn is_beyond(&self, to: Stored<'_>, limit: f64, ahead: &[u8]) -> bool {
         let is_ordinary =
             ORDINARY_SQUARES.contains(&self.square) && ORDINARY_SQUARES.contains(&to.square);
         if self.space.element != Element::Float32 || !is_ordinary || !limit.is_finite() {
             return false;
         }
-        let upper = to.upper.as_chunks().0;
         // More than the relative rounding errors of this sum and of the exact one together.
         let rounding = (self.space.dimensions / LANES + 8) as f64 * 4.0 * f64::from(f32::EPSILON);
         let error = to.square.sqrt() * (TRUNCATION + rounding);
         let total = if self.space.metric == Metric::L2 {
             // The triangle inequality.
-            let rough = sum(&self.singles, upper, |a, b| squared(a - of_halves(b, [0; 2])));
+            let rough = self.rough_sum(to.upper, ahead, |a, b| squared(a - b));
             squared((rough.sqrt() * (1.0 - rounding) - error).max(0.0))
         } else {
             // The Cauchy-Schwarz inequality.
-            sum(&self.singles, upper, |a, b| a * of_halves(b, [0; 2])) + self.square.sqrt() * error
+            self.rough_sum(to.upper, ahead, |a, b| a * b) + self.square.sqrt() * error
         };
         self.finish(total, to.square) > limit
+    }
+
+    /// Sums a term over the numbers of this vector and the upper half of another one.
+    fn rough_sum(&self, upper: &[u8], ahead: &[u8], term: impl Fn(f32, f32) -> f32) -> f64 {
+        let lanes = sum_lines(&self.lines, upper, ahead, &term);
+        let done = self.lines.len() * LINE;
+        let rest = self.singles[done..].iter().zip(&upper.as_chunks().0[done..]);
+        let quarters: [f32; 4] = std::array::from_fn(|at| {
+            (lanes[at] + lanes[at + 4]) + (lanes[at + 8] + lanes[at + 12])
+        });
+        quarters
+            .into_iter()
+            .chain(rest.map(|(a, b)| term(*a, of_halves(*b, [0; 2]))))
+            .map(f64::from)
+            .sum()
     }
 
     fn finish(&self, total: f64, square: f64) -> f64 {
@@ -224,6 +248,27 @@ where
     for (a, b) in a.iter().zip(b) {
         for lane in 0..LANES {
             lanes[lane] += term(a[lane], b[lane]);
+        }
+    }
+    lanes
+}
+
+/// Like [`sum_lanes`], for an upper half. Each 32 bits of it give two numbers, by a shift and by a mask. A burst of
+/// prefetches would stall the processor, so there is one for each cache line that is read.
+#[inline(never)]
+fn sum_lines(
+    lines: &[[[f32; LANES]; 2]],
+    upper: &[u8],
+    ahead: &[u8],
+    term: impl Fn(f32, f32) -> f32,
+) -> [f32; LANES] {
+    let (mut lanes, pairs) = ([0.0; LANES], upper.as_chunks().0.as_chunks::<LANES>().0);
+    for (at, ([even, odd], pairs)) in lines.iter().zip(pairs).enumerate() {
+        prefetch_index(ahead, at * size_of_val(pairs));
+        for lane in 0..LANES {
+            let pair = u32::from_le_bytes(pairs[lane]);
+            lanes[lane] += term(even[lane], f32::from_bits(pair << 16))
+                + term(odd[lane], f32::from_bits(pair & 0xffff_0000));
         }
     }
     lanes
@@ -277,7 +322,7 @@ mod tests {
         for round in 0..6000 {
             let space = Space {
                 element: Element::Float32,
-                dimensions: 1 + round % 40,
+                dimensions: 1 + round % 100,
                 metric: Metric::ALL[round % 3],
             };
             // The first mask gives numbers that lose the most by truncation.
@@ -292,8 +337,9 @@ mod tests {
             let stored =
                 Stored { upper: &b.0, lower: &b.1, square: Origin::new(space, &b.0, &b.1).square };
             let distance = origin.distance(stored, &mut Vec::new());
-            assert!(!origin.is_beyond(stored, distance), "round {round}");
-            ruled_out += usize::from(origin.is_beyond(stored, distance - distance.abs() / 2.0));
+            assert!(!origin.is_beyond(stored, distance, &[]), "round {round}");
+            ruled_out +=
+                usize::from(origin.is_beyond(stored, distance - distance.abs() / 2.0, &[]));
         }
         assert!(ruled_out > 5000, "{ruled_out}");
     }

@@ -102,7 +102,7 @@ impl<'a> Property<'a> {
     fn in_index(&self, context: &'a Context<'a>, doc: u32) -> Option<SortKey<'a>> {
         match self {
             Self::Distance(vectors, clause) => vectors
-                .distance(doc, &clause.origin, clause.radius, &mut Vec::new())
+                .distance(doc, doc, &clause.origin, clause.radius, &mut Vec::new())
                 .map(SortKey::Number),
             Self::First(_) | Self::Returned(_) => None,
             Self::Key => Some(SortKey::Text(context.contents.docs.name(doc).into())),

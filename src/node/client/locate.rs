@@ -14,7 +14,7 @@ use base::{
     record::{Db, NodeId, Version},
     time::{Instant, Millis},
 };
-use data::{store::Databases, store::strong::StrongDb};
+use data::store::{Databases, strong::StrongDb};
 use log::{Batch, GroupCommit};
 
 /// How long members have to answer.

@@ -28,8 +28,7 @@ use base::{
 use data::{
     acl::Passwords,
     command::{op::Answer, parameters::Settings},
-    store::Databases,
-    store::strong::StrongDb,
+    store::{Databases, strong::StrongDb},
 };
 use strong::Unblock;
 

@@ -21,10 +21,7 @@ use base::{
     time::{Millis, Now},
 };
 use cluster::{NotVoting, Report};
-use data::{
-    store::Databases,
-    store::{Store, strong::StrongDb},
-};
+use data::store::{Databases, Store, strong::StrongDb};
 use leaderless::{PeerError, Refused, Replica, Stream};
 use net::Side;
 use raft::Unfit;

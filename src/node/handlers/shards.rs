@@ -19,7 +19,10 @@ use base::{
     shards::{Catalog, ShardId, ShardState},
     time::Now,
 };
-use data::{crossings::Crossings, store::Databases, store::strong::Tables};
+use data::{
+    crossings::Crossings,
+    store::{Databases, strong::Tables},
+};
 use net::Target;
 use std::sync::Arc;
 use strong::{Engine, OriginId};

@@ -2,17 +2,12 @@
 //!
 //! There are no holes: the last vector takes the place of a removed one.
 
-use prefetch_index::prefetch_index;
-
 use crate::{
     distance::{Origin, Space, Stored},
     tables::column::Column,
 };
 
 const PAGE_SIZE: usize = 256 << 10;
-const CACHE_LINE_SIZE: usize = 64;
-/// How much of a vector is prefetched. The processor notices by itself that a longer one is read in order.
-const PREFETCH_SIZE_MAX: usize = 2048;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Vectors {
@@ -120,28 +115,22 @@ impl Vectors {
     }
 
     /// Returns the distance of a document's nearest vector, unless it has none or that distance is above `limit`.
-    /// An undefined distance counts as infinite.
+    /// An undefined distance counts as infinite. The vector of the document `ahead` may be prefetched.
+    #[inline]
     pub(crate) fn distance(
         &self,
         doc: u32,
+        ahead: u32,
         origin: &Origin,
         limit: f64,
         scratch: &mut Vec<f32>,
     ) -> Option<f64> {
+        let ahead = self.positions.get(ahead).first().map_or(&[][..], |at| self.stored(*at).upper);
         let vectors = self.positions.get(doc).iter().map(|position| self.stored(*position));
-        let near = vectors.filter(|vector| !origin.is_beyond(*vector, limit));
+        let near = vectors.filter(|vector| !origin.is_beyond(*vector, limit, ahead));
         let nearest = near.map(|vector| origin.distance(vector, scratch)).reduce(f64::min)?;
         let nearest = if nearest.is_nan() { f64::INFINITY } else { nearest };
         (nearest <= limit).then_some(nearest)
-    }
-
-    pub(crate) fn prefetch(&self, doc: u32) {
-        if let Some(position) = self.positions.get(doc).first() {
-            let upper = self.stored(*position).upper;
-            for at in (0..upper.len().min(PREFETCH_SIZE_MAX)).step_by(CACHE_LINE_SIZE) {
-                prefetch_index(upper, at);
-            }
-        }
     }
 
     /// Frees the last page, and returns whether any is left. The vectors are unusable afterwards.

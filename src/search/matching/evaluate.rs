@@ -108,10 +108,9 @@ impl Evaluator<'_> {
     ) -> Result<()> {
         let (mut radius, mut scratch) = (clause.radius, Vec::new());
         for (at, one) in candidates.iter().enumerate() {
-            if let Some(ahead) = candidates.get(at + VECTORS_AHEAD) {
-                vectors.prefetch(ahead.doc);
-            }
-            if let Some(distance) = vectors.distance(one.doc, &clause.origin, radius, &mut scratch)
+            let ahead = candidates.get(at + VECTORS_AHEAD).unwrap_or(one).doc;
+            if let Some(distance) =
+                vectors.distance(one.doc, ahead, &clause.origin, radius, &mut scratch)
             {
                 radius = visit(*one, distance);
             }
