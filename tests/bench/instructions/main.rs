@@ -5,7 +5,7 @@
 
 mod types;
 
-use std::{env, fs, hint::black_box, path::Path, process};
+use std::{env, fs, hint::black_box, path::Path, process, sync::Once};
 
 use base::{
     buffer::OutBuf,
@@ -80,7 +80,8 @@ fn main() {
 fn count(name: &str) -> usize {
     let profile = format!("{}/{name}.callgrind", env!("CARGO_TARGET_TMPDIR"));
     let status = process::Command::new("valgrind")
-        .args(["--quiet", "--tool=callgrind", "--toggle-collect=instructions::counted*"])
+        .args(["--quiet", "--tool=callgrind", "--instr-atstart=no"])
+        .arg("--toggle-collect=instructions::collected*")
         .arg(format!("--callgrind-out-file={profile}"))
         .arg(env::current_exe().expect("this program"))
         .env(CHOSEN, name)
@@ -93,9 +94,21 @@ fn count(name: &str) -> usize {
     total.filter(|total| *total > 0).expect("something was counted")
 }
 
+fn counted(work: &mut dyn FnMut()) {
+    // Filling the databases is much faster before callgrind instruments the code.
+    static INSTRUMENT: Once = Once::new();
+    INSTRUMENT.call_once(|| {
+        let output = process::Command::new("vgdb")
+            .args([&format!("--pid={}", process::id()), "instrumentation", "on"])
+            .output();
+        assert!(output.expect("valgrind has vgdb").status.success(), "vgdb failed");
+    });
+    collected(work);
+}
+
 /// Callgrind counts only the instructions inside this function.
 #[inline(never)]
-fn counted(work: &mut dyn FnMut()) {
+fn collected(work: &mut dyn FnMut()) {
     black_box(work)();
     // Prevent a tail call.
     black_box(());
