@@ -69,7 +69,7 @@
 //! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
 //! | [`data`] | data types, commands, users, Lua: Redis as a pure library | nodes, logs |
 //! | `raft` | consensus: elections, replication, reads, leases, changes of the voters | keys, commands, links, files |
-//! | [`log`] | frames, segments, checkpoints, kept history, backups | commands, peers |
+//! | [`log`] | group commit, frames, segments, checkpoints, kept history, backups | commands, links |
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
 //! | `strong` | the strong databases: batches on Raft, blocked clients, snapshots, slot moves | connections |

@@ -187,7 +187,7 @@ impl Limits {
 
     /// Returns the bytes of documents that a new search index takes in at a time.
     pub const fn index_slice(&self) -> usize {
-        self.output_pause.div_ceil(32)
+        self.output_pause.div_ceil(64)
     }
 
     /// The limits for clients that have not authenticated: just enough for AUTH and HELLO with the longest names and

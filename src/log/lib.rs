@@ -1,7 +1,7 @@
 //! The log and its checkpoints: the durable state of a replica, in files.
 //!
 //! This crate owns frames, segments, checkpoints, the identity of a directory, and the format of backups ([`backup`]).
-//! It knows nothing of commands or peers. It works on a [`Disk`] that is passed in, so the same code runs on a real
+//! It knows nothing of commands or links. It works on a [`Disk`] that is passed in, so the same code runs on a real
 //! directory and on a simulated one.
 //!
 //! ```text

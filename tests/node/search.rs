@@ -1,5 +1,7 @@
 //! Search indexes together with users, transactions, expiry, the memory limit and shards.
 
+use std::cell::Cell;
+
 use crate::stage::Stage;
 
 const CREATE: &str = "FT.CREATE i SCHEMA n NUMERIC t TAG";
@@ -26,6 +28,24 @@ fn a_search_waits_for_an_index_that_takes_many_turns() {
         stage.ask(1, &format!("MULTI;{CREATE};{COUNT};EXEC")),
         "+OK +QUEUED +QUEUED +OK :3000"
     );
+}
+
+#[test]
+fn a_transaction_does_not_build_an_index_at_once() {
+    let mut stage = Stage::new(1, 1);
+    fill(&mut stage, 3000);
+    let before = memory(&stage, 0);
+    stage.send(0, CREATE);
+    assert!(stage.run_until(100, |stage| memory(stage, 0) > before));
+    let client = stage.send(0, &format!("MULTI;{COUNT};EXEC"));
+    let (last, largest_step) = (Cell::new(before), Cell::new(0));
+    stage.run_until(100, |stage| {
+        let now = memory(stage, 0);
+        largest_step.set(largest_step.get().max(now - last.replace(now)));
+        false
+    });
+    assert_eq!(stage.heard(client), "+OK +QUEUED :3000");
+    assert!(largest_step.get() < (last.get() - before) / 4, "{largest_step:?} of {last:?}");
 }
 
 #[test]

@@ -325,7 +325,7 @@ impl Spec {
 
     /// Whether the command treats each of its keys independently, so that it can be split among shards.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub const fn is_split(&self) -> bool {
         matches!(
             self.name.as_bytes(),

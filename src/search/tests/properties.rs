@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_search::{Index, Part};
+use quorate_search::{DroppedIndex, Index, Part};
 
 use crate::{
     fuzzing,
@@ -148,4 +148,14 @@ fn damaged_input_never_panics() {
         fuzzing::check(&lines.join(&b'\n'));
         fuzzing::check(&damage(&mut generator, lines.swap_remove(0)));
     }
+}
+
+#[test]
+fn a_dropped_index_is_freed_in_a_number_of_steps_that_grows_with_it() {
+    let steps = |seed| {
+        let mut dropped = DroppedIndex::new(with_history(seed).1.index);
+        (1..100).find(|_| !dropped.free_some()).expect("an end")
+    };
+    assert_eq!(steps(2), 1);
+    assert!(steps(0) > 1);
 }

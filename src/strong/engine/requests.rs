@@ -466,13 +466,8 @@ impl Engine {
                 shortage: self.shard.shortage_for(is_relayed, turn.headroom.as_ref()),
                 headroom: turn.headroom.as_mut(),
                 logs_replies: !begin.is_empty(),
-                is_relayed,
                 propagates: self.log.propagates(),
-                shares_values: matches!(path, ReplyPath::Client(_)),
-                whole_size_max: path.whole_size_max(&self.log.limits),
-                index_slice: self.log.limits.index_slice(),
-                is_forwarded: matches!(path, ReplyPath::Follower { .. }),
-                ..common
+                ..path.options(&self.log.limits, common)
             };
             let attribution = path.attribute(requests, &mut self.log.entry);
             let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);

@@ -17,7 +17,7 @@ use crate::{
 use base::{limits::Limits, record::NodeId};
 use data::{
     messages::{Listening, Reader},
-    tx::{Replies, Requests, Tx},
+    tx::{Options, Replies, Requests, Tx},
 };
 use net::LinkId;
 
@@ -93,10 +93,23 @@ impl ReplyPath {
         }
     }
 
+    /// Returns `common` with the options that depend on where the replies go.
+    #[inline(always)]
+    pub(crate) fn options<'a>(&self, limits: &Limits, common: Options<'a>) -> Options<'a> {
+        Options {
+            is_forwarded: matches!(self, Self::Follower { .. }),
+            is_relayed: matches!(self, Self::Origin { .. }),
+            shares_values: matches!(self, Self::Client(_)),
+            whole_size_max: self.whole_size_max(limits),
+            index_slice: limits.index_slice(),
+            ..common
+        }
+    }
+
     /// Returns the size above which a reply is not built whole, because the leader writes it in slices or the follower
     /// recomputes it.
     #[inline]
-    pub(crate) const fn whole_size_max(&self, limits: &Limits) -> usize {
+    const fn whole_size_max(&self, limits: &Limits) -> usize {
         match self {
             Self::Client(_) | Self::Follower { is_behind: false, .. } => limits.reply_slice(),
             Self::Follower { is_behind: true, .. } | Self::Origin { .. } => usize::MAX,

@@ -335,7 +335,7 @@ impl Tx<'_> {
         self.db = own;
     }
 
-    #[inline]
+    #[inline(never)]
     pub(super) fn edit_at(
         &mut self,
         target: (Key<'_>, EditTarget),
