@@ -512,7 +512,7 @@ mod tests {
         cluster.ask(client, b"DEL b\n");
         cluster.advance(Millis(1000));
         for node in 0..3 {
-            watches.sample(node, cluster.node(node).expect("it is up").store());
+            watches.sample(node, cluster.node(node).expect("it is up").databases());
             watches.on_answered(node, &scan(node));
         }
         let held = Held::from([(b"a".to_vec(), false)]);
@@ -533,7 +533,7 @@ mod tests {
         watches.on_asked(0, &scan, cluster.node(scan.node));
         cluster.ask(client, b"DEL b\n");
         assert_eq!(cluster.ask(client, b"SET b 3\n"), b"OK\n");
-        watches.sample_leader(cluster.node(leader).expect("it is up").store());
+        watches.sample_leader(cluster.node(leader).expect("it is up").databases());
         watches.on_answered(0, &scan);
         let held = Held::from([(b"a".to_vec(), false), (b"b".to_vec(), true)]);
         assert_eq!(watches.take(), BTreeMap::from([(0, held)]));

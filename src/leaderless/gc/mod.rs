@@ -56,9 +56,8 @@ impl GarbageCollector {
         replica: &mut Replica,
         log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
-        from: NodeId,
+        (from, frame): (NodeId, Frame<'_>),
         is_response: bool,
-        frame: Frame<'_>,
     ) -> Result<bool, PeerError> {
         match (frame, is_response) {
             (
@@ -109,8 +108,7 @@ impl GarbageCollector {
         replica: &mut Replica,
         log: &mut GroupCommit,
         quorum: &mut Quorum<impl Requester>,
-        from: NodeId,
-        frame: Frame<'_>,
+        (from, frame): (NodeId, Frame<'_>),
         out: &mut Vec<u8>,
     ) -> Result<(), PeerError> {
         match frame {

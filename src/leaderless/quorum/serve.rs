@@ -33,7 +33,7 @@ impl<T: Requester> Quorum<T> {
                 self.on_query_full(replica, log, from, id, keys)
             }
             Frame::Answers { id, db: Db::QUORUM, watermark, entries } => self
-                .on_answers(now, replica, log, from, id, watermark, entries)
+                .on_answers(now, replica, log, from, id, (watermark, entries))
                 .ok_or(PeerError::Unexpected),
             Frame::FullAnswers { id, db: Db::QUORUM, records } => {
                 self.on_full_answers(now, replica, log, from, id, records)
@@ -119,8 +119,7 @@ impl<T: Requester> Quorum<T> {
         log: &mut GroupCommit,
         from: NodeId,
         id: u64,
-        watermark: u64,
-        entries: &[u8],
+        (watermark, entries): (u64, &[u8]),
     ) -> Option<()> {
         let shown = wire::states(entries).map(|entry| {
             let (version, record) = entry?;

@@ -74,7 +74,7 @@ impl Member {
                 Frame::Watermark(watermark) => {
                     gc.sweeper.handle_watermark(NOW, replica, log, *peer, &watermark, false)?
                 }
-                _ => gc.handle_repair_frame(NOW, replica, log, quorum, *peer, frame, &mut out)?,
+                _ => gc.handle_repair_frame(NOW, replica, log, quorum, (*peer, frame), &mut out)?,
             }
         }
         Ok(out)

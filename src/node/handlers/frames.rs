@@ -210,7 +210,7 @@ impl Node {
             Side::Accepted { .. } => return Err(Hangup::Unexpected),
         };
         let has_fallen_behind = self.with_leaderless(|replica, log, quorum, gc, _| {
-            gc.handle_horizon_frame(now, replica, log, quorum, from, is_answer, frame)
+            gc.handle_horizon_frame(now, replica, log, quorum, (from, frame), is_answer)
         })?;
         if has_fallen_behind {
             // The peers must stop copying from this node, and WAIT must not count records that they refused.
@@ -285,7 +285,7 @@ impl Node {
         let ends_pass = matches!(frame, Frame::Compare { digests: [], .. });
         let handled = self.with_leaderless(|replica, log, quorum, gc, links| {
             links.write(link, |out| {
-                gc.handle_repair_frame(now, replica, log, quorum, from, frame, out)
+                gc.handle_repair_frame(now, replica, log, quorum, (from, frame), out)
             })
         });
         handled.ok_or(PeerError::Unexpected)??;
