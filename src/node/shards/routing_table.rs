@@ -138,9 +138,9 @@ pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
     )
 }
 
-pub(super) fn not_copied(shard: ShardId) -> String {
+pub(super) fn not_copied(what: &str, shard: ShardId) -> String {
     format!(
-        "INDOUBT the libraries are changed, but shard {shard} has not confirmed that; it gets the change once it is \
+        "INDOUBT the {what} are changed, but shard {shard} has not confirmed that; it gets the change once it is \
          in reach"
     )
 }

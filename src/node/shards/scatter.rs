@@ -367,9 +367,14 @@ impl Scatter {
             let (reply, stamps) = std::mem::take(&mut **held);
             let has_changed =
                 !reply.starts_with(b"-") && error_code(&reply, requests.context.style).is_none();
+            let what = if requests.called(self.first).name.starts_with("ft.") {
+                "indexes"
+            } else {
+                "libraries"
+            };
             let behind = routing.without_libraries(stamps).filter(|_| has_changed);
             self.items[0] =
-                Item::Done(behind.map_or(reply, |shard| error(&not_copied(shard), requests)));
+                Item::Done(behind.map_or(reply, |shard| error(&not_copied(what, shard), requests)));
             return true;
         }
         let mut routed = self.routed(requests, routing, self.items.len());

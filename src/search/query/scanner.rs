@@ -50,7 +50,13 @@ impl<'a> Scanner<'a> {
     }
 
     pub(super) fn error(&self) -> Error {
-        fault!("Syntax error at offset {} near {}", self.offset(), shown(self.last_word))
+        let is_knn = self.is_dialect_1()
+            && self
+                .rest
+                .strip_prefix(b"=>")
+                .is_some_and(|rest| rest.trim_ascii_start().starts_with(b"["));
+        let hint = if is_knn { "=>; KNN needs DIALECT 2" } else { "" };
+        fault!("Syntax error at offset {} near {}{hint}", self.offset(), shown(self.last_word))
     }
 
     /// Skips separators, and returns the next byte.

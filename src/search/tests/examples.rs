@@ -40,6 +40,7 @@ fn text_and_tags() {
         FT.SEARCH i `-lord users*` NOCONTENT DIALECT 2 -> [1 b]
         FT.SEARCH i * INKEYS 3 c c z NOCONTENT -> [1 c]
         FT.SEARCH i @t:{a-b} -> ERR Syntax error at offset 5 near a
+        FT.SEARCH i *=>[KNN] -> ERR Syntax error at offset 1 near =>; KNN needs DIALECT 2
         "#,
     );
 }

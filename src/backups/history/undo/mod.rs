@@ -434,7 +434,13 @@ impl Session<'_> {
         let pipeline = &mut Loader::connect(&self.targets, &self.options, 0)?.pipeline;
         let written =
             IndexWriter { pipeline, replaces: self.flags.overwrite, is_preview }.write(indexes)?;
-        notes.push(format!("Search indexes restored: {} of {}.", written.created, indexes.len()));
+        let rest =
+            if written.created < indexes.len() { " The other names are in use." } else { "" };
+        notes.push(format!(
+            "Search indexes restored: {} of {}.{rest}",
+            written.created,
+            indexes.len()
+        ));
         notes.extend(written.kept.iter().map(|text| format!("Without --overwrite, {text}.")));
         Ok(written)
     }

@@ -107,6 +107,8 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
     let Some(index) = tables.indexes().get(name).filter(|_| tx.db == StrongDb::FIRST) else {
         return Err(if called.name == "ft.info" {
             Fixed(NOT_FOUND)
+        } else if tx.db != StrongDb::FIRST {
+            CommandError::Word("", name, ": no such index; only database 0 has indexes")
         } else {
             CommandError::Word("", name, ": no such index")
         });

@@ -67,7 +67,8 @@ impl Tx<'_> {
                 self.tables.edited(db, key)?;
                 self.set_deadline(key, at_ms);
             }
-            Change::Delete { .. } => self.remove(key),
+            // The owner's log has the client's deletion. `quorate undo` must not find it a second time here.
+            Change::Delete { .. } => self.remove_unasked(key, Removal::Moved),
             Change::Edit { expires_at_ms, steps, .. } => {
                 let held = self.tables.edited(db, key)?;
                 steps.effect_on(held.len)?;

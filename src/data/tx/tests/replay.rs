@@ -16,7 +16,7 @@ use crate::{
         PageCursor,
         strong::{Change, StrongDb, Tables},
     },
-    tx::{Mode, Options, Replies, Requests, Stop, Tx, parse_reply},
+    tx::{Mode, Options, Removal, Replies, Requests, Stop, Tx, parse_reply},
 };
 use base::{
     proto::{Stored, Style},
@@ -62,7 +62,7 @@ fn a_replay_of_the_changes_gives_the_same_tables() {
             let name =
                 |change: Option<Change<'_>>| format!("{:.3}", format!("{:?}", change.unwrap()));
             kinds.extend(Change::all(&entry).map(name));
-            let is_of_expiry = |note: &[u8]| crate::tx::Removal::decode(note).is_some();
+            let is_of_expiry = |note: &[u8]| Removal::decode(note).is_some();
             let is_of_flush =
                 |note: &[u8]| matches!(Listening::decode(note), Some(Listening::Flushes(_)));
             assert!(
@@ -247,4 +247,19 @@ fn damaged_requests_are_refused_or_answered() {
         assert!(parse_reply(&mut replies.bytes(0, 1)).is_some());
     }
     assert!(outcomes.iter().all(|count| *count > 200), "{outcomes:?}");
+}
+
+#[test]
+fn a_deletion_that_arrives_in_a_slot_move_is_not_logged_as_that_of_a_client() {
+    let (mut owner, mut next) = (Host::new(1, 1), Host::new(1, 2));
+    let changes = ["SET k v", "DEL k"].map(|line| owner.lead(&super::one(line)).changes).concat();
+    let (mut entry, rng) = (Vec::new(), &mut Rng::new(1));
+    let mut tx = Tx::new(&mut next.tables, &mut entry, rng, Options::new(LEADER, 0));
+    assert!(Change::all(&changes).flatten().all(|change| tx.import(change)));
+    tx.finish();
+    let logged = Vec::from_iter(Change::all(&entry).flatten());
+    let [Change::Put { .. }, Change::Note(note), Change::Delete { .. }] = logged[..] else {
+        panic!("{logged:?}")
+    };
+    assert_eq!(Removal::decode(note), Some(Removal::Moved));
 }
