@@ -10,6 +10,7 @@ use base::proto::{Args, reply::ReplyWriter};
 use crate::{
     aggregate::steps::Table,
     error::{Result, at_most, fault},
+    info::CursorCounts,
     limits::{CURSORS_MAX, CURSORS_SIZE_MAX},
     reply::write_rows,
     request::CursorOptions,
@@ -42,6 +43,8 @@ pub struct Cursors {
 
 #[derive(Clone, Debug)]
 struct Cursor {
+    /// The name or alias by which the request has named its index.
+    index: Box<[u8]>,
     owner: u64,
     options: CursorOptions,
     expiry_ms: u64,
@@ -91,6 +94,11 @@ impl Cursors {
         Ok(())
     }
 
+    pub(crate) fn counts(&self, index: &[u8]) -> CursorCounts {
+        let of_index = self.open.values().filter(|cursor| *cursor.index == *index).count();
+        CursorCounts { all: self.open.len(), of_index }
+    }
+
     /// Closes the cursors that were idle for too long.
     pub fn expire(&mut self, now_ms: u64) {
         if now_ms >= self.next_expiry_ms {
@@ -103,6 +111,7 @@ impl Cursors {
     /// Writes the first rows, and keeps the others.
     pub(crate) fn open(
         &mut self,
+        index: &[u8],
         table: Table,
         mut options: CursorOptions,
         client: Client,
@@ -123,8 +132,15 @@ impl Cursors {
             id = id % ID_MAX + 1;
         }
         let rows = table.rows.into_iter();
-        let mut cursor =
-            Cursor { owner: client.owner, options, expiry_ms: 0, total: table.total, rows, size };
+        let mut cursor = Cursor {
+            index: index.into(),
+            owner: client.owner,
+            options,
+            expiry_ms: 0,
+            total: table.total,
+            rows,
+            size,
+        };
         if cursor.read(id, client.now_ms, reply) {
             self.next_expiry_ms = self.next_expiry_ms.min(cursor.expiry_ms);
             self.open.insert(id, cursor);

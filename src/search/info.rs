@@ -1,7 +1,7 @@
 //! FT.INFO: the definition of an index, and its counts.
 //!
-//! Programs read parts of the reply by position, so it has the order of Redis. The figures of Redis about its garbage
-//! collector and its past queries are left out.
+//! Programs read parts of the reply by position, so it has the order of Redis. The figures of Redis about past
+//! queries are left out.
 
 use base::proto::{Style, reply::ReplyWriter};
 
@@ -10,10 +10,28 @@ use crate::{
     definition::Definition,
     document::Source,
     field::{Field, Kind},
+    limits::CURSORS_MAX,
     text::Language,
 };
 
 const MEGABYTE: f64 = (1 << 20) as f64;
+/// These are all 0, because removing a document leaves no garbage.
+const GC_STATS: [&str; 7] = [
+    "bytes_collected",
+    "total_ms_run",
+    "total_cycles",
+    "average_cycle_time_ms",
+    "last_run_time_ms",
+    "gc_numeric_trees_missed",
+    "gc_blocks_denied",
+];
+
+/// The open cursors of the node that replies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CursorCounts {
+    pub(crate) all: usize,
+    pub(crate) of_index: usize,
+}
 
 /// The counts, which are summed over the shards. [`counts`] has their order.
 pub(crate) type Counts = [u64; 10];
@@ -58,7 +76,7 @@ impl Info {
         self.failure = self.failure.take().into_iter().chain(other.failure).min();
     }
 
-    pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
+    pub(crate) fn write(&self, cursors: CursorCounts, reply: &mut ReplyWriter<'_>) {
         let definition = &self.definition;
         let [docs, failures, terms, records, words, inverted, vectors, forward, table, sortable] =
             self.counts.map(|count| count as f64);
@@ -103,6 +121,8 @@ impl Info {
             ("hash_indexing_failures", Item::Integer(failures)),
             ("indexing", Item::Integer(f64::from(self.progress < 1.0))),
             ("percent_indexed", Item::Double(self.progress)),
+            ("gc_stats", Item::Map(GC_STATS.map(|name| (name, Item::Double(0.0))).into())),
+            ("cursor_stats", describe_cursors(cursors)),
         ];
         if let Some(words) = &definition.stop_words {
             entries.push((
@@ -110,6 +130,11 @@ impl Info {
                 Item::List(words.iter().map(|word| Item::Text(word)).collect()),
             ));
         }
+        entries.push(("Index Errors", self.describe_errors(failures)));
+        Item::Map(entries).write(reply);
+    }
+
+    fn describe_errors(&self, failures: f64) -> Item<'_> {
         let (key, reason): (&[u8], &[u8]) =
             self.failure.as_ref().map_or((b"N/A", b"N/A"), |(key, reason)| (key, reason));
         let errors = vec![
@@ -117,9 +142,18 @@ impl Info {
             ("last indexing error", Item::Text(reason)),
             ("last indexing error key", Item::Text(key)),
         ];
-        entries.push(("Index Errors", Item::Map(errors)));
-        Item::Map(entries).write(reply);
+        Item::Map(errors)
     }
+}
+
+fn describe_cursors(CursorCounts { all, of_index }: CursorCounts) -> Item<'static> {
+    let counts = [
+        ("global_idle", all),
+        ("global_total", all),
+        ("index_capacity", CURSORS_MAX),
+        ("index_total", of_index),
+    ];
+    Item::Map(counts.map(|(name, count)| (name, Item::Integer(count as f64))).into())
 }
 
 fn describe_keys<'a>(definition: &'a Definition) -> Item<'a> {

@@ -26,17 +26,18 @@ pub fn answer(
 ) -> Result<()> {
     let mut contents = parts.into_iter().map(|part| part.0);
     let first = contents.next().ok_or_else(mismatch)?;
+    let index = args.get(1).unwrap_or_default();
     match (Words(args).peek(0).as_str(), contents.try_fold(first, merge)?) {
         ("FT.AGGREGATE", Content::Matches(matches)) => {
             let request = Aggregation::parse(args)?;
             let table = aggregate(matches, &request, client.size_max)?;
             check_result_size(size_of_rows(&table.rows), client.size_max)?;
             match request.cursor {
-                Some(options) => cursors.open(table, options, client, reply)?,
+                Some(options) => cursors.open(index, table, options, client, reply)?,
                 None => write_rows(table.total, &table.rows, reply),
             }
         }
-        ("FT.INFO", Content::Info(info)) => info.write(reply),
+        ("FT.INFO", Content::Info(info)) => info.write(cursors.counts(index), reply),
         ("FT.SEARCH", Content::Matches(matches)) => {
             let request = Search::parse(args)?;
             let hits = page(&matches, &request.page);

@@ -251,3 +251,20 @@ fn a_definition_of_format_1_decodes() {
     );
     assert!(definition.aliases.contains(&b"a"[..]));
 }
+
+/// node-redis 4 fails unless these two lists follow `percent_indexed`.
+#[test]
+fn info_has_the_statistics_that_clients_read_by_position() {
+    let mut server = Server::new(&words("FT.CREATE i SCHEMA n NUMERIC")).expect("a valid schema");
+    for request in ["HSET a n 1", "HSET b n 2", "FT.AGGREGATE i * WITHCURSOR COUNT 1"] {
+        server.call(&words(request));
+    }
+    let info = server.call(&words("FT.INFO i"));
+    for part in [
+        "percent_indexed 1 gc_stats [bytes_collected 0",
+        "0] cursor_stats [global_idle 1",
+        "index_total 1]",
+    ] {
+        assert!(info.contains(part), "{info}");
+    }
+}

@@ -256,7 +256,7 @@ fn a_deletion_that_arrives_in_a_slot_move_is_not_logged_as_that_of_a_client() {
     let (mut entry, rng) = (Vec::new(), &mut Rng::new(1));
     let mut tx = Tx::new(&mut next.tables, &mut entry, rng, Options::new(LEADER, 0));
     assert!(Change::all(&changes).flatten().all(|change| tx.import(change)));
-    tx.finish();
+    drop(tx);
     let logged = Vec::from_iter(Change::all(&entry).flatten());
     let [Change::Put { .. }, Change::Note(note), Change::Delete { .. }] = logged[..] else {
         panic!("{logged:?}")
