@@ -107,7 +107,7 @@ fn stall_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     let is_stalled = node.capacity.stalls.is_stalled() && !node.capacity.disk.is_stalled();
     let own = is_stalled.then(|| {
         let text = format!(
-            "a write to the disk has taken more than {} s, so this node does not databases writes in time; check \
+            "a write to the disk has taken more than {} s, so this node does not store writes in time; check \
              the disk, and stop no other node meanwhile",
             STALL.0 / 1000
         );

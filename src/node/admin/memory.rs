@@ -48,7 +48,7 @@ pub(crate) struct Account {
 /// Returns the bytes in use for each purpose. Including `other`, they add up to the memory of the process.
 pub(super) fn memory_by_purpose(node: &Node) -> [(&'static str, u64); 8] {
     let Account { resident, usage, peers, buffers, log, undo, .. } = account(node);
-    let (values, dead) = node.replica.store.memory();
+    let (values, dead) = node.databases().memory();
     let known = values + dead + usage + peers + buffers + log + undo;
     [
         ("data", values),
