@@ -351,6 +351,8 @@ impl Node {
     pub const fn wants_to_stop(&self) -> bool {
         self.stopping.stops
     }
+
+    /// Returns the records of databases 1 and 2. Its counts leave out the strong databases: see [`Node::databases`].
     #[must_use]
     pub const fn store(&self) -> &Store {
         &self.replica.store

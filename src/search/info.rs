@@ -15,7 +15,7 @@ use crate::{
 };
 
 const MEGABYTE: f64 = (1 << 20) as f64;
-/// These are all 0, because removing a document leaves no garbage.
+/// The fields of `gc_stats`. All are 0, because removing a document leaves no garbage.
 const GC_STATS: [&str; 7] = [
     "bytes_collected",
     "total_ms_run",

@@ -252,7 +252,7 @@ fn a_definition_of_format_1_decodes() {
     assert!(definition.aliases.contains(&b"a"[..]));
 }
 
-/// node-redis 4 fails unless these two lists follow `percent_indexed`.
+/// node-redis 4 fails unless `gc_stats` and `cursor_stats` follow `percent_indexed`.
 #[test]
 fn info_has_the_statistics_that_clients_read_by_position() {
     let mut server = Server::new(&words("FT.CREATE i SCHEMA n NUMERIC")).expect("a valid schema");
