@@ -64,3 +64,58 @@ fn modules_wait_for_the_members_of_other_shards() {
     let [old, _] = stage.followers(1);
     check_upgrade(&mut stage, old);
 }
+
+fn has_had_modules(stage: &Stage, node: usize) -> bool {
+    stage.cluster.node(node).is_some_and(|node| node.tables().has_had_modules())
+}
+
+fn list_shards(stage: &mut Stage) -> String {
+    let client = stage.send(0, "SHARDS");
+    stage.heard_in_full(client)
+}
+
+#[test]
+fn a_first_use_ends_the_join_of_an_older_cluster() {
+    let mut stage = Stage::new(2, 3);
+    restart(&mut stage, 3, Protocol::OLDEST);
+    // The cluster agrees to join, but can't commit that yet.
+    let leader = stage.leader(1);
+    stage.add(1);
+    assert!(stage.run_until(2000, |stage| {
+        stage.cluster.node(leader).is_some_and(|node| node.tables().shard_state().is_some())
+    }));
+    stage.mute_leader(1);
+    assert_eq!(stage.ask(0, "FT.CREATE i SCHEMA t TAG"), "+OK");
+    stage.cluster.heal();
+    stage.run(3000);
+    assert!((3..6).all(|node| !has_had_modules(&stage, node)));
+    let listed = list_shards(&mut stage);
+    assert!(listed.contains("upgrade it first"), "{listed}");
+
+    restart(&mut stage, 3, Protocol::NEWEST);
+    stage.add(1);
+    stage.until_owned(3, 3);
+    stage.run(300);
+    assert_eq!(stage.ask(3, "FT.SEARCH i *"), ":0");
+}
+
+#[test]
+fn documents_do_not_move_to_a_shard_with_an_older_member() {
+    let mut stage = Stage::new(3, 3);
+    stage.add(1);
+    stage.run(300);
+    // Shard 0 has had no document, so it lets the older cluster join.
+    assert_eq!(stage.ask(0, "JSON.SET K2a $ 1"), "+OK");
+    assert_eq!(stage.ask(0, "JSON.SET K3a $ 1"), "+OK");
+    let [old, _] = stage.followers(2);
+    restart(&mut stage, old, Protocol::OLDEST);
+    stage.add(2);
+    stage.run(3000);
+    assert!((6..9).all(|node| !has_had_modules(&stage, node)));
+    let listed = list_shards(&mut stage);
+    assert!(listed.contains("upgrade it"), "{listed}");
+
+    restart(&mut stage, old, Protocol::NEWEST);
+    assert!(stage.run_until(10_000, |stage| has_had_modules(stage, old)));
+    assert_eq!(stage.ask(old, "JSON.GET K3a"), "1");
+}

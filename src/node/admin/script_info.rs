@@ -28,14 +28,16 @@ pub(crate) struct ScriptInfo<'a> {
     pub(crate) peers: &'a Peers,
     /// The bytes of databases 1 and 2 that count against `max-memory`, if that is set.
     pub(crate) leaderless_memory: u64,
-    /// Whether a member of another shard lacks [`Feature::Modules`].
     pub(crate) shards_lack_modules: bool,
 }
 
 impl NodeInfo for ScriptInfo<'_> {
     fn all_have(&self, feature: Feature) -> bool {
         self.process.cluster.all_have(feature)
-            && !(self.shards_lack_modules && matches!(feature, Feature::Modules))
+    }
+
+    fn shards_lack_modules(&self) -> bool {
+        self.shards_lack_modules
     }
 
     fn render(

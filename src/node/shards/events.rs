@@ -88,7 +88,8 @@ impl Shards {
             return self.actions.push_back(Action::Close(link));
         }
         let address = MemberAddress::decode(address);
-        self.origins.insert(now, (OriginId(origin), link), (cluster, assignment), address.clone());
+        let caller = (ShardId(shard), address.clone());
+        self.origins.insert(now, (OriginId(origin), link), (cluster, assignment), caller);
         self.links.insert(link, End::Accepted(OriginId(origin)));
         if let Some(shard_link) = self.shard_links.get_mut(&ShardId(shard))
             && self.assignment.as_ref().is_some_and(|own| own.cluster == cluster)

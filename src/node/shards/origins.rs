@@ -40,7 +40,9 @@ pub(super) struct AcceptedLink {
     pub(super) cluster: u64,
     /// The number of the newest assignment that the origin has.
     assignment: u64,
-    address: Option<MemberAddress>,
+    /// The origin's shard and address when it dialed. Either can change while the link is open.
+    pub(super) shard: ShardId,
+    pub(super) address: Option<MemberAddress>,
     has_holding: bool,
     /// Whether the origin is of this cluster, and has sent `Question::Keepalive`.
     pub(super) is_greeted: bool,
@@ -75,7 +77,7 @@ impl Origins {
         now: Instant,
         (origin, link): (OriginId, LinkId),
         (cluster, assignment): (u64, u64),
-        address: Option<MemberAddress>,
+        (shard, address): (ShardId, Option<MemberAddress>),
     ) {
         self.all.insert(
             origin,
@@ -84,6 +86,7 @@ impl Origins {
                 link: Link::new(now),
                 cluster,
                 assignment,
+                shard,
                 address,
                 has_holding: false,
                 is_greeted: false,

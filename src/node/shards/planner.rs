@@ -66,7 +66,9 @@ impl Planner<'_> {
             }
             match shard.phase {
                 Phase::Joining if state.is_some_and(|state| state.role.lacks_users) => {}
-                Phase::Joining if state.is_some_and(|state| state.keys == 0) => {
+                Phase::Joining
+                    if state.is_some_and(|state| self.late_objection(state).is_none()) =>
+                {
                     if !self.shard_links.has_libraries(shard.id, libraries)
                         || self.awaits_users(shard.id, &assignment.catalog)
                     {
@@ -76,7 +78,7 @@ impl Planner<'_> {
                     next.set_phase(shard.id, Phase::Active);
                 }
                 Phase::Joining => {
-                    let why = state.map(|_| WRITTEN_TO.to_owned());
+                    let why = state.and_then(|state| self.late_objection(state)).map(str::to_owned);
                     let Some(why) = why.or_else(|| self.objection(assignment, shard)) else {
                         continue;
                     };
@@ -211,6 +213,17 @@ impl Planner<'_> {
             }
             _ => "it is or was a shard; start it with empty directories".to_owned(),
         })
+    }
+
+    /// Returns why a cluster can't become a shard although it has agreed to be one.
+    const fn late_objection(&self, state: &State) -> Option<&'static str> {
+        if state.keys > 0 {
+            Some(WRITTEN_TO)
+        } else if self.uses_modules && !state.role.has_modules {
+            Some(EARLIER_RELEASE)
+        } else {
+            None
+        }
     }
 
     /// Returns an objection if loopback addresses are mixed with others, because every node must reach every other one

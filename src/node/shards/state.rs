@@ -255,12 +255,14 @@ impl Shards {
     }
 
     /// Whether a shard has last reported a member without JSON, search and Bloom filters. Its leader may close the link
-    /// at such a command, and its log must get no index.
+    /// at such a command, and its log must get no index. A joining cluster counts once it has agreed to be that shard.
     pub(crate) fn lack_modules(&self) -> bool {
-        let all = self.assignment.iter().flat_map(|assignment| &assignment.shards);
-        all.filter(|shard| shard.phase != Phase::Joining && shard.id != self.me())
-            .filter_map(|shard| self.shard_links.state(shard.id))
-            .any(|state| !state.role.has_modules)
+        let Some(assignment) = &self.assignment else { return false };
+        assignment.shards.iter().filter(|shard| shard.id != self.me()).any(|shard| {
+            self.shard_links.state(shard.id).is_some_and(|State { role, .. }| {
+                !role.has_modules && (role.cluster, role.shard) == (assignment.cluster, shard.id)
+            })
+        })
     }
 
     /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.

@@ -193,7 +193,7 @@ impl Shards {
         if !strong.events().is_wanted() {
             self.incoming.drop_messages(strong.subscriptions());
         }
-        self.library_sync.answer(&mut self.origins, strong, merging.tables);
+        self.library_sync.answer(&mut self.origins, &self.shard_links, strong, merging.tables);
         self.answer_origins(local_status, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
             if let Some(shard_link) = self.shard_links.get_mut(&shard)

@@ -18,12 +18,13 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
+    protocol::Feature,
     record::Version,
     shards::{Owner, ShardState, Slots},
     slot::Slot,
 };
 use data::{
-    store::strong::{Change, NoteKind, Tables},
+    store::strong::{Change, NoteKind, Tables, is_of_module},
     tx::{Demand, Headroom},
 };
 use std::collections::VecDeque;
@@ -181,8 +182,14 @@ impl Arrival {
             _ => None,
         };
         let slots = turn.tables.slots();
-        let is_meant = |change: &Change<'_>| {
-            change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
+        // The first JSON document or Bloom filter disconnects older members. Released slots are worth that, because no
+        // other shard serves them.
+        let takes_modules = self.is_released
+            || turn.tables.has_had_modules()
+            || turn.info.is_none_or(|info| info.all_have(Feature::Modules));
+        let is_meant = |change: &Change<'_>| match change {
+            Change::Put { record, .. } if is_of_module(record) && !takes_modules => false,
+            _ => change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0)),
         };
         if log.propagates() {
             Change::encode_note(NoteKind::Arriving as u8, &[], &mut log.entry);

@@ -142,7 +142,10 @@ impl Departures {
                 tracing::warn!(shard = %to, "slots can't move: that shard has no room for them")
             }
             Obstacle::Misfit => {
-                tracing::error!(shard = %to, "slots can't move: that shard's log contradicts this one's")
+                tracing::error!(
+                    shard = %to,
+                    "slots can't move: that shard's log contradicts this one's, or its release lacks a key's type"
+                )
             }
         }
     }

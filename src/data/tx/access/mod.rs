@@ -251,7 +251,9 @@ impl<'a> Tx<'a> {
     #[inline(never)]
     pub(crate) fn check_modules(&mut self) -> Result<(), CommandError<'static>> {
         if self.tables.has_had_modules()
-            || self.info.is_none_or(|info| info.all_have(Feature::Modules))
+            || self
+                .info
+                .is_none_or(|info| info.all_have(Feature::Modules) && !info.shards_lack_modules())
         {
             return Ok(());
         }

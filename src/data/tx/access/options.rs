@@ -153,6 +153,9 @@ pub trait NodeInfo: std::fmt::Debug {
     /// Whether all members have a feature.
     fn all_have(&self, feature: Feature) -> bool;
 
+    /// Whether a member of another shard lacks [`Feature::Modules`].
+    fn shards_lack_modules(&self) -> bool;
+
     /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
     /// port.
     ///
