@@ -373,11 +373,14 @@ fn is_printable(value: &[u8]) -> bool {
     str::from_utf8(value).is_ok_and(|text| !text.chars().any(char::is_control))
 }
 
+/// Returns the code of a reply that is an error. An error without a known code, as search and scripts have, is `ERR`.
 #[inline]
 pub fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
     match style {
         Style::Plain => code_at_start(&ERROR_CODES, reply),
-        Style::Resp | Style::Resp3 => code_in_resp(reply.strip_prefix(b"-")?),
+        Style::Resp | Style::Resp3 => {
+            Some(code_in_resp(reply.strip_prefix(b"-")?).unwrap_or("ERR"))
+        }
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) struct CallStats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FailedCall {
     name: &'static str,
-    /// The error code. `None` if the code is unknown, or if the script's own reply carries it.
+    /// The error code. `None` if the script's own reply carries it.
     pub code: Option<&'static str>,
     /// Whether the command was rejected before it started.
     pub is_refused: bool,
@@ -70,7 +70,7 @@ impl CallStats {
     #[cold]
     pub(super) fn on_failure(&mut self, called: &Spec, error: &str, is_refused: bool) {
         if self.failed.len() < FAILURES_MAX {
-            let code = error_code(error.as_bytes(), Style::Plain);
+            let code = error_code(error.as_bytes(), Style::Plain).or(Some("ERR"));
             self.failed.push(FailedCall { name: called.name, code, is_refused });
         }
     }

@@ -80,7 +80,7 @@ impl Trail {
     #[cold]
     pub(crate) fn on_written(&mut self, reply: &[u8], style: Style) {
         if let Some(request) = self.take(|all| all.running.take()) {
-            request.end(error_of(reply, style));
+            request.end(error_code(reply, style));
         }
     }
 
@@ -99,7 +99,7 @@ impl Trail {
             Some(all.deferred.swap_remove(at).1)
         };
         if let Some(request) = self.take(awaited) {
-            request.end(error_of(reply, style));
+            request.end(error_code(reply, style));
         }
     }
 
@@ -119,7 +119,7 @@ impl Trail {
     /// Handles the reply to the oldest submitted request, unless that is a transaction that has run.
     pub(crate) fn on_answered(&mut self, reply: &[u8], style: Style, is_transaction: bool) {
         if let Some(request) = self.take(|all| all.submitted.pop_front()) {
-            request.end(error_of(reply, style).or_else(|| is_transaction.then_some(WATCH)));
+            request.end(error_code(reply, style).or_else(|| is_transaction.then_some(WATCH)));
         }
     }
 
@@ -211,10 +211,4 @@ impl Drop for Audited {
     fn drop(&mut self) {
         self.commands.iter().for_each(|command| self.log(command, Outcome::InDoubt, None));
     }
-}
-
-/// Returns the code of a reply that is an error.
-fn error_of(reply: &[u8], style: Style) -> Option<&'static str> {
-    let is_error = style != Style::Plain && reply.starts_with(b"-");
-    error_code(reply, style).or_else(|| is_error.then_some("ERR"))
 }

@@ -365,8 +365,7 @@ impl Scatter {
     ) -> bool {
         if let Some(Item::Held(held)) = self.items.front_mut() {
             let (reply, stamps) = std::mem::take(&mut **held);
-            let has_changed =
-                !reply.starts_with(b"-") && error_code(&reply, requests.context.style).is_none();
+            let has_changed = error_code(&reply, requests.context.style).is_none();
             let what = if requests.called(self.first).name.starts_with("ft.") {
                 "indexes"
             } else {
