@@ -30,22 +30,50 @@ fn a_search_waits_for_an_index_that_takes_many_turns() {
     );
 }
 
-#[test]
-fn a_transaction_does_not_build_an_index_at_once() {
-    let mut stage = Stage::new(1, 1);
+/// Sends requests while an index is being built, and checks that it still grows in small steps. Returns the replies.
+fn ask_during_build(mut stage: Stage, requests: &str) -> String {
     fill(&mut stage, 3000);
     let before = memory(&stage, 0);
     stage.send(0, CREATE);
     assert!(stage.run_until(100, |stage| memory(stage, 0) > before));
-    let client = stage.send(0, &format!("MULTI;{COUNT};EXEC"));
+    let client = stage.send(0, requests);
     let (last, largest_step) = (Cell::new(before), Cell::new(0));
     stage.run_until(100, |stage| {
         let now = memory(stage, 0);
         largest_step.set(largest_step.get().max(now - last.replace(now)));
         false
     });
-    assert_eq!(stage.heard(client), "+OK +QUEUED :3000");
     assert!(largest_step.get() < (last.get() - before) / 4, "{largest_step:?} of {last:?}");
+    stage.heard(client)
+}
+
+#[test]
+fn a_transaction_does_not_build_an_index_at_once() {
+    let replies = ask_during_build(Stage::new(1, 1), &format!("MULTI;{COUNT};EXEC"));
+    assert_eq!(replies, "+OK +QUEUED :3000");
+}
+
+#[test]
+fn a_script_does_not_build_an_index_at_once() {
+    let script = "return redis.call('FT.SEARCH', 'i', '*', 'LIMIT', 0, 0)";
+    assert_eq!(ask_during_build(Stage::new(1, 1), &format!("EVAL \"{script}\" 0")), ":3000");
+
+    let mut stage = Stage::new(1, 1);
+    let hash = stage.ask(0, &format!("SCRIPT LOAD \"{script}\""));
+    assert_eq!(ask_during_build(stage, &format!("EVALSHA {hash} 0")), ":3000");
+
+    let mut stage = Stage::new(1, 1);
+    let library = format!("#!lua name=l\\nredis.register_function('f', function() {script} end)");
+    assert_eq!(stage.ask(0, &format!("FUNCTION LOAD \"{library}\"")), "l");
+    assert_eq!(ask_during_build(stage, "FCALL f 0"), ":3000");
+}
+
+#[test]
+fn errors_without_a_code_are_counted() {
+    let mut stage = Stage::new(1, 1);
+    assert_eq!(stage.ask(0, "FT.DROPINDEX i"), "-Unknown");
+    let info = stage.ask(0, "INFO errorstats commandstats");
+    assert!(info.contains("errorstat_ERR:count=1") && info.contains("failed_calls=1"), "{info}");
 }
 
 #[test]

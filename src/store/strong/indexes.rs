@@ -60,6 +60,12 @@ impl Indexes {
         self.by_name.values_mut()
     }
 
+    /// Iterates over the names and aliases of the indexes that are still being built.
+    pub fn unfinished_names(&self) -> impl Iterator<Item = &[u8]> {
+        let unfinished = self.by_name.iter().filter(|(_, index)| index.scan.is_some());
+        unfinished.flat_map(|(name, index)| index.aliases.iter().chain([name])).map(AsRef::as_ref)
+    }
+
     /// Whether an index may be behind its definition or the keys, or has yet to be freed.
     #[inline]
     #[must_use]

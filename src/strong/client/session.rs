@@ -20,12 +20,9 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::{
-        Subscribe, may_block, search,
-        spec::{Scope, Spec},
-    },
+    command::{Subscribe, may_block, spec::Scope},
     store::strong::Tables,
-    tx::{Excerpt, Extent, Listing, Replies, Requests},
+    tx::{Excerpt, Extent, Listing, Replies, Requests, awaits_index},
 };
 use raft::{Position, Question, Round, Term};
 
@@ -306,14 +303,9 @@ impl Batch {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
     }
 
-    /// Whether a request, or a command of a transaction, needs a search index that this node is still building.
+    /// Whether a request needs a search index that this node is still building.
     pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
-        let waits =
-            |args| Spec::of(args).is_ok_and(|called| search::must_wait(tables, called, args));
-        (self.first..self.requests.len()).any(|at| {
-            search::must_wait(tables, self.requests.called(at), self.requests.args(at))
-                || self.requests.commands(at).any(waits)
-        })
+        (self.first..self.requests.len()).any(|at| awaits_index(&self.requests, at, tables))
     }
 
     /// Whether some requests may write, but probably none does.

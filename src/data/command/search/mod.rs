@@ -7,7 +7,8 @@ mod queries;
 
 pub use definitions::deletes_documents;
 pub use indexing::run_turn;
-pub use queries::{client, must_wait};
+pub use queries::client;
+pub(crate) use queries::must_wait;
 
 use super::spec::{Spec, rows};
 

@@ -70,8 +70,7 @@ impl Keyspace for View<'_> {
 }
 
 /// Whether a request needs an index that this node is still building.
-#[must_use]
-pub fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
+pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
     (called.reads_index() || super::definitions::deletes_documents(called, args))
         && called.name != "ft.info"
         && !planted(Mutant::SearchesPartialIndex)
