@@ -119,3 +119,22 @@ fn documents_do_not_move_to_a_shard_with_an_older_member() {
     assert!(stage.run_until(10_000, |stage| has_had_modules(stage, old)));
     assert_eq!(stage.ask(old, "JSON.GET K3a"), "1");
 }
+
+#[test]
+fn only_the_first_use_waits_for_a_shard_of_unknown_release() {
+    let mut stage = Stage::balanced(2, 1);
+    stage.kill(1);
+    restart(&mut stage, 0, Protocol::NEWEST);
+    assert_eq!(stage.ask(0, "JSON.SET K0a $ 1"), "-NOREPLICAS");
+    assert_eq!(stage.ask(0, "FT.CREATE i SCHEMA t TAG"), "-NOREPLICAS");
+    assert_eq!(stage.ask(0, "JSON.GET K0a"), "$-1");
+    assert!(!has_had_modules(&stage, 0));
+
+    stage.cluster.restart(1);
+    stage.cluster.wake(1);
+    stage.run(3000);
+    assert_eq!(stage.ask(0, "JSON.SET K0a $ 1"), "+OK");
+    stage.kill(1);
+    restart(&mut stage, 0, Protocol::NEWEST);
+    assert_eq!(stage.ask(0, "JSON.SET K0a $ 2"), "+OK");
+}

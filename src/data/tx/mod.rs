@@ -48,8 +48,8 @@ mod users;
 mod waiters;
 
 pub use access::{
-    Expired, Lookups, MODULES_NEED_UPGRADE, Mode, NodeInfo, Options, Outcome, Performed, Records,
-    Rights, Tx,
+    Expired, Lookups, MODULES_NEED_UPGRADE, Mode, ModuleSupport, NodeInfo, Options, Outcome,
+    Performed, Records, Rights, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;

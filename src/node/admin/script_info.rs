@@ -9,7 +9,7 @@ use crate::{monitoring::lines::line, peers::Peers};
 use base::{proto::Args, protocol::Feature, time::Now};
 use data::{
     store::strong::{StrongDb, Tables},
-    tx::NodeInfo,
+    tx::{ModuleSupport, NodeInfo},
 };
 
 /// The name of a section of INFO, and the function that writes its lines.
@@ -28,7 +28,7 @@ pub(crate) struct ScriptInfo<'a> {
     pub(crate) peers: &'a Peers,
     /// The bytes of databases 1 and 2 that count against `max-memory`, if that is set.
     pub(crate) leaderless_memory: u64,
-    pub(crate) shards_lack_modules: bool,
+    pub(crate) other_shards: ModuleSupport,
 }
 
 impl NodeInfo for ScriptInfo<'_> {
@@ -36,8 +36,8 @@ impl NodeInfo for ScriptInfo<'_> {
         self.process.cluster.all_have(feature)
     }
 
-    fn shards_lack_modules(&self) -> bool {
-        self.shards_lack_modules
+    fn modules_of_other_shards(&self) -> ModuleSupport {
+        self.other_shards
     }
 
     fn render(

@@ -24,7 +24,10 @@ use data::{
     command::{CommandError, Spec},
     store::strong::StrongDb,
 };
-use data::{store::Databases, tx::MODULES_NEED_UPGRADE};
+use data::{
+    store::Databases,
+    tx::{MODULES_NEED_UPGRADE, ModuleSupport},
+};
 
 const NO_LOGIN: &str = "NOAUTH Authentication required.";
 const HOW_TO_LOG_IN: &str = "send AUTH password, or AUTH user password";
@@ -171,11 +174,15 @@ fn check_room(
     Ok(())
 }
 
-/// Once the log has used the modules, a member without them is refused instead.
+/// Once the log has used the modules, a member without them is refused instead. An older leader of another shard would
+/// close the link at such a command.
 #[inline(never)]
 fn has_modules(node: &Node) -> bool {
     (node.tables.has_had_modules() || node.cluster.all_have(Feature::Modules))
-        && !node.shards.as_ref().is_some_and(|shards| shards.lack_modules())
+        && node
+            .shards
+            .as_ref()
+            .is_none_or(|shards| shards.module_support() != ModuleSupport::Missing)
 }
 
 /// Checks the limits of memory and disk, and records the use of the request's keys for LRU and LFU.

@@ -31,6 +31,7 @@ use base::{
     shards::{Owners, Phase, ShardId, ShardState, SlotSet, TargetAssignment},
     time::{Earliest, Instant},
 };
+use data::tx::ModuleSupport;
 use net::{Link, Table};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -254,15 +255,20 @@ impl Shards {
         self.shard_state.as_ref().map_or(ShardId::FIRST, |shard_state| shard_state.me)
     }
 
-    /// Whether a shard has last reported a member without JSON, search and Bloom filters. Its leader may close the link
-    /// at such a command, and its log must get no index. A joining cluster counts once it has agreed to be that shard.
-    pub(crate) fn lack_modules(&self) -> bool {
-        let Some(assignment) = &self.assignment else { return false };
-        assignment.shards.iter().filter(|shard| shard.id != self.me()).any(|shard| {
-            self.shard_links.state(shard.id).is_some_and(|State { role, .. }| {
-                !role.has_modules && (role.cluster, role.shard) == (assignment.cluster, shard.id)
-            })
-        })
+    /// Returns whether the other shards have JSON, search and Bloom filters, as they last reported. A joining cluster
+    /// counts once it has agreed to be that shard.
+    pub(crate) fn module_support(&self) -> ModuleSupport {
+        let mut support = ModuleSupport::Complete;
+        let Some(assignment) = &self.assignment else { return support };
+        for shard in assignment.shards.iter().filter(|shard| shard.id != self.me()) {
+            let role = self.shard_links.state(shard.id).map(|state| &state.role);
+            match role.filter(|role| (role.cluster, role.shard) == (assignment.cluster, shard.id)) {
+                Some(role) if !role.has_modules => return ModuleSupport::Missing,
+                None if shard.phase != Phase::Joining => support = ModuleSupport::Unknown,
+                Some(_) | None => {}
+            }
+        }
+        support
     }
 
     /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.

@@ -100,7 +100,7 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
             all.iter().map(<[u8]>::len).max()
         }
         Value::Module(_) => {
-            tx.check_modules()?;
+            tx.check_modules(true)?;
             None
         }
         Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),

@@ -38,7 +38,7 @@ mod records;
 mod shards;
 
 pub(super) use options::ShardScope;
-pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
+pub use options::{Expired, Lookups, Mode, ModuleSupport, NodeInfo, Options, Outcome, Rights};
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 
@@ -49,6 +49,8 @@ const TURN_BYTES: usize = 32 * 1024 * 1024;
 
 pub const MODULES_NEED_UPGRADE: &str =
     "ERR a member runs a release without JSON, search and Bloom filters; upgrade all members first";
+const MODULES_UNCONFIRMED: &str = "NOREPLICAS the first use of JSON, search or Bloom filters needs to know the release \
+    of every shard, and one has not answered; see SHARDS";
 
 const NEW: (Events, &str) = (Events::NEW, "new");
 
@@ -249,16 +251,18 @@ impl<'a> Tx<'a> {
     /// Refuses what needs [`Feature::Modules`] while a member lacks it. Once the log has used the feature, such a
     /// member is refused instead.
     #[inline(never)]
-    pub(crate) fn check_modules(&mut self) -> Result<(), CommandError<'static>> {
-        if self.tables.has_had_modules()
-            || self
-                .info
-                .is_none_or(|info| info.all_have(Feature::Modules) && !info.shards_lack_modules())
-        {
+    pub(crate) fn check_modules(&mut self, may_write: bool) -> Result<(), CommandError<'static>> {
+        let Some(info) = self.info.filter(|_| !self.tables.has_had_modules()) else {
             return Ok(());
-        }
+        };
+        let error = match info.modules_of_other_shards() {
+            _ if !info.all_have(Feature::Modules) => MODULES_NEED_UPGRADE,
+            ModuleSupport::Missing => MODULES_NEED_UPGRADE,
+            ModuleSupport::Unknown if may_write => MODULES_UNCONFIRMED,
+            ModuleSupport::Complete | ModuleSupport::Unknown => return Ok(()),
+        };
         self.is_unrepeatable = true;
-        Err(CommandError::Fixed(MODULES_NEED_UPGRADE))
+        Err(CommandError::Fixed(error))
     }
 
     /// Returns this node's estimate of a key's usage. Another node's may differ.

@@ -148,13 +148,22 @@ pub trait Rights {
     fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
 }
 
+/// Whether all members of some shards have [`Feature::Modules`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ModuleSupport {
+    #[default]
+    Complete,
+    Missing,
+    /// A shard has not answered since this node started.
+    Unknown,
+}
+
 /// The node on which a `Tx` runs, as INFO shows it to a script.
 pub trait NodeInfo: std::fmt::Debug {
     /// Whether all members have a feature.
     fn all_have(&self, feature: Feature) -> bool;
 
-    /// Whether a member of another shard lacks [`Feature::Modules`].
-    fn shards_lack_modules(&self) -> bool;
+    fn modules_of_other_shards(&self) -> ModuleSupport;
 
     /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
     /// port.

@@ -22,7 +22,7 @@ impl Tx<'_> {
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), CommandError<'r>> {
         if called.is_of_module {
-            self.check_modules()?;
+            self.check_modules(called.may_write)?;
         }
         let before = self.changes.len();
         let outcome = function(self, args, reply);
