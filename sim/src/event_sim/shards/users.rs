@@ -14,7 +14,10 @@ use crate::{
     event_sim::World,
     oracle::{Failure, Kind},
 };
-use base::shards::{Phase, ShardState};
+use base::{
+    record::NodeId,
+    shards::{Phase, ShardState},
+};
 use data::command::{op::Answer, script};
 use node::Node;
 
@@ -64,6 +67,8 @@ struct Session {
     answers: Vec<Answer<'static>>,
     /// The number of data losses when the connection was opened.
     losses: u64,
+    /// The member that was asked. Another one may have taken its place by the time that the reply is read.
+    member: Option<NodeId>,
 }
 
 #[derive(Debug)]
@@ -184,8 +189,8 @@ impl<'a> UserClient<'a> {
         world.log(format_args!("the client for users on n{node} sends {:.40}", commands[0]));
         commands.iter().for_each(|command| connection.send(world, command));
         let (start, commands, losses) = (world.now_us(), commands.len(), self.losses);
-        self.session =
-            Some(Session { connection, task, start, commands, answers: Vec::new(), losses });
+        let (answers, member) = (Vec::new(), world.node(node).map(|node| node.members().me()));
+        self.session = Some(Session { connection, task, start, commands, answers, losses, member });
     }
 
     fn receive(&mut self, world: &mut World<'_>, context: Context<'_>) -> Result<(), Failure> {
@@ -279,7 +284,11 @@ impl<'a> UserClient<'a> {
     fn note_change(&mut self, world: &World<'_>, session: &Session, context: Context<'_>) {
         let (answer, changed) = (session.answers.first(), (session.start, world.now_us()));
         // A member that is leaving does not pass a script on to the others.
-        let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
+        let stays = |node: &Node| {
+            session.member == Some(node.members().me())
+                && !node.is_removed()
+                && node.members().own().stays()
+        };
         let node = session.connection.node;
         let is_kept = session.losses == self.losses && world.node(node).is_some_and(stays);
         let is_done = matches!(answer, Some(Answer::Bulk(_) | Answer::Integer(1) | Answer::Ok));
