@@ -174,8 +174,8 @@ fn check_room(
     Ok(())
 }
 
-/// Once the log has used the modules, a member without them is refused instead. An older leader of another shard would
-/// close the link at such a command.
+/// Whether JSON, search and Bloom commands may run. An older member of this shard prevents only their first use, and is
+/// refused after it. An older shard always prevents them, because its leader closes the link at an unknown command.
 #[inline(never)]
 fn has_modules(node: &Node) -> bool {
     (node.tables.has_had_modules() || node.cluster.all_have(Feature::Modules))
