@@ -284,20 +284,19 @@ impl<'a> UserClient<'a> {
     fn note_change(&mut self, world: &World<'_>, session: &Session, context: Context<'_>) {
         let (answer, changed) = (session.answers.first(), (session.start, world.now_us()));
         // A member that is leaving does not pass a script on to the others.
-        let stays = |node: &Node| {
-            session.member == Some(node.members().me())
-                && !node.is_removed()
-                && node.members().own().stays()
-        };
+        let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
         let node = session.connection.node;
         let is_kept = session.losses == self.losses && world.node(node).is_some_and(stays);
+        let members = session.member.zip(world.node(node).map(|node| node.members().me()));
+        let is_replaced = members.is_some_and(|(asked, current)| asked != current);
         let is_done = matches!(answer, Some(Answer::Bulk(_) | Answer::Integer(1) | Answer::Ok));
         let is_refused = matches!(answer, Some(Answer::Error(it)) if !it.starts_with("INDOUBT"));
         let nodes = (0..self.setup.shards.size).chain([node]);
         let is_confirmed =
             is_done && nodes.into_iter().all(|at| self.is_stable(at, changed.0, context));
         let change = |item: &mut Item, exists: bool, is_sure: bool| {
-            let exists = (is_sure && is_kept).then_some(exists);
+            let may_be_lost = is_replaced && item.sort == Sort::Script;
+            let exists = (is_sure && is_kept && !may_be_lost).then_some(exists);
             *item = Item { exists, changed, is_confirmed, node, ..*item };
         };
         match session.task {
