@@ -121,14 +121,19 @@ impl History {
         if is_explained(without_unseen(all)) {
             return Verdict::Linearizable;
         }
-        match search(all) {
-            Verdict::Violation(_)
-                if self.apart > 0 && is_explained(with_lone_expiries(&without_unseen(all))) =>
-            {
-                Verdict::Linearizable
+        let verdict = search(all);
+        if let Verdict::Violation(violation) = &verdict
+            && self.apart > 0
+        {
+            // Each added expiry slows the search down, so the first attempt leaves out those after the violation.
+            let stuck = violation.operations.first().and_then(|at| all.operations()[*at].end);
+            for until in stuck.into_iter().chain([u64::MAX]) {
+                if is_explained(with_lone_expiries(&without_unseen(all), until)) {
+                    return Verdict::Linearizable;
+                }
             }
-            verdict => verdict,
         }
+        verdict
     }
 
     /// Checks the whole history.
@@ -176,12 +181,15 @@ fn without_unseen(all: &check::History<Tag>) -> check::History<Tag> {
 }
 
 /// Returns the history with an extra expiry for each string key, so that a value and its copy can expire one after the
-/// other. Each key expires by a deletion of its own (L9), and the clock may be set back between the two.
-fn with_lone_expiries(all: &check::History<Tag>) -> check::History<Tag> {
+/// other. Each key expires by a deletion of its own (L9), and the clock may be set back between the two. Only the
+/// values that may have expired by `until` get them.
+fn with_lone_expiries(all: &check::History<Tag>, until: u64) -> check::History<Tag> {
     let mut more = check::History::new();
     for operation in all.operations() {
         more.push(operation.clone());
-        if let Action::Expire(number, None) = operation.op.action {
+        if let Action::Expire(number, None) = operation.op.action
+            && operation.start <= until
+        {
             for key in STRINGS {
                 let op = Op { action: Action::Expire(number, Some(key)), ..operation.op.clone() };
                 more.push(Operation { op, ..operation.clone() });
