@@ -53,6 +53,8 @@ struct ClientQueue {
     queue: VecDeque<Item>,
     /// Items of the current round that are left for the next one.
     left: Vec<Item>,
+    /// The number of this node's next database 1 operation at the first round. The client may have earlier ones.
+    first_operation: Option<u64>,
     /// Number of unanswered parts.
     open: usize,
     /// Whether this round has made progress, so that the next one starts without a pause.
@@ -251,6 +253,8 @@ impl PendingRequests {
         pending: &mut ClientQueue,
     ) -> BTreeMap<Destination, Vec<Item>> {
         let (mut parts, mut size) = (BTreeMap::<Destination, Vec<Item>>::new(), 0);
+        let first = *pending.first_operation.get_or_insert_with(|| context.quorum.next_number());
+        let may_overtake = !context.quorum.has_ended_before(first);
         for _ in 0..TASKS_MAX {
             let Some(item) =
                 pending.queue.pop_front_if(|_| size < context.shards.limits.output_pause)
@@ -263,6 +267,12 @@ impl PendingRequests {
                 }
                 Destination::Barred(shard) => {
                     self.defer(context, pending, item, (shard, unreached))
+                }
+                // Another member does not know of the operations that still run at this node (S9).
+                Destination::Link(shard, _)
+                    if may_overtake && item.db == Db::QUORUM && shard == context.shards.me() =>
+                {
+                    self.defer(context, pending, item, (shard, does_not_serve))
                 }
                 destination => {
                     size += item.job.size();
