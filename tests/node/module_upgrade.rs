@@ -128,6 +128,9 @@ fn only_the_first_use_waits_for_a_shard_of_unknown_release() {
     assert_eq!(stage.ask(0, "JSON.SET K0a $ 1"), "-NOREPLICAS");
     assert_eq!(stage.ask(0, "FT.CREATE i SCHEMA t TAG"), "-NOREPLICAS");
     assert_eq!(stage.ask(0, "JSON.GET K0a"), "$-1");
+    // In a transaction, the refusal is a runtime error of the one command.
+    let transaction = "MULTI\r\nJSON.SET K0a $ 1\r\nEXISTS K0a\r\nEXEC";
+    assert_eq!(stage.ask(0, transaction), "+OK +QUEUED +QUEUED -NOREPLICAS :0");
     assert!(!has_had_modules(&stage, 0));
 
     stage.cluster.restart(1);
