@@ -148,3 +148,38 @@ fn it_gets_exactly_the_later_messages_while_its_slot_moves() {
         heard.iter().copied().eq(heard[0]..=201)
     }));
 }
+
+#[test]
+fn a_transaction_from_before_a_shard_joined_gets_its_messages_at_a_lagging_node() {
+    for has_subscriber in [false, true] {
+        let mut shards = Shards::apart(2);
+        let (leader, node, channel) = (shards.leader(0), follower(&shards, 0), name_in(8));
+        if has_subscriber {
+            assert_eq!(shards.ask(node, "SUBSCRIBE other"), "subscribe other :1");
+        }
+        // The node connects to the second cluster, which can't join yet.
+        shards.part(leader, 3..6);
+        assert_eq!(shards.ask(leader, "SHARDS ADD localhost:9004"), ":1");
+        shards.0.advance(Millis(50));
+        shards.0.stall(leader, node);
+        let client = shards.0.connect(node);
+        let transaction = format!("MULTI\r\nSET k v\r\nSUBSCRIBE {channel}\r\nEXEC");
+        assert_eq!(shards.say(client, &transaction), "+OK +QUEUED +QUEUED");
+        shards.ask(leader, &format!("PUBLISH {channel} 1"));
+        shards.0.heal();
+        shards.0.stall(leader, node);
+        let second = shards.leader(1);
+        let has_moved = shards.0.advance_until(Millis(1500), |cluster| {
+            let state = cluster.node(second).and_then(|node| node.shard_state());
+            state.is_some_and(|state| state.served().contains(8))
+        });
+        assert!(has_moved, "{}", shards.ask(leader, "SHARDS"));
+        shards.ask(leader, &format!("PUBLISH {channel} 2"));
+        shards.0.advance(Millis(500));
+        shards.0.heal();
+        shards.0.advance(Millis(200));
+        shards.ask(leader, &format!("PUBLISH {channel} 3"));
+        let messages = [1, 2, 3].map(|number| format!("message {channel} {number}")).join(" ");
+        assert_eq!(shards.heard(client, 200), format!("+OK subscribe {channel} :1 {messages}"));
+    }
+}

@@ -58,6 +58,11 @@ impl Subscribers {
         self.announced.contains_key(&link)
     }
 
+    /// Whether a transaction may have subscribed to names that this node's counts don't include yet.
+    pub(crate) fn has_unannounced(&self) -> bool {
+        !self.unannounced.is_empty()
+    }
+
     /// Records the slot of a client's transaction.
     pub(crate) fn set_slot(&mut self, link: LinkId, slot: Option<Slot>) {
         let held = self.announced.get_mut(&link).and_then(|of| of.held.as_mut());
@@ -114,6 +119,7 @@ impl Subscribers {
     /// Withdraws a client's announced subscriptions, because they have become real ones or never will. Returns the held
     /// messages that the client gets.
     pub(super) fn withdraw(&mut self, link: LinkId, counts: &mut Subscriptions) -> Vec<u8> {
+        self.unannounced.remove(&link);
         let held = self.end_holding(link, None);
         let names = self.announced.remove(&link).into_iter().flat_map(|own| own.names);
         names.for_each(|(topic, name)| counts.count(topic, &name, false));
