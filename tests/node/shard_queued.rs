@@ -151,7 +151,7 @@ fn it_gets_exactly_the_later_messages_while_its_slot_moves() {
 
 #[test]
 fn a_transaction_from_before_a_shard_joined_gets_its_messages_at_a_lagging_node() {
-    for has_subscriber in [false, true] {
+    for (has_subscriber, has_unconfirmed) in [(false, false), (true, false), (false, true)] {
         let mut shards = Shards::apart(2);
         let (leader, node, channel) = (shards.leader(0), follower(&shards, 0), name_in(8));
         if has_subscriber {
@@ -162,6 +162,9 @@ fn a_transaction_from_before_a_shard_joined_gets_its_messages_at_a_lagging_node(
         assert_eq!(shards.ask(leader, "SHARDS ADD localhost:9004"), ":1");
         shards.0.advance(Millis(50));
         shards.0.stall(leader, node);
+        if has_unconfirmed {
+            assert_eq!(shards.ask(node, "SUBSCRIBE other"), "");
+        }
         let client = shards.0.connect(node);
         let transaction = format!("MULTI\r\nSET k v\r\nSUBSCRIBE {channel}\r\nEXEC");
         assert_eq!(shards.say(client, &transaction), "+OK +QUEUED +QUEUED");
@@ -181,5 +184,7 @@ fn a_transaction_from_before_a_shard_joined_gets_its_messages_at_a_lagging_node(
         shards.ask(leader, &format!("PUBLISH {channel} 3"));
         let messages = [1, 2, 3].map(|number| format!("message {channel} {number}")).join(" ");
         assert_eq!(shards.heard(client, 200), format!("+OK subscribe {channel} :1 {messages}"));
+        shards.say(client, "UNSUBSCRIBE");
+        assert_eq!(shards.ask(leader, &format!("PUBLISH {channel} 4")), ":0");
     }
 }

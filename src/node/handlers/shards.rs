@@ -52,7 +52,7 @@ macro_rules! local_status {
             has_modules: $node.tables.has_had_modules() || $node.cluster.all_have(Feature::Modules),
             has_busy_member: $node.monitoring.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
-            has_unannounced: $node.clients.listeners.subscribers.has_unannounced(),
+
             trackers: &$node.clients.listeners.trackers,
         }
     }};

@@ -83,10 +83,7 @@ impl Listeners {
         strong: &mut Engine,
     ) -> Stored {
         let for_leader = self.subscribers.begin_transaction(exec, strong.events().origin, requests);
-        if self.subscribers.has_unannounced() && strong.subscriptions().last_number() == 0 {
-            // The client is this node's first subscriber from now on, so it gets all messages of a shard that joins.
-            strong.subscriptions_mut().number();
-        }
+        self.subscribers.expect_names(exec.0.link, requests.0, strong.subscriptions_mut());
         self.on_changed(strong);
         for_leader
     }

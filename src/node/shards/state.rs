@@ -130,8 +130,7 @@ pub(crate) struct LocalStatus<'a> {
     pub(crate) has_busy_member: bool,
     /// A shard to which keys of databases 1 and 2 can't move, and why.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
-    /// Whether a transaction may have subscribed to names that this node's counts don't include yet.
-    pub(crate) has_unannounced: bool,
+
     pub(crate) trackers: &'a Trackers,
 }
 

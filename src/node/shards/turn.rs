@@ -237,7 +237,6 @@ impl Shards {
         }
         self.shard_links.run_timers(now, &self.timing);
         self.take_events(now, strong);
-        self.incoming.defers_new_streams = local_status.has_unannounced;
         self.incoming.run((now, &self.timing), &mut self.shard_links, strong.subscriptions_mut());
         self.caches.run(self.me(), &mut self.shard_links, local_status.trackers);
         self.run_router(now, reached, local_status.trackers, strong, merging);

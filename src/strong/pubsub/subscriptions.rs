@@ -46,6 +46,8 @@ pub struct Subscriptions {
     /// The summed counts of all members and origin nodes.
     pub(crate) audience: Audience,
     own: Member,
+    /// The subscriptions of transactions that began while there was one shard. Only the shards that join count them.
+    expected: Audience,
     others: BTreeMap<NodeId, Member>,
     origins: BTreeMap<OriginId, Member>,
     size: usize,
@@ -89,7 +91,8 @@ impl Subscriptions {
         names: impl Iterator<Item = &'n [u8]> + Clone,
     ) -> Result<(), &'static str> {
         let new = names.filter(|name| self.own.counts.get(topic, name) == 0);
-        let size: usize = new.clone().map(|name| name.len() + NAME_COST).sum();
+        let unknown = new.clone().filter(|name| self.expected.get(topic, name) == 0);
+        let size: usize = unknown.map(|name| name.len() + NAME_COST).sum();
         let count = self.own.counts.of(topic).len() + new.count();
         let fits =
             self.size + size <= SIZE_MAX && (topic != Topic::Pattern || count <= PATTERNS_MAX);
@@ -98,16 +101,33 @@ impl Subscriptions {
 
     /// Counts a client's subscription to a name if `is_on`, and otherwise its unsubscription.
     pub fn count(&mut self, topic: Topic, name: &[u8], is_on: bool) {
-        let before = self.own.counts.get(topic, name);
+        let (before, total) = (self.own.counts.get(topic, name), self.total(topic, name));
         let count = if is_on { before + 1 } else { before.saturating_sub(1) };
-        let size_at = |count| if count > 0 { name.len() + NAME_COST } else { 0 };
-        self.size = self.size + size_at(count) - size_at(before);
         self.own.set(&mut self.audience, (topic, name, count));
         encode((topic, name, &count), &mut self.unsent);
-        if let Some(unsent) = &mut self.unsent_to_shards {
-            encode((topic, name, &count), unsent);
-        }
         self.has_unsent = true;
+        self.on_total_changed(topic, name, total);
+    }
+
+    /// Like [`Self::count`], but only for other shards. PUBLISH in this node's shard does not count the client.
+    pub fn count_expected(&mut self, topic: Topic, name: &[u8], is_on: bool) {
+        let (before, total) = (self.expected.get(topic, name), self.total(topic, name));
+        self.expected.set(topic, name, if is_on { before + 1 } else { before.saturating_sub(1) });
+        self.on_total_changed(topic, name, total);
+    }
+
+    /// Returns the count of a name that other shards are sent.
+    fn total(&self, topic: Topic, name: &[u8]) -> u64 {
+        self.own.counts.get(topic, name) + self.expected.get(topic, name)
+    }
+
+    fn on_total_changed(&mut self, topic: Topic, name: &[u8], before: u64) {
+        let total = self.total(topic, name);
+        let size_at = |count| if count > 0 { name.len() + NAME_COST } else { 0 };
+        self.size = self.size + size_at(total) - size_at(before);
+        if let Some(unsent) = &mut self.unsent_to_shards {
+            encode((topic, name, &total), unsent);
+        }
     }
 
     /// Sets whether replicas and standbys follow this node. Returns whether that is a change.
@@ -268,7 +288,9 @@ impl Subscriptions {
     /// Returns all counts of this node's clients, encoded.
     pub fn all_counts(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        self.own.counts.iter().for_each(|count| encode(count, &mut out));
+        for (topic, name, _) in self.own.counts.iter().chain(self.expected.iter()) {
+            encode((topic, name, &self.total(topic, name)), &mut out);
+        }
         out
     }
 

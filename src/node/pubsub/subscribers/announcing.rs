@@ -58,9 +58,27 @@ impl Subscribers {
         self.announced.contains_key(&link)
     }
 
-    /// Whether a transaction may have subscribed to names that this node's counts don't include yet.
-    pub(crate) fn has_unannounced(&self) -> bool {
-        !self.unannounced.is_empty()
+    /// Makes any shard that joins count the subscriptions of a transaction that was not announced. That shard may
+    /// publish before this node's log has reached the transaction.
+    pub(in crate::pubsub) fn expect_names(
+        &mut self,
+        link: LinkId,
+        requests: &Stored,
+        counts: &mut Subscriptions,
+    ) {
+        if self.is_announced(link) || self.expected.contains_key(&link) {
+            return;
+        }
+        let Some(names) = self.new_names(link, requests) else { return };
+        if names.is_empty() || !self.fits(link, &names, counts) {
+            return;
+        }
+        names.iter().for_each(|(topic, name)| counts.count_expected(*topic, name, true));
+        self.expected.insert(link, names);
+        // A node asks a new shard for its earlier messages only if it has numbered a change before.
+        if counts.last_number() == 0 {
+            counts.number();
+        }
     }
 
     /// Records the slot of a client's transaction.
@@ -116,10 +134,12 @@ impl Subscribers {
         held.map(|held| held.release(place)).unwrap_or_default()
     }
 
-    /// Withdraws a client's announced subscriptions, because they have become real ones or never will. Returns the held
-    /// messages that the client gets.
+    /// Withdraws a client's announced or expected subscriptions, because they have become real ones or never will.
+    /// Returns the held messages that the client gets.
     pub(super) fn withdraw(&mut self, link: LinkId, counts: &mut Subscriptions) -> Vec<u8> {
-        self.unannounced.remove(&link);
+        for (topic, name) in self.expected.remove(&link).into_iter().flatten() {
+            counts.count_expected(topic, &name, false);
+        }
         let held = self.end_holding(link, None);
         let names = self.announced.remove(&link).into_iter().flat_map(|own| own.names);
         names.for_each(|(topic, name)| counts.count(topic, &name, false));

@@ -9,7 +9,7 @@ mod announcing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
-    announced::{Announced, Held},
+    announced::{Announced, Held, Names},
     queued::Queued,
 };
 use crate::{
@@ -57,8 +57,8 @@ pub(crate) struct Subscribers {
     open: BTreeMap<u64, PendingSubscription>,
     /// With several shards: what the transactions that are under way will subscribe to.
     announced: BTreeMap<LinkId, Announced>,
-    /// The clients whose transaction was not announced, and has subscription requests that the log has not reached.
-    unannounced: BTreeSet<LinkId>,
+    /// What the transactions that began while there was one shard will subscribe to.
+    expected: BTreeMap<LinkId, Names>,
     /// The number of the last transaction that was given a name.
     transactions: u64,
     size: usize,
@@ -200,9 +200,6 @@ impl Subscribers {
             // The client counts as begun, because a gap in the log may hide the transaction's notes.
             let client = self.clients.entry(address.link).or_default();
             (client.queued, client.has_begun) = (Some(queued), true);
-            if !self.is_announced(address.link) {
-                self.unannounced.insert(address.link);
-            }
         }
         for_leader
     }

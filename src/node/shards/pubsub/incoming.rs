@@ -44,8 +44,6 @@ pub(crate) struct IncomingStreams {
     /// tracked.
     idle_at: u64,
     recent: RecentChanges,
-    /// Whether new streams wait, because their leaders would skip the messages for an unannounced transaction.
-    pub(in crate::shards) defers_new_streams: bool,
     pub(crate) outage: Outage,
     /// When the reachable leaders may next be asked about the unreachable ones.
     asks_at: Instant,
@@ -89,8 +87,7 @@ struct IncomingStream {
     has_all_counts: bool,
     /// The number of the last subscription change that had taken effect when this stream was added.
     added_after: u64,
-    /// The number of the subscription change with which the stream started at the current leader, or 0 before its
-    /// first start.
+    /// The number of the subscription change with which the stream started at the current leader.
     began_with: u64,
     /// Whether the leader may have skipped messages that a subscriber must get. The stream is then restarted on a new
     /// link.
@@ -279,9 +276,8 @@ impl IncomingStreams {
             let is_unconfirmed = self.merge.confirmed_by_leader(*shard) < number;
             stream.unconfirmed_since =
                 is_unconfirmed.then(|| stream.unconfirmed_since.unwrap_or(now));
-            let is_deferred = self.defers_new_streams && stream.began_with == 0;
             if let Some((term, shard_link)) =
-                leader.filter(|_| !is_deferred && (has_changed || !stream.has_all_counts))
+                leader.filter(|_| has_changed || !stream.has_all_counts)
             {
                 let is_new = stream.begin((now, timing), number);
                 let since = match &shard_link.state {
