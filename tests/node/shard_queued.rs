@@ -188,3 +188,26 @@ fn a_transaction_from_before_a_shard_joined_gets_its_messages_at_a_lagging_node(
         assert_eq!(shards.ask(leader, &format!("PUBLISH {channel} 4")), ":0");
     }
 }
+
+#[test]
+fn a_transaction_that_reaches_its_leader_after_a_shard_joined_is_told_to_retry() {
+    let mut shards = Shards::apart(2);
+    let (leader, node, key) = (shards.leader(0), follower(&shards, 0), name_in(0));
+    shards.part(leader, 3..6);
+    assert_eq!(shards.ask(leader, "SHARDS ADD localhost:9004"), ":1");
+    shards.0.advance(Millis(50));
+    shards.0.heal();
+    shards.0.stall(node, leader);
+    let client = shards.0.connect(node);
+    let transaction = format!("MULTI\r\nINCR {key}\r\nSUBSCRIBE {key}\r\nEXEC");
+    assert_eq!(shards.say(client, &transaction), "+OK +QUEUED +QUEUED");
+    assert!(shards.0.advance_until(Millis(1500), |cluster| {
+        let state = cluster.node(leader).and_then(|node| node.shard_state());
+        state.is_some_and(|state| state.is_sharded())
+    }));
+    shards.0.heal();
+    let reply = shards.heard(client, 500);
+    assert!(reply.starts_with("-CROSSSLOT") && reply.ends_with("send it again"), "{reply}");
+    let replies = format!("+OK +QUEUED +QUEUED :1 subscribe {key} :1");
+    assert_eq!(shards.say(client, &transaction), replies);
+}

@@ -21,6 +21,8 @@ use base::{
 pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 pub(super) const CROSS_SLOT_HINT: &str = "with several shards, give all keys of one request the same tag in braces, \
     like {user1}:name and {user1}:age";
+pub(super) const UNANNOUNCED: &str = "CROSSSLOT the other shards don't know this transaction's subscriptions; nothing \
+    changed; if a shard has just joined, send it again";
 pub(super) const NESTED_SEARCH: &str =
     "CROSSSLOT with several shards, the FT commands can't be part of a transaction or script";
 pub(super) const NESTED_LIBRARY_CHANGE: &str = "EXECABORT Transaction discarded because of: with several shards, \
@@ -180,7 +182,7 @@ impl Requests {
 
     /// Whether request `at` is a transaction that subscribes, and its node did not know of other shards. The messages
     /// of those shards would not start to arrive in time.
-    fn is_unannounced(&self, at: usize) -> bool {
+    pub(super) fn is_unannounced(&self, at: usize) -> bool {
         let first = self.subscriptions(at).next();
         first.is_some_and(|wish| wish.names.get(0).and_then(Place::decode).is_none())
     }

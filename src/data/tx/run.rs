@@ -6,7 +6,9 @@ use super::{
     judge::Judge,
     replies::Replies,
     requests::{Extent, Requests},
-    route::{CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, NESTED_SEARCH, Verdict},
+    route::{
+        CROSS_SLOT, CROSS_SLOT_HINT, NESTED_LIBRARY_CHANGE, NESTED_SEARCH, UNANNOUNCED, Verdict,
+    },
     script,
     timing::Timing,
     users,
@@ -254,6 +256,8 @@ impl Requests {
                     reply.error(NESTED_SEARCH);
                 } else if commands.any(Spec::changes_libraries) {
                     reply.error(NESTED_LIBRARY_CHANGE);
+                } else if self.is_unannounced(at) {
+                    reply.error(UNANNOUNCED);
                 } else {
                     reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
                 }
