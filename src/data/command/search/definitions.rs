@@ -88,7 +88,9 @@ fn documents_to_delete(
         indexing::prepare(index, tables, wall_ms, usize::MAX);
         let is_shown =
             |key: &&[u8]| slots.as_ref().is_none_or(|slots| slots.contains(tables.key(key).slot.0));
-        keys.extend(index.contents.keys().filter(is_shown).map(<[u8]>::to_vec));
+        // Until an expiry is logged, a node with a slower clock still has the document.
+        let documents = index.contents.keys().chain(indexing::expired_documents(index, tables));
+        keys.extend(documents.filter(is_shown).map(<[u8]>::to_vec));
     });
     Ok(keys)
 }

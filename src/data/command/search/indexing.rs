@@ -43,6 +43,21 @@ pub(super) fn prepare(index: &mut LocalIndex, tables: &Tables, wall_ms: u64, mut
     update(index, tables, wall_ms, &mut budget);
 }
 
+/// Returns the documents that had expired at the last update of an index, but are still stored.
+pub(super) fn expired_documents<'a>(index: &'a LocalIndex, tables: &Tables) -> Vec<&'a [u8]> {
+    let kind = kind_of(index.contents.definition());
+    let mut keys = Vec::new();
+    for key in &index.expired {
+        let Some(record) = tables.get(StrongDb::FIRST, key) else { continue };
+        let mut is_visible = false;
+        read(tables, record, kind, index.updated_ms, &mut |_| is_visible = true);
+        if Kind::of(&record) == Some(kind) && !is_visible {
+            keys.push(&key[..]);
+        }
+    }
+    keys
+}
+
 fn update(index: &mut LocalIndex, tables: &Tables, wall_ms: u64, budget: &mut usize) {
     // A clock that was set back makes expired keys visible again.
     if wall_ms < index.updated_ms {
