@@ -563,9 +563,10 @@ impl World<'_> {
         if !self.is_running(id, incarnation) {
             return;
         }
+        let now = self.now(id);
+        self.hosts[id].drive.medium.set_time(now.wall_ms);
         match self.hosts[id].drive.work(self.net.now_us) {
             Ok(batch) => {
-                let now = self.now(id);
                 if let (Some(batch), Some(node)) = (batch, self.hosts[id].node.as_mut()) {
                     node.handle_durable(now, batch);
                 }

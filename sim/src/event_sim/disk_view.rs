@@ -2,7 +2,7 @@
 //!
 //! A simulated disk keeps all old files, because other oracles need them. Hiding them stands for `keep-history 0`.
 
-use log::{Disk, DiskError};
+use log::{Disk, DiskError, Stat};
 use memory_disk::MemoryDisk;
 
 pub(super) type File = <MemoryDisk as Disk>::File;
@@ -27,6 +27,10 @@ impl Disk for DiskView<'_> {
 
     fn size(&mut self, file: &File) -> Result<u64, DiskError> {
         self.disk.size(file)
+    }
+
+    fn stat(&mut self, name: &str) -> Result<Stat, DiskError> {
+        self.disk.stat(name)
     }
 
     fn read(&mut self, file: &File, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
