@@ -129,6 +129,13 @@ impl Link {
         self.output.pending()
     }
 
+    /// Returns the number of unsent bytes, without those that urgent messages have overtaken or may overtake.
+    #[inline]
+    #[must_use]
+    pub fn backlog(&self) -> usize {
+        self.unsent().len() - self.held
+    }
+
     /// Releases all queued bytes for writing, and returns them.
     #[inline]
     pub fn poll_output(&mut self) -> &[u8] {

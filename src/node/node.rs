@@ -306,8 +306,7 @@ impl Node {
             Some(peer) => {
                 let answers = matches!(peer.side(), Side::Dialed { .. });
                 answers
-                    || (peer.link.unsent().len() < self.setup.limits.output_pause
-                        && !self.is_log_full())
+                    || (peer.link.backlog() < self.setup.limits.output_pause && !self.is_log_full())
             }
             None => {
                 self.reads_client(link)

@@ -82,6 +82,7 @@ fn heartbeats_and_strong_messages_overtake_versions_but_not_a_configuration() {
     open.link.handle_written(3);
     assert_eq!(open.poll_urgent(at(50), delay), &ahead[3..]);
     open.link.handle_written(ahead.len() - 3);
+    assert_eq!(open.link.backlog(), encoded(&[configuration, PING]).len());
     assert_eq!(open.link.poll_output(), encoded(&[copy, copy, configuration, PING]));
 }
 
