@@ -196,3 +196,19 @@ fn no_shard_deletes_documents_for_a_user_who_may_not_delete_all() {
         );
     }
 }
+
+#[test]
+fn dropping_an_index_deletes_the_documents_that_only_the_leader_sees_expired() {
+    let mut stage = Stage::new(1, 3);
+    let (leader, follower) = (stage.leader(0), stage.followers(0)[0]);
+    fill(&mut stage, 3);
+    let create = "FT.CREATE i FILTER '@n<3' SCHEMA n NUMERIC";
+    let expiries = "EXPIRE d1 5;HEXPIRE d2 5 FIELDS 2 n t;HEXPIRE d3 5 FIELDS 1 t";
+    assert_eq!(stage.ask(leader, &format!("{create};{expiries}")), "+OK :1 :1 :1 :1");
+    stage.cluster.set_clock(leader, 10_000);
+    let client = stage.send(leader, "FT.DROPINDEX i DD");
+    stage.cluster.settle();
+    stage.cluster.set_clock(leader, 0);
+    assert_eq!(stage.heard(client), "+OK");
+    assert_eq!(stage.ask(follower, "KEYS d*"), "d3");
+}
