@@ -31,9 +31,11 @@ pub fn all_but(mutant: Option<Mutant>) -> Result<Vec<Case>, String> {
     paths.retain(|path| own.as_ref().is_none_or(|own| !path.ends_with(own)));
     paths.sort();
     // Leave out cases with membership changes: a variant would give the nodes other ids than those that the case's
-    // commands name.
+    // commands name. Leave out cases with shards too: a variant adds requests and faults that are drawn for one
+    // cluster, such as a flush that the oracles of shards don't know of.
+    let is_unsuitable = |case: &Case| case.changes_members() || case.shards.is_some();
     let cases = paths.iter().map(|path| read(path));
-    cases.filter(|case| !case.as_ref().is_ok_and(Case::changes_members)).collect()
+    cases.filter(|case| !case.as_ref().is_ok_and(is_unsuitable)).collect()
 }
 
 #[cfg(test)]
