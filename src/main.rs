@@ -58,32 +58,44 @@
 //!
 //! # Crates
 //!
-//! Each is a folder of `src`, and uses only those above it in this table. Its `lib.rs` says more.
+//! `src` has a folder for each layer, and in it one for each crate. A crate uses only those above it in these tables,
+//! and its `lib.rs` says more. A path in a comment, such as `os/reactor.rs`, may begin with the crate.
 //!
-//! | crate | has | knows nothing of |
+//! [`base`] has time, randomness, slots, records, members, limits, buffers, RESP and text.
+//!
+//! | `src/redis` | has | knows nothing of |
 //! |---|---|---|
-//! | [`base`] | time, randomness, slots, records, members, limits, buffers, RESP and text | everything below |
 //! | `json` | JSON documents: their encoding, text, paths and changes | all other crates |
 //! | `search` | search indexes, queries, aggregations and cursors | tables, logs, users |
 //! | `store` | tables, changes, their undo, and snapshots | commands, the layouts of types |
 //! | `rdb` | Redis' RDB files, and the payloads of DUMP | commands, the layouts of types |
 //! | [`data`] | data types, commands, users, Lua: Redis as a pure library | nodes, logs |
+//!
+//! | `src/replication` | has | knows nothing of |
+//! |---|---|---|
 //! | `raft` | consensus: elections, replication, reads, leases, changes of the voters | keys, commands, links, files |
 //! | [`log`] | group commit, frames, segments, checkpoints, kept history, backups | commands, links |
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
 //! | `strong` | the strong databases: batches on Raft, blocked clients, snapshots, slot moves | connections |
 //! | `leaderless` | databases 1 and 2: versions, streams, quorum rounds, repair, tombstones | connections, Raft |
+//!
+//! | `src/server` | has | knows nothing of |
+//! |---|---|---|
 //! | `replies` | the types of the replies in JSON, for the node and the tools | all other crates |
 //! | [`node`] | connections, commands, users, peers, shards, what operators ask | the system |
 //! | `archive` | the archive in an object store: uploads, retention, reading | the system, S3 |
 //! | [`s3`] | requests to S3, and their credentials | all other crates |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
+//!
+//! | `src/tools` | has | knows nothing of |
+//! |---|---|---|
 //! | [`tool`] | what subcommands share: failures, output, files, and a runtime that can be simulated | flags, servers |
 //! | [`client`] | addresses, TLS, connections, retries, the loader of keys | flags |
 //! | [`backups`] | `backup`, `verify`, `history`, `undo` and `restore` | flags, migration |
 //! | [`migration`] | `import`, following, the cut-over, the feeder, `promote`, `demote`, `compare` | flags, backups |
-//! | this program | flags, the configuration file, `redis-server` and the other subcommands, in [`cli`] | |
+//!
+//! This program, in [`cli`], has the flags, the configuration file, `redis-server` and the other subcommands.
 //!
 //! The proof is in the folder `sim`, and no part of the program: the simulators (`sim/src`), the exhaustive
 //! search (`sim/explore`), the scripts, simulation and search of Raft alone (`sim/raft`), a disk and a cluster in

@@ -40,7 +40,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: target/previous
-          key: previous-${{ matrix.tier }}-${{ hashFiles('.ci/run', 'tests/upgrade/build') }}
+          key: previous-${{ matrix.tier }}-${{ hashFiles('.ci/run', 'tests/drills/upgrade/build') }}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
       - run: .ci/run ${{ matrix.tier }}

@@ -37,7 +37,7 @@ jobs:
           tools=$PWD/target/tools image=ghcr.io/${GITHUB_REPOSITORY,,}
           export PATH=$tools/cross/bin:$tools/bin:$PATH QUORATE_MINIO=$tools/minio/bin/minio FORBID_SKIPS=1
           src/deploy/release --tag "$GITHUB_REF_NAME" --image "$image" --output target/publish
-          tests/deploy/artifacts target/publish "$image"
+          tests/packaging/deploy/artifacts target/publish "$image"
       - uses: actions/upload-artifact@v4
         with:
           name: release

@@ -1,9 +1,9 @@
-//! Arbitrary bytes as a path into a JSON document. The checks are in `src/json/tests/fuzzing`.
+//! Arbitrary bytes as a path into a JSON document. The checks are in `src/redis/json/tests/fuzzing`.
 
 #![no_main]
 
 #[expect(dead_code, reason = "the file has the bodies of two targets")]
-#[path = "../../src/json/tests/fuzzing/mod.rs"]
+#[path = "../../src/redis/json/tests/fuzzing/mod.rs"]
 mod body;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| body::path(data));

@@ -55,7 +55,7 @@ struct Flags {
     #[arg(long, requires = "mutants")]
     table: Option<PathBuf>,
     /// Look for better cases for these planted bugs (separated by commas), or for all that their
-    /// cases no longer find, and write them to tests/cases. --minutes limits the time for each bug;
+    /// cases no longer find, and write them to sim/cases. --minutes limits the time for each bug;
     /// the default is 1. Needs the feature `mutants`.
     #[arg(long, num_args = 0.., value_delimiter = ',', value_parser = mutant_in_kill_table,
         conflicts_with_all = ["seed", "replay", "mutants"])]
@@ -90,7 +90,7 @@ struct Flags {
     /// Limit every case to this many requests.
     #[arg(long, conflicts_with = "replay")]
     operations: Option<usize>,
-    /// Run variants of the cases in tests/cases instead of generated cases. With --mutant, the case of that bug is left
+    /// Run variants of the cases in sim/cases instead of generated cases. With --mutant, the case of that bug is left
     /// out.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations"])]
     near: bool,

@@ -253,7 +253,7 @@ impl Kill {
                     (case.config.nodes, case.workload.len() + queued + case.pubsub_ops().count());
                 let shape =
                     format!("{nodes} nodes, {requests} requests, {} faults", case.faults.len());
-                let file = format!("[{shape}](../tests/cases/{name}.json)");
+                let file = format!("[{shape}](cases/{name}.json)");
                 format!("{file} | {} | {strength} of {NEIGHBOURS}", failure.oracle)
             }
             None => "SURVIVED | - | -".to_owned(),

@@ -1,4 +1,4 @@
-//! The regression cases in `tests/cases`. Each is named after the bug that it finds.
+//! The regression cases in `sim/cases`. Each is named after the bug that it finds.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use base::probe::Mutant;
 
 use crate::case::Case;
 pub fn folder() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/cases")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("cases")
 }
 
 /// Reads a case file.

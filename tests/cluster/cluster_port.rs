@@ -1,4 +1,5 @@
-//! The crate `redis` in cluster mode, with a password and TLS. `tests/connect/cluster-mode` tests other clients.
+//! The crate `redis` in cluster mode, with a password and TLS. `tests/ecosystem/connect/cluster-mode` tests other
+//! clients.
 
 use std::time::Duration;
 

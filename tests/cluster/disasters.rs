@@ -1,5 +1,5 @@
 //! Replays `docs/operate/disasters.md` from top to bottom, with the settings of the production cluster, which speaks
-//! only TLS. `tests/disasters/run` interrupts the same procedures.
+//! only TLS. `tests/drills/disasters/run` interrupts the same procedures.
 
 use std::{
     fs,

@@ -1,5 +1,5 @@
 //! Replays the mistakes of `docs/operate/disasters.md` under load, and `docs/operate/slow.md` with each cause planted.
-//! `tests/apps/undo.py` replays the first with BullMQ.
+//! `tests/ecosystem/apps/undo.py` replays the first with BullMQ.
 
 use std::{
     collections::VecDeque,

@@ -236,14 +236,15 @@ fn data_of_another_cluster_are_kept_out() {
     everywhere(a, "GET name", "john");
 }
 
-/// `tests/golden/joined` is the directory of a node that has replaced the only founder, with identity format 3.
+/// `tests/node/golden/joined` is the directory of a node that has replaced the only founder, with identity format 3.
 #[test]
 fn a_stored_directory_with_a_configuration_opens() {
     let mut fleet = Fleet::found(0, &[]);
     let [a, b, ..] = six(&fleet);
     fs::create_dir(fleet.directory(a)).unwrap();
-    for file in
-        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/joined")).unwrap().flatten()
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/golden/joined"))
+        .unwrap()
+        .flatten()
     {
         fs::copy(file.path(), fleet.directory(a).join(file.file_name())).unwrap();
     }

@@ -1,4 +1,4 @@
-//! The crate `redis` as a client with RESP2 and RESP3. `tests/clients/run` tests other clients.
+//! The crate `redis` as a client with RESP2 and RESP3. `tests/ecosystem/clients/run` tests other clients.
 
 use std::collections::BTreeSet;
 

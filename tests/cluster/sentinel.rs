@@ -1,4 +1,4 @@
-//! The crate `redis` in Sentinel mode, with a password and TLS. `tests/connect/run` tests other clients.
+//! The crate `redis` in Sentinel mode, with a password and TLS. `tests/ecosystem/connect/run` tests other clients.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! Dialogues: the bytes that a client sends to a node, and the bytes that come back.
 //!
-//! Each file in `tests/dialogues` has dialogues with an empty line between them. Each dialogue has
+//! Each file in `tests/node/dialogues` has dialogues with an empty line between them. Each dialogue has
 //! its own node and connection. Its lines are:
 //!
 //! - `# ` and a comment,
@@ -328,7 +328,7 @@ fn run(text: &str) -> (String, Vec<String>) {
 
 #[test]
 fn replies_do_not_depend_on_how_requests_are_cut() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/dialogues");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/node/dialogues");
     let entries = fs::read_dir(&folder).expect("the folder of dialogues");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
     paths.sort();

@@ -1,6 +1,6 @@
 //! Golden scripts: commands for a cluster in memory, and what they print.
 //!
-//! Each file in `tests/scripts` has blocks of commands, a line `---`, and the expected output.
+//! Each file in `tests/node/scripts` has blocks of commands, a line `---`, and the expected output.
 //! `UPDATE_SCRIPTS=1 cargo test --test node scripts` writes the output into the files. Review the
 //! difference.
 //!
@@ -301,7 +301,7 @@ fn replay(text: &str) -> String {
 
 #[test]
 fn scripts_print_the_expected_output() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/node/scripts");
     let entries = fs::read_dir(&folder).expect("the folder of scripts");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
     paths.sort();

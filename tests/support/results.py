@@ -14,7 +14,7 @@ TIMEOUT_SECONDS = 90
 
 def run_checks(ports: list[int], *command: str | Path) -> list[str]:
     """Runs a program of checks against these nodes, and returns its results. Its child processes end with it."""
-    modules = f"{TESTS / 'clients'}:{TESTS}"
+    modules = f"{TESTS / 'ecosystem' / 'clients'}:{TESTS}"
     ours = dict(QUORATE_PORTS=" ".join(map(str, ports)), PYTHONPATH=modules, PYTHONDONTWRITEBYTECODE="1")
     with tempfile.TemporaryFile("w+") as output:
         process = subprocess.Popen(command, env=os.environ | ours, stdout=output, stderr=output, start_new_session=True)

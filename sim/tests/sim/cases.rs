@@ -1,4 +1,4 @@
-//! The regression cases in `tests/cases`: all must pass. With `--features mutants`, each case of a
+//! The regression cases in `sim/cases`: all must pass. With `--features mutants`, each case of a
 //! planted bug must fail with that bug.
 
 use std::{fs, path::PathBuf};
@@ -12,7 +12,7 @@ use sim::{
 
 #[test]
 fn regression_cases_pass() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/cases");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("cases");
     let entries = fs::read_dir(&folder).expect("the folder of cases");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
     paths.sort();
@@ -26,54 +26,63 @@ fn regression_cases_pass() {
     }
 }
 
-/// This case is not in `tests/cases`, because `--near` would vary it. If the new directory logs the formation
+/// This case is not in `sim/cases`, because `--near` would vary it. If the new directory logs the formation
 /// before it moves, its history looks exactly like that of a copy, and it is rightly fenced.
 #[test]
 fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
-    let case = Case::from_json(include_str!("new_disk_moves.json")).expect("a case");
+    let case =
+        Case::from_json(include_str!("../../cases/exact/new_disk_moves.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 /// The node starts twice from the same state of its disk, with a clock that is behind its last incarnation.
 #[test]
 fn a_node_on_a_disk_snapshot_ignores_the_replies_to_its_previous_run() {
-    let case = Case::from_json(include_str!("snapshot_after_a_clock_jump.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/snapshot_after_a_clock_jump.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_removed_node_of_the_last_release_stops_although_the_log_has_users() {
-    let case = Case::from_json(include_str!("old_release_is_removed.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/old_release_is_removed.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_transaction_that_begins_while_a_node_loads_does_not_run_in_part() {
-    let case = Case::from_json(include_str!("multi_while_loading.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/multi_while_loading.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_freeze_within_a_turn_does_not_shorten_a_client_pause() {
-    let case = Case::from_json(include_str!("client_pause_at_a_frozen_node.json")).expect("a case");
+    let case =
+        Case::from_json(include_str!("../../cases/exact/client_pause_at_a_frozen_node.json"))
+            .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn the_history_of_a_single_node_keeps_its_entries_if_a_repair_loses_the_term() {
-    let case = Case::from_json(include_str!("repair_loses_the_term.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/repair_loses_the_term.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_cut_that_removes_nothing_acknowledged_is_no_loss_on_an_unreadable_disk() {
-    let case = Case::from_json(include_str!("cut_on_an_unreadable_disk.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/cut_on_an_unreadable_disk.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_request_that_waited_for_the_busy_leader_of_a_joining_shard_is_relayed() {
-    let case = Case::from_json(include_str!("joining_leader_is_busy.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/joining_leader_is_busy.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
@@ -125,42 +134,48 @@ fn errors_while_one_disk_lags_are_found() {
 /// The follower has reported that it lacks a link to the leader, and becomes busy before the next heartbeat.
 #[test]
 fn the_outdated_report_of_a_busy_follower_causes_no_election() {
-    let case = Case::from_json(include_str!("busy_after_connecting.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/busy_after_connecting.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 /// The leader's disk delays a follower's subscription for longer than the request timeout.
 #[test]
 fn a_subscription_waits_for_the_slow_disk_of_the_leader() {
-    let case = Case::from_json(include_str!("subscription_and_slow_disk.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/subscription_and_slow_disk.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 /// A node of a new shard gets its first subscriber while an ownership hint still names a removed shard.
 #[test]
 fn an_outdated_hint_closes_no_subscriber() {
-    let case = Case::from_json(include_str!("hint_of_a_removed_shard.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/hint_of_a_removed_shard.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 /// A cluster agrees to become a shard, and loses its leader before the first shard has listed its members.
 #[test]
 fn strong_databases_needs_the_unlisted_members_of_a_joining_shard() {
-    let case = Case::from_json(include_str!("switch_while_a_shard_joins.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/switch_while_a_shard_joins.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 /// A user is revoked just before the second shard joins, and then reads a key that has moved there.
 #[test]
 fn a_shard_joins_only_with_the_latest_users() {
-    let case = Case::from_json(include_str!("revocation_during_a_join.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/revocation_during_a_join.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 /// A cluster joins again with a new id, and then a member restarts with the old id as its committed state.
 #[test]
 fn the_operator_does_not_wipe_a_shard_that_has_joined_again() {
-    let case = Case::from_json(include_str!("restart_after_joining_again.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/restart_after_joining_again.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
@@ -168,37 +183,43 @@ fn the_operator_does_not_wipe_a_shard_that_has_joined_again() {
 #[test]
 fn a_forced_failover_may_end_a_pause() {
     let case =
-        Case::from_json(include_str!("pause_during_a_forced_failover.json")).expect("a case");
+        Case::from_json(include_str!("../../cases/exact/pause_during_a_forced_failover.json"))
+            .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn the_archive_gets_a_record_between_its_last_entry_and_the_next_segment() {
-    let case = Case::from_json(include_str!("record_ends_a_segment.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/record_ends_a_segment.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn the_archive_may_have_keys_that_a_repair_has_dropped() {
-    let case = Case::from_json(include_str!("archive_beside_a_repair.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/archive_beside_a_repair.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_frozen_leader_wakes_after_another_has_run_its_request() {
-    let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/frozen_leader_wakes.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn wait_may_count_a_node_that_has_collected_the_tombstone_of_a_later_delete() {
-    let case = Case::from_json(include_str!("deleted_during_wait.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/deleted_during_wait.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_leader_without_a_majority_counts_its_committed_keys() {
-    let case = Case::from_json(include_str!("cut_off_leader_counts_keys.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/cut_off_leader_counts_keys.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);
 }
 
@@ -206,7 +227,8 @@ fn a_leader_without_a_majority_counts_its_committed_keys() {
 /// settle.
 #[test]
 fn the_last_read_of_a_long_queue_may_take_a_turn_for_each_element() {
-    let case = Case::from_json(include_str!("queue_read_in_slices.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/queue_read_in_slices.json"))
+        .expect("a case");
     let report = run_twice(&case, Simulator::Event);
     assert_eq!(report.failure, None);
     let settled_at_ms = case.quiet_at_ms() + report.settled_ms.expect("it has settled");
@@ -215,7 +237,8 @@ fn the_last_read_of_a_long_queue_may_take_a_turn_for_each_element() {
 
 #[test]
 fn turmoil_accepts_a_missing_write_that_was_saved_as_unmerged() {
-    let case = Case::from_json(include_str!("unmerged_write.json")).expect("a case");
+    let case =
+        Case::from_json(include_str!("../../cases/exact/unmerged_write.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);
 }
 
@@ -230,7 +253,7 @@ fn each_planted_bug_has_a_regression_case_and_a_line_in_the_kill_table() {
     assert!(!table.contains("SURVIVED"), "a planted bug survives");
     let of_cases = |mutant: &&Mutant| !open.iter().any(|other| other == mutant.name());
     for mutant in Mutant::IN_KILL_TABLE.iter().filter(of_cases) {
-        let path = home.join(format!("../tests/cases/{}.json", mutant.name()));
+        let path = home.join(format!("cases/{}.json", mutant.name()));
         assert!(path.is_file(), "{} has no regression case", mutant.name());
     }
 }
@@ -248,7 +271,7 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     use sim::runner::{catch_panics, run_case};
 
     catch_panics();
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/cases");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("cases");
     let mut survivors = Vec::new();
     let table = include_str!("../../KILLS.md");
     let open = open(table);
@@ -346,76 +369,88 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
 
 #[test]
 fn two_slow_candidates_do_not_split_the_vote_forever() {
-    let case = Case::from_json(include_str!("repeated_split_votes.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/repeated_split_votes.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_cluster_that_joins_again_with_a_lower_id_keeps_its_disks() {
-    let case = Case::from_json(include_str!("rejoin_with_a_lower_id.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/rejoin_with_a_lower_id.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn the_stop_of_a_paused_node_lasts_until_it_has_drained() {
-    let case = Case::from_json(include_str!("stop_during_a_pause.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/stop_during_a_pause.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_slow_link_stays_open_while_a_forwarded_batch_delays_its_pings() {
-    let case = Case::from_json(include_str!("long_forward_on_a_slow_link.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/long_forward_on_a_slow_link.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_recovering_learner_does_not_cost_the_successor_its_election() {
-    let case = Case::from_json(include_str!("recovery_during_a_transfer.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/recovery_during_a_transfer.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_deleted_key_stays_deleted_if_a_node_catches_up_with_a_second_source() {
-    let case = Case::from_json(include_str!("source_changes_in_catch_up.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/source_changes_in_catch_up.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_user_need_not_be_logged_before_all_upgraded_members_have_met() {
     let case =
-        Case::from_json(include_str!("user_created_during_an_upgrade.json")).expect("a case");
+        Case::from_json(include_str!("../../cases/exact/user_created_during_an_upgrade.json"))
+            .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn nodes_follow_their_acl_files_while_an_upgrade_is_unfinished() {
     let case =
-        Case::from_json(include_str!("acl_file_changes_during_an_upgrade.json")).expect("a case");
+        Case::from_json(include_str!("../../cases/exact/acl_file_changes_during_an_upgrade.json"))
+            .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_wiped_node_with_a_slow_clock_may_write_below_a_removed_tombstone() {
     let case =
-        Case::from_json(include_str!("write_below_a_removed_tombstone.json")).expect("a case");
+        Case::from_json(include_str!("../../cases/exact/write_below_a_removed_tombstone.json"))
+            .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_cluster_has_nothing_to_archive_before_its_initial_import() {
-    let case = Case::from_json(include_str!("archive_before_the_import.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/archive_before_the_import.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn an_idle_leader_archives_the_entries_that_only_its_checkpoint_has() {
-    let case = Case::from_json(include_str!("idle_after_a_checkpoint.json")).expect("a case");
+    let case = Case::from_json(include_str!("../../cases/exact/idle_after_a_checkpoint.json"))
+        .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
 #[test]
 fn a_deposed_leader_may_run_its_own_copy_of_a_fatal_request() {
     let case =
-        Case::from_json(include_str!("fatal_request_at_a_deposed_leader.json")).expect("a case");
+        Case::from_json(include_str!("../../cases/exact/fatal_request_at_a_deposed_leader.json"))
+            .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }

@@ -1,6 +1,6 @@
 //! A seed determines a run: in one process or two, in debug and release builds, on every machine.
 //!
-//! `tests/golden/hashes.txt` records the event hashes of some seeds. Each line has the simulator (a is event, b is
+//! `sim/tests/sim/hashes.txt` records the event hashes of some seeds. Each line has the simulator (a is event, b is
 //! turmoil), the seed and the hash. A hash covers every byte that a node sends and the time at which it does, so it
 //! changes with the behaviour of the node or a simulator, and with the way cases are generated. If the change was
 //! intended, `UPDATE_GOLDEN=1 cargo test -p sim determinism` records the new hashes. Otherwise something outside the
@@ -89,7 +89,7 @@ fn differences(recorded: &str, found: &str) -> Vec<String> {
 
 #[test]
 fn seeds_give_the_recorded_hashes() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/hashes.txt");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/sim/hashes.txt");
     let found = golden_lines();
     if env::var_os("UPDATE_GOLDEN").is_some() {
         fs::write(&path, &found).expect("a writable file of hashes");

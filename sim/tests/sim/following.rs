@@ -40,10 +40,10 @@ fn check(json: &str) {
 
 #[test]
 fn a_late_request_of_a_killed_cut_over_does_not_lift_the_fence_of_the_next() {
-    check(include_str!("late_undo_of_a_fence.json"));
+    check(include_str!("../../cases/exact/late_undo_of_a_fence.json"));
 }
 
 #[test]
 fn a_shard_that_knows_no_cluster_port_of_another_is_not_taken_for_the_whole_source() {
-    check(include_str!("port_claims_another_shard.json"));
+    check(include_str!("../../cases/exact/port_claims_another_shard.json"));
 }

@@ -1,5 +1,5 @@
 //! Tests of the HTML page that shows a simulated run: it has the same events as the run, and no key or value can break
-//! it. `tests/page/run` tests the page in a browser.
+//! it. `sim/tests/page/run` tests the page in a browser.
 
 use base::probe::Hook;
 use serde_json::Value;
@@ -20,7 +20,7 @@ use std::{
 };
 
 fn case(name: &str) -> Case {
-    let home = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/cases");
+    let home = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("cases");
     let text = fs::read_to_string(home.join(format!("{name}.json"))).expect("a kept case");
     Case::from_json(&text).expect("a case")
 }

@@ -13,34 +13,37 @@ fn failure(json: &str) -> Option<Failure> {
 
 #[test]
 fn a_leader_does_not_keep_trying_to_evict_the_keys_of_a_moving_slot() {
-    assert_eq!(failure(include_str!("eviction_during_a_move.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/eviction_during_a_move.json")), None);
 }
 
 #[test]
 fn a_node_that_was_cut_off_finds_the_leaders_once_it_reaches_a_majority() {
-    assert_eq!(failure(include_str!("dial_during_an_isolation.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/dial_during_an_isolation.json")), None);
 }
 
 #[test]
 fn a_busy_leader_may_still_count_on_a_member_whose_machine_was_just_replaced() {
-    assert_eq!(failure(include_str!("busy_leader_and_replaced_member.json")), None);
+    assert_eq!(
+        failure(include_str!("../../cases/exact/busy_leader_and_replaced_member.json")),
+        None
+    );
 }
 
 #[test]
 fn a_leaving_leader_hands_over_although_all_disks_are_full() {
-    assert_eq!(failure(include_str!("leader_leaves_a_full_shard.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/leader_leaves_a_full_shard.json")), None);
 }
 
 #[test]
 fn a_script_flush_that_took_effect_is_not_reported_as_refused() {
-    assert_eq!(failure(include_str!("flush_at_a_leaving_member.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/flush_at_a_leaving_member.json")), None);
 }
 
 #[test]
 fn subscribers_are_served_at_a_shard_that_joins_again() {
     for json in [
-        include_str!("subscription_after_a_rejoin.json"),
-        include_str!("subscriber_during_a_rejoin.json"),
+        include_str!("../../cases/exact/subscription_after_a_rejoin.json"),
+        include_str!("../../cases/exact/subscriber_during_a_rejoin.json"),
     ] {
         assert_eq!(failure(json), None);
     }
@@ -48,38 +51,47 @@ fn subscribers_are_served_at_a_shard_that_joins_again() {
 
 #[test]
 fn a_new_member_closes_no_later_subscriber_because_of_a_shard_that_was_removed_long_ago() {
-    assert_eq!(failure(include_str!("subscriber_long_after_a_removal.json")), None);
+    assert_eq!(
+        failure(include_str!("../../cases/exact/subscriber_long_after_a_removal.json")),
+        None
+    );
 }
 
 #[test]
 fn a_leader_with_a_full_disk_may_hand_over_while_a_member_is_busy() {
-    assert_eq!(failure(include_str!("full_disk_beside_a_busy_member.json")), None);
+    assert_eq!(
+        failure(include_str!("../../cases/exact/full_disk_beside_a_busy_member.json")),
+        None
+    );
 }
 
 #[test]
 fn a_recovered_node_runs_no_waiting_request_for_the_slot_of_another_shard() {
-    assert_eq!(failure(include_str!("request_before_a_recovery.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/request_before_a_recovery.json")), None);
 }
 
 #[test]
 fn a_write_from_before_a_change_of_members_does_not_hold_up_a_move() {
-    assert_eq!(failure(include_str!("write_back_on_a_lost_link.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/write_back_on_a_lost_link.json")), None);
 }
 
 #[test]
 fn a_node_that_was_frozen_within_a_turn_refuses_a_relayed_write_after_its_deadline() {
-    assert_eq!(failure(include_str!("relayed_write_at_a_frozen_node.json")), None);
+    assert_eq!(
+        failure(include_str!("../../cases/exact/relayed_write_at_a_frozen_node.json")),
+        None
+    );
 }
 
 #[test]
 fn a_stop_lasts_while_the_node_waits_for_a_client_to_read() {
-    assert_eq!(failure(include_str!("stop_with_unread_replies.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/stop_with_unread_replies.json")), None);
 }
 
 #[cfg(feature = "mutants")]
 #[test]
 fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
-    let json = include_str!("stop_beside_a_wiped_member.json");
+    let json = include_str!("../../cases/exact/stop_beside_a_wiped_member.json");
     assert_eq!(failure(json), None);
     sim::batch::plant(Some(base::probe::Mutant::DrainsTooLong));
     assert_eq!(failure(json).map(|failure| failure.oracle), Some("drain"));
@@ -87,27 +99,30 @@ fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
 
 #[test]
 fn subscribers_stay_when_another_shard_hands_over_to_a_new_member() {
-    assert_eq!(failure(include_str!("hand_over_to_a_new_member.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/hand_over_to_a_new_member.json")), None);
 }
 
 #[test]
 fn elections_do_not_extend_a_stop() {
-    assert_eq!(failure(include_str!("stop_during_elections.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/stop_during_elections.json")), None);
 }
 
 #[test]
 fn the_archive_does_not_go_back_when_two_deposed_leaders_upload() {
-    assert_eq!(failure(include_str!("uploads_of_two_deposed_leaders.json")), None);
+    assert_eq!(
+        failure(include_str!("../../cases/exact/uploads_of_two_deposed_leaders.json")),
+        None
+    );
 }
 
 #[test]
 fn a_full_shard_refuses_slots_whose_keys_fit_into_one_message() {
-    assert_eq!(failure(include_str!("small_slots_to_a_full_shard.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/small_slots_to_a_full_shard.json")), None);
 }
 
 #[test]
 fn a_removed_shard_that_never_had_slots_closes_no_subscriber() {
-    assert_eq!(failure(include_str!("removed_shard_without_slots.json")), None);
+    assert_eq!(failure(include_str!("../../cases/exact/removed_shard_without_slots.json")), None);
 }
 
 #[test]

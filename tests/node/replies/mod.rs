@@ -1,4 +1,4 @@
-//! The replies to all commands, compared with `tests/golden/replies.txt`.
+//! The replies to all commands, compared with `tests/node/golden/replies.txt`.
 //!
 //! Each section of `requests.txt` runs at each [`Place`], in databases 0, 1 and 2, and in each [`Mode`]. Then each
 //! command that COMMAND LIST names is sent under the conditions of [`SWEEPS`]. The test knows the nodes only as a
@@ -16,7 +16,7 @@ use report::{Replies, Report};
 use requests::{Request, Section};
 use tokens::Tokens;
 
-const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/replies.txt");
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/golden/replies.txt");
 
 /// A condition under which every command is sent, in RESP2 and each on a connection of its own.
 struct Sweep {

@@ -14,7 +14,7 @@ during an update keeps the ones that fit it. The rest of `config` is in the conf
 {{- end }}
 {{- end }}
 
-{{/* The limits that follow from the pod's memory. The `memory` scenario of tests/kubernetes/run measures them. */}}
+{{/* The limits that follow from the pod's memory. The `memory` scenario of tests/packaging/kubernetes/run measures them. */}}
 {{- define "quorate.memoryLimits" -}}
 {{- $mib := div (include "quorate.bytes" .Values.master.resources.limits.memory) 1048576 -}}
 max-memory: {{ div $mib 4 }}mb

@@ -1,4 +1,4 @@
-//! Starts and ends the feeders of both sides, as `src/os/feeder.rs` does.
+//! Starts and ends the feeders of both sides, as `src/server/os/feeder.rs` does.
 //!
 //! A feeder whose task has ended loses its connections to its node, and runs until it notices that. A feeder stands
 //! still while its node's process does, and dies with it. A fault that kills a feeder restarts its node.

@@ -1,0 +1,53 @@
+//! The operating system layer: sockets, files, clocks, signals, and the event loop that drives a node with them. No
+//! crate below this one uses any of these. This crate also owns certificates and encryption ([`tls`]), a node's
+//! settings ([`config`]), and reading hand-written files ([`text_file`]). It knows nothing of the command line.
+//!
+//! One thread runs one [`Reactor`]. It hands the node its inputs, carries out the node's output
+//! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and report back to it, a third tells
+//! other nodes that it is alive during a long turn (`keepalive`), a fourth returns free memory to the system
+//! (`memory`), and a fifth reads changed passwords and certificates (`watcher`). There is no async runtime, no thread
+//! pool, and no lock around the node's data.
+
+pub mod config;
+pub mod text_file;
+pub mod tls;
+
+mod bucket;
+mod disk;
+mod feeder;
+mod inbox;
+mod network;
+mod process;
+mod reactor;
+mod startup;
+mod tokens;
+
+pub use bucket::{Bucket, S3Archive, S3Files};
+pub use disk::directory::{Directory, PRIVATE_DIR_MODE, PRIVATE_FILE_MODE};
+pub use feeder::{Feed, OwnNode};
+pub use network::{
+    join::{JoinResponse, query_state, send_join_request},
+    listener::{BindError, Listeners},
+    own_address::{ListenError, OwnMembers, listen_addresses, own_members},
+    unix_socket::{UnixSocketError, check_socket_path},
+};
+pub use process::{
+    memory::avoid_huge_pages,
+    open_files::links_max,
+    service::Configuration,
+    stop::{
+        Restarter, Stopper, catch_stop_signals, defer_sighup, exit_on_signals, on_signals_caught,
+    },
+};
+pub use reactor::Reactor;
+pub use startup::{
+    access::AccessOptions,
+    archived::ArchiveReader,
+    idle::idle_while,
+    recovery::{DataOptions, NodeError, Recovered, Recovering},
+    waiting::Waiting,
+};
+
+#[cfg(test)]
+#[path = "../../../tests/support/skip.rs"]
+mod skip;

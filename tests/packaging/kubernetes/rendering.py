@@ -1,0 +1,131 @@
+"""Checks of the chart that need no cluster: wrong values, derived settings, monitoring, and generated files.
+
+    python3 -B tests/packaging/kubernetes/rendering.py
+"""
+
+import json
+import re
+import subprocess
+import tomllib
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[3]
+DEPLOY = ROOT / "src/deploy"
+CHART = DEPLOY / "chart"
+# The error must name the first value of each line.
+WRONG = """
+    replicaCount=5
+    replica.replicaCount=0
+    replica.replicaCount=three
+    replica.replicaCount=5,architecture=standalone
+    replica.persistence.size=1Gi
+    commonConfiguration=appendonly
+    master.count=2
+    master.disableCommands={FLUSHALL}
+    master.resourcesPreset=nano
+    master.resources.limits.memory=2GB
+    master.resources.limits.memory=128Mi
+    master.resources.limits.memory=null
+    master.resources.requests.memory=3Gi
+    master.persistence.size=10
+    master.extraEnvVars[0].name=REDIS_PASSWORD
+    auth.sentinel=true
+    auth.password=x,auth.enabled=false
+    auth.password=x,auth.existingSecret=y
+    auth.acl.users[0].username=web
+    auth.acl.users[0].username=default,auth.acl.enabled=true
+    auth.acl.users[0].keys=app:*,auth.acl.users[0].username=app,auth.acl.enabled=true
+    clusterSecret.value=sesame
+    tls.authClients=true
+    config.maxmemory=1gb
+    config.max-memory=2gb
+    config.max-memory-policy=lru
+    config.sentinel-replicas=true
+    pdb.maxUnavailable=2
+    networkPolicy.allowExternal=false
+    metrics.serviceMonitor.enabled=true
+    archive.url=bucket
+    archive.url=s3://bucket/main
+    standby.of={far:6379}
+""".split()
+
+
+def template(*values: str) -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", "shop", CHART, "--namespace=web", "--kube-version=1.30.0", "--set", ",".join(values)]
+    return subprocess.run(command, capture_output=True, text=True)
+
+
+def render(*values: str) -> dict[str, Any]:
+    """Returns the last object of each kind."""
+    done = template(*values)
+    assert done.returncode == 0, done.stderr
+    return {one["kind"]: one for one in yaml.safe_load_all(done.stdout) if one}
+
+
+def check_wrong_values() -> None:
+    for values in WRONG:
+        done, path = template(values), re.split(r"[=\[]", values)[0].split(".")
+        # The schema names an unknown value without the keys below it.
+        named = path[:2] if values.startswith("replica.") else path
+        assert done.returncode and all(part in done.stderr for part in named), f"{values}: {done.stderr}"
+
+
+def check_settings() -> None:
+    for values, size in {
+        "master.resources.limits.memory=1.5Gi": "384mb",
+        "master.resources.limits.memory=4G": "953mb",
+        "master.resources.limits.memory=1073741824": "256mb",
+        "config.max-memory=1073741824": "1073741824",
+    }.items():
+        (container,) = render(values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+        assert {"name": "QUORATE_MAX_MEMORY", "value": size} in container["env"], values
+    reference = (ROOT / "docs/reference/settings.md").read_text()
+    for name in json.loads((CHART / "values.schema.json").read_text())["properties"]["config"]["properties"]:
+        assert re.search(rf"\| `{name}[ `]", reference), f"{name} is no setting"
+
+
+def selects(selector: dict[str, Any], one: dict[str, Any]) -> bool:
+    return selector["matchLabels"].items() <= one["metadata"]["labels"].items()
+
+
+def check_monitoring() -> None:
+    objects = render("metrics.enabled=true,metrics.serviceMonitor.enabled=true,metrics.prometheusRule.enabled=true")
+    monitor, rules = objects["ServiceMonitor"]["spec"], objects["PrometheusRule"]["spec"]
+    (endpoint,) = monitor["endpoints"]
+    assert selects(monitor["selector"], objects["Service"])
+    assert endpoint["port"] in (port["name"] for port in objects["Service"]["spec"]["ports"])
+    job = endpoint["relabelings"][0]["replacement"]
+    assert job.startswith("quorate")
+    assert json.dumps(rules).count(job) == (DEPLOY / "alerts.yml").read_text().count("- alert:")
+    subprocess.run(["promtool", "check", "rules", "/dev/stdin"], input=json.dumps(rules), text=True, check=True)
+
+
+def check_network_policy() -> None:
+    objects = render("networkPolicy.enabled=true,networkPolicy.allowExternal=false")
+    policy = objects["NetworkPolicy"]["spec"]
+    node, hook = (objects[kind]["spec"]["template"] for kind in ("StatefulSet", "Job"))
+    client, other = ({"metadata": {"labels": {label: "true"}}} for label in ("shop-quorate-client", "other"))
+    (rule,) = policy["ingress"]
+    admitted = [pod for pod in (node, hook, client, other) for one in rule["from"] if selects(one["podSelector"], pod)]
+    assert admitted == [node, hook, client]
+    assert selects(policy["podSelector"], node) and not selects(policy["podSelector"], hook)
+
+
+def check_files() -> None:
+    subprocess.run(["helm", "lint", "--strict", "--quiet", "--kube-version=1.30.0", CHART], check=True)
+    is_current = subprocess.check_output([DEPLOY / "build-manifest"]) == (DEPLOY / "kubernetes.yaml").read_bytes()
+    assert is_current, "run: src/deploy/build-manifest > src/deploy/kubernetes.yaml"
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    assert chart["version"] == chart["appVersion"] == version, "Chart.yaml has the version of Cargo.toml"
+
+
+check_files()
+check_wrong_values()
+check_monitoring()
+check_network_policy()
+check_settings()
+print(f"ok  chart: kubernetes.yaml, {len(WRONG)} wrong values, monitoring, network policy, settings")
