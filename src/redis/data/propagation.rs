@@ -2,7 +2,7 @@
 //!
 //! Most changes describe themselves. An edit addresses elements by rank, so its commands come from the note that the
 //! leader logs before it (`Options::propagates`). An edit without that note is an error, so a replica can't miss a
-//! write. See `docs/internals/replication-to-redis.md`.
+//! write. See `docs/internals/moving.md`.
 
 use std::{collections::BTreeMap, fmt, iter::Peekable};
 

@@ -4,11 +4,11 @@
 //!
 //! | folder | does | rules in `docs/reference` |
 //! |---|---|---|
-//! | `import` | copies an RDB file or a running server once, or starts one of the next two | |
-//! | `follow` | acts as a replica of the source, or reads its files, and writes what it receives | `following.md` |
-//! | `cut_over` | stops the source's writes, and opens the target | `cut-over.md` |
+//! | `import` | copies an RDB file or a running server once, or starts one of the next two | `moving.md` |
+//! | `follow` | acts as a replica of the source, or reads its files, and writes what it receives | `moving.md` |
+//! | `cut_over` | stops the source's writes, and opens the target | `moving.md` |
 //! | `standby` | runs those two for a standby, and changes the roles of clusters | `standby.md` |
-//! | `compare` | compares two running servers | `compare.md` |
+//! | `compare` | compares two running servers | `moving.md` |
 //!
 //! The single files are what these share: the keys, state, users and cluster of a source, and the list of what is left
 //! out. [`redis_names`] says what replaces a setting of Redis.

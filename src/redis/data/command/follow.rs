@@ -1,5 +1,5 @@
 //! FOLLOW, with which `quorate import --follow` makes the cluster repeat the writes of another server
-//! (`docs/internals/following-state.md`). Each shard has its own state. FOLLOW APPLY runs other commands, so it is in
+//! (`docs/internals/moving.md`). Each shard has its own state. FOLLOW APPLY runs other commands, so it is in
 //! `tx`, with the subcommands that exist only in its payload.
 
 use super::{

@@ -1,5 +1,5 @@
 //! FOLLOW APPLY, which runs a batch of the source's commands together with the change of a position
-//! (`docs/internals/following-state.md`).
+//! (`docs/internals/moving.md`).
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
 //! The following state: the server whose writes this shard repeats, and how far it has got in each of that server's
-//! streams (`docs/internals/following-state.md`). It is replicated like keys, but belongs to no database and no slot.
+//! streams (`docs/internals/moving.md`). It is replicated like keys, but belongs to no database and no slot.
 
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@
 //! A leader also counts the subscribers at origin nodes, which send it their counts.
 //!
 //! In the same way the members know which of them Redis replicas follow, so that the leader logs what their commands
-//! need (`docs/internals/replication-to-redis.md`).
+//! need (`docs/internals/moving.md`).
 //!
 //! ```text
 //!   message  the byte 255 if the member has replicas, and then counts

@@ -1,5 +1,5 @@
-//! The Redis replicas that follow this node with PSYNC or SYNC (`docs/internals/replication-to-redis.md`). They are
-//! clients, not members: nothing waits for them.
+//! The Redis replicas that follow this node with PSYNC or SYNC (`docs/internals/moving.md`). They are clients, not
+//! members: nothing waits for them.
 //!
 //! A replica gets a snapshot of the committed keys, and then the commands of exactly the entries that are committed
 //! after it. A node that can't continue that stream drops it, and closes the replicas.

@@ -1,6 +1,6 @@
 //! `quorate compare`: compares the keys and function libraries of two running servers, which may be taking writes.
 //!
-//! `docs/reference/compare.md` specifies what counts as a difference.
+//! `docs/reference/moving.md#compare` specifies what counts as a difference.
 
 mod database;
 mod examine;

@@ -1,6 +1,6 @@
 //! `quorate import --cut-over`: makes the target of `--follow` take over from its source, without losing a write.
 //!
-//! The order of the steps is what makes it safe (`docs/reference/cut-over.md`). The target is opened only after every
+//! The order of the steps is what makes it safe (`docs/reference/moving.md`). The target is opened only after every
 //! primary has a [fence](server), and the target has committed everything up to the offset that was read behind that
 //! fence. The pause only spares the clients errors if the attempt is given up; nothing depends on how long it lasts.
 //! The program keeps no state, so a second run sees from the servers how far the first one came.

@@ -4,7 +4,7 @@
 //!   for each primary:   link -> spool -> snapshot, commands -> a writer for each shard -> FOLLOW APPLY
 //! ```
 //! The program keeps no state of its own: the target stores each stream's position together with the data.
-//! `docs/reference/following.md` has the rules.
+//! `docs/reference/moving.md#following` has the rules.
 
 mod age;
 mod checks;
