@@ -6,7 +6,7 @@ use super::{
 };
 use base::proto::{Args, reply::ReplyWriter};
 
-/// The Redis version that the server reports, and whose commands it implements.
+/// The Redis version that the server reports. Its commands are those of a newer one (`docs/reference/differences.md`).
 pub const REDIS_VERSION: &str = "7.4.0";
 /// The version of quorate that introduced a command, for COMMAND DOCS. So far it is the same for all commands.
 const SINCE: &str = "0.1.0";
