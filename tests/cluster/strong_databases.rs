@@ -107,7 +107,10 @@ fn a_new_shard_takes_the_value_of_the_cluster_and_follows_a_switch() {
     let added = quorate(&["shards", &address(&first), "add", &address(&second)]);
     assert_eq!(added.code, Some(0), "{}", added.stderr);
     wait_for_all(&second, "default");
-    let switched = quorate(&["strong-databases", "all", &address(&second)]);
+    let guide = include_str!("../../docs/develop/weaker-databases.md");
+    let command = guide.lines().find_map(|line| line.strip_prefix("quorate ")).expect("a command");
+    let command = command.replace("db1:9000", &address(&second));
+    let switched = quorate(&Vec::from_iter(command.split(' ')));
     assert_eq!(switched.code, Some(0), "{}", switched.stderr);
     restart_all(&mut second);
     wait_for_all(&first, "all");

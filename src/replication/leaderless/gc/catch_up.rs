@@ -1,5 +1,5 @@
 //! How a node that is behind a peer's [horizon](crate::replica::horizon) catches up
-//! (`docs/internals/garbage-collection.md#horizon`).
+//! (`docs/internals/leaderless.md#catching-up`).
 //!
 //! The horizon is sent first on each link, so a node learns that it is behind before it can act on old records. It then
 //! stops taking part in database 1, and picks a member with that horizon as its *source*. Three repair passes follow:

@@ -1,5 +1,5 @@
 //! Raises the [horizon](crate::replica::horizon) among the members that can reach each other, when tombstones pile up
-//! (`docs/internals/garbage-collection.md#horizon`).
+//! (`docs/internals/leaderless.md#horizon`).
 //!
 //! A round is a two-phase commit. The member with the lowest id coordinates, and proposes a clock reading. Each member
 //! stops assigning versions up to that reading, and sends its records to all the others. The member is then *prepared*.

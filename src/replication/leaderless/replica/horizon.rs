@@ -1,5 +1,5 @@
 //! The horizon is a clock reading up to which tombstones of databases 1 and 2 are removed, even though some members
-//! were unreachable (`docs/internals/garbage-collection.md#horizon`).
+//! were unreachable (`docs/internals/leaderless.md#horizon`).
 //!
 //! A node that has a horizon holds every record up to it that the cluster still has. So a record that it lacks was
 //! either deleted, or existed only on unreachable members. The members that can reach each other raise the horizon in a

@@ -1,5 +1,5 @@
 //! The GC watermark is a clock reading up to which all members have applied every version
-//! (`docs/internals/garbage-collection.md#gc-watermark`).
+//! (`docs/internals/leaderless.md#gc-watermark`).
 //!
 //! Each member sends a *row* of clock readings, called *marks*. For each other member, the mark says up to where the
 //! sender has durably applied that member's versions. The sender's own mark is a promise to assign no more versions up
