@@ -12,42 +12,31 @@ use sim::{
     oracle::Kind,
 };
 
-/// Flags that appear in the documents but belong to other programs.
-const FOREIGN: &[&str] = &[
-    "cold-start",
-    "config",
-    "cut-over",
-    "features",
-    "follow",
-    "fsync",
-    "instr-profile",
-    "no-default-features",
-    "no-run",
-    "nocapture",
-    "object",
-    "profile",
-    "release",
-    "repair",
-    "test",
-    "workspace",
-];
+/// Flags that appear in [`GUIDE`] but belong to other programs.
+const FOREIGN: &[&str] = &["cold-start", "features", "release"];
 
-/// Flags of the benchmark tools, which may appear only in [`FIGURES`].
-const OF_BENCHMARKS: &[&str] =
-    &["cluster", "data", "from", "only", "redis", "requests", "rounds", "seconds", "suite", "to"];
+/// Flags of the servers and benchmarks, which may appear only in [`FIGURES`].
+const OF_BENCHMARKS: &[&str] = &[
+    "data",
+    "extended-redis-compatibility",
+    "fsync",
+    "max-memory-databases",
+    "only",
+    "quorate",
+    "read-lease",
+    "redis",
+    "requests",
+    "rounds",
+    "script-timeout",
+    "seconds",
+    "suite",
+    "tls",
+    "to",
+];
 
 const GUIDE: &str = "docs/internals/simulator.md";
-const FAULTS: &str = "docs/internals/simulator-faults.md";
-const ORACLES: &str = "docs/internals/simulator-oracles.md";
-const SIMULATOR: [&str; 5] = [
-    GUIDE,
-    FAULTS,
-    ORACLES,
-    "docs/internals/simulator-following.md",
-    "docs/internals/simulator-shards.md",
-];
-const FIGURES: [&str; 2] = ["docs/internals/benchmarks.md", "docs/evidence/testing.md"];
-const DEVELOPMENT: [&str; 2] = ["docs/internals/development.md", "docs/internals/testing.md"];
+const FIGURES: [&str; 2] = ["docs/evidence/performance.md", "docs/evidence/testing.md"];
+const DEVELOPMENT: &str = "docs/internals/development.md";
 
 const FOLDERS: [&str; 5] = ["docs/", "fuzz/", "sim/", "src/", "tests/"];
 
@@ -81,9 +70,9 @@ fn flags_are_those_of_the_program() {
     let mut known = flags(&String::from_utf8_lossy(&output.stdout));
     known.retain(|name| !["help", "version"].contains(&&name[..]));
     assert!(known.len() > 20, "{known:?}");
-    let mut told = flags(&SIMULATOR.map(read).concat());
+    let mut told = flags(&read(GUIDE));
     told.retain(|name| !FOREIGN.contains(&&name[..]));
-    assert_eq!(told, known, "in {SIMULATOR:?}, and in sim --help");
+    assert_eq!(told, known, "in {GUIDE}, and in sim --help");
     let is_foreign = |name: &str| FOREIGN.contains(&name) || OF_BENCHMARKS.contains(&name);
     let unknown = |name: &&String| !known.contains(*name) && !is_foreign(name);
     for page in FIGURES {
@@ -125,14 +114,14 @@ fn oracles() -> BTreeSet<String> {
 
 #[test]
 fn the_table_of_oracles_is_complete() {
-    let text = read(ORACLES);
+    let text = read(GUIDE);
     let told = rows(&text, "| Oracle |").into_iter().map(|(name, _)| name.to_owned());
-    assert_eq!(told.collect::<BTreeSet<_>>(), oracles(), "in {ORACLES}, in the source");
+    assert_eq!(told.collect::<BTreeSet<_>>(), oracles(), "in {GUIDE}, in the source");
 }
 
 #[test]
 fn the_table_of_faults_is_complete() {
-    let text = read(FAULTS);
+    let text = read(GUIDE);
     let told: Vec<(&str, bool)> = rows(&text, "| Fault |")
         .into_iter()
         .map(|(name, rest)| (name, rest.trim_end().ends_with("| yes |")))
@@ -167,7 +156,7 @@ fn quoted(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn named_files_exist_and_have_what_is_named_with_them() {
     let (mut files, mut names) = (0, 0);
-    for document in SIMULATOR.into_iter().chain(FIGURES).chain(DEVELOPMENT) {
+    for document in [GUIDE, DEVELOPMENT].into_iter().chain(FIGURES) {
         // Joins the lines of each list item.
         let text = read(document).replace("\n  ", " ");
         for line in text.lines() {

@@ -1,5 +1,4 @@
-//! The clients and the oracles of a case with several shards, between which slots move
-//! (`docs/internals/simulator-shards.md`).
+//! The clients and the oracles of a case with several shards, between which slots move.
 //!
 //! The nodes run on the hosts, the network and the disks of the event simulator, with its faults. Unlike the clients of
 //! a single cluster, these clients react to the run: they send most of their requests while slots move. Times are in

@@ -1,6 +1,5 @@
-//! Runs in which one simulated cluster follows another and takes over, with `quorate import` or as a standby
-//! (`docs/internals/simulator-following.md`). They share the hosts, the faults and the replacement of members with the
-//! runs with shards.
+//! Runs in which one simulated cluster follows another and takes over, with `quorate import` or as a standby. They
+//! share the hosts, the faults and the replacement of members with the runs with shards.
 //!
 //! | module | what it owns |
 //! |---|---|
