@@ -393,25 +393,31 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
     assert_eq!(json!([told["next_id"], told["shards"][0]["slots"]]), json!([2, 16384]));
 }
 
-/// This fixture must not change either. It is compressed, because its files are mostly zeros.
-/// Unpacks the directory of a node alone, which has this identity format, verifies it and starts the node.
-pub(super) fn start_on_packed(name: &str, format: u16) -> Nodes {
+/// Unpacks a fixture into a new folder, and returns the names of its files. No such fixture may ever change.
+pub(super) fn unpack(name: &str, folder: &Path) -> Vec<String> {
+    fs::create_dir(folder).expect("a new folder");
+    let packed = format!("{}/tests/cluster/{name}", env!("CARGO_MANIFEST_DIR"));
+    let tar = Command::new("tar").args(["-xzvf", &packed]).current_dir(folder).output();
+    let output = tar.expect("tar is installed");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
+}
+
+/// Unpacks the directory of a node alone, which has this identity format, and verifies it.
+pub(super) fn prepare_on_packed(name: &str, format: u16) -> Nodes {
     let mut nodes = Nodes::prepare(1, &[]);
     let data = nodes.directory(0);
-    fs::create_dir(&data).expect("a new folder");
-    let packed = format!("{}/tests/cluster/{name}", env!("CARGO_MANIFEST_DIR"));
-    assert!(
-        Command::new("tar")
-            .args(["-xzf", &packed])
-            .current_dir(&data)
-            .status()
-            .expect("tar")
-            .success()
-    );
+    unpack(name, &data);
     let identity = fs::read_to_string(data.join("identity")).expect("an identity");
     assert!(identity.starts_with(&format!("quorate identity {format}\n")));
     run(&["verify", data.to_str().expect("a plain path")]);
     nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
+    nodes
+}
+
+/// Like [`prepare_on_packed`], and starts the node.
+pub(super) fn start_on_packed(name: &str, format: u16) -> Nodes {
+    let mut nodes = prepare_on_packed(name, format);
     nodes.start_all();
     nodes
 }

@@ -68,6 +68,7 @@ mod pages;
 mod partial_restores;
 mod program;
 mod rdb_files;
+mod recorded;
 mod redis_crate;
 mod redis_server;
 mod replicas;

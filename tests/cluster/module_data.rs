@@ -25,7 +25,7 @@ const FILL: &str = "JSON.SET doc:{a}1 $ [1]; BF.ADD {a}seen x; \
     FT.CREATE docs ON JSON PREFIX 1 doc: SCHEMA $[0] AS n NUMERIC; \
     JSON.SET doc:{a}2 $ [2]; BF.ADD {a}seen y; FT.ALIASADD latest docs";
 
-fn ask<T: redis::FromRedisValue>(nodes: &Nodes, request: &str) -> T {
+pub(super) fn ask<T: redis::FromRedisValue>(nodes: &Nodes, request: &str) -> T {
     let client = redis::Client::open(("127.0.0.1", nodes.ports[0])).expect("an address");
     let mut connection = client.get_connection().expect("a node");
     redis::Cmd::new().arg(Vec::from_iter(request.split(' '))).query(&mut connection).expect(request)

@@ -3,11 +3,12 @@
 use std::fs;
 
 use super::{
-    common::{Nodes, Process, run_with_input, wait_for, wait_for_strong, wait_until},
+    common::{Nodes, Process, wait_for, wait_for_strong, wait_until},
+    formats::unpack,
     minio::{ACCESS_KEY, Minio, SECRET_KEY},
 };
 
-const ARCHIVE: &str = "s3://bucket/prefix";
+pub(super) const ARCHIVE: &str = "s3://bucket/prefix";
 
 fn start(minio: &Minio, count: u16, flags: &[&str]) -> Nodes {
     let mut nodes = Nodes::prepare(count, &[&["--archive", ARCHIVE], flags].concat());
@@ -33,7 +34,7 @@ fn copies(minio: &Minio, text: &str) -> usize {
 }
 
 /// Restores an archive into a new node and starts it, or returns the error.
-fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
+pub(super) fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
     let mut nodes = Nodes::prepare(1, &[]);
     let outcome =
         minio.quorate(&["restore", archive, "--data", nodes.directory(0).to_str().expect("UTF-8")]);
@@ -42,6 +43,18 @@ fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
     }
     nodes.start_all();
     Ok(nodes)
+}
+
+/// Stores the objects of a fixture in the bucket, and returns their keys and contents.
+pub(super) fn upload(minio: &Minio, fixture: &str) -> Vec<(String, Vec<u8>)> {
+    let parent = tempfile::tempdir().expect("a place for tests");
+    let (folder, mut objects) = (parent.path().join("objects"), Vec::new());
+    for key in unpack(fixture, &folder) {
+        let bytes = fs::read(folder.join(&key)).expect("an unpacked file");
+        minio.client().put(&key, &bytes).expect("a bucket");
+        objects.push((key, bytes));
+    }
+    objects
 }
 
 fn wait_for_key(minio: &Minio, key: &str) -> Nodes {
@@ -119,14 +132,7 @@ fn a_refused_login_is_a_problem_at_each_member_and_is_not_logged() {
 #[test]
 fn format_1_is_restored_and_each_missing_or_damaged_object_is_named() {
     let Some(minio) = Minio::start() else { return };
-    let (client, folder) = (minio.client(), tempfile::tempdir().unwrap());
-    let fixture = include_bytes!("s3-archive-1.tar.gz");
-    let names =
-        run_with_input("tar", &["xzvf", "-", "-C", folder.path().to_str().unwrap()], fixture);
-    let objects = Vec::from_iter(
-        names.lines().map(|name| (name, fs::read(folder.path().join(name)).unwrap())),
-    );
-    objects.iter().for_each(|(key, bytes)| client.put(key, bytes).unwrap());
+    let (client, objects) = (minio.client(), upload(&minio, "s3-archive-1.tar.gz"));
     let check = |nodes: Nodes| {
         let mut client = nodes.client(0);
         let requests = ["EXISTS a b c", "ACL DELUSER app", "SELECT 2", "EXISTS weak"];
