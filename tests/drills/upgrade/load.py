@@ -133,6 +133,9 @@ class Load:
 
         until(is_reached, "every client writes")
 
+    def acknowledged(self, db: int) -> list[Evidence]:
+        return [write for client in self.clients if client.workload.db == db for write in client.acknowledged]
+
     def verify_node(self, node: Node) -> int:
         """Checks that the node's own copy has every acknowledged write. Returns their number."""
         with Connection(node.port) as connection:
@@ -141,12 +144,15 @@ class Load:
 
     def verify(self, connection: Connection, db: int) -> int:
         """Checks that a server has every acknowledged write of one database. Returns their number."""
-        expect(connection, "OK", "SELECT", db)
-        writes = [write for client in self.clients if client.workload.db == db for write in client.acknowledged]
-        missing, end = writes, time.monotonic() + LAG_SECONDS
-        while missing := [(request, reply) for request, reply in missing if connection.call(*request) != reply]:
-            if time.monotonic() > end:
-                where = f"port {connection.port}, database {db}"
-                raise Failed(f"{where}: {len(missing)} acknowledged writes are lost, such as {missing[:3]}")
-            time.sleep(0.1)
-        return len(writes)
+        return verify_writes(connection, db, self.acknowledged(db))
+
+
+def verify_writes(connection: Connection, db: int, writes: list[Evidence]) -> int:
+    expect(connection, "OK", "SELECT", db)
+    missing, end = writes, time.monotonic() + LAG_SECONDS
+    while missing := [(request, reply) for request, reply in missing if connection.call(*request) != reply]:
+        if time.monotonic() > end:
+            where = f"port {connection.port}, database {db}"
+            raise Failed(f"{where}: {len(missing)} acknowledged writes are lost, such as {missing[:3]}")
+        time.sleep(0.1)
+    return len(writes)

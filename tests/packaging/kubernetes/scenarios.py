@@ -11,7 +11,7 @@ from containers import GATEWAY
 from nodes import DEPLOY, ROOT, run
 from releases import Failed, Release, eventually
 
-# The last release's file, which was not generated.
+# The file of the last release in which it was not generated.
 HANDWRITTEN_MANIFEST = "460ce46f:src/deploy/kubernetes.yaml"
 
 
@@ -219,7 +219,7 @@ def standby(release: Release) -> None:
 
 
 def manifest(release: Release) -> None:
-    """kubernetes.yaml is applied over that of the last release, and its sentinels name a pod"""
+    """kubernetes.yaml is applied over the handwritten one, and its sentinels name a pod"""
 
     def apply(text: str) -> None:
         release.run("kubectl", "apply", "--validate=strict", "--warnings-as-errors", "--filename=-", given=text)
