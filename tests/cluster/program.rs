@@ -336,10 +336,14 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
         let name = format!("localhost:{port} ");
         let row = outcome.stdout.lines().find(|line| line.starts_with(&name));
         let row: Vec<&str> = row.expect("a row for each").split_whitespace().collect();
-        assert_eq!((row.len() >= 13, row[1]), (true, state), "{}", outcome.stdout);
+        assert_eq!((row.len() >= 10, row[1]), (true, state), "{}", outcome.stdout);
         assert!(row.contains(&"MiB"), "{}", outcome.stdout);
     }
     assert!(!outcome.stdout.contains('\x1b') && !outcome.stdout.contains("127.0.0.1"));
+    assert!(
+        !outcome.stdout.contains("quorum") && !outcome.stdout.contains("eventual"),
+        "unused levels"
+    );
     // The column of a level shows its operations and latencies.
     let asked = format!("localhost:{}", nodes.ports[0]);
     let bench =
@@ -364,6 +368,8 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
     });
     busy.kill().expect("it is our child");
     busy.wait().expect("it is our child");
+    let table = quorate(&["top", &one, "--once", "--interval", "0.1"]).stdout;
+    assert!(table.contains("quorum ms") && !table.contains("eventual"), "{table}");
     nodes.kill(2);
     let gone = format!("localhost:{}", nodes.ports[2]);
     wait_until("the node that is gone to show", || {

@@ -57,10 +57,18 @@ def check_healthy(browser: Browser, nodes: list[Node]) -> None:
     shows(browser, "#members .badge", "leader")
     links_to(browser, [other.http for other in nodes[1:]])
     shows(browser, "#databases small", "db2:\xa01")
-    assert "quorum" not in browser.run(each("#databases"))[0], "an unused level is hidden"
     rows = browser.run(each("#slow tbody tr", "innerText.split(/\\s+/)"))
     assert [(row[1], row[4]) for row in rows if row[0] == "SET"] == [(MARKUP, "3")], "one group, and markup stays text"
     assert browser.complaints == [], browser.complaints
+
+
+def check_levels(browser: Browser, node: Node) -> None:
+    """A weaker consistency level is hidden until it is used."""
+    levels = each("#databases tbody td:first-child", "firstChild.textContent")
+    browser.ask("Page.navigate", url=f"http://127.0.0.1:{node.http}/")
+    browser.wait(f"{levels}.join() === 'strong'")
+    node.ask("SELECT 1", "EXISTS name")
+    browser.wait(f"{levels}.join() === 'strong,quorum'")
 
 
 def check_focus(browser: Browser) -> None:
@@ -116,6 +124,7 @@ def check_losses(browser: Browser, nodes: list[Node], shots: Path | None) -> Non
 
 def main(program: str, shots: Path | None) -> None:
     with closing(Browser("chromium")) as browser, cluster(program) as nodes, cluster(program) as added:
+        check_levels(browser, nodes[0])
         check_healthy(browser, nodes)
         check_focus(browser)
         look(browser, shots, "healthy")

@@ -76,6 +76,17 @@ impl Sample {
         numbered.chain(named).sum()
     }
 
+    /// Whether the node has keys at the level `LEVELS[db]`, or has had requests for it since its start.
+    pub(super) fn uses(&self, db: usize) -> bool {
+        let has = |what| {
+            self.info.number(&format!("{what}_{}", LEVELS[db])).is_some_and(|count| count > 0)
+        };
+        // If all databases are strong, the weaker levels have no number.
+        let is_numbered = self.info.field("strong_databases") != Some("all");
+        let has_keys = self.info.keyspace().contains_key(&(db as u64));
+        has("requests") || has("keys") || (is_numbered && has_keys)
+    }
+
     /// The name of the leader that the node knows.
     pub(super) fn leader(&self) -> Option<&str> {
         self.info.field("leader").filter(|name| !name.is_empty())

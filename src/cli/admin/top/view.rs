@@ -123,9 +123,7 @@ pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
     ];
     rows.extend(all.iter().map(|view| row(all, view)));
     rows.push(total(all));
-    let has_shards = all.iter().any(|view| view.shard().is_some());
-    let mut shown: Vec<usize> =
-        (0..COLUMNS.len()).filter(|at| *at != SHARD || has_shards).collect();
+    let mut shown = Vec::from_iter((0..COLUMNS.len()).filter(|at| is_relevant(all, *at)));
     let mut lines = aligned(&rows, &shown);
     while lines[0].len() > width
         && let Some(last) = shown.iter().copied().max_by_key(|at| COLUMNS[*at].rank)
@@ -138,6 +136,19 @@ pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
     text.extend(moves(all).map(|moves| format!("moves: {moves}\n")));
     problems(all).iter().for_each(|problem| text.push_str(&format!("! {problem}\n")));
     text
+}
+
+/// Whether a column applies to this cluster. That of the shard needs several shards, and those of a weaker consistency
+/// level need a node that uses it.
+fn is_relevant(all: &[NodeView<'_>], column: usize) -> bool {
+    if column == SHARD {
+        return all.iter().any(|view| view.shard().is_some());
+    }
+    let mut samples = all.iter().filter_map(|view| view.sample().or(view.before));
+    match LEVELS.iter().position(|level| COLUMNS[column].title.starts_with(level)) {
+        None | Some(0) => true,
+        Some(db) => samples.any(|sample| sample.uses(db)),
+    }
 }
 
 /// Returns the lines of the table with the columns `shown`. The first one, with the titles, has the full width.
@@ -325,6 +336,30 @@ mod tests {
             };
             assert_eq!([0, 52, 80, 200].map(titles), [5, 5, 9, 15], "two titles have two words");
         });
+    }
+
+    #[test]
+    fn the_weaker_levels_are_shown_only_if_a_node_uses_them() {
+        let with = |info: &str| {
+            let mut sample = sample(Instant::now(), 0, 1);
+            sample.info = client::Info::parse(info);
+            sample
+        };
+        for (info, expected) in [
+            ("requests_quorum:0\nrequests_eventual:0\ndb0:keys=7\ndb3:keys=1", "strong strong"),
+            ("requests_quorum:1", "strong quorum strong quorum"),
+            ("strong_databases:default\ndb2:keys=1", "strong eventual strong"),
+            ("strong_databases:all\ndb1:keys=1\ndb2:keys=1\nkeys_quorum:0", "strong strong"),
+            ("strong_databases:all\nkeys_eventual:1", "strong eventual strong"),
+        ] {
+            let samples = [with(""), with(info)];
+            let all =
+                samples.each_ref().map(|it| NodeView { name: "a", now: Ok(it), before: None });
+            let text = text(&all, usize::MAX - 1);
+            let titles = text.lines().next().expect("titles").split(' ');
+            let levels = Vec::from_iter(titles.filter(|word| LEVELS.contains(word)));
+            assert_eq!(levels.join(" "), expected, "{info}");
+        }
     }
 
     #[test]
