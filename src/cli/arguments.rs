@@ -10,12 +10,14 @@ use base::address::{AddressError, without_password};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use tool::Failure;
 
+pub(super) const ADDRESS_TWICE: &str = "the node's address is given twice; give it once, with --at";
+
 /// The flags of a node that take addresses without a user or password.
 const NODE_ADDRESS_FLAGS: [&str; 4] = ["--advertise", "--join", "--listen", "--peers"];
 /// Subcommands whose arguments are lists of addresses. `quorate PORT` takes lists too.
 const WITH_LISTS: [&str; 6] = ["bench", "check", "members", "shards", "status", "top"];
 /// The flags with which other subcommands take a list of addresses.
-const LIST_FLAGS: [&str; 5] = ["--from", "--host", "--to", "-h", "-u"];
+const LIST_FLAGS: [&str; 6] = ["--at", "--from", "--host", "--to", "-h", "-u"];
 /// Flags that take a password. A password may end with a comma, which must not be taken for an unfinished list.
 const PASSWORD_FLAGS: [&str; 4] = ["--against-password", "--pass", "--password", "-a"];
 
@@ -52,6 +54,15 @@ pub(super) fn refuse_passwords(arguments: &[OsString]) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Refuses `--at` both before and after an action of `members` or `shards`, where clap would let the last one win.
+pub(super) fn refuse_second_address(arguments: &[OsString]) -> Result<(), Failure> {
+    let is_at = |word: &&OsString| word.to_string_lossy().split('=').next() == Some("--at");
+    if arguments.iter().filter(is_at).count() > 1 {
+        return Err(Failure::refused(ADDRESS_TWICE));
+    }
+    Ok(())
+}
+
 /// Converts a clap error in the arguments of a subcommand into a failure. Adds a hint for users who type the flags of
 /// redis-cli.
 pub(super) fn usage_error(error: clap::Error) -> Failure {
@@ -59,7 +70,7 @@ pub(super) fn usage_error(error: clap::Error) -> Failure {
     if error.kind() == ErrorKind::UnknownArgument
         && ["--host", "--port", "-p", "-u"].contains(&&*flag)
     {
-        let advice = "give the node as HOST:PORT or as a URL, where --help shows it";
+        let advice = "give the node as HOST:PORT, a port or a URL, with --at";
         return Failure::Refused(format!("this command has no flag {flag}; {advice}"));
     }
     failure_of(error)

@@ -7,17 +7,17 @@ use base::record::Db;
 use clap::{Args, ValueEnum};
 use tool::Failure;
 
-use super::login::Login;
+use super::login::CommonFlags;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate backup --from localhost:9000 monday.backup   copy the data of a running cluster
+  quorate backup --at 9000 monday.backup               copy the data of a running cluster
   quorate backup ./quorate-9000 monday.backup          copy the data of one node, running or not
-  quorate backup --from localhost:9000 - | gpg -e ...  write it to standard output
-  quorate backup --from db1 x.backup --before '5m ago' copy the data as it was five minutes ago
+  quorate backup --at 9000 - | gpg -e ...              write it to standard output
+  quorate backup --at db1 x.backup --before '5m ago'   copy the data as it was five minutes ago
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
-With --from, any node of the cluster will do: it lists the others. The file has every write that was
+With --at, any node of the cluster will do: it lists the others. The file has every write that was
 acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15,
 are one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all,
 unless it is empty at a majority: then it is left out, and the output says so.
@@ -32,12 +32,12 @@ shard.
 
 With --before, the file has the strong databases exactly as they were before a time, like
 2026-03-01T14:30:00Z or '10m ago', or before a position that `quorate history` lists. 'end' is the
-end of the history. DIR may also be an archive. With shards, give a time or, with --from, a position
-for each shard, like 0:812,1:790. With --from, the user also needs &* +shards|json +history. Users
+end of the history. DIR may also be an archive. With shards, give a time or, with --at, a position
+for each shard, like 0:812,1:790. With --at, the user also needs &* +shards|json +history. Users
 and settings are always the newest ones.
 
 With --with-users, the file also has the ACL users with the hashes of their passwords, and the
-settings that the cluster stores. Whoever can read it can try to guess those passwords. With --from,
+settings that the cluster stores. Whoever can read it can try to guess those passwords. With --at,
 that flag also needs the rules +acl|list +config|get.
 
 The backup is compressed. The file appears only when it is complete.
@@ -47,8 +47,10 @@ The default --timeout is 60 seconds, and 5 to connect.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, allow_missing_positional = true)]
 pub(crate) struct BackupFlags {
-    /// Copy this data directory of a node
-    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    /// Copy this data directory, or the running cluster of this node
+    ///
+    /// A port, HOST:PORT or URL stands for --at, unless a file of that name exists.
+    #[arg(value_name = "DIR|HOST:PORT", required_unless_present_any = ["at", "from"])]
     dir: Option<PathBuf>,
     /// Write the backup to this new file or s3:// address, or with - to standard output
     ///
@@ -56,21 +58,14 @@ pub(crate) struct BackupFlags {
     #[arg(required = true)]
     file: PathBuf,
 
-    /// Copy a running cluster through one of these nodes
+    /// The same as --at
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
     /// Copy only these of the databases 0, 1 and 2 [default: all]
     ///
-    /// 0 stands for all strong ones. It needs --from.
-    #[arg(
-        long,
-        value_enum,
-        value_name = "DB,...",
-        value_delimiter = ',',
-        requires = "from",
-        conflicts_with = "dir"
-    )]
+    /// 0 stands for all strong ones. It needs a running cluster.
+    #[arg(long, value_enum, value_name = "DB,...", value_delimiter = ',')]
     db: Vec<DbFlag>,
 
     /// Copy the strong databases as they were before this time or position
@@ -85,26 +80,26 @@ pub(crate) struct BackupFlags {
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl BackupFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        let (dir, from) = self.common.login.at.or_directory(self.from.as_ref(), self.dir)?;
+        if dir.is_some() && !self.db.is_empty() {
+            return Err(Failure::refused("--db cannot be used with a directory"));
+        }
         Backup {
-            dir: self.dir,
+            dir,
             file: self.file,
-            from: self.from,
+            from,
             db: DbFlag::wanted(&self.db),
             before: self.before,
             with_users: self.with_users,
             strict: self.strict,
-            json: self.json,
-            login: &self.login.lazy_options(),
+            json: self.common.json,
+            login: &self.common.login.lazy_options(),
         }
         .run()
     }

@@ -10,7 +10,7 @@ use tool::Failure;
 use super::{
     durations,
     import::{SentinelFlags, mapping},
-    login::{Login, SourceLogin},
+    login::MigrationFlags,
 };
 
 const EXAMPLES: &str = "\
@@ -33,11 +33,12 @@ rediss:// URL without TLS flags of its own, it uses those of B, but not their va
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CompareFlags {
-    /// The source: HOST:PORT, or a redis:// or rediss:// URL
+    /// The source: HOST:PORT, PORT, or a redis:// or rediss:// URL
     a: String,
 
-    /// The copy, in the same form
-    b: String,
+    /// The copy, in the same form, or with --at
+    #[arg(required_unless_present = "at")]
+    b: Option<String>,
 
     /// Compare these databases of A [default: all]
     ///
@@ -79,22 +80,15 @@ pub(crate) struct CompareFlags {
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
-
-    #[command(flatten)]
-    source_login: SourceLogin,
+    common: MigrationFlags,
 }
 
 impl CompareFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
         Compare {
             a: self.a,
-            b: self.b,
+            b: self.common.login.address(self.b.as_ref())?,
             db: self.db,
             wait: self.wait,
             expiry_tolerance: self.expiry_tolerance,
@@ -103,9 +97,9 @@ impl CompareFlags {
             show: self.show,
             sentinel: self.sentinel.options(),
             strict: self.strict,
-            json: self.json,
-            login: &|| self.login.options(),
-            source_login: &|| self.source_login.options(&self.login),
+            json: self.common.json,
+            login: &|| self.common.login.options(),
+            source_login: &|| self.common.source_options(),
         }
         .run()
     }

@@ -3,20 +3,20 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use backups::{History, parse_point};
-use clap::Args;
+use clap::{Args, builder::RangedI64ValueParser};
 use data::store::strong::StrongDb;
 use node::backup::Point;
 use tool::Failure;
 
-use super::login::Login;
+use super::login::CommonFlags;
 
 /// The highest value of `--limit`, because the listed events are held in memory.
-pub(super) const LIMIT_MAX: i64 = 1_000_000;
+const LIMIT_MAX: i64 = 1_000_000;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate history --from localhost:9000                     flushes and mass deletions
-  quorate history --from localhost:9000 --since '2h ago'    only the recent ones, which is faster
+  quorate history --at 9000                                 flushes and mass deletions
+  quorate history --at 9000 --since '2h ago'                only the recent ones, which is faster
   quorate history ./quorate-9000 --match 'user:17*'         all changes to these keys
   quorate history /mnt/archive                              read what --archive has written
 
@@ -28,7 +28,7 @@ routine. Only the strong databases have a history.
 A TIME has a zone, like 2026-03-01T14:30:00Z, or is an age, like '10m ago', or a Unix time. Any
 other number, or position:N, is a position in the log. Times are printed in UTC.
 
-With --from, the user needs the ACL rules
+With --at, the user needs the ACL rules
 %R~* &* alldbs +info +status +shards|json +snapshot +history.
 The exit code is 2 if a part of the history is damaged.";
 
@@ -36,11 +36,13 @@ The exit code is 2 if a part of the history is damaged.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct HistoryFlags {
-    /// Read this data directory or archive
-    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    /// Read this data directory or archive, or the running cluster of this node
+    ///
+    /// A port, HOST:PORT or URL stands for --at, unless a file of that name exists.
+    #[arg(value_name = "DIR|HOST:PORT", required_unless_present_any = ["at", "from"])]
     dir: Option<PathBuf>,
 
-    /// Read a running cluster through one of these nodes
+    /// The same as --at
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
@@ -61,38 +63,38 @@ pub(crate) struct HistoryFlags {
     only_db: Option<StrongDb>,
 
     /// List only the latest N events
-    #[arg(long, value_name = "N", default_value_t = 1000)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = limit())]
     limit: u32,
 
     /// Fail if a node or folder can't be read, or --limit cuts the list
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl HistoryFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        let (dir, from) = self.common.login.at.or_directory(self.from.as_ref(), self.dir)?;
         History {
-            dir: self.dir,
-            from: self.from,
+            dir,
+            from,
             pattern: self.pattern,
             since: self.since,
             until: self.until,
             only_db: self.only_db,
             limit: self.limit,
             strict: self.strict,
-            json: self.json,
-            login: &|| self.login.options(),
+            json: self.common.json,
+            login: &|| self.common.login.options(),
         }
         .run()
     }
+}
+
+pub(super) fn limit() -> RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=LIMIT_MAX)
 }
 
 pub(super) fn database(text: &str) -> Result<StrongDb, &'static str> {

@@ -7,16 +7,12 @@ use client::loader::Destination;
 use migration::{CutOverOptions, Import, SentinelAccess};
 use tool::Failure;
 
-use super::{
-    durations,
-    login::{Login, SourceLogin},
-    restore::ResumeFlags,
-};
+use super::{durations, login::MigrationFlags, restore::ResumeFlags};
 
 const EXAMPLES: &str = "\
 Examples:
   quorate import dump.rdb --dry-run                 check the file, and list what would be left out
-  quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
+  quorate import dump.rdb --at localhost:9000       import databases 0 and 3 to 15 of the file
   quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
   quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
   quorate import redis://db1:6379 --follow          copy a server, and keep applying its writes
@@ -35,25 +31,25 @@ deletes all keys of the databases that are imported into.
 
 Any node of a Redis Cluster stands for all its primaries.
 
-With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --to. The
+With --follow the source may also be a Sentinel, and must allow PSYNC. List all nodes in --at. The
 databases must be empty: --follow --replace-all empties them and exits, so run that once by hand
 first. A source or cluster that becomes unreachable is tried again for as long as --timeout.
 
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
 
-The login flags, their variables and --config apply to --to, and the --source flags to the source.
-A rediss:// source without TLS flags of its own uses those of --to, but not their variables.
+The login flags, their variables and --config apply to --at, and the --source flags to the source.
+A rediss:// source without TLS flags of its own uses those of --at, but not their variables.
 --timeout applies to both; the default is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
 pub(crate) struct ImportFlags {
-    /// Import this RDB file (- is standard input), or this redis:// or rediss:// URL
+    /// Import this RDB file (- is standard input), or the server at this URL or port
     source: PathBuf,
 
-    /// Write through these nodes [default: localhost:9000]
+    /// The same as --at [default: localhost:9000]
     ///
     /// Any one node of the running cluster is enough.
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -122,25 +118,20 @@ pub(crate) struct ImportFlags {
     #[arg(long, conflicts_with = "skip_unsupported")]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
-
-    #[command(flatten)]
-    source_login: SourceLogin,
+    common: MigrationFlags,
 }
 
 impl ImportFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let to = match self.to {
-            None if !self.dry_run => self.login.own_port()?.map(|port| format!("localhost:{port}")),
-            to => to,
+        let (login, to) = (&self.common.login, self.to.as_ref());
+        let to = if self.dry_run { login.at.or(to)? } else { Some(login.address(to)?) };
+        let source = match self.source.to_string_lossy().parse::<u16>() {
+            Ok(port) if !self.source.exists() => format!("localhost:{port}").into(),
+            Ok(_) | Err(_) => self.source,
         };
         Import {
-            source: self.source,
+            source,
             to,
             db: self.db,
             replace_all: self.replace_all,
@@ -156,9 +147,9 @@ impl ImportFlags {
             sentinel: self.sentinel.options(),
             resume: self.resume.options(),
             strict: self.strict,
-            json: self.json,
-            login: &|| self.login.options(),
-            source_login: &|| self.source_login.options(&self.login),
+            json: self.common.json,
+            login: &|| login.options(),
+            source_login: &|| self.common.source_options(),
         }
         .run()
     }

@@ -1,6 +1,6 @@
 //! The command line. A port in place of a subcommand runs a node.
 //!
-//! Each module uses only those below it in this table, and the single files for arguments, paths and logs.
+//! Each module uses only those below it in this table, and the single files for arguments, help, paths and logs.
 //!
 //! | module | has |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! | [`restore`], [`backup`], [`history`], [`undo`], [`verify`] | the flags for the crate [`backups`] |
 //! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
 //! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
-//! | [`login`] | the flags and variables for the crate [`client`]: login, TLS and timeout |
+//! | [`login`] | the flags and variables for the crate [`client`]: address, login, TLS and timeout |
 //! | [`config_file`] | reading the file of `--config`, and advice for a redis.conf |
 //!
 //! Results go to stdout, errors and logs to stderr. A separate thread writes the logs; it drops lines rather than make
@@ -33,6 +33,7 @@ mod level;
 mod login;
 mod logs;
 mod manual;
+mod mistyped;
 mod paths;
 mod redis_server;
 mod restore;
@@ -64,10 +65,11 @@ Examples:
   quorate 9000 --data /srv/quorate --fsync everysec        choose the directory; sync each second
   quorate --config /etc/quorate/quorate.toml               take the port and flags from a file
   nc localhost 9000                                        type SET name john, then GET name
-  quorate cli -p 9000                                      the same with history and completion
-  quorate status localhost:9000                            show the cluster as that node sees it
-  quorate backup --from localhost:9000 monday.backup       copy the data of a running cluster
+  quorate cli --at 9000                                    the same with history and completion
+  quorate status --at db1:9000                             show the cluster as that node sees it
+  quorate backup --at 9000 monday.backup                   copy the data of a running cluster
 
+Every command that talks to a node takes its address as --at HOST:PORT, or --at PORT for localhost.
 Each command has its own --help; `man quorate` has the details. A node's flags can also be variables
 or keys of the --config file: --max-memory is QUORATE_MAX_MEMORY and max-memory. Times take units,
 like 500ms, 2s, 5m, 1h or 1d. Logs go to stderr; QUORATE_LOG sets the level for all commands.";
@@ -77,6 +79,7 @@ like 500ms, 2s, 5m, 1h or 1d. Logs go to stderr; QUORATE_LOG sets the level for 
 #[command(
     version = VERSION,
     after_help = EXAMPLES,
+    override_usage = "quorate <COMMAND> [OPTIONS]\n       quorate <PORT> [OPTIONS]",
     arg_required_else_help = true,
     args_conflicts_with_subcommands = true
 )]
@@ -149,8 +152,8 @@ fn command_line() -> clap::Command {
 }
 
 /// Parses the arguments. The address of `cli` may stand between its flags.
-fn parse(arguments: &[OsString]) -> Result<(Cli, clap::ArgMatches), clap::Error> {
-    let matches = help::without_details(command_line()).try_get_matches_from(arguments)?;
+fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    let matches = help::long(command_line()).try_get_matches_from(arguments)?;
     let cli = Cli::from_arg_matches(&matches)?;
     if let Some(Command::Cli(shell)) = &cli.command
         && let Some(count) = shell.arguments_from_address()
@@ -160,14 +163,7 @@ fn parse(arguments: &[OsString]) -> Result<(Cli, clap::ArgMatches), clap::Error>
         arguments.splice(2..2, ["--host".into(), address]);
         return parse(&arguments);
     }
-    Ok((cli, matches))
-}
-
-/// Parses the arguments again if the subcommand has no address, and the settings of a node give it another default.
-fn with_own_node(cli: Cli, matches: &clap::ArgMatches, words: &[OsString]) -> Result<Cli, Failure> {
-    let Some(command) = login::with_own_node(command_line(), matches)? else { return Ok(cli) };
-    let matches = command.try_get_matches_from(words);
-    matches.and_then(|matches| Cli::from_arg_matches(&matches)).map_err(arguments::usage_error)
+    Ok(cli)
 }
 
 /// Runs the command that the arguments name.
@@ -177,15 +173,30 @@ pub(crate) fn run() -> Result<(), Failure> {
         return server.run();
     }
     let arguments = arguments::normalize(std::env::args_os());
-    let is_node =
-        arguments.get(1).is_some_and(|first| !Command::has_subcommand(&first.to_string_lossy()));
+    run_command(&arguments).map_err(|failure| {
+        let command = command_line();
+        let Some(tool) = arguments.get(1).and_then(|name| command.find_subcommand(name)) else {
+            return failure;
+        };
+        mistyped::explain(&failure, tool, &arguments[1..], mistyped::is_unknown_host)
+            .unwrap_or(failure)
+    })
+}
+
+fn run_command(arguments: &[OsString]) -> Result<(), Failure> {
+    let Some(first) = arguments.get(1) else {
+        return Err(Failure::Help(help::short(command_line(), &[])));
+    };
+    let is_node = !Command::has_subcommand(&first.to_string_lossy());
     if is_node {
-        arguments::refuse_passwords(&arguments)?;
+        arguments::refuse_passwords(arguments)?;
     }
-    let command = match parse(&arguments) {
-        // Only subcommands need `with_own_node`, which builds the definition of all flags again.
-        Ok((Cli { command: None, .. }, _)) => None,
-        Ok((cli, matches)) => with_own_node(cli, &matches, &arguments)?.command,
+    let command = match parse(arguments) {
+        Ok(cli) => cli.command,
+        Err(answer) if help::wants_short(&answer, &arguments[1..]) => {
+            print(format_args!("{}", help::short(command_line(), &arguments[1..])));
+            return Ok(());
+        }
         Err(answer) if !answer.use_stderr() => {
             print(format_args!("{}", answer.render()));
             return Ok(());
@@ -196,6 +207,9 @@ pub(crate) fn run() -> Result<(), Failure> {
         Err(error) => return Err(arguments::usage_error(error)),
     };
     let Some(command) = command else { return server::run(&arguments[1..]) };
+    if matches!(command, Command::Members(_) | Command::Shards(_)) {
+        arguments::refuse_second_address(arguments)?;
+    }
     // The demo prints what to try, which the logs of three nodes would hide.
     let level = if matches!(command, Command::Demo(_)) { "warn" } else { "info" };
     let _flushes_logs_when_dropped = Logs::start(&LogFlags::from_env(level)?)?;
@@ -240,3 +254,6 @@ fn run_subcommand(command: Command) -> Result<(), Failure> {
         Command::Verify(verify) => verify.run(),
     }
 }
+
+#[cfg(test)]
+mod tests;

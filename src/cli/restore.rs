@@ -4,27 +4,27 @@ use std::{ffi::OsString, path::PathBuf};
 
 use backups::{Before, Restore, Selection};
 use base::{members::ClusterIdentity, shards::ShardId};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use client::loader::{Destination, Resume};
 use tool::Failure;
 
-use super::{backup::DbFlag, login::Login};
+use super::{backup::DbFlag, login::CommonFlags};
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate restore monday.backup --data ./new-9000      create a data directory, and start a new
-  quorate 9000 --peers ... --data ./new-9000           cluster with it; the other nodes start empty
-  quorate restore monday.backup --to localhost:9000    write the keys to a running cluster
-  quorate restore monday.backup --to localhost:9000 --db 0,2
-  quorate restore monday.backup --to localhost:9000 --only-db 3        restore only database 3
-  quorate restore monday.backup --to localhost:9000 --only-db 0=5      restore database 0 into 5
-  quorate restore monday.backup --to localhost:9000 --match 'job:*' --into-db 9
-  quorate restore monday.backup --to localhost:9000 --missing-only --dry-run
-  quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
+  quorate restore monday.backup --data ./new-9000      create a data directory
+  quorate 9000 --peers ... --data ./new-9000           start a new cluster; other nodes start empty
+  quorate restore monday.backup --at localhost:9000    write the keys to a running cluster
+  quorate restore monday.backup --at localhost:9000 --db 0,2
+  quorate restore monday.backup --at localhost:9000 --only-db 3        restore only database 3
+  quorate restore monday.backup --at localhost:9000 --only-db 0=5      restore database 0 into 5
+  quorate restore monday.backup --at localhost:9000 --match 'job:*' --into-db 9
+  quorate restore monday.backup --at localhost:9000 --missing-only --dry-run
+  quorate restore monday.backup --at localhost:9000 --resume    continue after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
   quorate restore monday.backup --rdb dump.rdb         convert it into a file for Redis or Valkey
   quorate restore s3://bucket/prod --data ./new-9000   recover from what --archive has written
-  quorate restore /mnt/archive --to localhost:9000 --before '10m ago'
+  quorate restore /mnt/archive --at localhost:9000 --before '10m ago'
 
 The whole backup is checked before anything is written. An archive gives the keys of all shards, and
 also the users unless flags select keys.
@@ -33,9 +33,9 @@ With --data, one restored directory is enough for a new cluster: it serves once 
 connected. If several nodes start from backups, the strong databases are those of the newest backup,
 and in databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and
 no --join. A restored node refuses nodes that still have their old data; to restore into a cluster
-that has data, use --to. If the backup has users and settings, the new cluster gets them.
+that has data, use --at. If the backup has users and settings, the new cluster gets them.
 
-With --to, each key of the backup goes to the database of its number, and overwrites the key of the
+With --at, each key of the backup goes to the database of its number, and overwrites the key of the
 same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
 go there; a backup with keys in several databases then needs --only-db. Function libraries
 replace those of the same name. With --missing-only, a key that exists stays as it is, even if a
@@ -48,7 +48,7 @@ it, unless a hash has expiring fields: that needs Redis 7.4, or --valkey and Val
 files of about the size of the backup are kept beside it, or in TMPDIR for standard output.";
 
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("running").args(["at", "to"]).multiple(true))]
 pub(crate) struct RestoreFlags {
     /// Restore this backup or archive: a path, an s3:// address, or - for standard input
     #[arg(value_name = "FILE|ARCHIVE")]
@@ -63,26 +63,26 @@ pub(crate) struct RestoreFlags {
     cluster: Option<ClusterIdentity>,
 
     /// Restore one shard of an archive, for its old addresses
-    #[arg(long, value_name = "N", requires = "data", conflicts_with_all = ["to", "rdb", "skip_users"])]
+    #[arg(long, value_name = "N", requires = "data", conflicts_with_all = ["running", "rdb", "skip_users"])]
     shard: Option<u16>,
 
     /// Create this data directory; it must be empty or not exist
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["to", "rdb"])]
-    #[arg(conflicts_with_all = ["to", "resume", "resume_file"])]
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["running", "rdb"])]
+    #[arg(conflicts_with_all = ["running", "resume", "resume_file"])]
     data: Option<PathBuf>,
 
-    /// Write to a running cluster through one of these nodes
+    /// The same as --at: write to a running cluster
     #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
     /// Create this RDB file for Redis or Valkey; - is standard output
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "to", "resume", "resume_file"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "running", "resume", "resume_file"])]
     rdb: Option<PathBuf>,
 
     /// Write expiring hash fields in Valkey's format
     ///
     /// This flag needs --rdb.
-    #[arg(long, requires = "rdb", conflicts_with_all = ["data", "to"])]
+    #[arg(long, requires = "rdb", conflicts_with_all = ["data", "running"])]
     valkey: bool,
 
     #[command(flatten)]
@@ -121,12 +121,8 @@ pub(crate) struct RestoreFlags {
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl RestoreFlags {
@@ -137,7 +133,7 @@ impl RestoreFlags {
             cluster: self.cluster,
             shard: self.shard.map(ShardId),
             data: self.data,
-            to: self.to,
+            to: self.common.login.at.or(self.to.as_ref())?,
             rdb: self.rdb,
             valkey: self.valkey,
             selection: self.selection.options(),
@@ -148,8 +144,8 @@ impl RestoreFlags {
             skip_users: self.skip_users,
             resume: self.resume.options(),
             strict: self.strict,
-            json: self.json,
-            login: &self.login.lazy_options(),
+            json: self.common.json,
+            login: &self.common.login.lazy_options(),
         }
         .run()
     }

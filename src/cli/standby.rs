@@ -3,15 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::Targets;
 use migration::{Demote, Promote};
 use tool::Failure;
 
-use super::{
-    durations,
-    login::{Login, SourceLogin},
-    settings::source_addresses,
-};
+use super::{durations, login::MigrationFlags, settings::source_addresses};
 
 const PROMOTE_NOTES: &str = "\
 Examples:
@@ -32,8 +27,8 @@ It waits 20 s for a cluster that makes no progress.";
 #[command(after_help = PROMOTE_NOTES)]
 pub(super) struct PromoteFlags {
     /// A node of the standby, or a list of them
-    #[arg(value_name = "NODE")]
-    nodes: String,
+    #[arg(value_name = "HOST:PORT,...", required_unless_present = "at")]
+    nodes: Option<String>,
 
     /// If the source can't hand over, give up its latest writes
     #[arg(long)]
@@ -43,23 +38,15 @@ pub(super) struct PromoteFlags {
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = durations::positive_seconds)]
     max_pause: Duration,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
-
-    #[command(flatten)]
-    source_login: SourceLogin,
+    common: MigrationFlags,
 }
 
 impl PromoteFlags {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let Self { force, max_pause, json, .. } = self;
-        let nodes = Targets::parse(&self.nodes)?;
-        let login = self.login.options()?.for_targets(&nodes)?;
-        let source_login = self.source_login.options_or(&login, &self.login)?;
+        let (force, max_pause, json) = (self.force, self.max_pause, self.common.json);
+        let (nodes, login) = self.common.login.nodes(self.nodes.as_slice())?;
+        let source_login = self.common.source_options_or(&login)?;
         Promote { nodes, force, max_pause, json, login, source_login }.run()
     }
 }
@@ -68,8 +55,8 @@ impl PromoteFlags {
 #[command(after_help = DEMOTE_NOTES)]
 pub(super) struct DemoteFlags {
     /// A node of the cluster that is to become a standby, or a list of them
-    #[arg(value_name = "NODE")]
-    nodes: String,
+    #[arg(value_name = "HOST:PORT,...", required_unless_present = "at")]
+    nodes: Option<String>,
 
     /// Follow the cluster of these nodes
     #[arg(long, value_name = "HOST:PORT,...")]
@@ -79,24 +66,16 @@ pub(super) struct DemoteFlags {
     #[arg(long)]
     yes: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
-
-    #[command(flatten)]
-    source_login: SourceLogin,
+    common: MigrationFlags,
 }
 
 impl DemoteFlags {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let Self { yes, json, .. } = self;
-        let (nodes, standby_of) =
-            (Targets::parse(&self.nodes)?, source_addresses(&[self.standby_of])?);
-        let login = self.login.options()?.for_targets(&nodes)?;
-        let source_login = self.source_login.options_or(&login, &self.login)?;
+        let (yes, json) = (self.yes, self.common.json);
+        let standby_of = source_addresses(&[self.standby_of])?;
+        let (nodes, login) = self.common.login.nodes(self.nodes.as_slice())?;
+        let source_login = self.common.source_options_or(&login)?;
         Demote { nodes, standby_of, yes, json, login, source_login }.run()
     }
 }

@@ -9,8 +9,8 @@ use node::backup::Point;
 use tool::Failure;
 
 use super::{
-    history::{LIMIT_MAX, database},
-    login::Login,
+    history::{database, limit},
+    login::CommonFlags,
 };
 
 const EXAMPLES: &str = "\
@@ -37,8 +37,8 @@ Temporary files of about twice the size of the data are kept in TMPDIR.";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct UndoFlags {
     /// Reach the cluster through one of these nodes
-    #[arg(value_name = "HOST:PORT,...")]
-    node: String,
+    #[arg(value_name = "HOST:PORT,...", required_unless_present = "at")]
+    nodes: Option<String>,
 
     /// Undo this event of the list [default: the latest]
     ///
@@ -99,8 +99,7 @@ pub(crate) struct UndoFlags {
     dry_run: bool,
 
     /// Show at most N events, and N keys that are left
-    #[arg(long, value_name = "N", default_value_t = 20)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = limit())]
     limit: u32,
 
     /// Fail if keys were written or deleted since
@@ -109,18 +108,14 @@ pub(crate) struct UndoFlags {
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl UndoFlags {
     pub(crate) fn run(self) -> Result<(), Failure> {
         Undo {
-            node: self.node,
+            node: self.common.login.address(self.nodes.as_ref())?,
             event: self.event,
             since: self.since,
             until: self.until,
@@ -135,8 +130,8 @@ impl UndoFlags {
             dry_run: self.dry_run,
             limit: self.limit,
             strict: self.strict,
-            json: self.json,
-            login: &|| self.login.options(),
+            json: self.common.json,
+            login: &|| self.common.login.options(),
         }
         .run()
     }

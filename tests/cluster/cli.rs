@@ -138,7 +138,7 @@ fn usage_errors_are_printed_once_with_code_2() {
         (&["9000", "--advertise", "localhost:x"], "the port must be a number from 1 to 65535"),
         (&["0", "--peers", "localhost:9001"], "peers can't know"),
         (&["verify"], "<DIR|FILE>"),
-        (&["backup", "file"], "<DIR>"),
+        (&["backup", "file"], "<DIR|HOST:PORT>"),
         (&["backup", "data", "file", "--from", "localhost:1"], "cannot be used with"),
         (&["backup", "data", "file", "--db", "1"], "cannot be used with"),
         (&["restore", "file"], "--data"),

@@ -64,6 +64,7 @@ mod moving;
 mod new_copies;
 mod newer_sources;
 mod nightly;
+mod node_address;
 mod pages;
 mod partial_restores;
 mod program;

@@ -16,6 +16,8 @@ use super::common::{
 };
 
 const COLUMNS_MAX: usize = 100;
+/// The lines and columns of the screen that `-h` fits on.
+const SCREEN: (usize, usize) = (24, 80);
 
 fn with_variables(variables: &[(&str, &str)], args: &[&str]) -> Outcome {
     let mut command = Command::new("timeout");
@@ -41,10 +43,12 @@ fn start_node(folder: &std::path::Path, lines: &str) -> (Process, String, String
 fn check_help(command: &[&str], faults: &mut Vec<String>) {
     let help = quorate(&[command, &["--help"]].concat()).stdout;
     assert!(help.contains("Usage:"), "{command:?}: {help}");
-    // For `cli`, -h is the host.
-    if command != ["cli"] {
-        assert_eq!(quorate(&[command, &["-h"]].concat()).stdout, help);
-    }
+    let short = quorate(&[command, &["-h"]].concat()).stdout;
+    let usage = [&["Usage: quorate"], command].concat().join(" ");
+    assert!(short.contains(&usage) && short.contains("--help"), "{command:?}: {short}");
+    let width = short.lines().map(|line| line.chars().count()).max().unwrap_or_default();
+    // The prompt takes the last line.
+    assert!(short.lines().count() < SCREEN.0 && width <= SCREEN.1, "{command:?}:\n{short}");
     let mut wrong: Vec<&str> =
         help.lines().filter(|line| line.chars().count() > COLUMNS_MAX).collect();
     let lists = help.split("\nExamples:").next().unwrap_or_default();
@@ -54,7 +58,7 @@ fn check_help(command: &[&str], faults: &mut Vec<String>) {
         wrong.extend(Some(heading).filter(|heading| !heading.ends_with(':')));
         for line in lines {
             match line.trim().split_once("  ") {
-                Some((name, _)) if heading == "Commands:" && name != "help" => {
+                Some((name, _)) if !name.starts_with(['-', '<', '[']) && name != "help" => {
                     check_help(&[command, &[name]].concat(), faults);
                 }
                 Some(_) => {}
@@ -66,7 +70,7 @@ fn check_help(command: &[&str], faults: &mut Vec<String>) {
 }
 
 #[test]
-fn help_has_one_line_for_each_flag() {
+fn short_help_fits_a_screen_and_long_help_has_one_line_for_each_flag() {
     let mut faults = Vec::new();
     check_help(&[], &mut faults);
     assert!(faults.is_empty(), "too long, or not on one line:\n{}", faults.join("\n"));

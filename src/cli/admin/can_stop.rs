@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::{Remote, Retry, Targets, replies::Status};
+use client::{Remote, Retry, replies::Status};
 use tool::{Failure, output::print};
 
 use super::request::fetch_status;
@@ -27,9 +27,9 @@ With exit code 0 the node can be stopped. With exit code 1 it can't, or it did n
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CanStop {
-    /// The node to stop
-    #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
-    node: String,
+    /// The node to stop [default: localhost:9000]
+    #[arg(value_name = "HOST:PORT")]
+    nodes: Option<String>,
 
     /// Keep asking for up to this long, like 5m
     #[arg(long, value_name = "SECONDS", default_value = "0", value_parser = durations::seconds)]
@@ -41,11 +41,10 @@ pub(crate) struct CanStop {
 
 impl CanStop {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        if self.node.contains(',') {
+        let (nodes, options) = self.login.nodes(self.nodes.as_slice())?;
+        if nodes.len() > 1 {
             return Err(Failure::Refused("name exactly one node to stop".to_owned()));
         }
-        let nodes = Targets::parse(&self.node)?;
-        let options = self.login.options()?.for_targets(&nodes)?;
         let mut remote = Remote::connect_any(&nodes, &options, TIMEOUT)?;
         let mut retry = Retry::within(self.wait, RETRY);
         loop {

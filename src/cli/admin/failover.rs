@@ -6,7 +6,7 @@ use serde_json::json;
 use tool::{Failure, output::print};
 
 use super::request::{call, call_json, choose_node, with_json_error};
-use crate::cli::login::Login;
+use crate::cli::login::CommonFlags;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -23,13 +23,14 @@ within 5 seconds. 2: refused. The default --timeout is 10 seconds, and 5 to conn
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Failover {
-    /// Ask one of these nodes of the cluster
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
-    nodes: String,
+    /// Ask one of these nodes [default: localhost:9000]
+    #[arg(value_name = "HOST:PORT,...")]
+    nodes: Option<String>,
 
     /// Make this member the leader [default: the most up-to-date follower]
     ///
-    /// That is the follower with the longest log. Nothing changes if the member already leads.
+    /// That is the follower with the longest log. Nothing changes if the member already leads. A number is an id, or
+    /// else a port of localhost.
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
 
@@ -39,26 +40,26 @@ pub(crate) struct Failover {
     #[arg(long, requires = "to")]
     force: bool,
 
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl Failover {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        with_json_error(self.json, self.move_and_show())
+        with_json_error(self.common.json, self.move_and_show())
     }
 
     fn move_and_show(&self) -> Result<(), Failure> {
-        let Remote { address: node, options, .. } = choose_node(&self.nodes, &self.login)?;
+        let Remote { address: node, options, .. } =
+            choose_node(self.nodes.as_slice(), &self.common.login)?;
         let list = || call_json::<MemberList>(&node, &options, &["MEMBERS", "JSON"]);
         let before = list()?;
         let mut request = vec!["FAILOVER"];
         if let Some(to) = &self.to {
             let listed = to.parse::<u64>().ok().and_then(|id| before.address_of(id));
+            // A number that is no id may be the port of a member on localhost.
+            let mut addresses = before.members.iter().map(|member| member.address.as_str());
+            let listed = listed.or_else(|| addresses.find(|it| *it == format!("localhost:{to}")));
             let (host, port) = listed.unwrap_or(to).rsplit_once(':').ok_or_else(|| {
                 Failure::refused(
                     "--to needs the id or the HOST:PORT of a member; see quorate members",
@@ -73,7 +74,7 @@ impl Failover {
         let after = list()?;
         let (from, to) = (before.leader(), after.leader());
         let line = match (from, to) {
-            _ if self.json => json!({ "previous": from, "leader": to }).to_string(),
+            _ if self.common.json => json!({ "previous": from, "leader": to }).to_string(),
             (Some(from), Some(to)) if from != to => format!("{to} leads in place of {from}"),
             (_, Some(to)) => format!("{to} leads"),
             (_, None) => "leadership was transferred, and another election has begun".to_owned(),

@@ -11,13 +11,13 @@ use tool::{
 };
 
 use super::{
-    request::{ClusterFlags, call, call_json, choose_node, with_json_error},
+    request::{ClusterFlags, call, call_json, with_json_error},
     wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
 };
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate members localhost:9000                      show the members, and the progress of a change
+  quorate members list --at 9000                      show the members, and the progress of a change
   quorate 9003 --join localhost:9000                  add a node
   quorate members remove 2 --at db1:9000 --wait       remove member 2, and wait until it is gone
   quorate members set db1:9000,db2:9000,db3:9000      add and remove members, so that these remain
@@ -35,10 +35,7 @@ pub(crate) struct Members {
     wait: bool,
 
     #[command(flatten)]
-    cluster: ClusterFlags,
-
-    #[command(subcommand)]
-    change: Option<Change>,
+    cluster: ClusterFlags<Change>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -162,7 +159,7 @@ impl Members {
     }
 
     fn run_change(&self) -> Result<(), Failure> {
-        let Some(Change::Set { wanted, previous }) = &self.change else {
+        let Some(Change::Set { wanted, previous }) = self.cluster.action() else {
             return self.change_and_show(self.wait);
         };
         let parse =
@@ -181,19 +178,20 @@ impl Members {
     }
 
     fn change_and_show(&self, waits: bool) -> Result<(), Failure> {
-        let nodes = match &self.change {
-            Some(Change::Rescue { survivor: Some(survivor), .. }) => survivor,
-            _ => self.cluster.nodes(),
+        let survivor = match self.cluster.action() {
+            Some(Change::Rescue { survivor, .. }) => survivor.as_ref(),
+            _ => None,
         };
         // The node would refuse a bad address too, but a password in it would end up in the node's slow log.
-        if let Some(Change::Add { address } | Change::Replace { with: address, .. }) = &self.change
+        if let Some(Change::Add { address } | Change::Replace { with: address, .. }) =
+            self.cluster.action()
         {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let Remote { address: node, options, .. } = choose_node(nodes, &self.cluster.login)?;
+        let Remote { address: node, options, .. } = self.cluster.connect(survivor)?;
         // List the members first: the node may leave the cluster before it can be asked again.
         let before = waits.then(|| list(&node, &options)).transpose()?;
-        if let Some(change) = &self.change {
+        if let Some(change) = self.cluster.action() {
             call(
                 &node,
                 &options,
@@ -224,10 +222,10 @@ impl Members {
         let (before, mut retry) = (last.clone(), Retry::within(SILENCE_MAX, POLL_INTERVAL));
         let mut printer = ProgressPrinter::new(self.cluster.json);
         let (mut failures, mut epoch_min) = (0, last.epoch);
-        let mut is_first = self.change.as_ref().is_some_and(|it| !it.is_accepted(&before));
+        let mut is_first = self.cluster.action().is_some_and(|it| !it.is_accepted(&before));
         loop {
             match list(&node, options) {
-                Ok(next) if self.change.is_none() && lacks_majority(&next) => {
+                Ok(next) if self.cluster.action().is_none() && lacks_majority(&next) => {
                     let why = format!("{node} reaches no majority that votes");
                     printer.print(format!("{why}\n"));
                     if retry.is_over() {
@@ -238,9 +236,10 @@ impl Members {
                     epoch_min = next.epoch;
                     last = next;
                     retry.on_progress();
-                    let is_done = self.change.as_ref().is_some_and(|it| it.leaves_the_rest(&last));
+                    let is_done = self.cluster.action().is_some_and(|it| it.leaves_the_rest(&last));
                     let Some(change) = last.change.as_ref().filter(|_| !is_done) else {
-                        if self.change.as_ref().is_some_and(|it| it.was_cancelled(&before, &last)) {
+                        if self.cluster.action().is_some_and(|it| it.was_cancelled(&before, &last))
+                        {
                             return Err(Failure::refused("the change was cancelled meanwhile"));
                         }
                         return Ok((node, members_of(&last)?));

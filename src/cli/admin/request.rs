@@ -2,46 +2,75 @@
 
 use std::time::Duration;
 
-use clap::Args;
-use client::{ConnectOptions, Remote, Target, Targets, Value};
+use clap::{Args, Subcommand};
+use client::{ConnectOptions, Remote, Target, Value};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tool::{Failure, output::print};
 
-use crate::cli::login::Login;
+use crate::cli::{arguments::ADDRESS_TWICE, login::Login};
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-// The flags of `members` and `shards`, which may also follow their own subcommands.
+// The arguments of `members` and `shards`, whose own actions are `A`. The flags may also follow the action.
 #[derive(Debug, Args)]
-pub(super) struct ClusterFlags {
-    /// Ask one of these nodes of the cluster
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
-    node: String,
-
-    /// Ask one of these nodes of the cluster; use this flag after a command
-    #[arg(long, value_name = "HOST:PORT,...")]
-    at: Option<String>,
+pub(super) struct ClusterFlags<A: Subcommand> {
+    /// Ask one of these nodes [default: localhost:9000]
+    #[arg(value_name = "HOST:PORT,...")]
+    nodes: Option<String>,
 
     /// Print JSON
     #[arg(long)]
     pub(super) json: bool,
 
     #[command(flatten)]
-    pub(super) login: Login,
+    login: Login,
+
+    #[command(subcommand)]
+    action: Option<ListOr<A>>,
 }
 
-impl ClusterFlags {
-    pub(super) fn nodes(&self) -> &str {
-        self.at.as_ref().unwrap_or(&self.node)
+#[derive(Debug, Subcommand)]
+enum ListOr<A: Subcommand> {
+    /// Shows the list; this is the default
+    #[command(alias = "ls")]
+    List {
+        /// Ask one of these nodes
+        #[arg(value_name = "HOST:PORT,...")]
+        node: Option<String>,
+    },
+    #[command(flatten)]
+    Other(A),
+}
+
+impl<A: Subcommand> ClusterFlags<A> {
+    /// Returns the action, or `None` if only the list is wanted.
+    pub(super) const fn action(&self) -> Option<&A> {
+        match &self.action {
+            Some(ListOr::Other(action)) => Some(action),
+            Some(ListOr::List { .. }) | None => None,
+        }
+    }
+
+    /// Connects to one of the nodes. `in_action` is their address if the action has it as an argument.
+    pub(super) fn connect(&self, in_action: Option<&String>) -> Result<Remote, Failure> {
+        let in_action = match &self.action {
+            Some(ListOr::List { node }) => node.as_ref(),
+            Some(ListOr::Other(_)) | None => in_action,
+        };
+        if self.nodes.is_some() && in_action.is_some() {
+            return Err(Failure::refused(ADDRESS_TWICE));
+        }
+        let nodes = self.nodes.as_ref().or(in_action).cloned();
+        choose_node(nodes.as_slice(), &self.login)
     }
 }
 
-/// Connects to one of a list of nodes.
-pub(super) fn choose_node(nodes: &str, login: &Login) -> Result<Remote, Failure> {
-    let nodes = Targets::parse(nodes)?;
-    Remote::connect_any(&nodes, &login.options()?.for_targets(&nodes)?, TIMEOUT)
+/// Connects to one of the nodes in `--at` or in the arguments.
+pub(super) fn choose_node(arguments: &[String], login: &Login) -> Result<Remote, Failure> {
+    let (nodes, options) = login.nodes(arguments)?;
+    Remote::connect_any(&nodes, &options, TIMEOUT)
 }
 
 /// Returns `outcome`. If it is a failure and `json` is set, also prints it on stdout, where programs expect a result.

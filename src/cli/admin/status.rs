@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::{Remote, Targets, replies};
+use client::{Remote, replies};
 use tool::{Failure, output::print};
 
 use super::request::fetch_status;
@@ -18,7 +18,7 @@ const REACHED: &str = "majority   reached";
 const EXAMPLES: &str = "\
 Examples:
   quorate status                   ask the node at localhost:9000
-  quorate status localhost:9001    ask another node
+  quorate status 9001              ask the node at another port
   quorate status db1,db2,db3 -t 1  ask the first of these that reaches a majority
 
 The default --timeout is 5 seconds for each node.
@@ -28,8 +28,8 @@ With exit code 0 the node reaches a majority. With exit code 1 it does not, or i
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Status {
-    /// Ask one of these nodes of the cluster
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    /// Ask one of these nodes [default: localhost:9000]
+    #[arg(value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
 
     /// Print JSON, the same as /status.json
@@ -42,8 +42,7 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let nodes = Targets::parse_with(&self.nodes, None)?;
-        let options = self.login.options()?.for_targets(&nodes)?;
+        let (nodes, options) = self.login.nodes(&self.nodes)?;
         let mut remote = Remote::connect_any(&nodes, &options, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
         let (text, node) = (fetch_status(&mut remote, request)?, &remote.address);

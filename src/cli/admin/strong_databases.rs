@@ -6,7 +6,7 @@ use serde_json::json;
 use tool::{Failure, output::print};
 
 use super::request::{call, choose_node, with_json_error};
-use crate::cli::login::Login;
+use crate::cli::login::CommonFlags;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -29,20 +29,16 @@ pub(crate) struct StrongDatabases {
     #[arg(value_enum)]
     which: Mode,
 
-    /// Ask one of these nodes of the cluster
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
-    nodes: String,
+    /// Ask one of these nodes [default: localhost:9000]
+    #[arg(value_name = "HOST:PORT,...")]
+    nodes: Option<String>,
 
     /// Switch although databases 1 and 2 have keys
     #[arg(long)]
     yes: bool,
 
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -85,11 +81,11 @@ impl Mode {
 
 impl StrongDatabases {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        with_json_error(self.json, self.switch())
+        with_json_error(self.common.json, self.switch())
     }
 
     fn switch(&self) -> Result<(), Failure> {
-        let mut remote = choose_node(&self.nodes, &self.login)?;
+        let mut remote = choose_node(self.nodes.as_slice(), &self.common.login)?;
         let (node, options) = (remote.address.clone(), remote.options.clone());
         let wanted = self.which.name();
         let info = Info::parse(&call(&node, &options, &["INFO", "strong"])?);
@@ -108,7 +104,7 @@ impl StrongDatabases {
             )));
         }
         call(&node, &options, &["STRONGDATABASES", wanted])?;
-        if self.json {
+        if self.common.json {
             let report = json!({ "previous": previous, "strong_databases": wanted, "keys_left_behind": keys });
             print(format_args!("{report}\n"));
         } else if previous == wanted {

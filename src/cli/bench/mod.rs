@@ -14,13 +14,14 @@ mod workload;
 use std::time::Duration;
 
 use clap::Args;
+use client::Targets;
 use tool::{
     Failure, Progress,
     output::{count, print},
     strict,
 };
 
-use super::{durations, level::Level, login::Login};
+use super::{durations, level::Level, login::CommonFlags};
 use load::{End, LoadOptions};
 use report::SubjectResults;
 use stats::Stats;
@@ -55,10 +56,10 @@ left out with a warning.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Bench {
-    /// Measure these nodes of one cluster
+    /// Measure these nodes of one cluster [default: localhost:9000]
     ///
     /// The clients are spread over them.
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    #[arg(value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
 
     /// Measure strong, quorum or eventual
@@ -163,12 +164,8 @@ pub(crate) struct Bench {
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl Bench {
@@ -185,7 +182,7 @@ impl Bench {
             seed: self.seed,
         };
         let rounds = self.rounds.unwrap_or(if subjects.len() > 1 { 3 } else { 1 });
-        if !self.json {
+        if !self.common.json {
             print(format_args!(
                 "{}\n",
                 self.describe(subjects.first().map_or(0, |own| own.nodes.len()), rounds)
@@ -203,7 +200,7 @@ impl Bench {
                 results.rounds.push(stats);
             }
         }
-        if self.json {
+        if self.common.json {
             print(format_args!("{:#}\n", report::json(&results)));
         } else {
             print(format_args!("{}", report::text(&results)));
@@ -222,7 +219,8 @@ impl Bench {
     }
 
     fn subjects(&self) -> Result<Vec<Subject>, Failure> {
-        let own = Subject::find(&self.nodes, &self.login.options()?, None)?;
+        let (nodes, options) = self.common.login.nodes(&self.nodes)?;
+        let own = Subject::find(&nodes, options, None)?;
         let mut levels = self.level.clone();
         levels.dedup();
         if own.db != "0" && levels != [Level::Strong] {
@@ -245,8 +243,9 @@ impl Bench {
         };
         let mut subjects: Vec<Subject> = levels.iter().map(own).collect();
         if !self.against.is_empty() {
-            let options = self.login.for_other_server(self.against_password.clone());
-            subjects.push(Subject::find(&self.against, &options, self.against_db)?);
+            let options = self.common.login.for_other_server(self.against_password.clone());
+            let nodes = Targets::parse_with(&self.against, None)?;
+            subjects.push(Subject::find(&nodes, options.for_targets(&nodes)?, self.against_db)?);
         }
         Ok(subjects)
     }

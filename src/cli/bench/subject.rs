@@ -22,19 +22,17 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// Resolves the nodes in `lists`, and leaves out unreachable ones with a warning. A password or database in one
-    /// address applies to all of them.
+    /// Resolves the nodes in `targets`, and leaves out unreachable ones with a warning. A database in one address
+    /// applies to all of them.
     pub(super) fn find(
-        lists: &[String],
-        options: &ConnectOptions,
+        targets: &Targets,
+        options: ConnectOptions,
         db: Option<u16>,
     ) -> Result<Self, Failure> {
-        let targets = Targets::parse_with(lists, None)?;
         if let Some(unix) = targets.iter().find(|target| target.unix_socket.is_some()) {
             let why = "bench measures over TCP only; give HOST:PORT";
             return Err(Failure::Refused(format!("bad address \"{unix}\": {why}")));
         }
-        let options = options.for_targets(&targets)?;
         let (mut nodes, mut failures) = (Vec::new(), Vec::new());
         for target in targets.iter() {
             match resolve(target, &options) {

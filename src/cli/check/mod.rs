@@ -19,7 +19,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{ConnectOptions, Connection, Target, Targets};
+use client::{ConnectOptions, Connection, Target};
 use data::check::{
     Budget,
     keys::{self, CheckReport, Event, Fate},
@@ -31,14 +31,14 @@ use tool::{
     strict,
 };
 
-use super::{durations, login::Login};
+use super::{durations, login::CommonFlags};
 use test_client::Client;
 use workload::Keys;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate check localhost:9000,localhost:9001,localhost:9002
-  quorate check localhost:9000,localhost:9001 --seconds 60 --history history.jsonl
+  quorate check --at 9000,9001 --seconds 60 --history history.jsonl
 
 Kill, stop and restart nodes while it runs: the answers must still be those of a single copy of the
 data, in which each command and transaction is one step. Exit code 0: they are. Exit code 1: they
@@ -56,7 +56,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Check {
     /// Send requests to these nodes of one cluster
-    #[arg(value_name = "HOST:PORT,...", required = true)]
+    #[arg(value_name = "HOST:PORT,...", required_unless_present = "at")]
     nodes: Vec<String>,
 
     /// Send requests for this long
@@ -89,12 +89,8 @@ pub(crate) struct Check {
     #[arg(long)]
     strict: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    common: CommonFlags,
 }
 
 impl Check {
@@ -120,7 +116,7 @@ impl Check {
         drop(progress);
         let verdict = verdict(&events, &judgement)
             .and_then(|()| strict::check(self.strict, undecided(&judgement)));
-        if self.json {
+        if self.common.json {
             let mut report = to_json(&events, &judgement, self.clients, took);
             report["passed"] = verdict.is_ok().into();
             print(format_args!("{report}\n"));
@@ -134,8 +130,7 @@ impl Check {
     /// Returns the nodes, each with its credentials. A login that no node accepts fails here, once, and not for each
     /// client.
     fn nodes(&self) -> Result<Vec<(Target, ConnectOptions)>, Failure> {
-        let targets = Targets::parse_with(&self.nodes, None)?;
-        let options = self.login.options()?.for_targets(&targets)?;
+        let (targets, options) = self.common.login.nodes(&self.nodes)?;
         let database = targets.database().filter(|db| *db != 0);
         let in_database = |target: &Target| {
             let mut target = target.clone();

@@ -6,13 +6,13 @@ use std::{
 };
 
 use clap::Args;
-use client::{ConnectOptions, read_password};
+use client::{ConnectOptions, Targets, read_password};
 use tool::{Failure, output::warn};
 
 use super::{
+    address::{self, AddressFlag},
     defaults::Defaults,
     flags::{TimeoutFlag, TlsFlags},
-    port,
 };
 use crate::cli::config_file::PASSWORD_VARIABLE;
 
@@ -22,9 +22,23 @@ Login flags can also be variables, which override --config: QUORATE_USER, QUORAT
 QUORATE_PASSWORD_FILE, QUORATE_CACERT, QUORATE_CERT, QUORATE_KEY, QUORATE_SNI and QUORATE_CONFIG.
 Times take units, like 500ms, 2s or 5m. The man page has the details of each flag.";
 
+// The flags of a subcommand that talks to a node and prints a result.
+#[derive(Debug, Args)]
+pub(crate) struct CommonFlags {
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+
+    #[command(flatten)]
+    pub(crate) login: Login,
+}
+
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Login and TLS")]
 pub(crate) struct Login {
+    #[command(flatten)]
+    pub(crate) at: AddressFlag,
+
     /// Take the port, CA and password from this TOML file, such as a node's
     ///
     /// In a node's file, secret-file or tls-ca gives the CA, and password-file the default user's password. A
@@ -65,6 +79,23 @@ pub(crate) struct Login {
 }
 
 impl Login {
+    /// Returns the address in `--at` or `other`, or else that of the node whose variables or file this command has.
+    pub(crate) fn address(&self, other: Option<&String>) -> Result<String, Failure> {
+        match self.at.or(other)? {
+            Some(address) => Ok(address),
+            None => Ok(format!("localhost:{}", self.own_port()?)),
+        }
+    }
+
+    /// Like `address`, for any number of arguments. Returns the nodes with the options for connecting to them.
+    pub(crate) fn nodes(&self, others: &[String]) -> Result<(Targets, ConnectOptions), Failure> {
+        let mut lists = vec![self.address(others.first())?];
+        lists.extend(others.iter().skip(1).cloned());
+        let nodes = Targets::parse_with(&lists, None)?;
+        let options = self.options()?.for_targets(&nodes)?;
+        Ok((nodes, options))
+    }
+
     /// Returns the credentials and connection settings for the cluster. Flags override variables, which override the
     /// file of `--config`.
     pub(crate) fn options(&self) -> Result<ConnectOptions, Failure> {
@@ -101,8 +132,8 @@ impl Login {
     }
 
     /// Returns the port of the node whose variables or file this command has.
-    pub(crate) fn own_port(&self) -> Result<Option<u16>, Failure> {
-        port::of_node(self.config.as_deref())
+    pub(crate) fn own_port(&self) -> Result<u16, Failure> {
+        address::own_port(self.config.as_deref())
     }
 
     /// Returns a function that calls [`Self::options`] only once, since a prompt or a pipe gives the password once.

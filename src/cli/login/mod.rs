@@ -1,11 +1,10 @@
-//! The flags, variables and files that say how a subcommand logs in to a server.
+//! The flags, variables and files that say which server a subcommand talks to, and how it logs in.
 
+mod address;
 mod cluster;
 mod defaults;
 mod flags;
-mod port;
 mod source;
 
-pub(super) use cluster::{Login, NOTE};
-pub(super) use port::with_own_node;
-pub(super) use source::SourceLogin;
+pub(super) use cluster::{CommonFlags, Login, NOTE};
+pub(super) use source::{MigrationFlags, SourceLogin};

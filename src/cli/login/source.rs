@@ -11,6 +11,35 @@ use tool::Failure;
 
 use super::{Login, defaults::Defaults};
 
+// The flags of a subcommand that talks to a cluster and to its source, and prints a result.
+#[derive(Debug, Args)]
+pub(crate) struct MigrationFlags {
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+
+    #[command(flatten)]
+    pub(crate) login: Login,
+
+    #[command(flatten)]
+    source: SourceLogin,
+}
+
+impl MigrationFlags {
+    /// Returns the credentials and connection settings for the source.
+    pub(crate) fn source_options(&self) -> Result<ConnectOptions, Failure> {
+        self.source.add_to(self.login.for_other_server(None))
+    }
+
+    /// Like `source_options`, but returns `same` if the source has no flags. A standby has the users of its source.
+    pub(crate) fn source_options_or(
+        &self,
+        same: &ConnectOptions,
+    ) -> Result<ConnectOptions, Failure> {
+        if self.source == SourceLogin::default() { Ok(same.clone()) } else { self.source_options() }
+    }
+}
+
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Login and TLS of the source")]
 pub(crate) struct SourceLogin {
@@ -56,20 +85,6 @@ pub(crate) struct SourceLogin {
 }
 
 impl SourceLogin {
-    /// Returns the credentials and connection settings for the source. `other` has the flags of the other side.
-    pub(crate) fn options(&self, other: &Login) -> Result<ConnectOptions, Failure> {
-        self.add_to(other.for_other_server(None))
-    }
-
-    /// Like `options`, but returns `same` if the source has no flags. A standby has the users of its source.
-    pub(crate) fn options_or(
-        &self,
-        same: &ConnectOptions,
-        other: &Login,
-    ) -> Result<ConnectOptions, Failure> {
-        if *self == Self::default() { Ok(same.clone()) } else { self.options(other) }
-    }
-
     /// Returns the options that `--source-config` gives by itself.
     pub(crate) fn of_file(path: &Path) -> Result<ConnectOptions, Failure> {
         Self { source_config: Some(path.to_owned()), ..Self::default() }

@@ -25,6 +25,7 @@ use tool::{
 use tracing::{info, warn};
 
 use super::{
+    help,
     server::{self, Stage},
     settings::Flags,
 };
@@ -71,11 +72,10 @@ impl RedisServer {
         let arguments: Result<Vec<_>, _> =
             self.arguments.into_iter().map(OsString::into_string).collect();
         let arguments = arguments.map_err(|_| Failure::refused("an argument is not UTF-8"))?;
+        let definition = || Self::augment_args(Command::new("quorate redis-server"));
         match arguments.first().map(String::as_str) {
-            Some("--help" | "-h") => {
-                let mut command = Self::augment_args(Command::new("quorate redis-server"));
-                print(format_args!("{}", command.render_help()));
-            }
+            Some("--help") => print(format_args!("{}", definition().render_help())),
+            Some("-h") => print(format_args!("{}", help::short(definition(), &[]))),
             Some("--version" | "-v") => print(format_args!(
                 "Redis server v={REDIS_VERSION} sha=00000000:0 malloc=mimalloc bits={} build=quorate\n",
                 usize::BITS

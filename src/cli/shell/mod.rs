@@ -66,7 +66,7 @@ NO_COLOR turns colours off.";
 #[command(after_help = EXAMPLES, disable_help_flag = true)]
 #[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
 pub(crate) struct Cli {
-    /// Connect to this address or URL [default: localhost]
+    /// The same as --at [default: localhost]
     ///
     /// Give HOST, HOST:PORT, PORT, a redis:// or rediss:// URL, or a list of them, of which one is chosen.
     #[arg(short = 'h', long, short_alias = 'u')]
@@ -130,12 +130,12 @@ impl Cli {
         if let Some(word) = self.command.first() {
             refuse_flag(&word.to_string_lossy())?;
         }
-        let host = self.host.as_deref().unwrap_or("localhost");
-        let port = match (&self.host, self.port) {
-            (None, None) => self.login.own_port()?,
+        let host = self.login.at.or(self.host.as_ref())?;
+        let port = match (&host, self.port) {
+            (None, None) => Some(self.login.own_port()?),
             (_, port) => port,
         };
-        let targets = Targets::parse_with(&[host], port)?;
+        let targets = Targets::parse_with(&[host.as_deref().unwrap_or("localhost")], port)?;
         let options = self.login.options()?.for_targets(&targets)?;
         let database = match self.level {
             Some(Level::Strong) => b"0".to_vec(),

@@ -15,7 +15,7 @@ use tool::{
     strict,
 };
 
-use super::request::{ClusterFlags, choose_node, with_json_error};
+use super::request::{ClusterFlags, with_json_error};
 pub(crate) use changes::ShardsClient;
 
 /// How long the node of a new shard may take to accept a connection, before a warning is printed.
@@ -26,7 +26,7 @@ const CROSS_SLOT_ERROR: &str = "requests have needed keys of several slots, and 
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate shards localhost:9000                       show the shards, and the progress of moves
+  quorate shards list --at 9000                       show the shards, and the progress of moves
   quorate shards cross-slot                           show what a second shard would refuse
   quorate shards add db4:9000 --at db1:9000 --wait    make the empty cluster of db4 a shard
   quorate shards remove 1 --at db1:9000 --wait        move all keys off shard 1, and remove it
@@ -45,10 +45,7 @@ pub(crate) struct Shards {
     wait: bool,
 
     #[command(flatten)]
-    cluster: ClusterFlags,
-
-    #[command(subcommand)]
-    action: Option<Action>,
+    cluster: ClusterFlags<Action>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -108,13 +105,12 @@ impl Shards {
 
     fn change_and_show(&self) -> Result<(), Failure> {
         // The node would refuse a bad address too, but a password in it would end up in the node's slow log.
-        if let Some(Action::Add { address, .. }) = &self.action {
+        if let Some(Action::Add { address, .. }) = self.cluster.action() {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let Remote { address: node, options, .. } =
-            choose_node(self.cluster.nodes(), &self.cluster.login)?;
+        let Remote { address: node, options, .. } = self.cluster.connect(None)?;
         let mut client = ShardsClient::new(node, options)?;
-        match &self.action {
+        match self.cluster.action() {
             Some(Action::Add { address, yes }) => {
                 self.check_requests(&client, *yes)?;
                 add(&mut client, address, *yes)?;
@@ -137,7 +133,7 @@ impl Shards {
             Some(Action::Balance { rate }) => client.balance(*rate)?,
             None => {}
         }
-        if self.wait && !matches!(self.action, Some(Action::Stop)) {
+        if self.wait && !matches!(self.cluster.action(), Some(Action::Stop)) {
             client.finish(self.cluster.json)?;
         }
         print(format_args!("{}\n", client.render(self.cluster.json)?.trim_end()));

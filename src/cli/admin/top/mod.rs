@@ -19,7 +19,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{ConnectOptions, Connection, Target, Targets};
+use client::{ConnectOptions, Connection, Target};
 use tool::{Failure, output::print_bytes};
 
 use crate::cli::{durations, login::Login};
@@ -41,7 +41,7 @@ const KEYS_HELP: &str = "Views: n nodes, k keys, m commands, c clients; s sorts.
 const EXAMPLES: &str = "\
 Examples:
   quorate top                     show the cluster of localhost:9000 until you press q
-  quorate top localhost:9001 -i 5 find the cluster through another node; update every 5 seconds
+  quorate top 9001 -i 5           find the cluster through another node; update every 5 seconds
   quorate top --once              print the statistics once, after a second
   quorate top --json              print one JSON object per line, for programs
   quorate top --view keys --once  print the keys with the most requests
@@ -50,7 +50,8 @@ The columns fit the terminal; a wider one shows more of them. ops/s and syncs co
 update. Latencies cover the last 10 to 20 seconds, from reading a request to having its reply. lag
 is how far a node is behind the leader's log and the writes of other nodes; \"repair\" means that it
 is catching up through a snapshot or a repair pass. term rises with each election. memory is the
-resident size of the process. - means unknown.
+resident size of the process. - means unknown. The levels quorum and eventual are shown once they
+have keys or requests.
 
 The other views add up all nodes. ms/s is execution time, and * marks the order. Keys are sampled
 only while they are shown. To find big keys that nobody uses, run redis-cli --bigkeys.
@@ -61,10 +62,10 @@ The default --timeout is 1 second. Exit code 1: no node answers.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Top {
-    /// Show the cluster of these nodes
+    /// Show the cluster of these nodes [default: localhost:9000]
     ///
     /// One is enough to find the others.
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    #[arg(value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
 
     /// Update at this interval [default: 2s, or 1s with --once]
@@ -116,9 +117,8 @@ impl Top {
             let text = "--sort needs --view keys, commands (requests or time) or clients (requests or bytes)";
             return Err(Failure::Refused(text.to_owned()));
         }
-        let targets = Targets::parse_with(&self.nodes, None)?;
         // Use the same credentials for the nodes that are discovered later.
-        let options = self.login.options()?.for_targets(&targets)?;
+        let (targets, options) = self.login.nodes(&self.nodes)?;
         let mut nodes = Nodes::new();
         for target in targets.iter() {
             nodes
