@@ -176,6 +176,12 @@ impl MemoryLog {
         backup
     }
 
+    /// Adds a durable entry that no node has written.
+    pub fn add(&mut self, entry: &Entry<'_>) {
+        entry.encode(&mut self.durable);
+        self.sync();
+    }
+
     /// Replaces everything by a backup.
     pub fn restore(&mut self, backup: Vec<u8>) {
         let synced = backup.len();

@@ -211,9 +211,6 @@ impl Flags {
                 format!("--{} needs the event simulator: use --tier event", feature.name())
             });
         }
-        if with.has(Feature::Standby) && with.has(Feature::MixedVersions) {
-            return Err("a standby needs the current protocol on both sides".to_owned());
-        }
         let has_shards = with.has_any(&[Feature::Following, Feature::Shards]);
         if has_shards && operations.is_some() {
             return Err("the clients of shards take no --operations".to_owned());

@@ -182,7 +182,7 @@ fn a_machine_from_an_old_image_changes_nothing() {
 }
 
 #[test]
-fn a_change_waits_for_a_majority_and_for_the_end_of_an_upgrade() {
+fn a_change_waits_for_a_majority() {
     let mut three = founded_with(ANN);
     three.isolate(0);
     change(&mut three, 0, BOB);
@@ -191,17 +191,6 @@ fn a_change_waits_for_a_majority_and_for_the_end_of_an_upgrade() {
     three.cluster.heal();
     three.cluster.advance(Millis(5000));
     assert_eq!(users(&mut three), "bob default");
-
-    let mut three = Three::new();
-    for (protocol, wanted) in [(Protocol::OLDEST, "default"), (Protocol::NEWEST, "ann default")] {
-        three.cluster.set_protocol(three.nodes[2], protocol);
-        three.restart(2);
-        three.cluster.advance(Millis(3000));
-        three.restart(1);
-        mount(&mut three.cluster, three.nodes[1], ANN);
-        three.cluster.advance(Millis(3000));
-        assert_eq!(three.ask(2, "SET k 1\r\nACL USERS"), format!("+OK {wanted}"));
-    }
 }
 
 #[test]

@@ -1,6 +1,11 @@
 //! ACL users in the Raft log, in a cluster with one shard.
 
-use base::{probe::Mutant, protocol::Protocol, time::Millis};
+use base::{
+    probe::Mutant,
+    record::{Db, NodeId, Record, Version},
+    time::Millis,
+};
+use log::Entry;
 
 use crate::three::{Three, holds_but_not_with};
 
@@ -11,12 +16,6 @@ fn ask_for(three: &mut Three, node: usize, requests: &str, ms: u64) -> String {
     let client = three.cluster.connect(three.nodes[node]);
     three.cluster.send(client, format!("{requests}\r\n").as_bytes());
     three.heard(client, ms)
-}
-
-fn restart_with(three: &mut Three, node: usize, protocol: Protocol) {
-    three.cluster.set_protocol(three.nodes[node], protocol);
-    three.restart(node);
-    three.cluster.advance(Millis(3000));
 }
 
 /// Makes a change that node 1 does not hear of. That node can still forward requests.
@@ -45,15 +44,13 @@ fn a_change_without_a_majority_is_not_acknowledged() {
 
 #[test]
 fn changes_of_one_user_at_all_nodes_add_up() {
-    holds_but_not_with(Mutant::UsersOutsideLog, || {
-        let mut three = Three::new();
-        let clients = three.nodes.map(|node| three.cluster.connect(node));
-        for client in clients {
-            three.cluster.send(client, format!("ACL SETUSER joe ~key{client}\r\n").as_bytes());
-        }
-        clients.iter().for_each(|client| assert_eq!(three.heard(*client, 100), "+OK"));
-        three.ask(1, "ACL LIST").matches("~key").count() == 3
-    });
+    let mut three = Three::new();
+    let clients = three.nodes.map(|node| three.cluster.connect(node));
+    for client in clients {
+        three.cluster.send(client, format!("ACL SETUSER joe ~key{client}\r\n").as_bytes());
+    }
+    clients.iter().for_each(|client| assert_eq!(three.heard(*client, 100), "+OK"));
+    assert_eq!(three.ask(1, "ACL LIST").matches("~key").count(), 3);
 }
 
 #[test]
@@ -105,13 +102,26 @@ fn a_client_of_an_outdated_node_goes_on_if_the_new_rules_allow_it() {
 }
 
 #[test]
-fn the_first_change_after_an_upgrade_takes_the_records_into_the_log() {
+fn the_first_change_takes_the_users_of_an_earlier_release_into_the_log() {
     holds_but_not_with(Mutant::ConvertsNoUsers, || {
         let mut three = Three::new();
-        restart_with(&mut three, 2, Protocol::OLDEST);
-        assert_eq!(three.ask(1, &format!("{JOE}\r\nACL SETUSER ann")), "+OK +OK");
-        assert_eq!(three.ask(2, "ACL SETUSER bob\r\nACL DELUSER ann"), "+OK :1");
-        restart_with(&mut three, 2, Protocol::NEWEST);
+        let (_, now) = three.cluster.drive(three.nodes[0]).expect("it is up");
+        for node in three.nodes {
+            three.cluster.crash(node);
+            for key in [b"bob", b"joe"] {
+                let record = Record {
+                    db: Db::USERS,
+                    key,
+                    version: Version::at_unix_ms(now.wall_ms, NodeId(0)),
+                    expires_at_ms: None,
+                    value: Some(b"on nopass ~* +@all"),
+                    is_collection: false,
+                };
+                three.cluster.add_to_log(node, &Entry::Record(record));
+            }
+            three.cluster.start(node);
+        }
+        three.cluster.advance(Millis(3000));
         three.cluster.crash(three.nodes[2]);
         three.cluster.advance(Millis(100));
         assert_eq!(three.ask(1, "ACL DELUSER bob"), ":1");
@@ -119,21 +129,6 @@ fn the_first_change_after_an_upgrade_takes_the_records_into_the_log() {
         three.cluster.advance(Millis(3000));
         (0..3).all(|node| three.ask(node, "ACL USERS") == "default joe")
     });
-}
-
-#[test]
-fn a_node_of_the_last_release_gets_no_data_once_the_log_has_users() {
-    let mut three = Three::new();
-    assert_eq!(three.ask(0, &format!("{JOE}\r\nSET secret 1")), "+OK +OK");
-    three.cluster.crash(three.nodes[2]);
-    three.cluster.set_protocol(three.nodes[2], Protocol::OLDEST);
-    three.cluster.start(three.nodes[2]);
-    three.cluster.advance(Millis(3000));
-    assert!(ask_for(&mut three, 2, "READONLY\r\nGET secret", 5000).contains('-'));
-    assert!(three.ask(1, "INFO replication").contains("link=down"));
-    assert_eq!(three.ask(1, "ACL DELUSER joe"), ":1");
-    restart_with(&mut three, 2, Protocol::NEWEST);
-    assert_eq!(three.ask(2, "GET secret"), "1");
 }
 
 #[test]

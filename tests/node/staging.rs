@@ -227,32 +227,6 @@ fn each_shard_checks_the_condition_for_itself() {
 }
 
 #[test]
-fn a_member_of_the_last_release_never_meets_staged_keys() {
-    let mut stage = following();
-    let [old, other] = stage.followers(0);
-    let restart = |stage: &mut Stage, protocol| {
-        stage.cluster.crash(old);
-        stage.cluster.set_protocol(old, protocol);
-        stage.cluster.restart(old);
-        stage.cluster.wake(old);
-        stage.run(3000);
-    };
-    restart(&mut stage, Protocol::OLDEST);
-    let batches = ["STAGE", "SWITCH 0", "MARK"].map(|it| batch(&format!("FOLLOW {it}")));
-    let requests = ["FOLLOW STOP s id 1", "FOLLOW SYNCED 1 s id 1", "REPLCONF GETOFFSET"];
-    for request in batches.iter().map(String::as_str).chain(requests) {
-        let reply = ask_in_full(&mut stage, other, request);
-        assert!(reply.starts_with("-ERR") && reply.contains("earlier release"), "{reply}");
-    }
-    commit(&mut stage, "SET plain 1");
-    restart(&mut stage, Protocol::NEWEST);
-    commit(&mut stage, "FOLLOW STAGE,SET a 1");
-    stage.run(200);
-    restart(&mut stage, Protocol::OLDEST);
-    assert!(stage.ask(other, "INFO replication").contains("link=down"));
-}
-
-#[test]
 fn a_replica_gets_nothing_staged_and_a_new_snapshot_after_the_switch() {
     let mut stage = following();
     commit(&mut stage, "FOLLOW STAGE,SET staged 1");

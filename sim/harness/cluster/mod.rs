@@ -279,6 +279,12 @@ impl Cluster {
         self.hosts[node].disk.damage();
     }
 
+    /// Adds an entry to the log of a node that is down, as an earlier release may have left it.
+    pub fn add_to_log(&mut self, node: usize, entry: &log::Entry<'_>) {
+        assert!(self.hosts[node].node.is_none(), "node {node} is up");
+        self.hosts[node].disk.add(entry);
+    }
+
     /// Replaces the data of a node that is down with a backup of node `from`.
     pub fn restore(&mut self, node: usize, from: usize) {
         assert!(self.hosts[node].node.is_none(), "node {node} is up");

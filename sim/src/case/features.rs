@@ -100,15 +100,13 @@ impl Features {
         // Following has several clusters too, so a seed that may not have shards does not draw it.
         let may_follow = !has_shards && !without.has(Feature::Shards);
         features.add_if(Feature::Following, may_follow && is_drawn(Feature::Following, 0));
-        let may_have_standby = features.has(Feature::Following)
-            && !with.has_any(&[Feature::Following, Feature::MixedVersions]);
+        let may_have_standby = features.has(Feature::Following) && !with.has(Feature::Following);
         features.add_if(
             Feature::Standby,
             may_have_standby && is_drawn(Feature::Standby, STANDBY_PERCENT),
         );
         features.add_if(Feature::Following, features.has(Feature::Standby));
-        let mut decided = Self::of(&[Feature::Following, Feature::Standby]);
-        decided.add_if(Feature::MixedVersions, features.has(Feature::Standby));
+        let decided = Self::of(&[Feature::Following, Feature::Standby]);
         let follows = features.has(Feature::Following);
         let percent_min = if has_shards || follows { PERCENT_WITH_SHARDS } else { 0 };
         for &feature in Feature::ALL.iter().filter(|it| !decided.has(**it)) {

@@ -122,7 +122,7 @@ impl Case {
             && self.has_only_single_writes()
     }
 
-    /// Whether one fixed cluster without leases or old nodes gets only SET and GET, with one SET in a pipeline at most.
+    /// Whether one fixed cluster without leases gets only SET and GET, with one SET in a pipeline at most.
     fn has_only_single_writes(&self) -> bool {
         let is_single = |step: &Step| {
             let is_get = |op: &Op| matches!(op, Op::Get { .. });
@@ -130,7 +130,7 @@ impl Case {
             step.torn.is_none() && step.ops.iter().skip(sets).all(is_get)
         };
         (self.shards.is_none() && !self.changes_members())
-            && (self.config.leases.is_none() && !self.config.has_old_nodes())
+            && self.config.leases.is_none()
             && (self.queues.is_empty() && self.pubsub.is_empty() && self.sessions.is_empty())
             && self.workload.steps.iter().all(is_single)
     }

@@ -31,8 +31,6 @@ const REFUSALS: [&str; 10] = [
     SUSPECT,
     "TRYAGAIN ",
 ];
-/// Part of the error while a member has protocol 19.
-const NOT_UPGRADED: &str = "upgrade all members first";
 
 pub fn commands(op: SearchOp, revision: u64) -> Vec<String> {
     vec![match op {
@@ -74,12 +72,9 @@ pub fn commands(op: SearchOp, revision: u64) -> Vec<String> {
 }
 
 /// Interprets the answer to the last command of `op`. Returns `None` if no correct node gives that answer.
-pub fn reply(op: SearchOp, answer: &Answer<'_>, may_have_old_member: bool) -> Option<Reply> {
+pub fn reply(op: SearchOp, answer: &Answer<'_>) -> Option<Reply> {
     Some(match (op, answer) {
         (SearchOp::Abort(_), Answer::Error(_)) => Reply::Refused,
-        (_, Answer::Error(error)) if may_have_old_member && error.contains(NOT_UPGRADED) => {
-            Reply::NotUpgraded
-        }
         (_, Answer::Error(error)) => failure(op, error)?,
         (SearchOp::BloomExists { .. }, Answer::Integer(count)) => Reply::HasItem(*count == 1),
         (SearchOp::Query(format, _, shape), Answer::List(items)) => {
@@ -88,7 +83,7 @@ pub fn reply(op: SearchOp, answer: &Answer<'_>, may_have_old_member: bool) -> Op
         (SearchOp::Abort(_) | SearchOp::BloomExists { .. } | SearchOp::Query(..), _) => {
             return None;
         }
-        (_, Answer::List(each)) => reply(op, each.first()?, may_have_old_member)?,
+        (_, Answer::List(each)) => reply(op, each.first()?)?,
         (_, Answer::Integer(_) | Answer::Ok) => Reply::Done,
         _ => return None,
     })

@@ -123,14 +123,13 @@ impl World<'_> {
     pub(super) fn send_busy_frames(&mut self, id: usize, fault: usize) {
         let turn = self.hosts[id].long_turn.as_ref();
         let Some(turn) = turn.filter(|turn| turn.fault == fault) else { return };
-        let (frame, readers) =
-            (turn.frame, self.node(id).map(Node::task_readers).unwrap_or_default());
+        let frame = turn.frame;
         for end in
             if turn.is_paused || turn.has_resigned { Vec::new() } else { self.hosts[id].ends() }
         {
             let other = self.net.ends[end].other;
             let reads_task =
-                self.net.ends[end].keepalive.is_some_and(|member| readers.contains(member));
+                self.net.ends[end].keepalive.is_some_and(|route| route.index() < IDS_MAX);
             let frame = Busy { task: frame.task.filter(|_| reads_task), ..frame };
             if [end, other].into_iter().any(|end| self.net.ends[end].keepalive.is_some()) {
                 let at_us = self.net.now_us + self.net.latency_us(end);

@@ -26,7 +26,7 @@ fn regression_cases_pass() {
     }
 }
 
-/// This case is not in `sim/cases`, because `--near` would vary it. If the new directory logs the formation
+/// This case is in `exact`, because `--near` would vary it. If the new directory logs the formation
 /// before it moves, its history looks exactly like that of a copy, and it is rightly fenced.
 #[test]
 fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
@@ -44,7 +44,7 @@ fn a_node_on_a_disk_snapshot_ignores_the_replies_to_its_previous_run() {
 }
 
 #[test]
-fn a_removed_node_of_the_last_release_stops_although_the_log_has_users() {
+fn a_removed_node_of_the_last_release_stops() {
     let case = Case::from_json(include_str!("../../cases/exact/old_release_is_removed.json"))
         .expect("a case");
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
@@ -410,7 +410,7 @@ fn a_deleted_key_stays_deleted_if_a_node_catches_up_with_a_second_source() {
 }
 
 #[test]
-fn a_user_need_not_be_logged_before_all_upgraded_members_have_met() {
+fn a_user_is_kept_although_not_all_upgraded_members_have_met() {
     let case =
         Case::from_json(include_str!("../../cases/exact/user_created_during_an_upgrade.json"))
             .expect("a case");

@@ -310,7 +310,7 @@ named! {
         ForgetsShards => "forgets_shards",
         /// STRONGDATABASES is acknowledged although a member has not confirmed it.
         SwitchesWithoutAll => "switches_without_all",
-        /// U1: a change of users is written as a record, and acknowledged before a majority has it.
+        /// U1: a change of users is acknowledged before it is committed.
         UsersOutsideLog => "users_outside_log",
         /// U2: a request is not checked again although its node had outdated users.
         TrustsOutdatedUsers => "trusts_outdated_users",

@@ -15,8 +15,7 @@ use base::{
 
 /// Every hash is below this number.
 const HASHES: u64 = 1 << 32;
-/// Set in a cursor within a slot. Protocol 19 has a table's size in these bits, and no table is that large, so each
-/// release starts a slot again if it gets a cursor of the other.
+/// Set in a cursor within a slot. A cursor without these bits starts its slot again.
 const WITHIN_SLOT: u64 = 0b11111 << 32;
 const SLOT_SHIFT: u32 = 37;
 const _: () = assert!(SLOTS_MAX as u64 <= 1 << (53 - SLOT_SHIFT));

@@ -9,7 +9,7 @@ use base::{
         Change, ClusterIdentity, Configuration, Intent, Member, MemberAddress, Quorums, Stage,
         Votes,
     },
-    protocol::{Feature, Protocol},
+    protocol::Protocol,
     record::NodeId,
 };
 
@@ -137,20 +137,6 @@ impl Cluster {
     #[must_use]
     pub const fn own_protocol(&self) -> Protocol {
         self.own_protocol
-    }
-
-    /// Whether this node has a feature, and a peer is known to have it too.
-    #[must_use]
-    pub fn both_have(&self, peer: NodeId, feature: Feature) -> bool {
-        self.own_protocol.has(feature) && self.protocol_of(peer).is_some_and(|its| its.has(feature))
-    }
-
-    /// Whether no member is known to lack a feature. A member that has never been heard does not count, so that adding
-    /// one switches nothing off.
-    #[must_use]
-    pub fn all_have(&self, feature: Feature) -> bool {
-        let mut known = self.peers.members.peers().filter_map(|peer| self.protocol_of(peer));
-        self.own_protocol.has(feature) && known.all(|protocol| protocol.has(feature))
     }
 
     /// Whether a member last announced a protocol version that this release does not speak.

@@ -33,8 +33,6 @@ net::messages! {
         12 Gone { incarnation: u64, number: u64 },
         /// The replies to forwarded requests, for a lagging member: see [`ReplyList`].
         3 Replies { incarnation: u64, number: u64, replies: &'a [u8] as Rest },
-        /// Ignored. A leader of protocol 19 sends it while it remembers an older member.
-        13 Notice { term: Term, span: Millis },
         /// There is [progress](crate::progress) without a commit. A leader also sends this while it receives many
         /// bytes of requests, which may delay the pings of their sender. Between members without a leader, it reports
         /// an election that waits for the sender's disk.
@@ -143,7 +141,6 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Replies { .. } => "Replies",
         Message::Blocked { .. } => "Waits",
         Message::Gone { .. } => "Gone",
-        Message::Notice { .. } => "Holds",
         Message::Progress => "Receiving",
         Message::Suggest(_) => "Suggest",
         Message::Transfer { .. } => "Transfer",
@@ -201,7 +198,6 @@ mod tests {
             Message::Blocked { incarnation, number, saved: b"state" },
             Message::Gone { incarnation, number },
             Message::Replies { incarnation, number, replies: b"ok" },
-            Message::Notice { term, span: Millis(4) },
             Message::Progress,
             Message::Suggest(b"map"),
             Message::Transfer { term, to: None },

@@ -17,7 +17,7 @@ pub struct Busy {
     pub origin_id: u64,
     /// The request of another node that the sender has been running for at least a heartbeat.
     pub request: Option<RequestId>,
-    /// What the sender executes. Sent only on the connections that it has dialed to [`crate::Node::task_readers`].
+    /// What the sender executes. Sent only on the connections that it has dialed to the members of its shard.
     pub task: Option<Task>,
 }
 

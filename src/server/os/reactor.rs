@@ -366,11 +366,8 @@ impl Reactor {
     fn begin_turn(&mut self, now: Now) {
         self.node.begin_turn(now);
         self.keepalive.begin_turn(now.mono);
-        self.keepalive.set_frame(Template {
-            frame: self.node.busy_frame(),
-            busy_max: self.node.busy_max(),
-            task_readers: self.node.task_readers(),
-        });
+        self.keepalive
+            .set_frame(Template { frame: self.node.busy_frame(), busy_max: self.node.busy_max() });
         if let Some(took) = self.long_turn.take() {
             self.sockets.postpone(took);
             self.node.handle_long_turn(now);

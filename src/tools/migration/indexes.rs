@@ -3,7 +3,7 @@
 //! quorate has FT._DUMP. For Redis, FT.CREATE is rebuilt from FT.INFO, which shows neither aliases nor PHONETIC.
 
 use client::{Remote, Value, elements};
-use data::{rdb::SearchIndexes, tx::MODULES_NEED_UPGRADE};
+use data::rdb::SearchIndexes;
 use tool::Failure;
 
 type Words = Vec<Vec<u8>>;
@@ -70,9 +70,7 @@ pub(crate) fn dump(server: &mut Remote) -> Result<Option<SearchIndexes>, Failure
 pub(crate) fn describe(server: &mut Remote) -> Result<Result<Vec<Described>, String>, Failure> {
     let names = match server.ask(&["FT._LIST"])? {
         Ok(names) => names,
-        Err(why) if why.starts_with("ERR unknown command") || why == MODULES_NEED_UPGRADE => {
-            Value::Null
-        }
+        Err(why) if why.starts_with("ERR unknown command") => Value::Null,
         Err(why) => return Ok(Err(server.refusal(&["FT._LIST"], &why))),
     };
     let mut all = Vec::new();

@@ -126,7 +126,7 @@ impl Draft {
         }
         if self.faults == Faults::Open {
             late_writes::add(case, features);
-            runaway::add(case, features);
+            runaway::add(case);
         }
     }
 }

@@ -64,9 +64,7 @@ pub(super) fn draw(seed: u64, features: Features, size: Option<usize>) -> Case {
         reshards_at_ms: (sources > 1 && (!begins_sharded || chance.percent(60)))
             .then(|| moment_ms(chance, &config, &faults)),
         followed: chance.below(size as u64) as usize,
-        // Through a main port, only the current protocol gives the streams of all shards.
-        names_main_port: !features.has(Feature::MixedVersions)
-            && Chance::new(seed, "following port", 0).percent(50),
+        names_main_port: Chance::new(seed, "following port", 0).percent(50),
         backlog_size: if overflows { 1 } else { backlog_size },
         value_size: if is_large { LARGE_SIZE / workload.workers } else { chance.pick(&[10, 1000]) },
         pause_ms: if is_large { 1500 } else { chance.pick(&[300, 800]) },

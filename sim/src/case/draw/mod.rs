@@ -115,7 +115,7 @@ impl Case {
             case.archive = Some(seed);
         }
         if features.has(Feature::MixedVersions) {
-            versions::add(&mut case, features);
+            versions::add(&mut case);
         }
         if operations.is_none() && features.has(Feature::Oversized) {
             oversized::add(&mut case);

@@ -1,17 +1,16 @@
 //! A script that keeps the leader busy until `script-timeout`, SCRIPT KILL or a forced failover.
 
 use crate::{
-    case::{Case, Fault, FaultKind, Feature, Features, Remedy, When},
+    case::{Case, Fault, FaultKind, Remedy, When},
     chance::Chance,
 };
 
+const PERCENT: u64 = 22;
 const SCRIPT_MAX_MS: u64 = 8000;
 
-pub(super) fn add(case: &mut Case, features: Features) {
+pub(super) fn add(case: &mut Case) {
     let (mut chance, config) = (Chance::new(case.seed, "runaway script", 0), &case.config);
-    // A kill needs two upgraded members, which few cases with mixed versions have.
-    let percent = if features.has(Feature::MixedVersions) { 50 } else { 15 };
-    if !config.repairs() || !chance.percent(percent) {
+    if !config.repairs() || !chance.percent(PERCENT) {
         return;
     }
     let when = When::At(chance.between(config.start_ms, config.span_ms));

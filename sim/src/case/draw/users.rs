@@ -35,8 +35,7 @@ pub(super) fn add_file(case: &mut Case) {
         case.queues.iter().any(|queue| queue.leaves.is_some_and(|(_, how)| how.is_revocation()));
     let is_constant = has_consumer_users || (case.shards.is_some() && chance.percent(50));
     let (changes, config) = (if is_constant { 0 } else { chance.between(1, 4) }, &mut case.config);
-    // These sessions need their users, which even an unchanged file deletes at the end of an upgrade.
-    case.sessions.retain(|session| !matches!(session.task, Task::Revoke { .. }));
+    case.sessions.retain(|session| is_constant || !matches!(session.task, Task::Revoke { .. }));
     if let Some(standby) = case.following.as_mut().and_then(|it| it.standby.as_mut()) {
         standby.changes_users &= is_constant;
     }

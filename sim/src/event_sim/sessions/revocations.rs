@@ -24,8 +24,6 @@ pub(in crate::event_sim) struct Revocations {
 /// The state of one session.
 pub(super) struct Revocation {
     user: usize,
-    /// Whether the changes go through the log.
-    is_logged: bool,
     step: Step,
 }
 
@@ -40,11 +38,11 @@ enum Step {
 }
 
 impl Revocations {
-    pub(super) fn begin(&mut self, is_logged: bool) -> (Revocation, Vec<String>) {
+    pub(super) fn begin(&mut self) -> (Revocation, Vec<String>) {
         let user = self.has_keys.len();
         self.has_keys.push(None);
         let create = format!("ACL SETUSER {SESSION_USER_PREFIX}{user} on nopass ~* +@all");
-        (Revocation { user, is_logged, step: Step::Create }, vec![create])
+        (Revocation { user, step: Step::Create }, vec![create])
     }
 
     pub(super) fn on_answers(
@@ -57,7 +55,7 @@ impl Revocations {
         let &Task::Revoke { deletes, wait_ms, used_at, writes } = task else {
             return Ok(Next::Close);
         };
-        if !session.is_logged || view.has_lost {
+        if view.has_lost {
             return Ok(Next::Close);
         }
         let (name, has_keys) =

@@ -93,7 +93,7 @@ impl<'c> Searches<'c> {
                 let request = format!("{op:?} of {sent_us} us at n{node}, revision {revision},");
                 Failure::new(Kind::Safety, oracle, &format!("{request} was answered {what}"))
             };
-            let reply = reply(op, &answers[last], config.has_old_nodes() || config.upgraded)
+            let reply = reply(op, &answers[last])
                 .ok_or_else(|| failure("replies", format!("{:?}", answers[last])))?;
             self.model
                 .on_reply(op, revision, &reply, context)

@@ -20,8 +20,6 @@ pub(in crate::event_sim) struct NodeView {
     pub(in crate::event_sim) lacks_switch: bool,
     /// Whether the node knows of other shards, and its own is in the newest assignment of any running node.
     pub(in crate::event_sim) is_in_listed_shard: bool,
-    /// Whether the node knows of users in the log.
-    pub(in crate::event_sim) has_logged_users: bool,
 }
 
 pub(super) enum Next {

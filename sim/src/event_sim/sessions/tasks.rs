@@ -97,12 +97,7 @@ impl<'c> Tasks<'c> {
                 [SELECT_COUNTER, "READONLY", get, "READWRITE", get].map(str::to_owned).to_vec()
             }
             Task::Revoke { .. } => {
-                // While a member has protocol 19, a change is only as safe as a write to database 2. After an
-                // upgrade, a member counts as having it until its first hello.
-                let may_have_old_member =
-                    self.case.config.has_old_nodes() || self.case.config.upgraded;
-                let is_logged = !may_have_old_member || view.nodes[session.node].has_logged_users;
-                let (revocation, commands) = self.revocations.begin(is_logged);
+                let (revocation, commands) = self.revocations.begin();
                 stage = Stage::Revoking(revocation);
                 commands
             }

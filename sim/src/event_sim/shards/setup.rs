@@ -33,7 +33,7 @@ pub(super) struct Setup {
     pub(super) has_full_shards: bool,
     /// Whether some fault makes a shard evict keys that have an expiry.
     pub(super) evicts: bool,
-    /// Whether an ACL file deletes the users that clients have created: when it changes, or at the end of an upgrade.
+    /// Whether an ACL file changes, which deletes the users that clients have created.
     pub(super) changes_acl_file: bool,
     /// Number of slots that clients use. The first `used_slots` of the key prefixes in `tags` are in one of these slots
     /// each. Their successors follow, in the same order.
@@ -53,10 +53,7 @@ impl Setup {
             hop: 100 + (config.latency_ms.0 + config.latency_ms.1) * MS / 2 + config.turn_us,
             clocks_apart: case.clocks_apart_us(RUN_MAX),
             has_full_shards: case.faults.iter().any(|fault| fault.kind.fills_shard()),
-            changes_acl_file: config
-                .acl_file_changes_ms
-                .iter()
-                .any(|times| !times.is_empty() || config.has_old_nodes()),
+            changes_acl_file: config.acl_file_changes_ms.iter().any(|times| !times.is_empty()),
             evicts: case.evicts(),
             used_slots,
             tags: draw_tags(case.seed, used_slots, config.slots),

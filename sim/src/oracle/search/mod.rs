@@ -38,8 +38,6 @@ pub enum Reply {
     InDoubt,
     IndexExists,
     NoIndex,
-    /// The request is refused because a member has protocol 19.
-    NotUpgraded,
     Refused,
 }
 
@@ -126,10 +124,7 @@ impl Model {
         use SearchOp::{Alter, BloomExists, Create, Drop, Query};
         use Value::{Absent, Altered, Present};
 
-        if matches!(
-            reply,
-            Reply::IndexExists | Reply::NoIndex | Reply::NotUpgraded | Reply::Refused
-        ) {
+        if matches!(reply, Reply::IndexExists | Reply::NoIndex | Reply::Refused) {
             for register in self.registers.values_mut() {
                 if register.on_refused(revision) && !context.has_lost {
                     return Err("a search has seen this write".to_owned());
@@ -137,7 +132,7 @@ impl Model {
             }
         }
         match (op, reply) {
-            (_, Reply::InDoubt | Reply::NotUpgraded | Reply::Refused) => {}
+            (_, Reply::InDoubt | Reply::Refused) => {}
             (_, Reply::Done) => self.on_done(revision, context.sent, context.now_us),
             (Alter(format) | Drop { format, .. } | Query(format, ..), Reply::NoIndex) => {
                 self.expect(Name::Index(format), &[Absent], context)?;

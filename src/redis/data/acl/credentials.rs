@@ -47,7 +47,7 @@ impl Review {
 }
 
 impl Credentials {
-    /// For requests that are never checked again, such as those of a node with protocol 19.
+    /// For requests that are never checked again, such as those of a standby's feeder.
     pub const FINAL: Self =
         Self { stamp: u64::MAX, name: None, login_ms: 0, method: LoginMethod::Open };
 

@@ -27,8 +27,6 @@ use base::{
     shards::{Phase, ShardId, ShardState, SlotSet},
 };
 
-pub const OLD_MEMBER: &str =
-    "ERR a member runs an earlier release that lacks this command; upgrade all members";
 pub(crate) const NOT_FOLLOWING: &str = "NOTFOLLOWING this cluster follows no source";
 const OTHER_EPOCH: &str = "CONFLICT this cluster has been promoted or demoted meanwhile";
 const BAD_SOURCE: &str = "ERR a source is described by one line of 1 to 512 bytes in UTF-8, without a user, a \
@@ -67,17 +65,6 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         => Function(synced);
 };
 
-/// Whether a request is FOLLOW SYNCED or a conditional START or STOP, which an earlier release can't decode.
-#[inline]
-#[must_use]
-pub fn has_condition(called: &Spec, args: Args<'_>) -> bool {
-    match called.name {
-        "follow|start" => args.len() > 3,
-        "follow|stop" | "follow|synced" => args.len() > 2,
-        _ => false,
-    }
-}
-
 fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let is_fit = |text: &&str| {
         (1..=SOURCE_SIZE_MAX).contains(&text.len())
@@ -109,9 +96,7 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
 /// source's addresses change. An epoch that has ended never begins again, so neither the setting `standby-of`, which
 /// asks for epoch 1, nor a late request undoes a promotion.
 fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
-    if !tx.can_stage() {
-        return Err(Fixed(OLD_MEMBER));
-    } else if !source.starts_with(STANDBY_SCHEME) {
+    if !source.starts_with(STANDBY_SCHEME) {
         return Err(Fixed("ERR with an epoch, the source is quorate://HOST:PORT,..."));
     }
     let current = tx.following().epoch();
@@ -189,9 +174,6 @@ fn unmet_condition<'a>(
 ) -> Result<Option<String>, CommandError<'a>> {
     if !(args.len() - first).is_multiple_of(3) {
         return Err(arity(Spec::of(args)?));
-    }
-    if args.len() > first && !tx.can_stage() {
-        return Err(Fixed(OLD_MEMBER));
     }
     let (following, mut unmet) = (tx.following(), None);
     for at in (first..args.len()).step_by(3) {

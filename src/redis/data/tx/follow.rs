@@ -12,13 +12,7 @@ use super::{
     script,
 };
 use crate::{
-    command::{
-        Spec,
-        args::word,
-        follow::{NOT_FOLLOWING, OLD_MEMBER},
-        run::databases::numbered,
-        spec::Run,
-    },
+    command::{Spec, args::word, follow::NOT_FOLLOWING, run::databases::numbered, spec::Run},
     lua::Engine,
     store::{
         PREFETCH_MAX,
@@ -274,9 +268,6 @@ impl Batch<'_, '_> {
     /// Runs one of the subcommands of FOLLOW that exist only in a batch.
     fn follow(&mut self, args: Args<'_>) -> Result<(), String> {
         let tx = &mut *self.tx;
-        if !tx.can_stage() {
-            return Err(OLD_MEMBER.to_owned());
-        }
         match (&word(args, 1).to_ascii_lowercase()[..], args.len()) {
             (b"discard", 2) => tx.discard_staged(),
             (b"dropindexes", 2) if !self.is_staged => tx.drop_indexes(),

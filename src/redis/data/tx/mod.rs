@@ -20,7 +20,7 @@
 //! | `users` | changes of ACL users, and requests that were checked against older ones |
 //! | `follow` | FOLLOW APPLY |
 //! | `follow_checks` | the refusal of other writes while a shard follows |
-//! | `follow_wire` | the form in which FOLLOW with a condition reaches other shards |
+//! | `follow_wire` | the form in which protocol 20 relays FOLLOW with a condition |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
@@ -48,8 +48,7 @@ mod users;
 mod waiters;
 
 pub use access::{
-    Expired, Lookups, MODULES_NEED_UPGRADE, Mode, ModuleSupport, NodeInfo, Options, Outcome,
-    Performed, Records, Rights, Tx,
+    Expired, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;

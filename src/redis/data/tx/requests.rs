@@ -8,7 +8,7 @@
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
-//! The credentials take the place of a first script, where a node with protocol 19 ignores them.
+//! The credentials take the place of a first script.
 //!
 //! A transaction is encoded as `EXEC`, the number of its commands, three words for each watched key (database, key,
 //! watch), and then its commands.
@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use super::follow_wire::{unwrap_condition, wrap_condition};
+use super::follow_wire::unwrap_condition;
 use crate::{
     acl::{Credentials, User},
     audit::Signature,
@@ -379,9 +379,6 @@ impl Requests {
         let body = author.iter().fold(body, |body, author| body.sized(author.as_bytes()));
         let body = credentials.encode(body.u32(1 + self.scripts.len() as u32).rest(&CREDENTIALS));
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
-        if asked.is_some() && follow::has_condition(self.called(first), self.args(first)) {
-            return wrap_condition(self.args(first)).encode(0, out);
-        }
         self.words.encode(self.list[first].first as usize, out);
         self.last_commands.iter().for_each(|commands| commands.encode(0, out));
     }

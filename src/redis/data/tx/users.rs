@@ -11,7 +11,6 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     proto::{Args, Stored, reply::ReplyWriter},
-    protocol::Feature,
     record::{
         Version,
         fields::{Body, Fields},
@@ -23,8 +22,6 @@ const REVOKED: &str = "NOPERM the user was deleted, or no longer accepts this lo
 const IS_STANDBY: &str = "READONLY a standby has the users of its source; change them there";
 const LOG_IS_BEHIND: &str =
     "NOREPLICAS the leader is still recovering the users; nothing changed, try again";
-const HAS_OLD_MEMBER: &str = "NOREPLICAS a member that this node has not met runs the last release; \
-    nothing changed, use another node";
 
 /// An [`Edit`], with what the leader needs to know from the client's node.
 #[derive(Clone, Debug)]
@@ -94,9 +91,6 @@ impl UserRequest {
             return Err(LOG_IS_BEHIND.into());
         }
         let converts = logged.number == 0;
-        if converts && tx.info.is_some_and(|info| !info.all_have(Feature::LoggedUsers)) {
-            return Err(HAS_OLD_MEMBER.into());
-        }
         let updates = self.edit.updates(&EditTarget {
             users: if converts { &self.known } else { &logged },
             initial: &self.known.initial,

@@ -117,7 +117,7 @@ frames! {
         /// For the receiver's statistics: the length of the sender's turn if it leads and the turn is
         /// long, and the time that its disk takes for a write. It gets no answer.
         120 Delays { turn_us: u32, disk_us: u32 },
-        /// In protocol 20: the free bytes of the sender's disk, without its reserve. It gets no answer.
+        /// The free bytes of the sender's disk, without its reserve. It gets no answer.
         125 DiskSpace { usable: u64 },
         /// CLIENT KILL with SCOPE CLUSTER. `options` are encoded as a [`Stored`](base::proto::Stored).
         96 Kill { id: u64, options: &'a [u8] as Rest },

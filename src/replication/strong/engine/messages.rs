@@ -275,7 +275,6 @@ impl Engine {
                 let replies = decode_replies(replies).ok_or(MALFORMED)?;
                 check(self.sessions.on_replies(number, replies, self.log.now))?;
             }
-            Message::Notice { .. } => {}
             Message::Progress => self.on_progress_report(from, now),
             Message::Suggest(configuration) => self
                 .log

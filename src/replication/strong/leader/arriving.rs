@@ -18,13 +18,12 @@ use crate::{
 };
 use base::{
     probe::{Mutant, planted},
-    protocol::Feature,
     record::Version,
     shards::{Owner, ShardState, Slots},
     slot::Slot,
 };
 use data::{
-    store::strong::{Change, NoteKind, Tables, is_of_module},
+    store::strong::{Change, NoteKind, Tables},
     tx::{Demand, Headroom},
 };
 use std::collections::VecDeque;
@@ -182,14 +181,8 @@ impl Arrival {
             _ => None,
         };
         let slots = turn.tables.slots();
-        // The first JSON document or Bloom filter disconnects older members. Released slots are worth that, because no
-        // other shard serves them.
-        let takes_modules = self.is_released
-            || turn.tables.has_had_modules()
-            || turn.info.is_none_or(|info| info.all_have(Feature::Modules));
-        let is_meant = |change: &Change<'_>| match change {
-            Change::Put { record, .. } if is_of_module(record) && !takes_modules => false,
-            _ => change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0)),
+        let is_meant = |change: &Change<'_>| {
+            change.key().is_some_and(|(_, key)| self.slots.contains(&Slot::of(key, slots).0))
         };
         if log.propagates() {
             Change::encode_note(NoteKind::Arriving as u8, &[], &mut log.entry);

@@ -30,7 +30,7 @@ use data::messages::{Audience, Topic};
 
 /// The first byte of a message from a member that has replicas. No topic has this number.
 const HAS_REPLICAS: u8 = u8::MAX;
-/// The next byte from a member that has a standby. It needs protocol 20.
+/// The next byte from a member that has a standby.
 const HAS_STANDBY: u8 = u8::MAX - 1;
 /// Bytes of overhead per name in a member's tables.
 const NAME_COST: usize = 64;

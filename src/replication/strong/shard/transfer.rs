@@ -44,7 +44,7 @@ net::messages! {
         0 Disturbed,
         /// The receiver has no room in memory or on disk.
         1 Full,
-        /// A change does not fit its key, an older member lacks its type, or the shards disagree about an epoch.
+        /// A change does not fit its key, or the shards disagree about an epoch.
         2 Misfit,
         /// A member is missing: databases 1 and 2 move only if all members of both shards take part.
         3 Incomplete,

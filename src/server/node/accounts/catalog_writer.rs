@@ -1,12 +1,11 @@
-//! Changes this node's records in the users database, which holds scripts and cluster-wide settings. It also holds
-//! the users while a member has protocol 19.
+//! Changes this node's records in the users database, which holds scripts and cluster-wide settings.
 //!
 //! With one shard, the client's node makes the changes. With several, the leader of the first shard does
 //! (`shards/catalog`), and the nodes of the other shards use the [`Catalog`] that it logs.
 
 use std::sync::Arc;
 
-use super::{Accounts, events, is_user};
+use super::{Accounts, NOT_READY, events, is_user};
 use crate::{capacity::disk::Fullness, connections::Connections, numbering};
 use base::{
     record::{
@@ -18,7 +17,7 @@ use base::{
     time::Now,
 };
 use data::{
-    acl::{Edit, EditTarget},
+    acl::Edit,
     command::{
         op::{Action, Answer, Op},
         parameters::Settings,
@@ -34,9 +33,6 @@ use log::GroupCommit;
 pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
 /// Key of a record outside the first shard that holds the newest catalog that a member has received.
 pub(crate) const CATALOG: &[u8] = b"\0roster ";
-
-pub(crate) const LOAD_NEEDS_UPGRADE: &str =
-    "NOREPLICAS ACL LOAD needs all members to be known to run this release; nothing changed";
 
 /// A cluster-wide change that a client can request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -54,11 +50,9 @@ impl Change {
     /// is `FLUSHED`, so that an earlier flush can't take effect after the load.
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
-            Self::Users(Edit::Delete(names)) => names.iter().map(|name| &**name).collect(),
-            Self::Users(Edit::Load(_)) => Vec::new(),
             Self::Events(_) => vec![events::KEY],
             Self::FlushScripts | Self::LoadScript(_) => vec![FLUSHED],
-            Self::Users(Edit::Set { name, .. }) => vec![name],
+            Self::Users(_) => Vec::new(),
             Self::StrongDatabases(_) => vec![numbering::SWITCHED_KEY],
         }
     }
@@ -89,36 +83,14 @@ impl CatalogWriter<'_> {
                 refusal => refusal,
             },
             Change::LoadScript(text) => self.load_script(script::hash(text), text),
-            Change::Users(Edit::Load(_)) => Answer::Error(LOAD_NEEDS_UPGRADE.into()),
-            Change::Users(edit) => self.edit_records(edit),
+            // Only the log takes users: see `Node::log_user_queries`.
+            Change::Users(_) => Answer::Error(NOT_READY.into()),
             Change::StrongDatabases(all) => self.set_strong_databases(*all),
         }
     }
 
     pub(crate) fn write(&mut self, op: &Op<'_>) -> Answer<'static> {
         self.replica.perform(self.now, self.group_commit, Db::USERS, op)
-    }
-
-    fn edit_records(&mut self, edit: &Edit) -> Answer<'static> {
-        if let Some(refusal) = self.accounts.change_refusal(self.replica) {
-            return refusal;
-        }
-        let users = &self.accounts.unlogged_users(&self.replica.store);
-        let updates = match edit.updates(&EditTarget {
-            users,
-            initial: &users.initial,
-            by_certificate: self.accounts.access.asks_certificates,
-            is_sharded: self.tables.sharded().is_some(),
-        }) {
-            Ok(updates) => updates,
-            Err(error) => return Answer::Error(error.into()),
-        };
-        for (name, rules) in &updates {
-            if let refusal @ Answer::Error(_) = self.write(&set_or_delete(name, rules.as_deref())) {
-                return refusal;
-            }
-        }
-        edit.answer(updates.len())
     }
 
     fn set_strong_databases(&mut self, all_are_strong: bool) -> Answer<'static> {

@@ -4,7 +4,7 @@
 //!
 //! 1. Outside the first shard, the [`Catalog`] that the first shard publishes.
 //! 2. The users that the Raft log has committed.
-//! 3. One record for each user in the users database, as backups and releases with protocol 19 have them.
+//! 3. One record for each user in the users database, as backups and the directories of early releases have them.
 //! 4. The ACL file with which the node has started.
 
 use std::{
@@ -67,6 +67,9 @@ pub(crate) const GUESS_PAUSE: Millis = Millis(250);
 const STARTING_VERSION: Version = Version::at(0, NodeId(1), 0);
 /// Minimum time between two warnings about certificates.
 const WARNING_PAUSE: Millis = Millis(60_000);
+
+pub(crate) const NOT_READY: &str = "NOREPLICAS a change of users needs a leader, and members that have compared \
+    their users; nothing changed";
 
 /// The error for a client on another host while the default user needs no password.
 pub(crate) const NOT_PROTECTED: &str = "DENIED this node takes clients from other hosts only when the user default \
@@ -261,8 +264,8 @@ impl Accounts {
         self.starting_users.is_some() && self.logged.stamp() == 0 && self.catalog.is_none()
     }
 
-    /// Returns the ACL file if it has changed while the users come from it. An upgrade can keep them out of the log
-    /// for days.
+    /// Returns the ACL file if it has changed while the users come from it. Without a majority, the log
+    /// can't take them.
     pub(crate) fn changed_starting_users(&self) -> Option<AclFile> {
         let before = self.starting_users.as_ref().filter(|_| self.has_starting_users())?;
         self.acl_files.content().filter(|file| file.digest() != before.digest()).cloned()

@@ -6,10 +6,10 @@ use super::{
     keyspace::Numbered,
 };
 use crate::{monitoring::lines::line, peers::Peers};
-use base::{proto::Args, protocol::Feature, time::Now};
+use base::{proto::Args, time::Now};
 use data::{
     store::strong::{StrongDb, Tables},
-    tx::{ModuleSupport, NodeInfo},
+    tx::NodeInfo,
 };
 
 /// The name of a section of INFO, and the function that writes its lines.
@@ -28,18 +28,9 @@ pub(crate) struct ScriptInfo<'a> {
     pub(crate) peers: &'a Peers,
     /// The bytes of databases 1 and 2 that count against `max-memory`, if that is set.
     pub(crate) leaderless_memory: u64,
-    pub(crate) other_shards: ModuleSupport,
 }
 
 impl NodeInfo for ScriptInfo<'_> {
-    fn all_have(&self, feature: Feature) -> bool {
-        self.process.cluster.all_have(feature)
-    }
-
-    fn modules_of_other_shards(&self) -> ModuleSupport {
-        self.other_shards
-    }
-
     fn render(
         &self,
         sections: Args<'_>,

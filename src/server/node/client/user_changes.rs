@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use crate::{
     LinkId,
+    accounts::NOT_READY,
     connections::{Connections, state::Caller},
 };
-use base::{limits::Timing, proto::Stored, time::Instant};
+use base::{
+    limits::Timing,
+    probe::{Mutant, planted},
+    proto::Stored,
+    time::Instant,
+};
 use data::{acl::Edit, command::op::Answer};
 use log::{Batch, GroupCommit};
-
-pub(crate) const NOT_READY: &str = "NOREPLICAS a change of users needs a leader, and members that have compared \
-    their users; nothing changed";
 
 /// A connection has at most one change at a time.
 #[derive(Clone, Debug, Default, Hash)]
@@ -72,6 +75,9 @@ impl UserChanges {
         let mut unsent = Vec::new();
         for pending in self.0.values_mut().filter(|it| matches!(it.stage, Stage::Unsent)) {
             (pending.stage, pending.until) = (Stage::Submitted, None);
+            if planted(Mutant::UsersOutsideLog) {
+                pending.stage = Stage::Committed(pending.edit.answer(1), 0);
+            }
             unsent.push((pending.caller, pending.edit.clone()));
         }
         unsent

@@ -13,20 +13,16 @@ use crate::{
     connections::{list, state::Caller},
     peers::Service,
 };
-use base::protocol::Feature;
 use base::{
     proto::{Args, Stored, http::Get},
     record::Db,
     time::Instant,
 };
+use data::store::Databases;
 use data::{
     acl::{Context, DEFAULT_USER, Denial, Login, LoginError, User},
     command::{CommandError, Spec},
     store::strong::StrongDb,
-};
-use data::{
-    store::Databases,
-    tx::{MODULES_NEED_UPGRADE, ModuleSupport},
 };
 
 const NO_LOGIN: &str = "NOAUTH Authentication required.";
@@ -165,24 +161,10 @@ fn check_room(
     if node.peers.service != Service::Full {
         node.peers.service.admit(called)?;
     }
-    if called.is_of_module && !has_modules(node) {
-        return Err(MODULES_NEED_UPGRADE);
-    }
     if node.capacity.is_watchful(node.settings()) {
         return check_limits(node, now, called, args);
     }
     Ok(())
-}
-
-/// Whether JSON, search and Bloom commands may run. An older member of this shard prevents only their first use, and is
-/// refused after it. An older shard always prevents them, because its leader closes the link at an unknown command.
-#[inline(never)]
-fn has_modules(node: &Node) -> bool {
-    (node.tables.has_had_modules() || node.cluster.all_have(Feature::Modules))
-        && node
-            .shards
-            .as_ref()
-            .is_none_or(|shards| shards.module_support() != ModuleSupport::Missing)
 }
 
 /// Checks the limits of memory and disk, and records the use of the request's keys for LRU and LFU.

@@ -27,7 +27,6 @@ use crate::{
 };
 use base::{
     proto::{Args, integer},
-    protocol::Feature,
     record::NodeId,
     shards::{ShardId, ShardState, SlotSet},
     time::{Instant, Millis},
@@ -35,7 +34,6 @@ use base::{
 use data::command::{
     CommandError::{self, Fixed},
     args::{checked_key, number, word},
-    follow::OLD_MEMBER,
 };
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
@@ -151,9 +149,7 @@ pub(super) fn replconf<'a>(
 }
 
 fn request_offset<'a>(call: &mut Call<'_>) -> Outcome<'a> {
-    if !call.node.cluster.all_have(Feature::Staging) {
-        return Err(Fixed(OLD_MEMBER));
-    } else if call.node.strong.is_sharded() && !call.connection().speaks_cluster() {
+    if call.node.strong.is_sharded() && !call.connection().speaks_cluster() {
         return Err(Fixed(HAS_SHARDS));
     } else if call.node.clients.replicas.backlog().is_none() {
         return Err(Fixed(NO_STREAM));
@@ -181,7 +177,7 @@ fn request_position<'a>(call: &mut Call<'_>) -> Outcome<'a> {
     Ok(())
 }
 
-/// REPLCONF GETSHARD: the ID of the log, whether all members serve standbys, the ID that the shards of a cluster share,
+/// REPLCONF GETSHARD: the ID of the log, 1 (the members serve standbys), the ID that the shards of a cluster share,
 /// the slot ranges, and the number and the members of each shard, beginning with this node's.
 fn describe_shard<'a>(call: &Call<'_>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let (node, id) = (&*call.node, log_id(call.node)?);
@@ -194,7 +190,7 @@ fn describe_shard<'a>(call: &Call<'_>, reply: Reply<'_, '_>) -> Outcome<'a> {
     }
     reply.array(5);
     reply.bulk(id.to_string().as_bytes());
-    reply.integer(node.cluster.all_have(Feature::Staging).into());
+    reply.integer(1);
     reply.integer(node.shard_state().map_or(0, |state| state.assignment.cluster as i64));
     reply.array(2 * slots.ranges().len());
     for range in slots.ranges() {
@@ -255,7 +251,6 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
     } else if !strong.is_whole() {
         return Err(Fixed(INCOMPLETE));
     }
-    clients.replicas.registers_standbys = cluster.all_have(Feature::Staging);
     clients.replicas.attach(call.now.mono, call.link, request, strong);
     call.connection().become_replica();
     Ok(())

@@ -16,7 +16,6 @@ use crate::{
 };
 use base::{
     proto::{Args, Stored, Style},
-    protocol::Feature,
     record::Db,
 };
 use data::{
@@ -209,11 +208,6 @@ fn enqueue(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), String> {
         return Err(NO_USERS.to_owned());
     }
     check_shard(&call.node.strong)?;
-    if follow::has_condition(request.called, request.args)
-        && !call.node.cluster.all_have(Feature::Staging)
-    {
-        return Err(follow::OLD_MEMBER.to_owned());
-    }
     if request.may_write || request.transaction.is_some() {
         call.client().wrote.note(Db::STRONG);
     }

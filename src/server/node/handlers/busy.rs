@@ -20,7 +20,6 @@ use crate::{
 };
 use base::{
     members::Votes,
-    protocol::Feature,
     record::NodeId,
     running::Running,
     time::{Clock, Millis, Now},
@@ -40,18 +39,6 @@ impl Node {
             request: None,
             task: None,
         }
-    }
-
-    /// Returns the members that understand [`Busy::task`].
-    #[must_use]
-    pub const fn task_readers(&self) -> Votes {
-        self.peers.task_readers
-    }
-
-    pub(crate) fn update_task_readers(&mut self) {
-        let readers =
-            self.members.peers().filter(|id| self.cluster.both_have(*id, Feature::Interrupts));
-        self.peers.task_readers = readers.collect();
     }
 
     /// Returns how long the driver keeps sending [`Busy`] frames during one turn. A node whose turn takes longer counts

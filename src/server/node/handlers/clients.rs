@@ -20,7 +20,6 @@ use crate::{
 use base::{
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
-    protocol::Feature,
     record::{Db, NodeId, Version},
     time::Now,
 };
@@ -164,9 +163,7 @@ impl Node {
         }
         let frame = Frame::DiskSpace { usable: disk.usable().max(0) as u64 };
         for peer in self.peers.iter_mut() {
-            if self.cluster.both_have(peer.id, Feature::DiskSpace) {
-                peer.ask(&frame);
-            }
+            peer.ask(&frame);
         }
     }
 
@@ -472,7 +469,6 @@ impl Node {
 
     /// Passes what was committed in this turn to the Redis replicas.
     pub(crate) fn run_replicas(&mut self, now: Now) {
-        self.clients.replicas.registers_standbys = self.cluster.all_have(Feature::Staging);
         let mut source = Source {
             may_serve: self.peers.service == Service::Full,
             strong: &mut self.strong,

@@ -536,9 +536,7 @@ impl Node {
         );
         let leaderless_memory =
             if has_limit { counted(databases) - self.tables.memory() } else { 0 };
-        let other_shards =
-            self.shards.as_ref().map(|shards| shards.module_support()).unwrap_or_default();
-        let info = ScriptInfo { now, process, peers, leaderless_memory, other_shards };
+        let info = ScriptInfo { now, process, peers, leaderless_memory };
         let usage = self.capacity.usage_view(now.mono, &monitoring.observer.settings);
         let turn = &mut Turn {
             now,

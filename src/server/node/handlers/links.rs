@@ -15,7 +15,6 @@ use crate::{
 use base::{
     members::Votes,
     probe::{Hook, Mutant, planted, reached},
-    protocol::{Feature, Protocol},
     record::NodeId,
     time::{Millis, Now},
 };
@@ -29,36 +28,6 @@ use net::{
 
 /// On the node that accepted the link.
 impl Node {
-    /// Names what the log has that a release with this protocol can't read, if anything.
-    fn unreadable_for(&self, protocol: Protocol) -> Option<&'static str> {
-        if self.clients.accounts.logged.stamp() > 0 && !protocol.has(Feature::LoggedUsers) {
-            Some("users")
-        } else if self.tables.has_had_staging() && !protocol.has(Feature::Staging) {
-            Some("following state")
-        } else if self.tables.has_had_modules() && !protocol.has(Feature::Modules) {
-            Some("JSON, Bloom filters or search indexes")
-        } else {
-            None
-        }
-    }
-
-    /// Returns why a caller may not connect, if it can't read the log. Stops sending to such a member.
-    fn objection_to_release(&mut self, now: Now, caller: &Caller<'_>) -> Option<String> {
-        let (name, from, protocol) = (&caller.name, caller.hello.from, caller.greeting.newest);
-        let unreadable = self.unreadable_for(protocol)?;
-        // While the member itself is connected, the caller is only a copy of it.
-        if let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.links.accepted().is_none())
-        {
-            let dialed = peer.links.dialed();
-            self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, protocol));
-            self.close_all(now, dialed);
-        }
-        Some(format!(
-            "{name} uses version {protocol} of the protocol between nodes, and can't read the {unreadable} of this \
-             cluster; start it with the release of the other members"
-        ))
-    }
-
     pub(crate) fn on_hello(
         &mut self,
         now: Now,
@@ -84,11 +53,6 @@ impl Node {
                 link,
                 &Frame::Configuration { configuration: &self.configuration().encode() },
             );
-        }
-        // This refusal follows the configuration, from which a removed node learns that it must stop (M11).
-        if let Some(reason) = self.objection_to_release(now, &caller) {
-            self.refuse_caller(link, 0, &reason);
-            return Ok(());
         }
         // A caller that meant to reach another member has found this node at that member's address. It may be unable to
         // find the member, so this node dials it instead.
@@ -171,7 +135,6 @@ impl Node {
             self.links.write(link, |out| out.extend(horizon));
         }
         self.with_cluster(now, |cluster, _, _| cluster.handle_protocol(from, greeting.newest));
-        self.update_task_readers();
         if let Some(identity) = self.cluster_identity() {
             self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
         }
@@ -253,9 +216,7 @@ impl Node {
     ) -> Result<(), Hangup> {
         // An older release welcomes this node, but could not read what it sends. If the peer has been upgraded, its
         // next hello says so, and this node dials again.
-        if self.cluster.is_outdated(to)
-            || self.cluster.protocol_of(to).is_some_and(|it| self.unreadable_for(it).is_some())
-        {
+        if self.cluster.is_outdated(to) {
             self.close(now, link);
             return Ok(());
         }

@@ -14,7 +14,6 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
-    protocol::Feature,
     record::{Db, NodeId},
     shards::{Catalog, ShardId, ShardState},
     time::Now,
@@ -49,7 +48,7 @@ macro_rules! local_status {
                 .all(|peer| peer.votes_in_reach() && peer.stream(&$node.replica).is_whole()),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
-            has_modules: $node.tables.has_had_modules() || $node.cluster.all_have(Feature::Modules),
+            protocol: $node.cluster.own_protocol(),
             has_busy_member: $node.monitoring.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
 
@@ -276,9 +275,7 @@ impl Node {
                 catalog_writer!(self, now).redo(&shard_state.assignment.catalog);
                 self.read_changed_users(now);
             }
-            if self.logs_users() {
-                self.log_user_queries(now, &shard_state.assignment.catalog);
-            }
+            self.log_user_queries(now, &shard_state.assignment.catalog);
         }
         let Some(shards) = &mut self.shards else { return };
         let Some(catalog) =

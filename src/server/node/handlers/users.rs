@@ -3,19 +3,18 @@
 use crate::{
     LinkId, Node, Proof,
     accounts::{
+        NOT_READY,
         acl_file::{self, AclCommand, AclFiles, AclTask},
-        catalog_writer::{Change, LOAD_NEEDS_UPGRADE},
+        catalog_writer::Change,
         events,
     },
-    client::user_changes::{NOT_READY, Spread},
+    client::user_changes::Spread,
     commands::{NOT_ALONE, finish_config_set},
     conn::{After, Submission},
     connections::state::Caller,
 };
 use base::{
-    probe::{Mutant, planted},
     proto::{Stored, Style},
-    protocol::Feature,
     record::Version,
     shards::Catalog,
     time::{Millis, Now},
@@ -28,7 +27,6 @@ use data::{
 };
 use std::{path::PathBuf, sync::Arc};
 
-const NO_MAJORITY: &str = "NOREPLICAS a change of users needs a majority; nothing changed";
 /// How often a node without other timers looks whether it can apply its ACL file, while clients wait for that.
 const ACL_FILE_RETRY: Millis = Millis(5);
 
@@ -49,14 +47,6 @@ pub(crate) use catalog_writer;
 
 /// At the client's node.
 impl Node {
-    /// Whether changes of users go through the log. While a member has protocol 19, they are written as records.
-    pub(crate) fn logs_users(&self) -> bool {
-        let is_converted =
-            self.clients.accounts.logged.stamp() > 0 || self.tables.users().catalog.number > 0;
-        is_converted
-            || (self.cluster.all_have(Feature::LoggedUsers) && !planted(Mutant::UsersOutsideLog))
-    }
-
     /// Starts a change of users. `config_set` is a CONFIG SET whose other parameters take effect only with the change.
     pub(crate) fn change_users(
         &mut self,
@@ -71,20 +61,11 @@ impl Node {
         if self.has_several_shards() {
             return self.send_change(now, caller, Change::Users(edit));
         }
-        let answer = if let Some(refusal) = self.clients.accounts.unmet_refusal() {
-            refusal
-        } else if self.logs_users() {
-            let until = now.mono + self.setup.timing.request;
-            return self.clients.user_changes.begin(caller, edit, config_set, until);
-        } else if self.peers.have_quorum() {
-            catalog_writer!(self, now).carry_out(&Change::Users(edit))
-        } else {
-            Answer::Error(NO_MAJORITY.into())
-        };
-        if let Some(request) = config_set.filter(|_| answer == Answer::Ok) {
-            finish_config_set(self, now, caller.0, request.get(0));
+        if let Some(refusal) = self.clients.accounts.unmet_refusal() {
+            return self.answer_when_replicated(now, caller, refusal);
         }
-        self.answer_when_replicated(now, caller, answer);
+        let until = now.mono + self.setup.timing.request;
+        self.clients.user_changes.begin(caller, edit, config_set, until);
     }
 
     /// Passes the changes of this node's clients to the strong engine. The first change brings the users of this node's
@@ -312,10 +293,9 @@ impl Node {
             (Ok(_), AclCommand::Load) if !may_load => {
                 "NOPERM the user may no longer run ACL LOAD".to_owned()
             }
-            (Ok(file), AclCommand::Load) if self.logs_users() => {
+            (Ok(file), AclCommand::Load) => {
                 return self.change_users(now, caller, Edit::Load(file), None);
             }
-            (Ok(_), AclCommand::Load) => LOAD_NEEDS_UPGRADE.to_owned(),
             (Ok(_), AclCommand::Save) => {
                 return self.answer_when_replicated(now, caller, Answer::Ok);
             }
@@ -397,11 +377,10 @@ impl Node {
         let (accounts, store) = (&self.clients.accounts, &self.replica.store);
         let stamp = self.tables.users().catalog.number;
         let is_ready = || {
-            let may_convert = || self.logs_users() && accounts.agrees_with(&self.peers);
             self.strong.is_serving()
                 && self.strong.takes_writes()
                 && stamp >= accounts.logged.stamp()
-                && (stamp > 0 || may_convert())
+                && (stamp > 0 || accounts.agrees_with(&self.peers))
         };
         if accounts.acl_files.checked == Some((term.0, stamp)) || !is_ready() {
             return;

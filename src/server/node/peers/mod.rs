@@ -203,8 +203,6 @@ impl Peer {
 pub(crate) struct Peers {
     /// Until when a peer that requests wait for counts as busy, according to its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,
-    /// See [`crate::Node::task_readers`].
-    pub(crate) task_readers: Votes,
     all: Vec<Peer>,
     me: NodeId,
 
@@ -232,7 +230,6 @@ impl Peers {
             service: Service::Full,
 
             busy_until: Instant::ZERO,
-            task_readers: Votes::default(),
 
             refuses_writes: false,
             has_shards: false,

@@ -70,8 +70,6 @@ pub(crate) struct Replicas {
     offsets: OffsetRequests,
     /// Whether there are replicas, requests or a backlog, or were any at the last [`Replicas::run`].
     is_on: bool,
-    /// Whether all members understand that this node has a standby. Until then it counts as a Redis replica.
-    pub(crate) registers_standbys: bool,
     tick_at: Instant,
     ping_at: Instant,
     /// The last time at which a replica wanted the stream.
@@ -355,10 +353,8 @@ impl Replicas {
             self.backlog.is_some() || !self.attached.is_empty() || !self.offsets.is_empty();
         let standbys = || self.attached.iter().filter(|replica| replica.wants_log());
         let has_standby = standbys().next().is_some();
-        let translates = self.backlog.is_some()
-            || self.attached.iter().any(Replica::wants_backlog)
-            || (has_standby && !self.registers_standbys);
-        strong.set_replicas(self.is_on, translates, has_standby && self.registers_standbys);
+        let translates = self.backlog.is_some() || self.attached.iter().any(Replica::wants_backlog);
+        strong.set_replicas(self.is_on, translates, has_standby);
         strong.retain_tails(|link| standbys().any(|replica| replica.link == link));
     }
 }

@@ -224,7 +224,7 @@ impl Shards {
         question: Question<'_>,
         (strong, tables): (&mut Engine, &Tables),
     ) -> Option<()> {
-        let AcceptedLink { cluster, is_greeted, .. } = *self.origins.get(origin)?;
+        let AcceptedLink { cluster, is_greeted, shard, .. } = *self.origins.get(origin)?;
         let is_own =
             strong.committed_shard_state().is_some_and(|own| own.assignment.cluster == cluster);
 
@@ -239,11 +239,11 @@ impl Shards {
             }
             Question::Numbering(proposal) => self.proposed_numbering = Some(proposal),
             _ if !is_own => return None,
-            Question::Relay { .. } | Question::Transfer { .. } if !is_greeted => {
-                let advice = Protocol::way_to_upgrade();
-                tracing::warn!(
-                    "refused a node of another shard, whose release is too old; {advice}"
-                );
+            Question::Relay { .. } | Question::Transfer { .. }
+                if !is_greeted
+                    || self.shard_links.state(shard).is_some_and(|it| it.role.is_outdated) =>
+            {
+                tracing::warn!("{}", Protocol::too_old("a node of another shard"));
                 return None;
             }
             Question::Catalog(query) => self.catalog_sync.leader.queries.push((origin, query)),
@@ -319,7 +319,6 @@ impl Shards {
             }
             Answer::Catalog(_) => {}
             Answer::Bulletin(bulletin) => _ = self.bulletins.insert(shard, bulletin),
-            Answer::Notice(_) => {}
             Answer::Keepalive => {
                 self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)));
             }

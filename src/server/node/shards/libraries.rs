@@ -5,7 +5,7 @@
 
 use super::{
     message::{Answer, Question, Stamps},
-    origins::{AcceptedLink, Origins},
+    origins::Origins,
     shard_link::ShardLink,
     shard_links::ShardLinks,
 };
@@ -47,13 +47,7 @@ impl LibrarySync {
 
     /// On a leader, sends new stamps, and the copies that origins wait for. Must be called before the responses of this
     /// turn are sent, so that the stamp of a change reaches an origin before its reply does.
-    pub(super) fn answer(
-        &mut self,
-        origins: &mut Origins,
-        shard_links: &ShardLinks,
-        strong: &Engine,
-        tables: &Tables,
-    ) {
+    pub(super) fn answer(&mut self, origins: &mut Origins, strong: &Engine, tables: &Tables) {
         let stamps = self.own_stamps(strong, tables).unwrap_or_default();
         let is_new = std::mem::replace(&mut self.reported, stamps) != stamps;
         if stamps == Stamps::default() {
@@ -63,27 +57,11 @@ impl LibrarySync {
         }
         // The tables of a leader also contain its uncommitted changes.
         if !self.waiting.is_empty() && stamps.logged == stamps.committed {
-            self.send_copies(origins, shard_links, tables.libraries());
-        }
-    }
-
-    /// Sends the libraries to the origins that wait. A copy with a search index waits for the upgrade of the origin's
-    /// shard, whose upgraded members would otherwise refuse the others.
-    fn send_copies(
-        &mut self,
-        origins: &mut Origins,
-        shard_links: &ShardLinks,
-        libraries: &Libraries,
-    ) {
-        let (has_index, mut copy) = (libraries.indexes().next().is_some(), None);
-        self.waiting.retain(|origin| {
-            if has_index && !origins.get(*origin).is_some_and(|it| has_modules(it, shard_links)) {
-                return true;
+            let copy = Answer::Libraries(tables.libraries().encode());
+            for origin in std::mem::take(&mut self.waiting) {
+                origins.send(origin, &copy);
             }
-            origins
-                .send(*origin, copy.get_or_insert_with(|| Answer::Libraries(libraries.encode())));
-            false
-        });
+        }
     }
 
     /// Returns the stamps of this shard, if this node leads it and the libraries have ever changed.
@@ -94,15 +72,6 @@ impl LibrarySync {
         let committed = if is_committed { logged } else { self.reported.committed };
         Some(Stamps { logged, committed, assignment: tables.shard_state()?.assignment.number })
     }
-}
-
-/// Whether the shard of an origin has reported that all its members have search.
-fn has_modules(origin: &AcceptedLink, shard_links: &ShardLinks) -> bool {
-    shard_links.iter().any(|(shard, shard_link)| {
-        let Some(state) = &shard_link.state else { return false };
-        let is_member = origin.address.as_ref().is_some_and(|it| state.members.contains(it));
-        state.role.has_modules && (is_member || *shard == origin.shard)
-    })
 }
 
 /// On the node that dialed the link.

@@ -25,9 +25,9 @@ pub(super) const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 1
 /// Messages above this size count as long: on a slow link they take more than a heartbeat to transfer.
 pub(super) const LONG_SIZE: usize = 64 * 1024;
 
-/// The bit of [`Reach::missed`] that carries [`Role::has_modules`], because protocol 19 allows no further field. So a
-/// 64th member is never reported as unreachable.
-const HAS_MODULES: u64 = 1 << 63;
+/// The bit of [`Reach::missed`] that is set unless [`Role::is_outdated`]. So a 64th member is never reported as
+/// unreachable.
+const IS_SUPPORTED: u64 = 1 << 63;
 
 net::messages! {
     /// A message from an origin. If it names a term, only the leader of that term accepts it.
@@ -69,8 +69,6 @@ net::messages! {
     /// A message from a serving node.
     #[derive(Clone, Debug)]
     pub(super) enum Answer {
-        /// Ignored. A leader of protocol 19 sends it while it remembers an older node.
-        4 Notice(span: Millis),
         /// To [`Question::Keepalive`]: the origin may dial its keepalive connection.
         9 Keepalive,
         /// The load and the problems of the shard's members, for the status page.
@@ -140,8 +138,8 @@ net::messages! {
         pub(super) rollback: Option<Rollback> as Omitted,
         /// The members that the node can't reach. See [`WithTrailer`].
         pub(super) reach: Reach as Omitted,
-        /// Whether all members have JSON, search and Bloom filters. See [`HAS_MODULES`].
-        pub(super) has_modules: bool as Omitted,
+        /// Whether a member has a protocol before version 20. See [`IS_SUPPORTED`].
+        pub(super) is_outdated: bool as Omitted,
     }
 
     /// Which libraries of functions a shard has (S12).
@@ -197,8 +195,8 @@ net::encodings! {
                 Some(Rollback::Forgotten) | None => state.obstacle,
             };
             let mut reach = state.role.reach;
-            reach.missed &= !HAS_MODULES;
-            reach.missed |= if state.role.has_modules { HAS_MODULES } else { 0 };
+            reach.missed &= !IS_SUPPORTED;
+            reach.missed |= if state.role.is_outdated { 0 } else { IS_SUPPORTED };
             let reach = Some(reach).filter(|reach| *reach != Reach::default());
             Trailing::write(&reach, Plain::write(&obstacle, Plain::write(state, out).flag(true)))
         },
@@ -207,8 +205,8 @@ net::encodings! {
             fields.flag()?;
             state.obstacle = Plain::read(fields)?;
             state.role.reach = Option::unwrap_or_default(Trailing::read(fields)?);
-            state.role.has_modules = state.role.reach.missed & HAS_MODULES != 0;
-            state.role.reach.missed &= !HAS_MODULES;
+            state.role.is_outdated = state.role.reach.missed & IS_SUPPORTED == 0;
+            state.role.reach.missed &= !IS_SUPPORTED;
             let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
             state.role.rollback = own.map(|(_, obstacle)| match obstacle {
                 Obstacle::Misfit => Rollback::Orphans,
@@ -284,13 +282,15 @@ mod tests {
             Chunk { after: Index(1), last: Index(2), confirmed: 3, notes: b"notes".to_vec() };
         let (logged, committed) = (Version::from_bits(2), Version::from_bits(1));
         let samples = [
-            Answer::State(State::default()),
+            Answer::State(State {
+                role: Role { is_outdated: true, ..Role::default() },
+                ..State::default()
+            }),
             Answer::Holding(
                 1,
                 ShardState::new(ShardId::FIRST, 2, TargetAssignment::first(3, 16)).holding,
             ),
             Answer::TargetAssignment(TargetAssignment::first(1, 16)),
-            Answer::Notice(Millis(1)),
             Answer::Response(1, Response::Replies(replies)),
             Answer::Response(1, Response::Unknown),
             Answer::Response(1, Response::Blocked(b"state".to_vec())),
@@ -328,7 +328,7 @@ mod tests {
             lacks_users: true,
             rollback: None,
             reach: Reach::default(),
-            has_modules: false,
+            is_outdated: true,
         };
         let state = |role, obstacle| State {
             role,
@@ -351,7 +351,10 @@ mod tests {
         let reach = Reach { missed: 15, is_cut_off: true };
         [
             state(role.clone(), None),
-            state(Role { reach, ..role.clone() }, Some((ShardId(16), Obstacle::Full))),
+            state(
+                Role { reach, is_outdated: false, ..role.clone() },
+                Some((ShardId(16), Obstacle::Full)),
+            ),
             state(Role { rollback: Some(Rollback::Orphans), ..role.clone() }, None),
             state(Role { rollback: Some(Rollback::Unverified), ..role }, None),
         ]

@@ -8,6 +8,7 @@ use super::{
 use crate::monitoring::problems::size;
 use base::{
     members::Votes,
+    protocol::Protocol,
     record::Version,
     shards::{Catalog, Phase, Shard, ShardId, TargetAssignment},
     time::{Instant, Millis},
@@ -25,8 +26,6 @@ const OTHER_DATABASES: &str =
     "it differs in --strong-databases; start its nodes with --strong-databases auto";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
-const EARLIER_RELEASE: &str =
-    "a member of it runs a release without JSON, search and Bloom filters; upgrade it first";
 const NO_COUNTS: &str = "not all members of shard 0 have told whether requests need several slots; check their \
     network, or end SHARDS ADD with YES";
 
@@ -42,8 +41,6 @@ pub(super) struct Planner<'a> {
     pub(super) in_reach: Votes,
     /// The stamp of the last change of users in the log, or 0 if there is none.
     pub(super) users_stamp: u64,
-    /// Whether this shard has had a JSON document, a Bloom filter or a search index.
-    pub(super) uses_modules: bool,
 }
 
 impl Planner<'_> {
@@ -66,9 +63,7 @@ impl Planner<'_> {
             }
             match shard.phase {
                 Phase::Joining if state.is_some_and(|state| state.role.lacks_users) => {}
-                Phase::Joining
-                    if state.is_some_and(|state| self.late_objection(state).is_none()) =>
-                {
+                Phase::Joining if state.is_some_and(|state| state.keys == 0) => {
                     if !self.shard_links.has_libraries(shard.id, libraries)
                         || self.awaits_users(shard.id, &assignment.catalog)
                     {
@@ -78,7 +73,7 @@ impl Planner<'_> {
                     next.set_phase(shard.id, Phase::Active);
                 }
                 Phase::Joining => {
-                    let why = state.and_then(|state| self.late_objection(state)).map(str::to_owned);
+                    let why = state.map(|_| WRITTEN_TO.to_owned());
                     let Some(why) = why.or_else(|| self.objection(assignment, shard)) else {
                         continue;
                     };
@@ -177,11 +172,11 @@ impl Planner<'_> {
             / (assignment.those(Phase::Active).count() as u64 + 1);
         let cluster = if self.is_free(assignment, shard.id) { 0 } else { state.role.cluster };
         Some(match cluster {
+            _ if state.role.is_outdated => Protocol::too_old("a member of it"),
             0 if state.keys > 0 => format!(
                 "it holds {} keys, which would be lost; start it with empty directories",
                 state.keys
             ),
-            0 if self.uses_modules && !state.role.has_modules => EARLIER_RELEASE.to_owned(),
             0 if state.role.lacks_users => return is_late.then(|| INCOMPLETE.to_owned()),
             0 if state.all_are_strong != self.own.all_are_strong => {
                 return is_late.then(|| OTHER_DATABASES.to_owned());
@@ -213,17 +208,6 @@ impl Planner<'_> {
             }
             _ => "it is or was a shard; start it with empty directories".to_owned(),
         })
-    }
-
-    /// Returns why a cluster can't become a shard although it has agreed to be one.
-    const fn late_objection(&self, state: &State) -> Option<&'static str> {
-        if state.keys > 0 {
-            Some(WRITTEN_TO)
-        } else if self.uses_modules && !state.role.has_modules {
-            Some(EARLIER_RELEASE)
-        } else {
-            None
-        }
     }
 
     /// Returns an objection if loopback addresses are mixed with others, because every node must reach every other one

@@ -4,6 +4,7 @@ use super::{message::State, shard_links::ShardLinks};
 use crate::monitoring::problems::{Kind, size};
 use base::{
     members::MemberAddress,
+    protocol::Protocol,
     shards::{Owner, Owners, Phase, Shard, ShardId, SlotSet, TargetAssignment},
     time::{Instant, Millis},
 };
@@ -21,7 +22,6 @@ const LACKS_USERS: &str =
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
 const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both are up and have their data; \
     start or remove the missing ones";
-const EARLIER_RELEASE: &str = "it runs a release without JSON and Bloom filters; upgrade it";
 const MISFIT: &str =
     "their logs contradict each other; one of them may have been set back to earlier data";
 
@@ -204,8 +204,14 @@ impl Report<'_> {
             .iter()
             .filter(is_listed)
             .filter_map(|shard| self.member_problem(shard.id));
+        let is_outdated =
+            |shard: &&Shard| self.state(shard.id).is_some_and(|state| state.role.is_outdated);
+        let outdated = self.assignment.shards.iter().filter(is_outdated).map(|shard| {
+            (Kind::ShardDown, Protocol::too_old(&format!("a member of shard {}", shard.id)))
+        });
         behind
             .into_iter()
+            .chain(outdated)
             .chain(down)
             .chain(stuck.into_iter().map(|text| (Kind::MoveStuck, text)))
             .chain(members)
@@ -219,7 +225,6 @@ impl Report<'_> {
         let why = match obstacle {
             Obstacle::Incomplete => INCOMPLETE,
             Obstacle::Full => FULL,
-            _ if self.state(to).is_some_and(|state| !state.role.has_modules) => EARLIER_RELEASE,
             _ => MISFIT,
         };
         Some(format!("shard {to} takes no slots of shard {id}: {why}"))

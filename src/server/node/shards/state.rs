@@ -27,11 +27,11 @@ use crate::{
 use base::{
     limits::{Limits, Timing},
     members::{MemberAddress, Members, Votes},
+    protocol::Protocol,
     record::NodeId,
     shards::{Owners, Phase, ShardId, ShardState, SlotSet, TargetAssignment},
     time::{Earliest, Instant},
 };
-use data::tx::ModuleSupport;
 use net::{Link, Table};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -124,8 +124,7 @@ pub(crate) struct LocalStatus<'a> {
     pub(crate) in_reach: Votes,
     /// Whether this node reaches no majority of its shard.
     pub(crate) is_cut_off: bool,
-    /// Whether all members that can connect have JSON, search and Bloom filters.
-    pub(crate) has_modules: bool,
+    pub(crate) protocol: Protocol,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub(crate) has_busy_member: bool,
     /// A shard to which keys of databases 1 and 2 can't move, and why.
@@ -161,7 +160,7 @@ impl LocalStatus<'_> {
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
             rollback: strong.rollback(),
             reach: self.reach(),
-            has_modules: self.has_modules,
+            is_outdated: self.protocol < Protocol::OLDEST,
         }
     }
 
@@ -253,22 +252,6 @@ impl Shards {
 
     pub(super) fn me(&self) -> ShardId {
         self.shard_state.as_ref().map_or(ShardId::FIRST, |shard_state| shard_state.me)
-    }
-
-    /// Returns whether the other shards have JSON, search and Bloom filters, as they last reported. A joining cluster
-    /// counts once it has agreed to be that shard.
-    pub(crate) fn module_support(&self) -> ModuleSupport {
-        let mut support = ModuleSupport::Complete;
-        let Some(assignment) = &self.assignment else { return support };
-        for shard in assignment.shards.iter().filter(|shard| shard.id != self.me()) {
-            let role = self.shard_links.state(shard.id).map(|state| &state.role);
-            match role.filter(|role| (role.cluster, role.shard) == (assignment.cluster, shard.id)) {
-                Some(role) if !role.has_modules => return ModuleSupport::Missing,
-                None if shard.phase != Phase::Joining => support = ModuleSupport::Unknown,
-                Some(_) | None => {}
-            }
-        }
-        support
     }
 
     /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.

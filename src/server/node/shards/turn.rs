@@ -97,7 +97,6 @@ impl Shards {
             survey: &self.survey,
             in_reach,
             users_stamp: turn.tables.users().catalog.number,
-            uses_modules: turn.tables.has_had_modules(),
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
         let (libraries, mut to_renumber) = (turn.tables.libraries().stamp, Vec::new());
@@ -193,7 +192,7 @@ impl Shards {
         if !strong.events().is_wanted() {
             self.incoming.drop_messages(strong.subscriptions());
         }
-        self.library_sync.answer(&mut self.origins, &self.shard_links, strong, merging.tables);
+        self.library_sync.answer(&mut self.origins, strong, merging.tables);
         self.answer_origins(local_status, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
             if let Some(shard_link) = self.shard_links.get_mut(&shard)

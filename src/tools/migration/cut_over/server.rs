@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use client::{ConnectOptions, Info, Remote, Target, Value, elements};
-use data::command::follow::OLD_MEMBER;
 use tool::Failure;
 
 use super::quorate_fence;
@@ -199,13 +198,7 @@ impl Server {
                 let (name, epoch) = (format!("redis://{successor}"), epoch.to_string());
                 let request = ["FOLLOW", "START", &name, "IFEPOCH", &epoch];
                 // A release that does not serve its log has no epochs either.
-                match self.change(if self.log_id.is_some() { &request } else { &request[..3] }) {
-                    // Such a member may have joined since the copy.
-                    Err(failure) if failure.to_string().ends_with(OLD_MEMBER) => {
-                        self.change(&request[..3])?
-                    }
-                    outcome => outcome?,
-                }
+                self.change(if self.log_id.is_some() { &request } else { &request[..3] })?;
             }
             Kind::Redis(Redis { min_replicas, ignores_min_replicas, .. }) => {
                 let (value, needs_max_lag) = (FENCE + min_replicas, *ignores_min_replicas);

@@ -157,7 +157,7 @@ impl Successor {
         let mut retry = Retry::within(patience, RETRY_INTERVAL);
         let mut outcome = self.try_to_open(goals);
         while outcome.is_err() && self.may_be_open && retry.pause() {
-            // Redis and earlier releases take no condition, and may have begun a new copy meanwhile.
+            // Redis takes no condition, and may have begun a new copy meanwhile.
             let checked = self.reconnect().and_then(|()| self.lag_of_closed_shards(goals));
             outcome = checked.and_then(|_| self.try_to_open(goals));
         }
@@ -217,11 +217,7 @@ fn stop_following(
     for Goal { primary, end } in goals {
         request.extend(end.iter().flat_map(|end| end.condition(&primary.stream())));
     }
-    match remote.ask(&request)? {
-        // A shard with a node of an earlier release takes no condition. INDOUBT quotes its error if others have opened.
-        Err(why) if why.split(' ').any(|word| word == "ERR") => remote.ask(&FOLLOW_STOP),
-        reply => Ok(reply),
-    }
+    remote.ask(&request)
 }
 
 /// Fails if a Redis replica has dropped commands of its primary, which count toward its offset all the same.

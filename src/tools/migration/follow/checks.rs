@@ -14,24 +14,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a message may take from the target to a source that replicates it.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns whether all shards have the commands that replace a copy, by a batch that changes nothing.
-pub(super) fn can_replace_copy(
-    shards: &[ShardStatus],
-    target: &mut LeaderClient<'_>,
-) -> Result<bool, Failure> {
-    let mut batch = Vec::new();
-    append_request(&["FOLLOW", "POSITION", "check-2", "", ""], &mut batch);
-    let batch = String::from_utf8_lossy(&batch);
-    for shard in shards {
-        let slot = shard.slots[0].0.to_string();
-        let reply = target.request(&["FOLLOW", "APPLY", &slot, "check-1", "", "", &batch])?;
-        if reply.error().is_some_and(|error| error.starts_with("ERR")) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
 /// Fails if a primary is the target or a replica of it, or has keys in a database that can't be followed.
 pub(super) fn check_source<'a>(
     primaries: &'a [Primary],

@@ -279,7 +279,7 @@ impl<'a> Session<'a> {
         let must_be_empty = !keeps_keys && !self.mode.replaces_all;
         let mut method = Method::Fill;
         if keeps_keys {
-            method = self.choose_method(shards)?;
+            method = self.choose_method(shards);
             // A staged copy is checked again before the switch, when its size is known.
             if method != Method::Stage || sizes.iter().all(|size| size.keys.is_some()) {
                 loss::check(&sizes, shards, self.selection, &mut self.target)?;
@@ -376,18 +376,10 @@ impl<'a> Session<'a> {
     }
 
     /// Decides how a new copy replaces what the target has.
-    fn choose_method(&mut self, shards: &[ShardStatus]) -> Result<Method, Halt> {
+    fn choose_method(&self, shards: &[ShardStatus]) -> Method {
         let has_copy = shards.iter().any(ShardStatus::has_complete_copy)
             || shards.iter().all(|shard| shard.positions.is_empty());
-        match (checks::can_replace_copy(shards, &mut self.target)?, has_copy) {
-            (true, true) if !self.lacks_memory => Ok(Method::Stage),
-            (true, _) => Ok(Method::Overwrite),
-            (false, false) if !self.mode.is_standby => Ok(Method::Fill),
-            (false, _) => Err(Halt::failed(format!(
-                "{} needs a new copy, and can keep the old one meanwhile only once all its nodes are upgraded",
-                self.report.to
-            ))),
-        }
+        if has_copy && !self.lacks_memory { Method::Stage } else { Method::Overwrite }
     }
 
     /// Carries out `--copy-users`, once. Call it only while the target follows, or it could replace users in use.

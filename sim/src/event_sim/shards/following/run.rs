@@ -259,8 +259,7 @@ impl Run<'_> {
     fn cut_over_finally(&mut self) -> Result<(), Failure> {
         if self.cut_over.has_succeeded {
             self.copies.checked.insert("runs with a cut-over during the faults");
-        } else if !self.world.case.config.has_old_nodes() {
-            // A source with the oldest protocol does not say where its stream ends.
+        } else {
             self.await_young_copy(Side::Target)?;
         }
         self.wait_for("cut-over", |run| {

@@ -13,7 +13,6 @@ use super::{
     held::Held,
     options::Refusal,
 };
-use crate::command::usage::{FREQUENCY_NEEDS_LFU, IDLE_TIME_UNDER_LFU};
 use base::proto::integer;
 
 /// The longest value that Redis stores in the `embstr` encoding.
@@ -25,8 +24,6 @@ impl Refusal {
     pub(in crate::command) const fn text(self) -> &'static str {
         match self {
             Self::ExpireTime => "ERR invalid expire time in 'getex' command",
-            Self::Frequency => FREQUENCY_NEEDS_LFU,
-            Self::IdleTime => IDLE_TIME_UNDER_LFU,
             Self::NotAnInteger => NOT_AN_INTEGER,
         }
     }

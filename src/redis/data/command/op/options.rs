@@ -9,10 +9,6 @@ use super::held::Held;
 pub enum Refusal {
     /// GETEX with a time that is out of range.
     ExpireTime,
-    /// OBJECT FREQ, as a node of protocol 18 relays it.
-    Frequency,
-    /// OBJECT IDLETIME, as a node of protocol 18 relays it.
-    IdleTime,
     /// GETEX with a time that is not a number.
     NotAnInteger,
 }

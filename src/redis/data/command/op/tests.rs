@@ -47,7 +47,7 @@ fn answers_with_and_without_the_key() {
         assert_eq!((answer(action, Some(held(b"four"))), answer(action, None)), (with, without));
         assert_eq!(Op::new(b"k", action).is_read(), action != Action::Delete);
     }
-    for why in [Refusal::ExpireTime, Refusal::Frequency, Refusal::IdleTime, Refusal::NotAnInteger] {
+    for why in [Refusal::ExpireTime, Refusal::NotAnInteger] {
         assert_eq!(answer(Action::Refused(why), None), Answer::Nil);
         assert_eq!(answer(Action::Refused(why), Some(held(b"v"))), error(why.text()));
     }

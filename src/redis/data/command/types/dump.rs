@@ -99,10 +99,7 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
         Value::Hash(all, _) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {
             all.iter().map(<[u8]>::len).max()
         }
-        Value::Module(_) => {
-            tx.check_modules(true)?;
-            None
-        }
+        Value::Module(_) => None,
         Value::Stream(stream) => stream.fields.iter().map(<[u8]>::len).max(),
         Value::String(string) => Some(string.len()),
     };

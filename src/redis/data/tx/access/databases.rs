@@ -13,7 +13,6 @@ use crate::store::{
 use crate::tx::removal::IndexDrop;
 use base::{
     probe::{Mutant, planted},
-    protocol::Feature,
     record::Version,
     shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
 };
@@ -190,11 +189,6 @@ impl Tx<'_> {
 
 /// Methods for replacing the copy of the source.
 impl Tx<'_> {
-    /// Whether all members have [`Feature::Staging`].
-    pub(crate) fn can_stage(&mut self) -> bool {
-        self.info().is_none_or(|info| info.all_have(Feature::Staging))
-    }
-
     /// Selects the first staging database. The rest of the batch logs nothing for subscribers and Redis replicas.
     pub(in crate::tx) fn stage(&mut self) {
         self.set_following_field(Following::STAGING, &[1]);

@@ -22,7 +22,6 @@ use crate::{
 use base::{
     buffer::Shared,
     limits::RequestLimits,
-    protocol::Feature,
     record::Version,
     rng::Rng,
     running::Running,
@@ -38,7 +37,7 @@ mod records;
 mod shards;
 
 pub(super) use options::ShardScope;
-pub use options::{Expired, Lookups, Mode, ModuleSupport, NodeInfo, Options, Outcome, Rights};
+pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 
@@ -46,11 +45,6 @@ pub use records::{Performed, Records};
 /// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
 const TURN_BYTES: usize = 32 * 1024 * 1024;
-
-pub const MODULES_NEED_UPGRADE: &str =
-    "ERR a member runs a release without JSON, search and Bloom filters; upgrade all members first";
-const MODULES_UNCONFIRMED: &str = "NOREPLICAS the first use of JSON, search or Bloom filters needs to know the release \
-    of every shard, and one has not answered; see SHARDS";
 
 const NEW: (Events, &str) = (Events::NEW, "new");
 
@@ -246,23 +240,6 @@ impl<'a> Tx<'a> {
         self.is_unrepeatable = true;
         self.needs_leader |= self.info.is_none() && !self.leads();
         self.info
-    }
-
-    /// Refuses what needs [`Feature::Modules`] while a member lacks it. Once the log has used the feature, such a
-    /// member is refused instead.
-    #[inline(never)]
-    pub(crate) fn check_modules(&mut self, may_write: bool) -> Result<(), CommandError<'static>> {
-        let Some(info) = self.info.filter(|_| !self.tables.has_had_modules()) else {
-            return Ok(());
-        };
-        let error = match info.modules_of_other_shards() {
-            _ if !info.all_have(Feature::Modules) => MODULES_NEED_UPGRADE,
-            ModuleSupport::Missing => MODULES_NEED_UPGRADE,
-            ModuleSupport::Unknown if may_write => MODULES_UNCONFIRMED,
-            ModuleSupport::Complete | ModuleSupport::Unknown => return Ok(()),
-        };
-        self.is_unrepeatable = true;
-        Err(CommandError::Fixed(error))
     }
 
     /// Returns this node's estimate of a key's usage. Another node's may differ.

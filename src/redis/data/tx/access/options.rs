@@ -10,8 +10,8 @@ use crate::{
     },
 };
 use base::{
-    limits::RequestLimits, proto::Args, protocol::Feature, record::Version, running::Running,
-    shards::SlotSet, slot::Slot, time::Clock,
+    limits::RequestLimits, proto::Args, record::Version, running::Running, shards::SlotSet,
+    slot::Slot, time::Clock,
 };
 
 /// The conditions under which requests run.
@@ -148,23 +148,8 @@ pub trait Rights {
     fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
 }
 
-/// Whether all members of some shards have [`Feature::Modules`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ModuleSupport {
-    #[default]
-    Complete,
-    Missing,
-    /// A shard has not answered since this node started.
-    Unknown,
-}
-
 /// The node on which a `Tx` runs, as INFO shows it to a script.
 pub trait NodeInfo: std::fmt::Debug {
-    /// Whether all members have a feature.
-    fn all_have(&self, feature: Feature) -> bool;
-
-    fn modules_of_other_shards(&self) -> ModuleSupport;
-
     /// Returns the text of INFO with the arguments `sections`. `speaks_cluster` is whether the client uses the cluster
     /// port.
     ///

@@ -21,9 +21,6 @@ impl Tx<'_> {
         args: Args<'r>,
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), CommandError<'r>> {
-        if called.is_of_module {
-            self.check_modules(called.may_write)?;
-        }
         let before = self.changes.len();
         let outcome = function(self, args, reply);
         if self.events.is_on() {

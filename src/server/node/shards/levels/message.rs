@@ -163,8 +163,6 @@ net::codec! {
 
     enum Refusal as Operation {
         0 () => Refusal::ExpireTime,
-        1 () => Refusal::Frequency,
-        2 () => Refusal::IdleTime,
         3 () => Refusal::NotAnInteger,
     }
 
@@ -294,8 +292,6 @@ mod tests {
             Action::GetRange { start: 4, end: -5 },
             Action::RefCount,
             Action::Refused(Refusal::ExpireTime),
-            Action::Refused(Refusal::Frequency),
-            Action::Refused(Refusal::IdleTime),
             Action::Refused(Refusal::NotAnInteger),
             Action::Strlen,
             Action::Ttl { form: TimeForm { millis: true, absolute: false } },

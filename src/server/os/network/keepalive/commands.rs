@@ -34,8 +34,6 @@ pub(crate) struct Template {
     pub(crate) frame: Busy,
     /// The length of a turn after which no more frames are sent.
     pub(crate) busy_max: Millis,
-    /// The members that are also sent the task.
-    pub(crate) task_readers: Votes,
 }
 
 /// A connection that the thread keeps open for as long as a link of the reactor is open.

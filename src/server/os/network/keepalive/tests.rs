@@ -87,11 +87,7 @@ impl Side {
         let mut sockets = Sockets::new(poll.registry().try_clone().unwrap(), members, &waker, tls);
         let timing = Timing { heartbeat: HEARTBEAT, ..Timing::DEFAULT };
         let mut keepalive = Keepalive::start(clock, timing, &waker).unwrap();
-        keepalive.set_frame(Template {
-            frame: FRAME,
-            busy_max: LONG,
-            task_readers: Votes::default(),
-        });
+        keepalive.set_frame(Template { frame: FRAME, busy_max: LONG });
         sockets.set_keepalive(keepalive.commands());
         Self { poll, clock, sockets, keepalive, opening: Vec::new() }
     }
@@ -211,14 +207,10 @@ fn a_working_reactor_is_heard_in_both_directions_with_and_without_tls() {
 }
 
 #[test]
-fn a_member_that_reads_tasks_learns_the_command_and_the_client() {
+fn a_member_learns_the_command_and_the_client() {
     let Pair { dialer, acceptor, .. } = &mut Pair::new(None);
     let (client, running) = ("[::1]:7".parse().ok(), dialer.keepalive.running());
-    dialer.keepalive.set_frame(Template {
-        frame: FRAME,
-        busy_max: LONG,
-        task_readers: Votes::from_iter([ROUTE]),
-    });
+    dialer.keepalive.set_frame(Template { frame: FRAME, busy_max: LONG });
     dialer.keepalive.set_client(LinkId(3), client);
     running.set_client(Some(3));
     running.set_command(data::command::Spec::named(b"fcall").map(|spec| spec.number));
@@ -231,8 +223,8 @@ fn a_member_that_reads_tasks_learns_the_command_and_the_client() {
 #[test]
 fn a_script_is_killed_by_a_member_without_a_link_after_its_node_has_resigned() {
     let Pair { dialer, acceptor, .. } = &mut Pair::new(None);
-    let (running, task_readers) = (dialer.keepalive.running(), Votes::from_iter([ROUTE]));
-    dialer.keepalive.set_frame(Template { frame: FRAME, busy_max: LONG, task_readers });
+    let running = dialer.keepalive.running();
+    dialer.keepalive.set_frame(Template { frame: FRAME, busy_max: LONG });
     running.begin_script();
     dialer.keepalive.begin_turn(dialer.clock.mono());
     let Busy { member, incarnation, .. } = FRAME;
@@ -277,11 +269,7 @@ fn a_blocked_reactor_is_not_heard() {
 fn a_turn_beyond_the_limit_is_not_heard() {
     let mut pair = Pair::new(None);
     // No thread is watched here, so the reactor counts as working.
-    pair.dialer.keepalive.set_frame(Template {
-        frame: FRAME,
-        busy_max: HEARTBEAT,
-        task_readers: Votes::default(),
-    });
+    pair.dialer.keepalive.set_frame(Template { frame: FRAME, busy_max: HEARTBEAT });
     // The thread processes its commands in sequence, so it has the new limit once it has dialed this connection.
     pair.dialer.sockets.dial(ROUTE);
     let link = spin_until(|| pair.serve());
@@ -289,11 +277,7 @@ fn a_turn_beyond_the_limit_is_not_heard() {
     pair.serve_until_accepted(2);
     pair.dialer.keepalive.begin_turn(pair.dialer.clock.mono());
     pair.acceptor.receives_nothing();
-    pair.dialer.keepalive.set_frame(Template {
-        frame: FRAME,
-        busy_max: LONG,
-        task_readers: Votes::default(),
-    });
+    pair.dialer.keepalive.set_frame(Template { frame: FRAME, busy_max: LONG });
     spin_until(|| pair.acceptor.frames().pop());
 }
 

@@ -184,7 +184,7 @@ impl Worker {
         let (turn, heartbeat) = (&self.shared.turn, self.timing.heartbeat);
         self.check_at = now + heartbeat;
         let Some((began, template)) = turn.began().zip(self.template) else { return };
-        let Template { frame, busy_max, task_readers } = template;
+        let Template { frame, busy_max } = template;
         if now < began + heartbeat {
             self.check_at = began + heartbeat;
             return;
@@ -196,9 +196,7 @@ impl Worker {
         let has_resigned = observation.has_resigned;
         let task = Some(self.shared.tasks.current(began.as_micros(), has_resigned));
         // Higher routes lead to other shards.
-        let reads_task = |peer: &Peer| {
-            peer.route().is_some_and(|id| id.index() < IDS_MAX && task_readers.contains(id))
-        };
+        let reads_task = |peer: &Peer| peer.route().is_some_and(|id| id.index() < IDS_MAX);
         self.send(&connection::encode(&Busy { request, task, ..frame }), reads_task);
         if !has_resigned {
             self.send(&connection::encode(&Busy { request, ..frame }), |peer| !reads_task(peer));
