@@ -58,7 +58,7 @@ const LOG_TARGETS: [&str; 11] = [
 /// Aliases that let a filter name each part of the binary as a module of `quorate`: the alias and the real path.
 const MODULE_ALIASES: [(&str, &str); 7] = [
     ("quorate::config", "quorate_os::config"),
-    ("quorate::conn", "quorate_node::conn"),
+    ("quorate::conn", "quorate_node::connections"),
     ("quorate::log", "quorate_log"),
     ("quorate::lua", "quorate_data::lua"),
     ("quorate::node", "quorate_node"),

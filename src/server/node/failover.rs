@@ -9,7 +9,7 @@
 
 use crate::{
     Interrupt, LinkId,
-    conn::Ticket,
+    connections::Ticket,
     ports::directory::{Directory, Mode},
 };
 use base::{

@@ -12,7 +12,7 @@
 //!
 //! | component | owns |
 //! |---|---|
-//! | [`conn`], `connections` | one client connection, and the table of all of them |
+//! | [`connections`] | the connections of clients |
 //! | `client` | the requests of clients that wait outside the databases, such as WAIT |
 //! | `accounts` | users and stored scripts, and whether this node knows them well enough to admit clients |
 //! | `pubsub`, `tracking` | subscribers, and the clients that cache keys |
@@ -60,7 +60,7 @@ pub use cluster::discovery;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;
-pub mod conn;
+pub mod connections;
 pub mod lineage;
 pub mod turn;
 pub mod wire;
@@ -74,7 +74,6 @@ mod checkpoint;
 mod claims;
 mod client;
 mod commands;
-mod connections;
 mod driver;
 mod failover;
 mod handlers;

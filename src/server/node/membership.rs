@@ -1,6 +1,6 @@
 //! The membership changes that a node's clients have requested, and the timers of the change in progress.
 
-use crate::{LinkId, conn::Ticket};
+use crate::{LinkId, connections::Ticket};
 use base::{
     members::{Change, Configuration},
     time::Instant,

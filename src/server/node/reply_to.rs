@@ -1,6 +1,6 @@
 //! The recipient of the result of an operation of database 1 or 2.
 
-use crate::{LinkId, conn::Ticket};
+use crate::{LinkId, connections::Ticket};
 use base::time::Instant;
 use leaderless::Requester;
 

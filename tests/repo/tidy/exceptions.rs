@@ -32,7 +32,7 @@ pub(super) const FILE_CYCLES: &[(&str, usize)] = &[
     ("sim/src/oracle", 6),
     ("sim/src/page", 3),
     ("src/redis/data/lua", 10),
-    ("src/server/node/conn", 4),
+    ("src/server/node/connections", 4),
 ];
 
 /// Panics unless `allowed` lists exactly the `found` offences. `advice` says how to remove one.

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Node, capacity,
     client::client_pause::PauseMode,
-    conn::Role,
+    connections::Role,
     monitoring::{Monitoring, lag::Behind, lines::line},
     numbering,
     peers::{Peer, Peers},

@@ -184,7 +184,7 @@ impl Background {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::conn::Ticket;
+    use crate::connections::Ticket;
     use base::proto::Style;
 
     #[test]

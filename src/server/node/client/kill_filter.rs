@@ -4,8 +4,7 @@ use std::net::IpAddr;
 
 use crate::{
     LinkId,
-    conn::Connection,
-    connections::{Connections, state::Client},
+    connections::{Connection, Connections, state::Client},
     driver::Endpoint,
 };
 use base::{

@@ -8,10 +8,10 @@ use std::{collections::VecDeque, sync::Arc};
 use crate::{
     Access, Addresses, LinkId, Proof, UnixSocketOptions,
     accounts::{Accounts, admission::Admission, is_local, is_user},
-    conn::{Connection, Ticket},
-    connections::buffers::Counted,
     connections::{
-        Connections, list,
+        Connection, Connections, Ticket,
+        buffers::Counted,
+        list,
         state::{Caller, Client, ClientInfo, Wrote},
     },
     monitoring::{Monitoring, load::Asked, monitor::Monitors, stats::Stats},
@@ -59,7 +59,7 @@ mod unblock;
 pub(crate) mod user_changes;
 pub(crate) mod wait;
 
-pub(crate) use crate::conn::Input;
+pub(crate) use crate::connections::Input;
 pub(crate) use locate::Holding;
 
 /// Figures about the connections of clients.

@@ -6,8 +6,7 @@ use super::revocation;
 use crate::{
     LinkId,
     audit::Trail,
-    conn::{After, Connection, Note, Ticket},
-    connections::{Connections, state::Client},
+    connections::{After, Connection, Connections, Note, Ticket, state::Client},
     monitoring::{
         Monitoring,
         delays::{Needs, Phase, Waited},

@@ -1,7 +1,7 @@
 //! ACL, which shows and changes the users of the cluster.
 
 use super::call::{Call, Outcome, Reply, fail, ok};
-use crate::{accounts::acl_file::AclCommand, conn::Connection};
+use crate::{accounts::acl_file::AclCommand, connections::Connection};
 use base::{proto::Args, record::KEY_SIZE_MAX};
 use data::acl::Edit;
 use data::command::{

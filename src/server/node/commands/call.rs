@@ -4,8 +4,10 @@ use std::fmt::Display;
 
 use crate::{
     LinkId, Node,
-    conn::{Connection, Done, Note, Wait},
-    connections::state::{Caller, Client},
+    connections::{
+        Connection, Done, Note, Wait,
+        state::{Caller, Client},
+    },
 };
 use base::{
     buffer::OutBuf,

@@ -7,7 +7,7 @@ use crate::{
         cluster_kill::{Asker, Parts},
         kill_filter::{ClientType, KillFilter, KillScope},
     },
-    conn::{Connection, ReplyMode, Tracking, TrackingMode},
+    connections::{Connection, ReplyMode, Tracking, TrackingMode},
 };
 use base::{
     proto::{Args, Stored, integer},

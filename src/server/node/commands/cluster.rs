@@ -5,7 +5,7 @@ use super::{
     introspection,
 };
 use crate::{
-    conn::Connection,
+    connections::Connection,
     failover::Target,
     ports::{
         cluster::{Asked, Question, keys::KeysInSlot, public_shard_id},

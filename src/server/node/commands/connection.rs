@@ -7,7 +7,7 @@ use super::{
     replication,
 };
 use crate::{
-    conn::{Connection, Role},
+    connections::{Connection, Role},
     ports::cluster::ClusterPort,
 };
 use base::probe::{Mutant, planted};

@@ -1,7 +1,7 @@
 //! DEBUG ERROR, DEBUG PROTOCOL and DEBUG SLEEP, with which client libraries test themselves.
 
 use super::call::{Call, Outcome, Reply};
-use crate::{client::sleep::Delayed, conn::Connection};
+use crate::{client::sleep::Delayed, connections::Connection};
 use base::{
     proto::{Args, Style},
     time::Millis,

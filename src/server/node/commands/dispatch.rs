@@ -9,7 +9,7 @@ use super::{
     table::{self, Function, Row},
     transaction,
 };
-use crate::conn::{Connection, Server};
+use crate::connections::{Connection, Server};
 use base::{
     proto::{Args, Style, http},
     record::Db,

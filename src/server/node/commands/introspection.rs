@@ -1,7 +1,7 @@
 //! COMMAND, HELP and MODULE LIST, which describe what the server offers.
 
 use super::call::{Outcome, Reply};
-use crate::conn::Connection;
+use crate::connections::Connection;
 use base::proto::Args;
 use data::command::{
     CommandError::{Fixed, Syntax},

@@ -5,7 +5,7 @@ use super::{
     cluster, connection,
     table::{self, Function},
 };
-use crate::conn::{Connection, Done, Server};
+use crate::connections::{Connection, Done, Server};
 use base::{
     buffer::OutBuf,
     proto::{

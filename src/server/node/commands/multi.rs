@@ -1,7 +1,7 @@
 //! MULTI, DISCARD and UNWATCH, and WATCH where it is refused. [`super::transaction`] has EXEC.
 
 use super::call::{Call, Outcome, Reply, fail, ok};
-use crate::conn::Connection;
+use crate::connections::Connection;
 use base::{
     proto::{Args, RequestError},
     record::Db,

@@ -4,7 +4,7 @@ use super::{
     access,
     call::{Call, Reply},
 };
-use crate::conn::Connection;
+use crate::connections::Connection;
 use base::proto::{
     Args, Style,
     http::{Get, Refusal, Request},

@@ -1,7 +1,7 @@
 //! CLIENT PAUSE and CLIENT UNPAUSE, which requests a pause holds, and which are refused because their client has left.
 
 use super::call::{Call, Outcome, Reply, Request};
-use crate::{Node, client::client_pause::PauseMode, conn::Connection};
+use crate::{Node, client::client_pause::PauseMode, connections::Connection};
 use base::{
     proto::{Args, integer},
     time::Millis,

@@ -1,7 +1,7 @@
 //! The commands that write a checkpoint or stop the node: SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and SHUTDOWN.
 
 use super::call::{Call, Outcome, Reply, ok};
-use crate::conn::Wait;
+use crate::connections::Wait;
 use base::proto::Args;
 use data::command::{
     CommandError::{Fixed, Syntax},

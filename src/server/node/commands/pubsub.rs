@@ -3,7 +3,7 @@
 
 use super::call::{Call, Outcome, Reply, Request};
 use crate::{
-    conn::{Done, NO_TRACKING_HERE},
+    connections::{Done, NO_TRACKING_HERE},
     pubsub,
 };
 use base::proto::{Args, Style};

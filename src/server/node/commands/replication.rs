@@ -19,8 +19,7 @@ use super::{
 use crate::{
     Node,
     client::{Holding, wait::Wanted},
-    conn::Role,
-    connections::state::Caller,
+    connections::{Role, state::Caller},
     peers::Service,
     ports::directory::Mode,
     replicas::{LogId, LogStream, NO_STREAM, Request, Stream, parse_position},

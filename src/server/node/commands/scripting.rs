@@ -7,7 +7,7 @@ use crate::{
     Action,
     accounts::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
     capacity::NO_DISK,
-    conn::Connection,
+    connections::Connection,
 };
 use base::proto::{Args, Stored};
 use data::command::{

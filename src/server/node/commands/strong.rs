@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Node,
     accounts::entrance::NO_USERS,
-    conn::{After, Submission},
+    connections::{After, Submission},
 };
 use base::{
     proto::{Args, Stored, Style},

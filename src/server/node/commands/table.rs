@@ -8,7 +8,7 @@ use super::{
     client, cluster, config, connection, debug, history, hot_keys, introspection, monitoring,
     multi, pause, persistence, pubsub, replication, scripting, topology,
 };
-use crate::conn::Connection;
+use crate::connections::Connection;
 use Function::{Connection as OnConnection, Node as OnNode};
 use base::proto::Args;
 use data::command::Spec;

@@ -3,7 +3,7 @@
 
 use crate::{
     Access, Addresses, LinkId, Node, NodeConfig, Origin,
-    conn::{After, Connection, Input, Ticket},
+    connections::{After, Connection, Input, Ticket},
 };
 use base::{
     limits::{Limits, Timing},

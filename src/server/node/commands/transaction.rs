@@ -13,7 +13,7 @@ use super::{
     leaderless, strong, table,
 };
 use crate::{
-    conn::{After, Done, Finishing, Transaction},
+    connections::{After, Done, Finishing, Transaction},
     pubsub,
 };
 use base::{

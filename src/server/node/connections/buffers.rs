@@ -5,7 +5,7 @@ use std::{
     hash::{Hash, Hasher},
 };
 
-use crate::conn::Connection;
+use crate::connections::Connection;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buffers {

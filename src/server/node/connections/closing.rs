@@ -4,7 +4,7 @@
 use super::{Connections, counting, state::Client, unread::Output};
 use crate::{
     LinkId,
-    conn::Connection,
+    connections::Connection,
     monitoring::{Monitoring, stats::Stats},
 };
 use base::{limits::OutputLimit, time::Instant};

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     LinkId,
-    conn::{Connection, TrackingMode},
+    connections::{Connection, TrackingMode},
 };
 use base::time::{Instant, Now};
 

@@ -1,5 +1,5 @@
 //! The table of client connections. It routes replies, releases them when they may be sent, and limits the total memory
-//! of all connections.
+//! of all connections. The folder `connection` has the state machine of one.
 //!
 //! A connection changes only inside a closure that this file calls, or between [`Connections::begin_run`] and
 //! [`Connections::end_run`], so the total size of all buffers is always right. A connection that is closed here leaves
@@ -8,6 +8,7 @@
 
 pub(crate) mod buffers;
 mod closing;
+mod connection;
 pub(crate) mod list;
 pub(crate) mod state;
 mod unread;
@@ -16,7 +17,6 @@ use std::collections::VecDeque;
 
 use crate::{
     Action, LinkId,
-    conn::{Connection, Wait},
     monitoring::{Monitoring, stats::Stats},
 };
 use base::{
@@ -32,6 +32,12 @@ use data::{
 };
 use net::Table;
 use state::{Caller, Client};
+
+pub use connection::{After, Connection, Done, Input, Note, Server, Submission, Ticket, Wait};
+pub(crate) use connection::{
+    Finishing, NO_TRACKING_HERE, ReplyMode, Role, SharedPush, Tracking, TrackingMode, Transaction,
+    push,
+};
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
@@ -554,7 +560,6 @@ mod tests {
     use super::*;
     use crate::{
         Addresses,
-        conn::Done,
         connections::state::{ClientInfo, LoginFacts},
     };
 

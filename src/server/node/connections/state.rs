@@ -8,7 +8,7 @@ use std::{
 use super::buffers::Counted;
 use crate::{
     Addresses, LinkId, Proof, UnixSocketOptions,
-    conn::{Connection, Ticket},
+    connections::{Connection, Ticket},
     driver::Endpoint,
     monitoring::{load::Asked, slow_log::SlowLogClient},
 };

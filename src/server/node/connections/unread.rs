@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, mem};
 
-use crate::{LinkId, conn::Connection, monitoring::stats::Stats};
+use crate::{LinkId, connections::Connection, monitoring::stats::Stats};
 use base::{
     limits::{Limits, OutputLimit},
     time::{Instant, Millis},

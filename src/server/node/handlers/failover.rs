@@ -2,7 +2,7 @@
 
 use crate::{
     Action, LinkId, Node,
-    conn::Ticket,
+    connections::Ticket,
     failover::{Failure, Situation, Step, Target},
 };
 use base::{

@@ -6,7 +6,7 @@
 
 use crate::{
     Action, LinkId, Node, capacity,
-    conn::Ticket,
+    connections::Ticket,
     membership::Request,
     monitoring::problems::size,
     peers::{Peer, Service},

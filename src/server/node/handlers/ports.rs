@@ -6,7 +6,7 @@
 use crate::{
     ClusterOptions, LinkId, Node, SentinelOptions,
     accounts::GUESS_PAUSE,
-    conn::Connection,
+    connections::Connection,
     failover::Failure,
     peers::{Peer, Service},
     ports::{

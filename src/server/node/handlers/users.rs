@@ -10,8 +10,7 @@ use crate::{
     },
     client::user_changes::Spread,
     commands::{NOT_ALONE, finish_config_set},
-    conn::{After, Submission},
-    connections::state::Caller,
+    connections::{After, Submission, state::Caller},
 };
 use base::{
     proto::{Stored, Style},

@@ -17,7 +17,7 @@ use super::{
     lines::{human, line},
     log_scale::{bucket, highest},
 };
-use crate::{capacity::disk::Space, conn::Ticket};
+use crate::{capacity::disk::Space, connections::Ticket};
 use base::{
     limits::Limits,
     members::ClusterIdentity,

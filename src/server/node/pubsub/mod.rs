@@ -18,8 +18,7 @@ mod subscribers;
 
 use crate::{
     LinkId,
-    conn::{Done, Ticket, Tracking},
-    connections::{Connections, state::Caller},
+    connections::{Connections, Done, Ticket, Tracking, state::Caller},
     shards::{IncomingStreams, OtherShards},
     tracking::Trackers,
 };

@@ -4,7 +4,7 @@
 //! note. So a client that reads a key and subscribes gets exactly the messages that were published since that read. The
 //! leader receives the new subscriber counts only afterwards, and the reply to EXEC waits for that.
 
-use crate::conn::Ticket;
+use crate::connections::Ticket;
 use base::proto::{Stored, Style};
 use data::command::Subscribe;
 

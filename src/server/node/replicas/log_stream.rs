@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::{LinkId, conn::Connection};
+use crate::{LinkId, connections::Connection};
 use base::{
     buffer::OutBuf,
     members::ClusterIdentity,

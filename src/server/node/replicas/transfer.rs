@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use crate::conn::Connection;
+use crate::connections::Connection;
 use base::buffer::OutBuf;
 use data::{export::RdbWriter, store::strong::Tables};
 

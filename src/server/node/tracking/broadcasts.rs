@@ -1,7 +1,10 @@
 //! The clients of the main port that track prefixes (`CLIENT TRACKING BCAST`). With several shards, every leader must
 //! know the prefixes before CLIENT TRACKING is answered, because any connection may then read a key, on any node.
 
-use crate::{LinkId, conn::Ticket, connections::state::Caller};
+use crate::{
+    LinkId,
+    connections::{Ticket, state::Caller},
+};
 use base::{
     limits::Timing,
     time::{Instant, Millis},

@@ -18,11 +18,11 @@ use smallvec::SmallVec;
 
 use crate::{
     LinkId,
-    conn::{
-        Connection, NO_TRACKING_HERE, Tracking, TrackingMode,
+    connections::{
+        Connection, Connections, NO_TRACKING_HERE, Tracking, TrackingMode,
         push::{self, SharedPush},
+        state::Caller,
     },
-    connections::{Connections, state::Caller},
 };
 use base::{
     probe::{Mutant, planted},

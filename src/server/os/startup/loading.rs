@@ -14,7 +14,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::command::{Spec, about::REDIS_VERSION};
-use node::conn::{Connection, Input};
+use node::connections::{Connection, Input};
 
 /// How often a long recovery prints its progress.
 const REPORT_EVERY: Millis = Millis(1000);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     client::background::Job,
     commands::call::{Call, Outcome, Reply},
-    conn::{Done, Wait},
+    connections::{Done, Wait},
     refusal::Refusal,
     reply_to::ReplyTo,
     shards::levels::KeyspaceRequest,

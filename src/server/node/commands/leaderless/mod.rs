@@ -18,7 +18,7 @@ use super::{
     access,
     call::{Call, Request, fail},
 };
-use crate::conn::Done;
+use crate::connections::Done;
 use base::proto::{Stored, reply::ReplyWriter};
 use work::Work;
 

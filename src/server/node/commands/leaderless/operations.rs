@@ -13,7 +13,7 @@ use crate::{
         fan_out::{Answered, Waiting, combined_error},
     },
     commands::call::{Call, Reply},
-    conn::{Done, Wait},
+    connections::{Done, Wait},
     monitoring::hot_keys::Cost,
     peers::Service,
     reply_to::ReplyTo,

@@ -21,7 +21,7 @@ use super::{
     directory::{Directory, Mode},
     sentinel::{LocalStatus, Watch},
 };
-use crate::{LinkId, conn::Ticket};
+use crate::{LinkId, connections::Ticket};
 use base::{limits::Timing, members::Members, record::NodeId, time::Instant};
 pub(crate) use report::{Question, Report};
 pub(crate) use topology::{Peer, Shard, Topology, public_shard_id};

@@ -12,7 +12,7 @@ use super::{
     credentials::Credentials,
     report::{NOBODY, Report},
 };
-use crate::conn::push;
+use crate::connections::push;
 use base::{
     buffer::OutBuf,
     limits::Limits,

@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     LinkId,
-    conn::{
-        Done, Ticket,
+    connections::{
+        Connections, Done, Ticket,
         push::{self, SharedPush},
+        state::Caller,
     },
-    connections::{Connections, state::Caller},
 };
 use base::{
     buffer::OutBuf,

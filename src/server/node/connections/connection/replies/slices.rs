@@ -1,14 +1,14 @@
 //! Long replies. They contain excerpts (ranges of a collection's elements), which are encoded one slice at a time.
 
 use super::{Replies, limit_reply};
-use crate::conn::hold::{Reader, begin_frame, end_frame};
+use crate::connections::connection::hold::{Reader, begin_frame, end_frame};
 use base::{buffer::OutBuf, proto::Style};
 use data::tx::Excerpt;
 
 impl Replies {
     /// Appends a reply of the first run that has excerpts. Each excerpt comes with the offset in `reply` at which it
     /// belongs.
-    pub(in crate::conn) fn extend_run_around(
+    pub(in crate::connections::connection) fn extend_run_around(
         &mut self,
         reply: &[u8],
         excerpts: &[(usize, Excerpt)],
@@ -33,12 +33,15 @@ impl Replies {
     }
 
     #[inline]
-    pub(in crate::conn) fn needs_slice(&self) -> bool {
+    pub(in crate::connections::connection) fn needs_slice(&self) -> bool {
         self.spliced.needs_slice() && self.hold.as_ref().is_none_or(|hold| hold.is_empty())
     }
 
     /// Encodes the next slice of the first excerpt. Returns the excerpt if that was its last slice.
-    pub(in crate::conn) fn write_slice(&mut self, size: usize) -> Option<Excerpt> {
+    pub(in crate::connections::connection) fn write_slice(
+        &mut self,
+        size: usize,
+    ) -> Option<Excerpt> {
         let is_framed = self.hold.is_some();
         let ended = self.spliced.write_slice(|excerpt, out| {
             if is_framed {
@@ -54,7 +57,7 @@ impl Replies {
         ended
     }
 
-    pub(in crate::conn) fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
+    pub(in crate::connections::connection) fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
         self.spliced.into_excerpts()
     }
 }

@@ -4,7 +4,7 @@
 //! and they go straight to the output.
 
 use super::{Place, Replies};
-use crate::conn::{
+use crate::connections::connection::{
     Ticket,
     hold::{begin_frame, end_frame},
 };
@@ -54,7 +54,7 @@ impl Replies {
 
     /// Appends replies of the first run to the output. They must be complete, and encoded in the run's style.
     #[inline]
-    pub(in crate::conn) fn extend_run(&mut self, replies: &[u8]) {
+    pub(in crate::connections::connection) fn extend_run(&mut self, replies: &[u8]) {
         let Some(run) = self.places.front().filter(|run| !run.silent && !replies.is_empty()) else {
             return;
         };
@@ -68,7 +68,7 @@ impl Replies {
     }
 
     /// Like `extend_run`, for a reply that is a large value.
-    pub(in crate::conn) fn extend_run_by(&mut self, value: &Shared) {
+    pub(in crate::connections::connection) fn extend_run_by(&mut self, value: &Shared) {
         if self.hold.is_some() {
             let mut reply = OutBuf::new();
             ReplyWriter::new(&mut reply, Style::Resp).bulk(value.bytes());
@@ -80,7 +80,7 @@ impl Replies {
 
     /// Ends the first run if it has all its replies (`is_complete`). Otherwise no more requests may join it, because
     /// its memory counts until it ends.
-    pub(in crate::conn) fn end_run(&mut self, is_complete: bool) {
+    pub(in crate::connections::connection) fn end_run(&mut self, is_complete: bool) {
         self.is_run_open &= self.places.len() > 1;
         if is_complete {
             self.expected -= self.places.front().map_or(0, |run| run.expected);
@@ -91,7 +91,7 @@ impl Replies {
     }
 
     /// Returns the number of bytes that the client could read, or that wait only for the disk.
-    pub(in crate::conn) const fn unread(&self) -> usize {
+    pub(in crate::connections::connection) const fn unread(&self) -> usize {
         self.size() - self.expected - self.behind
     }
 }
