@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::probe::{Hook, Mutant};
+use base::probe::{Hook, Mutant, plant};
 
 use crate::{
     case::{Case, Fault, FaultClass, FaultKind, Feature, Features, Options},
@@ -163,14 +163,6 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
         Source::Near(_) => " --near".to_owned(),
     };
     format!("cargo run --release -p sim -- --tier {simulator} --seed {seed}{more}")
-}
-
-/// Plants a bug for this thread, or removes it if `mutant` is `None`.
-pub fn plant(mutant: Option<Mutant>) {
-    #[cfg(feature = "mutants")]
-    base::probe::plant(mutant);
-    #[cfg(not(feature = "mutants"))]
-    assert!(mutant.is_none(), "planted bugs need the feature `mutants`");
 }
 
 impl Batch<'_> {

@@ -1,10 +1,10 @@
 //! The command line of the simulator.
 
-use base::probe::Mutant;
+use base::probe::{Mutant, plant};
 use clap::Parser;
 use mimalloc::MiMalloc;
 use sim::{
-    batch::{Batch, Source, plant, replay_command},
+    batch::{Batch, Source, replay_command},
     case::{Case, Feature, Features, Options},
     event_sim::shards,
     exhaustive::search,
@@ -230,9 +230,6 @@ fn mutant(name: &str) -> Result<Bug, String> {
     if is_retired(name) {
         return Ok(Bug::Retired(name.to_owned()));
     }
-    if !cfg!(feature = "mutants") {
-        return Err("planted bugs need a build with --features mutants".to_owned());
-    }
     let names = || Mutant::ALL.iter().map(|mutant| mutant.name()).collect::<Vec<_>>().join(", ");
     Mutant::named(name).map(Bug::Known).ok_or_else(|| format!("the planted bugs are {}", names()))
 }
@@ -257,10 +254,6 @@ fn main() -> ExitCode {
             shards::report_idle(count as usize, flags.nodes.unwrap_or(3) as usize, &mut out)
         }
         Ok(Some((case, command))) => run_one(&flags, &case, &command, &mut out),
-        Ok(None) if flags.mutants && !cfg!(feature = "mutants") => {
-            eprintln!("sim: planted bugs need a build with --features mutants");
-            return ExitCode::from(Kind::Harness.exit_code());
-        }
         Ok(None) if flags.mutants => measure_mutants(&flags, &mut out),
         Ok(None) if let Some(named) = &flags.renew => {
             let time = Duration::from_secs(60 * flags.minutes.unwrap_or(1));

@@ -14,10 +14,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::probe::Mutant;
+use base::probe::{Mutant, plant};
 
 use crate::{
-    batch::plant,
     case::Case,
     oracle::{Failure, Kind},
     regressions,
@@ -32,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const HEAD: &str = "\
 # Planted bugs and what finds them
 
-Written by `cargo run --release -p sim --features mutants -- --mutants --jobs 2 --table sim/KILLS.md`. For each bug,
+Written by `cargo run --release -p sim -- --mutants --jobs 2 --table sim/KILLS.md`. For each bug,
 seeds from 0 on are run until an oracle fails, for 60 seconds at most. Each seed is run as a drawn case and as a
 variant of a regression case, but not of the bug's own. A line with the number 52 is repeated by `--seed 52 --mutant
 NAME --without leases,members,shards`, one with `near 52` by `--seed 52 --near --mutant NAME`.

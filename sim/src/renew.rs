@@ -10,10 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::probe::Mutant;
+use base::probe::{Mutant, plant};
 
 use crate::{
-    batch::plant,
     case::Case,
     regressions,
     runner::{Simulator, run_case, run_twice},

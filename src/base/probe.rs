@@ -2,9 +2,9 @@
 //!
 //! A hook counts how often a rare point in the code is reached, so that the simulator can inject a fault just there,
 //! and can tell when a batch of runs never reaches anything interesting. A mutant is a planted bug: with it the
-//! simulator's oracles must fail, otherwise they could not be trusted when they pass. Both exist only with the features
-//! `hooks` and `mutants`. Without these features a probe is an empty function or a constant, and costs nothing. The
-//! state of the probes is per thread, because a simulated cluster runs on one thread.
+//! simulator's oracles must fail, otherwise they could not be trusted when they pass. Both exist only with the feature
+//! `probes`. Without it a probe is an empty function or a constant, and costs nothing. The state of the probes is per
+//! thread, because a simulated cluster runs on one thread.
 
 pub mod claims;
 
@@ -44,27 +44,27 @@ pub use hook::Hook;
 pub use mutant::Mutant;
 
 /// Counts that this point was reached.
-#[cfg(not(feature = "hooks"))]
+#[cfg(not(feature = "probes"))]
 #[inline]
 pub const fn reached(_hook: Hook) {}
 
 /// Whether this bug is planted.
-#[cfg(not(feature = "mutants"))]
+#[cfg(not(feature = "probes"))]
 #[inline]
 pub const fn planted(_mutant: Mutant) -> bool {
     false
 }
 
-#[cfg(feature = "hooks")]
+#[cfg(feature = "probes")]
 pub use counts::{Passed, reached, take_reached};
 
-#[cfg(feature = "mutants")]
+#[cfg(feature = "probes")]
 pub use mutants::{plant, planted};
 
-#[cfg(feature = "hooks")]
+#[cfg(feature = "probes")]
 mod counts;
 
-#[cfg(feature = "mutants")]
+#[cfg(feature = "probes")]
 mod mutants {
     use super::Mutant;
     use std::cell::Cell;

@@ -23,7 +23,7 @@ fn the_oracles_for_shards_find_planted_bugs() {
         (Mutant::AnswersBeforeCopies, "functions"),
         (Mutant::RunsAbandonedWrites, "late"),
     ] {
-        sim::batch::plant(Some(mutant));
+        base::probe::plant(Some(mutant));
         let mut failures = (0..100).filter_map(|seed| {
             run_case(&Case::draw_shards(seed, None), Simulator::Event, false).failure
         });
@@ -45,11 +45,11 @@ fn the_oracles_for_following_find_planted_bugs() {
         let reshards = |case: &Case| case.following.iter().any(|it| it.reshards_at_ms.is_some());
         let mut cases =
             (0..200).map(draw).filter(|it| reshards(it) == (mutant == Mutant::FollowsMovedKeys));
-        sim::batch::plant(Some(mutant));
+        base::probe::plant(Some(mutant));
         let found = cases.find(|case| {
             failure(case).is_some_and(|it| (it.kind, it.oracle) == (Kind::Safety, oracle))
         });
-        sim::batch::plant(None);
+        base::probe::plant(None);
         assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
     }
 }

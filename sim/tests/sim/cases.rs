@@ -1,5 +1,4 @@
-//! The regression cases in `sim/cases`: all must pass. With `--features mutants`, each case of a
-//! planted bug must fail with that bug.
+//! The regression cases in `sim/cases`: all must pass. Each case of a planted bug must fail with that bug.
 
 use std::{fs, path::PathBuf};
 
@@ -116,7 +115,6 @@ fn no_request_fails_while_one_disk_lags() {
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn errors_while_one_disk_lags_are_found() {
     use base::probe::plant;
@@ -264,7 +262,6 @@ fn open(table: &str) -> Vec<String> {
     part.lines().filter_map(|line| line.strip_prefix("- ")).map(str::to_owned).collect()
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     use base::probe::plant;
@@ -298,7 +295,6 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
 
 /// Each of these bugs must be caught by the oracle listed with it. This shows that the oracles for queues, Pub/Sub,
 /// client-side caching, tombstones, long requests, hash fields and libraries work.
-#[cfg(feature = "mutants")]
 #[test]
 fn bugs_outside_the_kill_table_fail_their_regression_cases() {
     use base::probe::plant;

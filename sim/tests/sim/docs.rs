@@ -13,7 +13,7 @@ use sim::{
 };
 
 /// Flags that appear in [`GUIDE`] but belong to other programs.
-const FOREIGN: &[&str] = &["cold-start", "features", "release"];
+const FOREIGN: &[&str] = &["cold-start", "release"];
 
 /// Flags of the servers and benchmarks, which may appear only in [`FIGURES`].
 const OF_BENCHMARKS: &[&str] = &[
@@ -214,7 +214,6 @@ fn check_run(document: &str, program: &str) {
     assert!(lines.lines().count() > 5, "{printed}");
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn the_failure_that_is_shown_is_real() {
     let guide = read(GUIDE);

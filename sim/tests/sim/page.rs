@@ -326,7 +326,6 @@ fn the_program_writes_both_files_or_explains_why_not() {
     assert!(log.starts_with(page::PARSER));
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Result<(), String> {
     use base::probe::{Mutant, plant};

@@ -1,7 +1,5 @@
 //! The oracle `search` finds planted bugs.
 
-#![cfg(feature = "mutants")]
-
 use base::probe::{Mutant, plant};
 use sim::{
     case::{Case, Feature, Features, Options},

@@ -88,12 +88,11 @@ fn a_stop_lasts_while_the_node_waits_for_a_client_to_read() {
     assert_eq!(failure(include_str!("../../cases/exact/stop_with_unread_replies.json")), None);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_stop_lasts_while_the_node_drains_but_no_longer_than_its_timeout() {
     let json = include_str!("../../cases/exact/stop_beside_a_wiped_member.json");
     assert_eq!(failure(json), None);
-    sim::batch::plant(Some(base::probe::Mutant::DrainsTooLong));
+    base::probe::plant(Some(base::probe::Mutant::DrainsTooLong));
     assert_eq!(failure(json).map(|failure| failure.oracle), Some("drain"));
 }
 

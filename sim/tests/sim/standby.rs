@@ -33,7 +33,6 @@ fn with_late_request(mut case: Case, word: &str) -> Case {
     case
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn the_oracles_find_planted_bugs() {
     use base::probe::Mutant;
@@ -46,11 +45,11 @@ fn the_oracles_find_planted_bugs() {
     ] {
         let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
         let mut cases = (0..20).map(|seed| with_late_request(there_and_back(seed), "quorate://"));
-        sim::batch::plant(Some(mutant));
+        base::probe::plant(Some(mutant));
         let found = cases.find(|case| {
             failure(case).is_some_and(|it| (it.kind, it.oracle) == (Kind::Safety, oracle))
         });
-        sim::batch::plant(None);
+        base::probe::plant(None);
         assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
     }
 }

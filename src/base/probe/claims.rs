@@ -1,9 +1,9 @@
 //! Claims: facts that a node relies on or reports to others, recorded at the line of code where it does so. The
-//! simulator sees all nodes, and checks whether each claim is true. Without the feature `hooks` claims are not
+//! simulator sees all nodes, and checks whether each claim is true. Without the feature `probes` claims are not
 //! recorded, and cost nothing.
 
 /// Whether claims are recorded. Otherwise nothing is computed for them.
-pub const HEARD: bool = cfg!(feature = "hooks");
+pub const HEARD: bool = cfg!(feature = "probes");
 
 /// A fact about a version of a key that a node relies on or reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,20 +137,20 @@ impl Touched {
     }
 }
 
-#[cfg(feature = "hooks")]
+#[cfg(feature = "probes")]
 pub use hooks::take_heard;
 
 /// Records a claim.
-#[cfg(feature = "hooks")]
+#[cfg(feature = "probes")]
 fn hear(hear: impl FnOnce(&mut Heard)) {
     hooks::hear(hear);
 }
 
-#[cfg(not(feature = "hooks"))]
+#[cfg(not(feature = "probes"))]
 #[inline]
 fn hear(_hear: impl FnOnce(&mut Heard)) {}
 
-#[cfg(feature = "hooks")]
+#[cfg(feature = "probes")]
 mod hooks {
     use std::cell::{Cell, RefCell};
 

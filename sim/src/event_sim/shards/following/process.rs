@@ -51,7 +51,6 @@ pub(super) struct State {
     origin: Instant,
     now_us: u64,
     chance: Chance,
-    #[cfg_attr(not(feature = "mutants"), expect(dead_code, reason = "no bug can be planted"))]
     mutant: Option<Mutant>,
 }
 
@@ -301,7 +300,6 @@ impl Simulator for Thread {
 
     fn begin_thread(&self) {
         let mut state = self.shared.lock();
-        #[cfg(feature = "mutants")]
         base::probe::plant(state.mutant);
         state.threads.entry(self.id).and_modify(|waiter| waiter.thread = Some(thread::current()));
         drop(state);
