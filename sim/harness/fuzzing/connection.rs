@@ -16,7 +16,7 @@ use data::{
 };
 use node::{
     Loading,
-    conn::{Connection, Input},
+    connections::{Connection, Input},
 };
 
 /// A connection whose commands on keys run at once, on tables of their own.

@@ -1,6 +1,6 @@
 //! The messages between members about the strong databases.
 
-use base::{record::NodeId, time::Millis};
+use base::record::NodeId;
 use data::{
     command::eviction::Policy,
     tx::{Holdups, Lookups, Replies},

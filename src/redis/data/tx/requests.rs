@@ -25,7 +25,7 @@ use crate::{
     acl::{Credentials, User},
     audit::Signature,
     command::{
-        Spec, Subscribe, follow,
+        Spec, Subscribe,
         script::{self, HASH_SIZE},
         spec::Run,
     },

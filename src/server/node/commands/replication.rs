@@ -239,7 +239,7 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
     let is_monitor = call.node.monitoring.observer.monitors.is_monitor(call.link);
     let (speaks_cluster, has_pushes) =
         (call.connection().speaks_cluster(), call.connection().has_pushes());
-    let Node { clients, cluster, strong, .. } = &mut *call.node;
+    let Node { clients, strong, .. } = &mut *call.node;
     let handshake = clients.replicas.handshake(call.link);
     if is_monitor || has_pushes {
         return Err(Fixed("ERR SYNC and PSYNC are invalid with pending output"));

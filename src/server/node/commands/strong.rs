@@ -19,7 +19,7 @@ use base::{
     record::Db,
 };
 use data::{
-    command::{Spec, Subscribe, follow, op::Answer, spec::Run, table::lookup},
+    command::{Spec, Subscribe, op::Answer, spec::Run, table::lookup},
     store::PREFETCH_MAX,
     tx::{Context, Watched},
 };

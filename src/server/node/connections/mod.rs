@@ -35,8 +35,7 @@ use state::{Caller, Client};
 
 pub use connection::{After, Connection, Done, Input, Note, Server, Submission, Ticket, Wait};
 pub(crate) use connection::{
-    Finishing, NO_TRACKING_HERE, ReplyMode, Role, SharedPush, Tracking, TrackingMode, Transaction,
-    push,
+    Finishing, NO_TRACKING_HERE, ReplyMode, Role, Tracking, TrackingMode, Transaction, push,
 };
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.

@@ -19,7 +19,6 @@ use crate::{
     wire::Frame,
 };
 use base::{
-    members::Votes,
     record::NodeId,
     running::Running,
     time::{Clock, Millis, Now},

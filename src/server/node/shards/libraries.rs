@@ -10,7 +10,7 @@ use super::{
     shard_links::ShardLinks,
 };
 use base::{record::Version, shards::ShardId};
-use data::store::strong::{Libraries, Tables};
+use data::store::strong::Tables;
 use std::{cmp::Reverse, collections::BTreeSet};
 use strong::{Engine, OriginId, Turn};
 

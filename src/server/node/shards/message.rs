@@ -14,7 +14,6 @@ use base::{
     members::MemberAddress,
     record::Version,
     shards::{Holding, ShardId, TargetAssignment},
-    time::Millis,
 };
 use net::encoding::{Omitted, Plain, Rest, Trailing, Utf8};
 use raft::{Index, Term};

@@ -32,7 +32,7 @@ use base::{
 };
 use node::{
     Addresses, Connected, LinkId, Node, Proof,
-    conn::{Connection, Input, Ticket},
+    connections::{Connection, Input, Ticket},
     turn::Transport as _,
     wire::PEER_BYTE,
 };

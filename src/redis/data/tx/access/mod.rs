@@ -11,7 +11,6 @@ use super::{
 };
 use crate::{
     audit::Signature,
-    command::CommandError,
     command::usage::{Estimate, KeyUsage, Measure},
     messages::{Audience, Events, Topics},
     store::{

@@ -76,7 +76,7 @@ pub enum Done {
 
 /// The role that a node reports to the clients of one of its ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     Master,
     /// A replica of the node with this address.
     Replica {

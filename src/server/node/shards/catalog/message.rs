@@ -109,6 +109,7 @@ mod tests {
     fn messages_keep_their_bytes() {
         let words = || vec![Box::from(&b"one"[..]), Box::from(&b"two"[..])];
         let texts = || vec![Text { is_loaded: true, bytes: Arc::from(&b"return 1"[..]) }];
+        let file = AclFile::parse("user ann on >one ~two +get", |_| unreachable!()).unwrap();
         let queries = [
             Query::Change(1, Change::Users(Edit::Delete(words()))),
             Query::Change(1, Change::Events(Events::parse(b"KEA").unwrap())),
@@ -119,6 +120,7 @@ mod tests {
                 Change::Users(Edit::Set { name: Box::from(&b"ann"[..]), rules: words() }),
             ),
             Query::Change(1, Change::StrongDatabases(true)),
+            Query::Change(1, Change::Users(Edit::Load(file))),
             Query::Compare {
                 flushed: Version::from_bits(1),
                 held: vec![([2; HASH_SIZE], true)],

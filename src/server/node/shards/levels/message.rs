@@ -276,7 +276,7 @@ mod tests {
         net::assert_golden!("levels-value", Value, [value(None), value(Some(1))]);
     }
 
-    fn actions() -> [Action; 21] {
+    fn actions() -> [Action; 19] {
         [
             Action::Get,
             Action::Set { expiry: Expiry::Never },

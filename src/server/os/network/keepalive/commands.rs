@@ -9,11 +9,7 @@ use mio::{Waker, net::TcpStream};
 use tracing::error;
 
 use crate::tls::NodeTls;
-use base::{
-    members::{MemberAddress, Votes},
-    record::NodeId,
-    time::Millis,
-};
+use base::{members::MemberAddress, record::NodeId, time::Millis};
 use node::{Busy, Interrupt};
 
 pub(crate) enum Command {

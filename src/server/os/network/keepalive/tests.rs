@@ -19,10 +19,7 @@ use crate::{
     },
     tls::{NodeTls, Secret},
 };
-use base::{
-    members::{Members, Votes},
-    time::Millis,
-};
+use base::{members::Members, time::Millis};
 use node::{
     Interrupt, RequestId,
     turn::Transport as _,
