@@ -27,8 +27,9 @@
 //! # The path of a SET in a strong database
 //!
 //! 1. `os/reactor.rs` reads the socket and calls [`node::Node::handle_bytes`].
-//! 2. [`node::connections::Connection`] parses the request ([`base::proto`]). `node/commands/dispatch.rs` finds the row of its
-//!    [command](data::command) and checks the user. A server command, such as INFO, is a function in that folder.
+//! 2. [`node::connections::Connection`] parses the request ([`base::proto`]). `node/commands/dispatch.rs` finds the
+//!    row of its [command](data::command) and checks the user. A server command, such as INFO, is a function in that
+//!    folder.
 //! 3. `node/commands/strong.rs` checks the room in memory and on disk, and submits the request to the engine, which
 //!    keeps it in the client's session (`strong/client/session.rs`) until it is answered.
 //! 4. At the end of the turn `strong/engine/requests.rs` takes it. A follower forwards it to the leader.

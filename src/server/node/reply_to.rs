@@ -1,8 +1,9 @@
 //! The recipient of the result of an operation of database 1 or 2.
 
-use crate::{LinkId, connections::Ticket};
+use crate::LinkId;
 use base::time::Instant;
 use leaderless::Requester;
+use strong::Ticket;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ReplyTo {

@@ -1,5 +1,6 @@
 //! Tells people from client libraries by pauses in their input. A client that sends lines and then pauses is waiting
-//! for its replies, like a person or a script, so it gets plain text ([`crate::connections::Connection::is_undecided`]).
+//! for its replies, like a person or a script, so it gets plain text
+//! ([`crate::connections::Connection::is_undecided`]).
 
 use std::collections::VecDeque;
 

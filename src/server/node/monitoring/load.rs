@@ -17,7 +17,7 @@ use super::{
     lines::{human, line},
     log_scale::{bucket, highest},
 };
-use crate::{capacity::disk::Space, connections::Ticket};
+use crate::capacity::disk::Space;
 use base::{
     limits::Limits,
     members::ClusterIdentity,
@@ -25,6 +25,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::command::op::Absence;
+use strong::Ticket;
 
 /// How long a histogram is filled before a new one starts. INFO shows the current and the previous one.
 const WINDOW: Millis = Millis(10_000);

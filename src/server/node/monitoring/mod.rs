@@ -25,6 +25,7 @@ pub(crate) mod load;
 mod log_scale;
 pub(crate) mod long_turns;
 pub(crate) mod monitor;
+pub(crate) mod note;
 pub(crate) mod observer;
 pub(crate) mod overview;
 pub(crate) mod problems;

@@ -21,7 +21,7 @@ use super::{
     monitor::Monitors,
     slow_log::{SlowLog, SlowLogClient},
 };
-use crate::{LinkId, connections::Note, peers::reach::ReachLog};
+use crate::{LinkId, monitoring::note::Note, peers::reach::ReachLog};
 use base::{
     limits::Limits,
     proto::Args,

@@ -33,17 +33,17 @@ use replies::Replies;
 use session::Last;
 use strong_session::StrongSession;
 
+pub use {
+    crate::monitoring::note::Note,
+    gate::Wait,
+    input::{Input, Server},
+    strong::{After, Submission, Ticket},
+};
 pub(crate) use {
     finishing::Finishing,
     listening::{NO_TRACKING_HERE, Tracking, TrackingMode},
     multi::Transaction,
     session::ReplyMode,
-};
-pub use {
-    gate::Wait,
-    input::{Input, Server},
-    notes::Note,
-    strong::{After, Submission, Ticket},
 };
 
 mod cluster_down;
