@@ -81,8 +81,9 @@ compile_static() {
     fi
     mkdir -p "target/$target"
     "$compiler" -O2 -fPIC -c src/deploy/builtin_nss.c -o "target/$target/builtin_nss.o"
+    # Cross toolchains lag behind, and the program needs less than the simulator.
     TARGET_CC=$compiler CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f'; echo "${flags[*]}") \
-        cargo rustc --bin quorate --profile "$2" --locked --target "$target" --target-dir target \
+        cargo rustc --bin quorate --profile "$2" --locked --ignore-rust-version --target "$target" --target-dir target \
         -- -C link-arg="$PWD/target/$target/builtin_nss.o" >&2
     echo "$PWD/target/$target/$folder/quorate"
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::{
     common::{Client, Nodes, Process, private_file, quorate, wait_until},
-    cut_over::text,
+    slow::cut_over::text,
 };
 
 fn start(nodes: &Nodes, flags: &[&str]) -> Process {

@@ -17,7 +17,7 @@ use super::{
     directory::expect_refusal,
     formats::{fixture, start_on_packed},
     shard_backups::sharded,
-    standby::standby_of,
+    slow::standby::standby_of,
 };
 
 /// All keys belong to the second of two shards.

@@ -38,7 +38,7 @@ use super::{
     formats::{Strings, prepare_on_packed, start_on_packed},
     minio::Minio,
     module_data::ask,
-    s3_archive::{ARCHIVE, restore, upload},
+    slow::s3_archive::{ARCHIVE, restore, upload},
 };
 
 /// The kinds of notes and of parts, as they are on disk. They are not taken from the code, which must not change them.

@@ -1,5 +1,5 @@
 //! Replays `docs/operate/shards.md` and `docs/develop/keys-with-shards.md` on two clusters, and runs the demo with
-//! shards. The commands after a root prompt such as `db1#` are replayed by `tests/network/handbook.rs`.
+//! shards. The commands after a root prompt such as `db1#` are replayed by `tests/network/slow`.
 
 use serde_json::Value;
 

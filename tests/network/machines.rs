@@ -53,6 +53,7 @@ pub(crate) fn is_inside_for(name: &str, time_max: Duration) -> bool {
     let (out, err) = (String::from_utf8_lossy(&run.stdout), String::from_utf8_lossy(&run.stderr));
     println!("{out}{err}");
     assert!(run.status.success(), "{}", run.status);
+    assert!(out.contains("running 1 test"), "no test is named {name}");
     false
 }
 

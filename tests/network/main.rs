@@ -1,10 +1,10 @@
 //! Nodes on several machines: they form a cluster over a network, and survive what happens to networks.
 
-mod handbook;
 mod machines;
 mod shards;
 #[path = "../support/skip.rs"]
 mod skip;
+mod slow;
 
 use std::time::Instant;
 
@@ -59,7 +59,8 @@ fn the_docs_lead_to_the_first_set() {
     if !is_inside("the_docs_lead_to_the_first_set") {
         return;
     }
-    let section = handbook::section("reference/members.md", "Three machines without a package");
+    let section =
+        slow::handbook::section("reference/members.md", "Three machines without a package");
     let blocks: Vec<&str> = section.split("\n```\n").skip(1).step_by(2).collect();
     let [prepare, start, use_it] = blocks[..] else { panic!("other steps: {blocks:?}") };
     let mut network = Network::new(3);

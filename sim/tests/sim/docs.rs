@@ -184,7 +184,7 @@ fn named_files_exist_and_have_what_is_named_with_them() {
 
 #[test]
 fn the_runs_that_are_shown_are_real() {
-    check_run("README.md", "cargo run --release -p sim -- ");
+    check_run("README.md", "target/debug/sim ");
     check_run(GUIDE, "sim ");
 }
 

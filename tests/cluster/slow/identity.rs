@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use super::{
+use crate::{
     common::{Client, answers, quorate, wait_for, wait_for_strong, wait_until},
     fleet::{Fleet, change, name, names, wait_for_members},
 };

@@ -3,19 +3,19 @@
 use redis::Value;
 
 use super::{
-    common::{Nodes, free_ports, installed, program_in, quorate, wait_until},
     cut_over::{Redis, ask, text, url, wait_for_copy},
     import_follow::{follow, wait_for_output},
 };
+use crate::common::{Nodes, free_ports, installed, program_in, quorate, wait_until};
 
-pub(super) fn send(redis: &Redis, requests: &str) {
+pub(crate) fn send(redis: &Redis, requests: &str) {
     for request in requests.split("; ") {
         ask(redis.port, request).expect(request);
     }
 }
 
 /// Starts two primaries and a replica of the first. The key `b` belongs to the first primary, and `a` to the second.
-pub(super) fn cluster(program: &str, lines: &str) -> [Redis; 3] {
+pub(crate) fn cluster(program: &str, lines: &str) -> [Redis; 3] {
     let buses = free_ports(3);
     let all = [0, 1, 2].map(|at| {
         let redis = Redis::start_program(

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value as Json;
 
-use super::{
+use crate::{
     backups::{address, json_of},
     common::{Nodes, free_ports, installed, private_file, quorate},
     copies::run,

@@ -6,13 +6,13 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::{
+use super::handbook::{DISASTERS, Page};
+use crate::{
     common::{Process, free_ports, private_file, wait_until},
-    handbook::{DISASTERS, Page},
     minio::Minio,
 };
 
-const PRODUCTION: &str = include_str!("../../docs/operate/production-cluster.md");
+const PRODUCTION: &str = include_str!("../../../docs/operate/production-cluster.md");
 const NEAR: [&str; 3] = ["db1:9000", "db2:9000", "db3:9000"];
 const FAR: [&str; 3] = ["far1:9000", "far2:9000", "far3:9000"];
 

@@ -3,9 +3,11 @@
 use std::fs;
 
 use super::{
-    common::{Client, Nodes, Outcome, Process, private_file, quorate, wait_for, wait_until},
     cut_over::{text, url},
     import_follow::follow,
+};
+use crate::{
+    common::{Client, Nodes, Outcome, Process, private_file, quorate, wait_for, wait_until},
     shard_backups::sharded,
 };
 
@@ -13,7 +15,7 @@ fn address(nodes: &Nodes, node: usize) -> String {
     format!("localhost:{}", nodes.ports[node])
 }
 
-pub(super) fn standby_of(source: &Nodes, count: u16) -> Nodes {
+pub(crate) fn standby_of(source: &Nodes, count: u16) -> Nodes {
     let standby = Nodes::start_with(count, &["--standby-of", &address(source, 0)]);
     wait_for_status(&standby, "copy       at most");
     standby
@@ -90,7 +92,7 @@ fn a_promotion_brings_over_users_settings_scripts_and_versions() {
 fn copied_users_do_not_lock_the_feeder_out() {
     let source = Nodes::start(1);
     send(&source, "ACL SETUSER admin on >a +@all ~*");
-    let page = include_str!("../../docs/reference/standby.md");
+    let page = include_str!("../../../docs/reference/standby.md");
     send(&source, page.lines().find(|line| line.starts_with("ACL SETUSER")).expect("the rules"));
     send(&source, "ACL SETUSER default off -@all resetkeys");
     let folder = source.data.path();

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::machines::{Machine, Network, PATIENCE, is_inside};
+use crate::machines::{Machine, Network, PATIENCE, is_inside};
 
 /// A page of the manual, and the title of one of its sections.
 type Section = (&'static str, &'static str);
@@ -61,7 +61,7 @@ db1# quorate shards add db4:9000 --wait
 
 #[test]
 fn each_section_fixes_its_fault() {
-    if !is_inside("handbook::each_section_fixes_its_fault") {
+    if !is_inside("slow::handbook::each_section_fixes_its_fault") {
         return;
     }
     let Some(mut network) = production_cluster(4) else { return };
@@ -87,7 +87,7 @@ fn each_section_fixes_its_fault() {
 
 #[test]
 fn the_sections_about_shards_fix_their_faults() {
-    if !is_inside("handbook::the_sections_about_shards_fix_their_faults") {
+    if !is_inside("slow::handbook::the_sections_about_shards_fix_their_faults") {
         return;
     }
     let Some(mut network) = production_cluster(7) else { return };
@@ -144,7 +144,7 @@ fn production_cluster(count: usize) -> Option<Network> {
         network.machine(number).write("stand_ins.sh", &in_folder(include_str!("stand_ins.sh")));
         replay(&mut network, &format!("db{number}# {PREPARE}"));
     }
-    let nightly = in_folder(include_str!("../../src/deploy/backup-nightly"));
+    let nightly = in_folder(include_str!("../../../src/deploy/backup-nightly"));
     network.machine(1).write("backup-nightly", &nightly);
     for (page, title) in SET_UP {
         replay_section(&mut network, &section(page, title));

@@ -5,7 +5,7 @@
 
 use std::{env, fs, time::Instant};
 
-use super::common::{Client, Nodes, Process, wait_for, wait_until};
+use crate::common::{Client, Nodes, Process, wait_for, wait_until};
 
 /// Number of keys that the tests write.
 const KEYS: usize = 50;

@@ -1,10 +1,12 @@
 //! What the target of `quorate import --follow` shows while it is copied anew, and the age that it reports.
 
 use super::{
-    common::{Nodes, Process, installed, program_in, wait_until},
     cut_over::{Redis, ask, text, url, wait_for_copy},
     followed_sources::{cluster, send},
     import_follow::{follow, wait_for_output},
+};
+use crate::{
+    common::{Nodes, Process, installed, program_in, wait_until},
     shard_backups::sharded,
 };
 

@@ -13,7 +13,7 @@ use std::{
 
 use serde_json::Value as Json;
 
-use super::{
+use crate::{
     backups::{address, path},
     common::{Nodes, PATIENCE, Process, free_ports, installed, quorate, wait_until},
     directory::expect_refusal,
@@ -24,13 +24,13 @@ use super::{
 
 const FLAGS: &str = "--repl-diskless-sync-delay 0 --repl-backlog-size 64mb";
 
-pub(super) fn follow(source: &str, nodes: &Nodes, flags: &[&str]) -> Process {
+pub(crate) fn follow(source: &str, nodes: &Nodes, flags: &[&str]) -> Process {
     let to = names(&nodes.ports);
     let args = [&["import", source, "--follow", "--to", &to], flags].concat();
     Process::start(&Vec::from_iter(args.into_iter().map(str::to_owned)))
 }
 
-pub(super) fn wait_for_output(tool: &Process, text: &str) {
+pub(crate) fn wait_for_output(tool: &Process, text: &str) {
     wait_until(text, || tool.printed().contains(text) || tool.logged().contains(text));
 }
 

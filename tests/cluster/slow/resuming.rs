@@ -8,13 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
+use super::import_follow::{self, wait_for_output};
+use crate::{
     common::{
         Client, Nodes, Outcome, PATIENCE, Process, quorate, wait_for, wait_for_strong, wait_until,
     },
     directory::expect_refusal,
     fleet::{change, id_of, names},
-    import_follow::{self, wait_for_output},
     shard_backups,
 };
 

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
+use crate::{
     backups::{address, json_of, path},
     common::{Client, Nodes, Process, quorate, wait_for, wait_for_strong, wait_until},
     copies::run,

@@ -4,7 +4,7 @@ use std::{process::Command, thread, time::Duration};
 
 use serde_json::{Value as Json, json};
 
-use super::{
+use crate::{
     backups::{address, json_of},
     common::{Client, Nodes, PATIENCE, Process, quorate, wait_until},
     copies::run,

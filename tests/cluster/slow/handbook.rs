@@ -15,15 +15,15 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{
+use crate::{
     common::{Client, Nodes, PATIENCE, Process, wait_for_strong, wait_until},
     copies::run,
     shard_backups::add,
     shards_page::is_shown,
 };
 
-pub(super) const DISASTERS: &str = include_str!("../../docs/operate/disasters.md");
-const SLOW: &str = include_str!("../../docs/operate/slow.md");
+pub(crate) const DISASTERS: &str = include_str!("../../../docs/operate/disasters.md");
+const SLOW: &str = include_str!("../../../docs/operate/slow.md");
 const NODES: [&str; 3] = ["db1:9000", "db2:9000", "db3:9000"];
 /// Three quarters of the delay in `slow_disk.c`.
 const SLOW_DISK_MS: f64 = 112.0;
@@ -31,13 +31,13 @@ const SLOW_DISK_MS: f64 = 112.0;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The commands of a page that have not been replayed yet, each with the output that the page shows.
-pub(super) struct Page {
+pub(crate) struct Page {
     steps: VecDeque<(&'static str, &'static str)>,
     /// Words of the page, such as addresses, and what stands for them in the test.
-    pub(super) replacements: Vec<(&'static str, String)>,
+    pub(crate) replacements: Vec<(&'static str, String)>,
     /// The environment and the working directory of the commands.
-    pub(super) variables: Vec<(&'static str, String)>,
-    pub(super) folder: TempDir,
+    pub(crate) variables: Vec<(&'static str, String)>,
+    pub(crate) folder: TempDir,
 }
 
 impl Page {
@@ -45,7 +45,7 @@ impl Page {
         Self::with_hosts(text, &NODES, &nodes.ports)
     }
 
-    pub(super) fn with_hosts(text: &'static str, hosts: &[&'static str], ports: &[u16]) -> Self {
+    pub(crate) fn with_hosts(text: &'static str, hosts: &[&'static str], ports: &[u16]) -> Self {
         let blocks = text.split("```").skip(1).step_by(2);
         let steps = blocks.flat_map(|block| block.split("\n$ quorate ").skip(1));
         let addresses = ports.iter().map(|port| format!("localhost:{port}"));
@@ -57,14 +57,14 @@ impl Page {
         }
     }
 
-    pub(super) fn localize(&self, text: &str) -> String {
+    pub(crate) fn localize(&self, text: &str) -> String {
         self.replacements
             .iter()
             .fold(text.to_owned(), |text, (word, local)| text.replace(word, local))
     }
 
     /// Returns a shell that runs `script`, in which `$0` is the program.
-    pub(super) fn shell(&self, script: &str) -> Command {
+    pub(crate) fn shell(&self, script: &str) -> Command {
         let mut shell = Command::new("sh");
         shell.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]).current_dir(self.folder.path());
         shell.envs(self.variables.iter().cloned());
@@ -72,7 +72,7 @@ impl Page {
     }
 
     /// Runs the program, and returns its output. Both `arguments` and the output have the page's node names.
-    pub(super) fn output(&self, arguments: &str) -> Result<String, String> {
+    pub(crate) fn output(&self, arguments: &str) -> Result<String, String> {
         let line = self.localize(arguments);
         let script = format!("timeout {} \"$0\" 2>&1 {line}", PATIENCE.as_secs());
         let output = self.shell(&script).output().expect("a shell");
@@ -97,7 +97,7 @@ impl Page {
     }
 
     /// Runs the next command once. It must print what the page shows.
-    pub(super) fn run(&mut self, part: &str) -> String {
+    pub(crate) fn run(&mut self, part: &str) -> String {
         let printed = self.attempt(part);
         assert!(self.shows(&printed), "the page shows:\n{}", self.steps[0].1);
         self.steps.pop_front();
@@ -113,7 +113,7 @@ impl Page {
         self.steps.pop_front();
     }
 
-    pub(super) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         assert_eq!(self.steps.front(), None, "this command is not replayed");
     }
 }
@@ -230,7 +230,7 @@ fn the_same_steps_undo_a_flush_of_two_shards() {
 }
 
 /// Starts three nodes, of which the first leads. A node's disk is slow while its [`slow_disk_mark`] exists.
-pub(super) fn nodes_with_slow_disks() -> Nodes {
+pub(crate) fn nodes_with_slow_disks() -> Nodes {
     // The test expects one leader throughout, also on a busy machine.
     let mut nodes = Nodes::prepare(3, &["--suspect-timeout", "2s"]);
     let library = nodes.data.path().join("slow_disk.so");
@@ -251,7 +251,7 @@ pub(super) fn nodes_with_slow_disks() -> Nodes {
     nodes
 }
 
-pub(super) fn slow_disk_mark(nodes: &Nodes, node: usize) -> std::path::PathBuf {
+pub(crate) fn slow_disk_mark(nodes: &Nodes, node: usize) -> std::path::PathBuf {
     nodes.directory(node).with_extension("slow")
 }
 

@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use super::{
+use crate::{
     common::{Nodes, Process, wait_for, wait_for_strong, wait_until},
     formats::unpack,
     minio::{ACCESS_KEY, Minio, SECRET_KEY},
 };
 
-pub(super) const ARCHIVE: &str = "s3://bucket/prefix";
+pub(crate) const ARCHIVE: &str = "s3://bucket/prefix";
 
 fn start(minio: &Minio, count: u16, flags: &[&str]) -> Nodes {
     let mut nodes = Nodes::prepare(count, &[&["--archive", ARCHIVE], flags].concat());
@@ -34,7 +34,7 @@ fn copies(minio: &Minio, text: &str) -> usize {
 }
 
 /// Restores an archive into a new node and starts it, or returns the error.
-pub(super) fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
+pub(crate) fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
     let mut nodes = Nodes::prepare(1, &[]);
     let outcome =
         minio.quorate(&["restore", archive, "--data", nodes.directory(0).to_str().expect("UTF-8")]);
@@ -46,7 +46,7 @@ pub(super) fn restore(minio: &Minio, archive: &str) -> Result<Nodes, String> {
 }
 
 /// Stores the objects of a fixture in the bucket, and returns their keys and contents.
-pub(super) fn upload(minio: &Minio, fixture: &str) -> Vec<(String, Vec<u8>)> {
+pub(crate) fn upload(minio: &Minio, fixture: &str) -> Vec<(String, Vec<u8>)> {
     let parent = tempfile::tempdir().expect("a place for tests");
     let (folder, mut objects) = (parent.path().join("objects"), Vec::new());
     for key in unpack(fixture, &folder) {

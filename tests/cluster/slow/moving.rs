@@ -9,15 +9,15 @@ use std::{
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{
+use super::cut_over::{Redis, Writer, ask, refusal, text, url, wait_for_copy};
+use crate::{
     backups::{address, json_of},
     common::{Nodes, Process, free_ports, installed, private_file, quorate, wait_until},
     copies::run,
-    cut_over::{Redis, Writer, ask, refusal, text, url, wait_for_copy},
     directory::expect_refusal,
 };
 
-const PRODUCTION: &str = include_str!("../../docs/operate/production-cluster.md");
+const PRODUCTION: &str = include_str!("../../../docs/operate/production-cluster.md");
 const ALL_STRONG: [&str; 2] = ["--strong-databases", "auto"];
 
 /// The commands of a page that have not been replayed yet, with local addresses in place of its host names.

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
+use crate::{
     common::{Client, Nodes, quorate, serve_args, wait_for, wait_until},
     directory::{expect_refusal, files},
 };

@@ -7,7 +7,7 @@ use std::{env, fs, thread, time::Duration};
 use base::rng::Rng;
 use os::tls::Secret;
 
-use super::{
+use crate::{
     common::{
         Client, Outcome, answers, private_file, quorate, wait_for, wait_for_strong, wait_until,
     },

@@ -17,29 +17,31 @@ use redis::{Connection, RedisResult, Value};
 use tempfile::TempDir;
 
 use super::{
+    handbook::{nodes_with_slow_disks, slow_disk_mark},
+    import_follow,
+};
+use crate::{
     backups::{address, json_of},
     common::{Nodes, Outcome, PATIENCE, Process, free_ports, installed, quorate, wait_until},
     directory::expect_refusal,
-    handbook::{nodes_with_slow_disks, slow_disk_mark},
-    import_follow,
     shard_backups::sharded,
 };
 
 /// A Redis with a configuration file.
-pub(super) struct Redis {
-    pub(super) port: u16,
-    pub(super) folder: TempDir,
+pub(crate) struct Redis {
+    pub(crate) port: u16,
+    pub(crate) folder: TempDir,
     /// The program, and the flags after the file's name.
     command: Vec<String>,
-    pub(super) process: Process,
+    pub(crate) process: Process,
 }
 
 impl Redis {
-    pub(super) fn start(lines: &str) -> Self {
+    pub(crate) fn start(lines: &str) -> Self {
         Self::start_program("redis-server", lines)
     }
 
-    pub(super) fn start_program(program: &str, lines: &str) -> Self {
+    pub(crate) fn start_program(program: &str, lines: &str) -> Self {
         Self::start_with(&format!("save \"\"\nrepl-diskless-sync-delay 0\n{lines}"), &[program])
     }
 
@@ -59,7 +61,7 @@ impl Redis {
         process
     }
 
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.process.kill();
         self.process = Self::spawn(self.folder.path(), self.port, &self.command);
     }
@@ -70,12 +72,12 @@ impl Redis {
         replica
     }
 
-    pub(super) fn wait_for_link(&self) {
+    pub(crate) fn wait_for_link(&self) {
         wait_until("a replica", || text(self.port, "INFO").contains("master_link_status:up"));
     }
 }
 
-pub(super) fn url(port: u16) -> String {
+pub(crate) fn url(port: u16) -> String {
     format!("redis://127.0.0.1:{port}")
 }
 
@@ -106,24 +108,24 @@ impl Read for Uninterrupted {
     }
 }
 
-pub(super) fn ask(port: u16, words: &str) -> RedisResult<Value> {
+pub(crate) fn ask(port: u16, words: &str) -> RedisResult<Value> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.write_all(&command(words).get_packed_command())?;
     redis::Parser::new().parse_value(Uninterrupted(stream))?.extract_error()
 }
 
-pub(super) fn text(port: u16, words: &str) -> String {
+pub(crate) fn text(port: u16, words: &str) -> String {
     command(words).query(&mut connect(port).expect("a connection")).expect("a reply")
 }
 
 /// Returns the code of the error with which a server refuses a write.
-pub(super) fn refusal(port: u16) -> Option<String> {
+pub(crate) fn refusal(port: u16) -> Option<String> {
     Some(ask(port, "SET {a}probe 1").err()?.code()?.to_owned())
 }
 
 /// Waits until every shard has a complete copy, of which the positions have no `copy:` in front.
-pub(super) fn wait_for_copy(port: u16) {
+pub(crate) fn wait_for_copy(port: u16) {
     let is_complete = |shard: &Vec<Value>| {
         shard[3] != Value::Array(Vec::new()) && !format!("{:?}", shard[3]).contains("copy:")
     };
@@ -151,7 +153,7 @@ fn expect_success(outcome: &Outcome) {
 }
 
 /// A client that pushes 0, 1, 2 and so on to a list. It moves to the next of two servers whenever one refuses.
-pub(super) struct Writer {
+pub(crate) struct Writer {
     key: &'static str,
     /// The number of writes that each server has acknowledged.
     counts: Arc<[AtomicUsize; 2]>,
@@ -161,7 +163,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// `how` is a request that takes the key and the number as its last arguments.
-    pub(super) fn start(how: &'static str, key: &'static str, ports: [u16; 2]) -> Self {
+    pub(crate) fn start(how: &'static str, key: &'static str, ports: [u16; 2]) -> Self {
         let (counts, stops) = (Arc::<[AtomicUsize; 2]>::default(), Arc::<AtomicBool>::default());
         let (counted, is_over) = (Arc::clone(&counts), Arc::clone(&stops));
         let thread = thread::spawn(move || {
@@ -185,13 +187,13 @@ impl Writer {
         writer
     }
 
-    pub(super) fn wait_for_writes(&self, server: usize) {
+    pub(crate) fn wait_for_writes(&self, server: usize) {
         let before = self.counts[server].load(Relaxed);
         wait_until("more writes", || self.counts[server].load(Relaxed) > before + 20);
     }
 
     /// Checks that the list at `port` has every acknowledged write once, and no other.
-    pub(super) fn finish(self, port: u16) {
+    pub(crate) fn finish(self, port: u16) {
         self.stops.store(true, Relaxed);
         self.thread.join().expect("a writer");
         let total = self.counts.iter().map(|count| count.load(Relaxed)).sum();

@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener};
 
-use super::common::{Nodes, Outcome, Process, free_ports, private_file, quorate, wait_until};
+use crate::common::{Nodes, Outcome, Process, free_ports, private_file, quorate, wait_until};
 
 /// Each subcommand that talks to nodes. `NODES` stands for the list of nodes.
 const COMMANDS: [&str; 9] = [

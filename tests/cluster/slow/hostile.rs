@@ -11,7 +11,7 @@ use base::record::NodeId;
 use node::wire::{Frame, Hello, PEER_BYTE, PROTOCOL};
 use socket2::SockRef;
 
-use super::common::{Client, Nodes, Process, answers, free_ports, serve_args, wait_until};
+use crate::common::{Client, Nodes, Process, answers, free_ports, serve_args, wait_until};
 
 #[test]
 fn a_node_with_other_peers_is_refused_with_a_reason() {

@@ -3,7 +3,7 @@
 
 use base::limits::Limits;
 
-use super::common::{Client, Nodes, wait_until};
+use crate::common::{Client, Nodes, wait_until};
 
 const SNAPSHOT: &str = "loads the leader's snapshot";
 const VALUE_SIZE: u64 = 60_000;

@@ -4,7 +4,7 @@ use std::fs;
 
 use os::tls::Secret;
 
-use super::{
+use crate::{
     common::{Client, answers, private_file, quorate, wait_for_strong, wait_until},
     fleet::{Fleet, change, id_of, members, name, names, wait_for_members},
     traffic::Traffic,

@@ -8,11 +8,11 @@ use std::{
 
 use serde_json::Value as Json;
 
-use super::{
+use super::cut_over::{Redis, ask, url};
+use crate::{
     backups::{PROGRAM, address, json_of, path},
     common::{Nodes, Outcome, Process, free_ports, installed, quorate, wait_until},
     copies::run,
-    cut_over::{Redis, ask, url},
     directory::expect_refusal,
     formats::fixture,
     shard_backups::{add, sharded},

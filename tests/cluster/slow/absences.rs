@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::common::{Client, Nodes, wait_until};
+use crate::common::{Client, Nodes, wait_until};
 
 /// Number of deletions of long keys that exceeds the tombstone limit by a fifth.
 const CHURN: usize = 340;

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use super::common::{Client, Nodes, PATIENCE, Process, quorate, run_with_input, wait_until};
+use crate::common::{Client, Nodes, PATIENCE, Process, quorate, run_with_input, wait_until};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 
-fn cli(port: u16, args: &[&str]) -> super::common::Outcome {
+fn cli(port: u16, args: &[&str]) -> crate::common::Outcome {
     let port = port.to_string();
     quorate(&[&["cli", "-p", &port], args].concat())
 }
@@ -180,11 +180,11 @@ fn addresses_may_be_written_in_several_ways() {
 
 #[test]
 fn both_nodes_report_different_lists_of_members() {
-    let ports = super::common::free_ports(3);
+    let ports = crate::common::free_ports(3);
     let data = tempfile::tempdir().expect("a place for tests");
     let [a, b, c] = [ports[0], ports[1], ports[2]];
     let nodes = [(a, vec![b]), (b, vec![a, c])]
-        .map(|(port, peers)| Process::start(&super::common::serve_args(port, &peers, data.path())));
+        .map(|(port, peers)| Process::start(&crate::common::serve_args(port, &peers, data.path())));
     let report =
         format!("(localhost:{a}, localhost:{b}; 16384 slots), and localhost:{b} for cluster");
     for (node, log) in nodes.iter().zip(["a peer refused this node: ", "refused a node: "]) {
@@ -330,7 +330,7 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
     let one = format!("127.0.0.1:{}", nodes.ports[1]);
     let outcome = quorate(&["top", &one, "--once", "--interval", "0.2"]);
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
-    let leader = nodes.ports[super::pages::leader(&nodes)];
+    let leader = nodes.ports[crate::pages::leader(&nodes)];
     for port in &nodes.ports {
         let state = if *port == leader { "leader" } else { "voting" };
         let name = format!("localhost:{port} ");

@@ -1,0 +1,27 @@
+//! The tests that take longest. The README's command leaves them out with `--skip slow::`, and `.ci/run slow` runs
+//! them.
+
+mod absences;
+mod archive_restores;
+mod compare;
+pub(crate) mod cut_over;
+mod disasters;
+mod discovery;
+mod exit_codes;
+mod followed_sources;
+mod frozen;
+mod handbook;
+mod hostile;
+mod identity;
+mod import_follow;
+mod laggards;
+mod members;
+mod moving;
+mod new_copies;
+mod program;
+mod resuming;
+mod retention;
+pub(crate) mod s3_archive;
+pub(crate) mod standby;
+mod starts;
+mod undo;
