@@ -48,7 +48,7 @@ struct Flags {
     /// With --seed or --replay: write the case to this file, after --shrink if given.
     #[arg(long)]
     save: Option<PathBuf>,
-    /// Plant each bug of the kill table in turn and show how soon an oracle finds it. Needs the feature `mutants`.
+    /// Plant each bug of the kill table in turn and show how soon an oracle finds it.
     #[arg(long, conflicts_with_all = ["seed", "replay"])]
     mutants: bool,
     /// With --mutants: also write the table to this file.
@@ -56,7 +56,7 @@ struct Flags {
     table: Option<PathBuf>,
     /// Look for better cases for these planted bugs (separated by commas), or for all that their
     /// cases no longer find, and write them to sim/cases. --minutes limits the time for each bug;
-    /// the default is 1. Needs the feature `mutants`.
+    /// the default is 1.
     #[arg(long, num_args = 0.., value_delimiter = ',', value_parser = mutant_in_kill_table,
         conflicts_with_all = ["seed", "replay", "mutants"])]
     renew: Option<Vec<Bug>>,
@@ -132,7 +132,7 @@ struct Flags {
     /// With --explore: end each search after this many states.
     #[arg(long, requires = "explore")]
     states: Option<usize>,
-    /// Plant this bug first; the run should fail. Needs the feature `mutants`.
+    /// Plant this bug first; the run should fail.
     #[arg(long, value_parser = mutant)]
     mutant: Option<Bug>,
     /// The same as --mutant.

@@ -1,4 +1,5 @@
-//! The regression cases in `sim/cases`. Each is named after the bug that it finds.
+//! The regression cases in `sim/cases`. Each is named after the bug that it finds. Those in its folder `exact` have
+//! tests of their own, and get no variants.
 
 use std::{
     fs,
@@ -28,7 +29,7 @@ pub fn all_but(mutant: Option<Mutant>) -> Result<Vec<Case>, String> {
     let paths = fs::read_dir(&folder).map_err(error)?;
     let paths: Result<Vec<PathBuf>, _> = paths.map(|entry| Ok(entry?.path())).collect();
     let mut paths = paths.map_err(error)?;
-    paths.retain(|path| own.as_ref().is_none_or(|own| !path.ends_with(own)));
+    paths.retain(|path| path.is_file() && own.as_ref().is_none_or(|own| !path.ends_with(own)));
     paths.sort();
     // Leave out cases with membership changes: a variant would give the nodes other ids than those that the case's
     // commands name. Leave out cases with shards too: a variant adds requests and faults that are drawn for one

@@ -23,8 +23,7 @@ fn a_word_that_is_no_host_is_explained() {
         let is_unknown_host = |name: &str| !["redis", "shop"].contains(&name);
         mistyped::explain(&failure(String::new()), tool, &words, is_unknown_host)
     };
-    let (remote, usage): (fn(String) -> Failure, fn(String) -> Failure) =
-        (Failure::Remote, Failure::Usage);
+    let [remote, usage]: [fn(String) -> Failure; 2] = [Failure::Remote, Failure::Usage];
     for (line, failure, code, expected) in [
         ("members stpo", remote, 2, "nor a known host; did you mean stop?"),
         ("members LIST", remote, 2, "did you mean list?"),

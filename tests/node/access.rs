@@ -15,7 +15,7 @@ use base::{
 use node::{
     Access, Addresses, Append, CheckpointPart, Connected, Found, LinkId, Node, NodeConfig, Origin,
     Proof,
-    conn::Connection,
+    connections::Connection,
     turn::{Appended, Storage, Transport, finish_turn},
 };
 

@@ -1,6 +1,6 @@
 //! Users from an ACL file, and keyspace events from a node's settings.
 
-use base::{probe::Mutant, protocol::Protocol, time::Millis};
+use base::{probe::Mutant, time::Millis};
 use data::{acl::AclFile, messages::Events};
 use harness::cluster::{Cluster, Setup};
 use node::AclTask;

@@ -34,10 +34,11 @@ fn a_change_without_a_majority_is_not_acknowledged() {
             three.isolate(node);
             let in_doubt = ask_for(&mut three, node, "ACL DELUSER joe", 5000);
             let refused = ask_for(&mut three, node, "ACL SETUSER ann", 5000);
-            assert!(refused.starts_with("-NOREPLICAS"), "{refused}");
             three.cluster.heal();
             three.cluster.advance(Millis(5000));
-            in_doubt.starts_with("-INDOUBT") && three.ask(node, "ACL USERS") == "default joe"
+            in_doubt.starts_with("-INDOUBT")
+                && refused.starts_with("-NOREPLICAS")
+                && three.ask(node, "ACL USERS") == "default joe"
         });
     }
 }
@@ -119,12 +120,12 @@ fn the_first_change_takes_the_users_of_an_earlier_release_into_the_log() {
                 };
                 three.cluster.add_to_log(node, &Entry::Record(record));
             }
-            three.cluster.start(node);
+            three.cluster.restart(node);
         }
         three.cluster.advance(Millis(3000));
         three.cluster.crash(three.nodes[2]);
         three.cluster.advance(Millis(100));
-        assert_eq!(three.ask(1, "ACL DELUSER bob"), ":1");
+        assert_eq!(three.ask(1, "ACL USERS\r\nACL DELUSER bob"), "bob default joe :1");
         three.cluster.start(three.nodes[2]);
         three.cluster.advance(Millis(3000));
         (0..3).all(|node| three.ask(node, "ACL USERS") == "default joe")

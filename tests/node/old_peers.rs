@@ -1,6 +1,11 @@
 //! Nodes of the last release are accepted, and those of earlier ones are told how to upgrade.
 
-use base::protocol::Protocol;
+use base::{
+    members::{Members, Provenance},
+    protocol::Protocol,
+    record::NodeId,
+};
+use node::wire::{Frame, Greeting, Hello, PEER_BYTE, PROTOCOL};
 
 use crate::stage::Stage;
 
@@ -26,11 +31,35 @@ fn a_member_that_is_too_old_gets_no_data_until_it_is_upgraded() {
     restart(&mut stage, old, TOO_OLD);
     assert_eq!(stage.ask(other, "JSON.SET a $ 1\r\nACL SETUSER ann"), "+OK +OK");
     assert!(stage.ask(other, "INFO replication").contains("link=down"));
-    let status = ask_in_full(&mut stage, old, "STATUS");
-    assert!(status.contains("uses version 19") && status.contains("quorate 0.2.0"), "{status}");
+    stage.run(30_000);
+    let status = ask_in_full(&mut stage, other, "STATUSJSON");
+    assert!(status.contains("ran an earlier release when last heard: upgrade it"), "{status}");
 
     restart(&mut stage, old, Protocol::OLDEST);
     assert_eq!(stage.ask(old, "JSON.GET a\r\nACL USERS"), "1 ann default");
+}
+
+#[test]
+fn the_refusal_of_a_hello_names_the_way_to_upgrade() {
+    let mut stage = Stage::new(1, 1);
+    let members = Members::form("localhost:9001", &["localhost:9000".to_owned()]).unwrap();
+    let hello = Hello {
+        protocol: PROTOCOL,
+        cluster: members.cluster_id(),
+        slots: 4,
+        from: NodeId(1),
+        to: NodeId(0),
+        incarnation: 1,
+        directory_id: 1,
+        formed: false,
+        members: &Greeting::encode(TOO_OLD, &members, &Provenance::default()),
+    };
+    let mut bytes = vec![PEER_BYTE];
+    Frame::Hello(hello).encode(&mut bytes);
+    let link = stage.cluster.connect(0);
+    let refusal = String::from_utf8_lossy(&stage.cluster.ask(link, &bytes)).into_owned();
+    assert!(refusal.contains("localhost:9001 uses version 19 of the protocol"), "{refusal}");
+    assert!(refusal.contains("upgrade all nodes of all shards to quorate 0.2.0"), "{refusal}");
 }
 
 #[test]
@@ -52,8 +81,9 @@ fn a_shard_that_is_too_old_is_refused_and_shown() {
     let mut stage = Stage::balanced(2, 1);
     restart(&mut stage, 1, TOO_OLD);
     let client = stage.send(1, "SET K0a 1");
-    stage.run(5000);
-    assert!(stage.heard_in_full(client).starts_with('-'));
+    stage.run(60_000);
+    let reply = stage.heard_in_full(client);
+    assert!(reply.starts_with('-'), "{reply}");
     assert_eq!(stage.ask(0, "EXISTS K0a"), ":0");
     let status = ask_in_full(&mut stage, 0, "STATUS");
     assert!(status.contains(&Protocol::too_old("a member of shard 1")), "{status}");

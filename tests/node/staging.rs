@@ -1,6 +1,6 @@
 //! How a cluster that follows a source replaces its copy, records the copy's age, and opens under a condition.
 
-use base::{limits::Limits, protocol::Protocol};
+use base::limits::Limits;
 use harness::cluster::{FIRST_CLUSTER_PORT, Setup};
 
 use crate::{

@@ -3,6 +3,7 @@
 //! A node in a long turn handles no input, like a paused one. Its frames travel alongside each link for which a node
 //! has requested a keepalive connection, subject to the latency and the partitions of that link.
 
+use base::members::IDS_MAX;
 use node::{Busy, Interrupt, LinkId, Node, RequestId, Task};
 
 use super::{

@@ -14,6 +14,7 @@ fn regression_cases_pass() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("cases");
     let entries = fs::read_dir(&folder).expect("the folder of cases");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
+    paths.retain(|path| path.is_file());
     paths.sort();
     assert!(!paths.is_empty(), "no cases");
     for path in paths {

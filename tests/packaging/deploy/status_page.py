@@ -6,8 +6,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from support.browser import Browser
 from nodes import Node, cluster, get, run, wait
+from support.browser import Browser
 
 MARKUP = "<img/src=x/onerror=alert(1)><u>" + "long" * 30
 

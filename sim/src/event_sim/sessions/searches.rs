@@ -78,7 +78,7 @@ impl<'c> Searches<'c> {
         answers: &[Answer<'_>],
         view: &View,
     ) -> Result<Next, Failure> {
-        let (config, Searching { node, sent_us, .. }) = (&self.case.config, &*session);
+        let Searching { node, sent_us, .. } = &*session;
         let pipeline = session.open.first().map_or(0, |request| request.revision);
         let context = Context {
             sent: Moment { at_us: *sent_us, pipeline },

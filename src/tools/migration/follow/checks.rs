@@ -2,13 +2,10 @@
 
 use std::{io, time::Duration};
 
-use client::{ConnectOptions, Connection, Info, LeaderClient, Remote, Value, append_request};
+use client::{ConnectOptions, Connection, Info, LeaderClient, Remote, Value};
 use tool::{Failure, output::keys, runtime};
 
-use super::{
-    halt::Halt, loss::SourceSize, report::Report, selection::Selection, source::Primary,
-    status::ShardStatus,
-};
+use super::{halt::Halt, loss::SourceSize, report::Report, selection::Selection, source::Primary};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a message may take from the target to a source that replicates it.

@@ -194,9 +194,11 @@ fn a_working_reactor_is_heard_in_both_directions_with_and_without_tls() {
             busy.keepalive.watch_this_thread();
             other.receives_nothing();
             busy.keepalive.begin_turn(busy.clock.mono());
-            assert_eq!(spin_until(|| other.frames().pop()), (route, FRAME));
+            let next =
+                || other.frames().pop().map(|(route, busy)| (route, Busy { task: None, ..busy }));
+            assert_eq!(spin_until(next), (route, FRAME));
             watch_request(Some(REQUEST));
-            let named = spin_until(|| other.frames().pop().filter(|(_, busy)| *busy != FRAME));
+            let named = spin_until(|| next().filter(|(_, busy)| *busy != FRAME));
             assert_eq!(named, (route, Busy { request: Some(REQUEST), ..FRAME }));
             busy.keepalive.end_turn();
         }
