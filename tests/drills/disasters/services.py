@@ -9,7 +9,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from apps import packages
+from ecosystem.apps import packages
 from support.cluster import TIMEOUT_SECONDS, Failed, Machine, until
 from support.resp import LOOPBACK, ErrorReply
 
