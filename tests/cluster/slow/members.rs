@@ -42,7 +42,10 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
     for gone in [2, 4] {
         traffic.set_targets(&all[gone..5]);
         let [first, second] = [all[gone - 2], all[gone - 1]];
-        assert_says(&members(all[4], &format!("remove {}", id_of(first, first))), 0, "leaving");
+        // The removal may be complete before the members are listed.
+        let removal = members(all[4], &format!("remove {}", id_of(first, first)));
+        let is_listed = removal.stdout.contains(&format!("localhost:{first}"));
+        assert_says(&removal, 0, if is_listed { "leaving" } else { "nodes vote" });
         assert_says(
             &members(second, &format!("remove {} --wait --json", id_of(second, second))),
             0,
