@@ -9,7 +9,7 @@ use tool::Failure;
 
 /// How long the name server may delay the report of a failure.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum number of typing errors in a word for which an action is suggested.
+/// Maximum number of typing errors in a word for which a subcommand is suggested.
 const DISTANCE_MAX: usize = 2;
 
 /// Returns a better failure if `tool` has failed because of such a word. `arguments` begins with the tool's name.
@@ -32,9 +32,7 @@ pub(super) fn explain(
         return (has_run && is_unknown_host(word)).then_some(Failure::Remote(text));
     }
     let actions = Vec::from_iter(tool.get_subcommands().map(Command::get_name));
-    let distance = |action: &&str| strsim::osa_distance(action, &word.to_lowercase());
-    let similar = actions.iter().copied().min_by_key(distance);
-    let similar = similar.filter(|it| distance(it) <= DISTANCE_MAX.min(word.len() / 2));
+    let similar = similar_subcommand(tool, word);
     let has_no_use_as_host = matches!(failure, Failure::Usage(_)) || matches.contains_id("at");
     let problem = if similar.is_some() && has_no_use_as_host {
         format!("{word:?} is not an action of {name}")
@@ -50,6 +48,20 @@ pub(super) fn explain(
         None if has_run => Failure::Remote(list),
         None => Failure::Refused(list),
     })
+}
+
+/// Returns a better failure if the first argument was taken for a node's port, but resembles a subcommand.
+pub(super) fn explain_first(command: &Command, first: &OsString) -> Option<Failure> {
+    let word = first.to_str().filter(|word| word.starts_with(|c: char| c.is_ascii_alphabetic()))?;
+    let similar = similar_subcommand(command, word)?;
+    let text = format!("{word:?} is neither a command nor a port; did you mean {similar}?");
+    Some(Failure::Refused(text))
+}
+
+fn similar_subcommand<'a>(command: &'a Command, word: &str) -> Option<&'a str> {
+    let distance = |name: &&str| strsim::osa_distance(name, &word.to_lowercase());
+    let nearest = command.get_subcommands().map(Command::get_name).min_by_key(distance);
+    nearest.filter(|name| distance(name) <= DISTANCE_MAX.min(word.len() / 2))
 }
 
 /// Whether the resolver answers in time that it finds no such host.

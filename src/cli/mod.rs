@@ -175,11 +175,17 @@ pub(crate) fn run() -> Result<(), Failure> {
     let arguments = arguments::normalize(std::env::args_os());
     run_command(&arguments).map_err(|failure| {
         let command = command_line();
-        let Some(tool) = arguments.get(1).and_then(|name| command.find_subcommand(name)) else {
-            return failure;
+        let Some(first) = arguments.get(1) else { return failure };
+        let better = match command.find_subcommand(first) {
+            Some(tool) => {
+                mistyped::explain(&failure, tool, &arguments[1..], mistyped::is_unknown_host)
+            }
+            None if matches!(failure, Failure::Usage(_)) => {
+                mistyped::explain_first(&command, first)
+            }
+            None => None,
         };
-        mistyped::explain(&failure, tool, &arguments[1..], mistyped::is_unknown_host)
-            .unwrap_or(failure)
+        better.unwrap_or(failure)
     })
 }
 

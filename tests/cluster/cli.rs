@@ -122,7 +122,7 @@ fn without_arguments_there_is_help_and_code_2() {
 #[test]
 fn usage_errors_are_printed_once_with_code_2() {
     let cases: &[(&[&str], &str)] = &[
-        (&["statsu"], "invalid value 'statsu' for '<PORT>': it is neither a command nor a port"),
+        (&["banana"], "invalid value 'banana' for '<PORT>': it is neither a command nor a port"),
         (&["65536"], "65536 is not in 0..=65535"),
         (&["9000", "--no-such-flag"], "unexpected argument '--no-such-flag'"),
         (&["--peers", "localhost:9001"], "<PORT>"),

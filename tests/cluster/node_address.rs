@@ -133,3 +133,12 @@ fn list_is_an_action_and_a_mistyped_action_is_named() {
         assert_refused(&format!("{tool} stpo --at {port}"), "did you mean stop?");
     }
 }
+
+#[test]
+fn a_mistyped_subcommand_is_named_whatever_follows_it() {
+    for words in [&["stauts"][..], &["stauts", "1"], &["stauts", "--at", "1"]] {
+        let outcome = quorate(words);
+        assert_eq!(outcome.code, Some(2), "{words:?}");
+        assert!(outcome.stderr.contains("did you mean status?"), "{}", outcome.stderr);
+    }
+}
