@@ -59,7 +59,6 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "these faults name a request or a client of the case, and a case with shards lists none",
     ),
     (OF_SHARDS, "clocks set", "a run would have to wait hours for keys to expire"),
-    ("standby", "mixed-versions", "a standby needs the current protocol on both sides"),
     (
         "following, standby",
         "eviction, keyspace-events, queues, scans, late writes",
