@@ -219,6 +219,9 @@ pub struct RequestLimits {
     pub reply_size_max: usize,
     /// Bytes of the changes that the request logs.
     pub changes_size_max: usize,
+    /// Bytes that the request may allocate while it runs: its working memory, Lua's heap, its reply and its changes.
+    /// The node lowers it to what `max-process-memory` leaves free.
+    pub work_size_max: usize,
     /// The setting `max-memory`, or 0. No value is much larger, so it bounds what a script needs.
     pub memory_max: usize,
     /// How long a script or a transaction may run before it is undone: the setting `script-timeout`.
@@ -235,6 +238,7 @@ impl RequestLimits {
         reply_size_max: (1024 + 64) * 1024 * 1024,
         // Twice the largest request, since each change is logged with its key and its version.
         changes_size_max: 2 << 30,
+        work_size_max: 4 << 30,
         memory_max: 0,
         time_max: Millis(30_000),
     };
