@@ -45,6 +45,7 @@ mod scans;
 mod script_surroundings;
 mod scripts;
 mod search;
+mod search_rights;
 mod seeds;
 mod sentinel;
 mod shard_caches;

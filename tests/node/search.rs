@@ -87,22 +87,6 @@ fn a_search_without_a_majority_fails() {
 }
 
 #[test]
-fn a_user_finds_only_the_keys_that_it_may_read() {
-    let mut stage = Stage::new(1, 3);
-    fill(&mut stage, 4);
-    assert_eq!(stage.ask(0, CREATE), "+OK");
-    assert_eq!(stage.ask(0, "ACL SETUSER ann on >pw +@search ~d1 %R~d2 %W~d3 (+hget ~d4)"), "+OK");
-    for node in 0..3 {
-        let requests = format!("AUTH ann pw;{NAMES};FT.TAGVALS i t;FT.DROPINDEX i DD");
-        assert_eq!(stage.ask(node, &requests), "+OK :2 d1 d2 1 2 -NOPERM");
-    }
-    let opened = stage.ask(1, "FT.AGGREGATE i * LOAD 1 n SORTBY 1 @n WITHCURSOR COUNT 1");
-    let read = format!("FT.CURSOR READ i {}", opened.rsplit(':').next().expect("an ID"));
-    assert_eq!(stage.ask(1, &format!("AUTH ann pw;{read}")), "+OK -ERR");
-    assert!(stage.ask(1, &read).contains(" n 2 "));
-}
-
-#[test]
 fn an_index_follows_undo_expiry_swaps_and_flushes() {
     let mut stage = Stage::new(1, 3);
     fill(&mut stage, 3);

@@ -30,6 +30,9 @@ pub enum SearchOp {
     },
     /// Writes only the indexed fields. The document must not be one that is ever written with an expiry.
     Edit(DocumentKey),
+    /// Logs in as a user who may read only [some documents](DocumentKey::is_shared), tries to inspect and change the
+    /// index, and queries it. It must be the last request of its pipeline.
+    LimitedQuery(Format, Filter, Shape),
     Query(Format, Filter, Shape),
     /// Writes the indexed fields, and `padding` bytes in another field.
     Write {
@@ -128,6 +131,14 @@ impl Format {
 }
 
 impl DocumentKey {
+    /// The key pattern of the user of [`SearchOp::LimitedQuery`].
+    pub const SHARED: &str = "search:*[02468]";
+
+    /// Whether the key matches [`DocumentKey::SHARED`].
+    pub const fn is_shared(self) -> bool {
+        self.1.is_multiple_of(2)
+    }
+
     pub fn name(self) -> String {
         format!("{}{}", self.0.index(), self.1)
     }

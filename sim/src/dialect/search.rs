@@ -18,6 +18,8 @@ const SCHEMA: [(&str, &str); 4] = [
 ];
 /// Runs the command in the arguments after the first, searches the index in the first, and fails.
 const ABORT: &str = "redis.call(unpack(ARGV,2));redis.call('FT.SEARCH',ARGV[1],'*');error('abort')";
+/// The oracle `users` knows the users of sessions by the start of their names.
+const LIMITED_USER: &str = "session-search";
 /// The beginnings of the errors with which a node may refuse any request.
 const REFUSALS: [&str; 10] = [
     "BUSY ",
@@ -58,6 +60,15 @@ pub fn commands(op: SearchOp, revision: u64) -> Vec<String> {
             format!("FT.DROPINDEX {}{}", format.index(), if deletes_documents { " DD" } else { "" })
         }
         SearchOp::Edit(key) => write(key, revision, None),
+        SearchOp::LimitedQuery(format, filter, shape) => {
+            return vec![
+                format!("ACL SETUSER {LIMITED_USER} on nopass +@search ~{}", DocumentKey::SHARED),
+                format!("AUTH {LIMITED_USER} any"),
+                format!("FT.TAGVALS {} color", format.index()),
+                format!("FT.ALIASUPDATE limited {}", format.index()),
+                query(format, filter, shape) + " DIALECT 2",
+            ];
+        }
         SearchOp::Query(format, filter, shape) => query(format, filter, shape) + " DIALECT 2",
         SearchOp::Write { key, padding, expiry: None } => write(key, revision, Some(padding)),
         SearchOp::Write { key, padding, expiry: Some(expiry) } => {
@@ -71,8 +82,25 @@ pub fn commands(op: SearchOp, revision: u64) -> Vec<String> {
     }]
 }
 
-/// Interprets the answer to the last command of `op`. Returns `None` if no correct node gives that answer.
-pub fn reply(op: SearchOp, answer: &Answer<'_>) -> Option<Reply> {
+/// Interprets the answers to the commands of `op`. Returns `None` if no correct node gives those answers.
+pub fn reply(op: SearchOp, answers: &[Answer<'_>]) -> Option<Reply> {
+    let SearchOp::LimitedQuery(format, filter, shape) = op else {
+        return last_reply(op, answers.last()?);
+    };
+    match answers {
+        // Without the login, the commands have run as the default user.
+        [_, Answer::Error(_), ..] => Some(Reply::Refused),
+        [.., Answer::Error(error)] if error.starts_with("NOPERM the user was deleted") => {
+            Some(Reply::Refused)
+        }
+        [_, Answer::Ok, Answer::Error(_), Answer::Error(_), found] => {
+            last_reply(SearchOp::Query(format, filter, shape), found)
+        }
+        _ => None,
+    }
+}
+
+fn last_reply(op: SearchOp, answer: &Answer<'_>) -> Option<Reply> {
     Some(match (op, answer) {
         (SearchOp::Abort(_), Answer::Error(_)) => Reply::Refused,
         (_, Answer::Error(error)) => failure(op, error)?,
@@ -83,7 +111,7 @@ pub fn reply(op: SearchOp, answer: &Answer<'_>) -> Option<Reply> {
         (SearchOp::Abort(_) | SearchOp::BloomExists { .. } | SearchOp::Query(..), _) => {
             return None;
         }
-        (_, Answer::List(each)) => reply(op, each.first()?)?,
+        (_, Answer::List(each)) => last_reply(op, each.first()?)?,
         (_, Answer::Integer(_) | Answer::Ok) => Reply::Done,
         _ => return None,
     })

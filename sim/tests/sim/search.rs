@@ -36,3 +36,18 @@ fn a_shard_that_searches_moving_slots_is_found() {
         .expect("a search that shows a document twice");
     assert_eq!(failing_oracle(&case, None), None);
 }
+
+#[test]
+fn a_user_who_exceeds_its_key_patterns_is_found() {
+    let with = Options::with(&[Feature::Search, Feature::Users]);
+    let options = Options { without: Features::of(Feature::ALL), ..with };
+    for (mutant, oracle) in
+        [(Mutant::ChangesAnyIndex, "replies"), (Mutant::SearchesHiddenDocuments, "search")]
+    {
+        let case = (0..30)
+            .map(|seed| Case::draw_with(seed, options))
+            .find(|case| failing_oracle(case, Some(mutant)) == Some(oracle))
+            .expect("a request of a limited user");
+        assert_eq!(failing_oracle(&case, None), None);
+    }
+}

@@ -364,6 +364,10 @@ named! {
         SearchesPartialIndex => "searches_partial_index",
         /// The contents of the search indexes survive the installation of a snapshot.
         IndexSurvivesSnapshot => "index_survives_snapshot",
+        /// A search shows documents that its user may not read.
+        SearchesHiddenDocuments => "searches_hidden_documents",
+        /// A user may change an index without the rights to its prefixes.
+        ChangesAnyIndex => "changes_any_index",
     }
 }
 

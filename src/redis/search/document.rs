@@ -34,9 +34,12 @@ impl fmt::Debug for Document<'_> {
 
 /// The keys as one request sees them.
 pub trait Keyspace {
-    /// Whether some keys may be invisible. If not, [`Keyspace::is_visible`] is never called.
+    /// Whether some keys may belong to other parts. If not, [`Keyspace::is_visible`] is never called.
     fn is_restricted(&self) -> bool;
     fn is_visible(&self, key: &[u8]) -> bool;
+    /// Returns a filter if the user may not read all keys. FT.SEARCH and FT.AGGREGATE then run as if the other
+    /// documents did not exist. The caller must refuse FT.INFO and FT.TAGVALS, which describe the whole index.
+    fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool>;
     /// Visits the document of a key, if there is one.
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
     /// Whether the request has taken too long, and must fail.

@@ -58,6 +58,16 @@ pub(super) fn add(case: &mut Case, features: Features) {
         let node = chance.below(nodes as u64) as usize;
         case.sessions.push(Session { at_ms, node, port: Port::Main, task });
     }
+    if features.has(Feature::Users) {
+        for _ in 0..chance.between(2, 4) {
+            let format = chance.pick(style.formats);
+            let (filter, shape) = style.filter_and_shape();
+            let task = Task::Search(vec![vec![SearchOp::LimitedQuery(format, filter, shape)]]);
+            let at_ms = moment_ms(&mut chance, config, &case.faults);
+            let node = chance.below(nodes as u64) as usize;
+            case.sessions.push(Session { at_ms, node, port: Port::Main, task });
+        }
+    }
     case.sessions.sort_by_key(|session| session.at_ms);
     let limits = &mut case.config.limits;
     limits.outbox_size_max = limits.outbox_size_max.max(OUTBOX_MIN);
@@ -110,6 +120,11 @@ impl Style {
     }
 
     fn query(&mut self, format: Format) -> SearchOp {
+        let (filter, shape) = self.filter_and_shape();
+        SearchOp::Query(format, filter, shape)
+    }
+
+    fn filter_and_shape(&mut self) -> (Filter, Shape) {
         let chance = &mut self.chance;
         let filter = match chance.below(6) {
             0 => Filter::Color(chance.below(Document::COLORS)),
@@ -126,6 +141,6 @@ impl Style {
             3 => Shape::Rows,
             _ => Shape::Documents,
         };
-        SearchOp::Query(format, filter, shape)
+        (filter, shape)
     }
 }

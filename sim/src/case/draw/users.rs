@@ -1,7 +1,7 @@
 //! Operators who change ACL users while nodes are down or cut off.
 
 use crate::{
-    case::{Case, Config, Op, Task, Workload},
+    case::{Case, Config, Op, Task, Workload, search::SearchOp},
     chance::Chance,
 };
 
@@ -35,7 +35,7 @@ pub(super) fn add_file(case: &mut Case) {
         case.queues.iter().any(|queue| queue.leaves.is_some_and(|(_, how)| how.is_revocation()));
     let is_constant = has_consumer_users || (case.shards.is_some() && chance.percent(50));
     let (changes, config) = (if is_constant { 0 } else { chance.between(1, 4) }, &mut case.config);
-    case.sessions.retain(|session| is_constant || !matches!(session.task, Task::Revoke { .. }));
+    case.sessions.retain(|session| is_constant || !creates_user(&session.task));
     if let Some(standby) = case.following.as_mut().and_then(|it| it.standby.as_mut()) {
         standby.changes_users &= is_constant;
     }
@@ -43,6 +43,13 @@ pub(super) fn add_file(case: &mut Case) {
         let times = (0..changes).map(|_| chance.below(config.span_ms + 1)).collect();
         config.acl_file_changes_ms.push(times);
     }
+}
+
+fn creates_user(task: &Task) -> bool {
+    if let Task::Search(pipelines) = task {
+        return pipelines.iter().flatten().any(|op| matches!(op, SearchOp::LimitedQuery(..)));
+    }
+    matches!(task, Task::Revoke { .. })
 }
 
 #[cfg(test)]

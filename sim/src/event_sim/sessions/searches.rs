@@ -2,7 +2,10 @@
 //!
 //! Like an application, a session that finds an index missing creates it, and repeats its query.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use data::command::op::Answer;
 
@@ -39,8 +42,8 @@ pub(super) struct Searching {
 struct Request {
     op: SearchOp,
     revision: u64,
-    /// The position of its last command in the pipeline.
-    last: usize,
+    /// The positions of its commands in the pipeline.
+    commands: Range<usize>,
 }
 
 impl<'c> Searches<'c> {
@@ -88,13 +91,14 @@ impl<'c> Searches<'c> {
             has_lost: view.has_lost,
         };
         let (mut is_served, mut retry) = (true, None);
-        for &Request { op, revision, last } in &session.open {
+        for &Request { op, revision, ref commands } in &session.open {
+            let answers = &answers[commands.clone()];
             let failure = |oracle, what: String| {
                 let request = format!("{op:?} of {sent_us} us at n{node}, revision {revision},");
                 Failure::new(Kind::Safety, oracle, &format!("{request} was answered {what}"))
             };
-            let reply = reply(op, &answers[last])
-                .ok_or_else(|| failure("replies", format!("{:?}", answers[last])))?;
+            let reply =
+                reply(op, answers).ok_or_else(|| failure("replies", format!("{answers:?}")))?;
             self.model
                 .on_reply(op, revision, &reply, context)
                 .map_err(|why| failure(ORACLE, format!("{reply:?}, but {why}")))?;
@@ -131,8 +135,9 @@ impl<'c> Searches<'c> {
         session.open.clear();
         for op in session.unsent.pop_front().unwrap_or_default() {
             let revision = self.model.on_sent(op, view.now_us);
+            let first = all.len();
             all.extend(commands(op, revision));
-            session.open.push(Request { op, revision, last: all.len() - 1 });
+            session.open.push(Request { op, revision, commands: first..all.len() });
         }
         all
     }

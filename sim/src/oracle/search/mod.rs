@@ -3,6 +3,7 @@
 //! - A search sees every write that was acknowledged, or seen by a search, before it began.
 //! - It sees no write that is refused or undone, and each document once.
 //! - The same holds for the definition of an index, and for the items of a Bloom filter.
+//! - A search sees only the documents that its user may read.
 //!
 //! Each document is judged by itself, because with shards a search is no snapshot of all keys.
 
@@ -121,7 +122,7 @@ impl Model {
         reply: &Reply,
         context: Context,
     ) -> Result<(), String> {
-        use SearchOp::{Alter, BloomExists, Create, Drop, Query};
+        use SearchOp::{Alter, BloomExists, Create, Drop, LimitedQuery, Query};
         use Value::{Absent, Altered, Present};
 
         if matches!(reply, Reply::IndexExists | Reply::NoIndex | Reply::Refused) {
@@ -134,7 +135,10 @@ impl Model {
         match (op, reply) {
             (_, Reply::InDoubt | Reply::Refused) => {}
             (_, Reply::Done) => self.on_done(revision, context.sent, context.now_us),
-            (Alter(format) | Drop { format, .. } | Query(format, ..), Reply::NoIndex) => {
+            (
+                Alter(format) | Drop { format, .. } | LimitedQuery(format, ..) | Query(format, ..),
+                Reply::NoIndex,
+            ) => {
                 self.expect(Name::Index(format), &[Absent], context)?;
             }
             (BloomExists { item }, Reply::HasItem(has)) => {
@@ -143,9 +147,15 @@ impl Model {
             (Create(format), Reply::IndexExists) => {
                 self.expect(Name::Index(format), &[Altered, Present], context)?;
             }
-            (Query(format, filter, shape), Reply::Found(found)) => {
+            (
+                LimitedQuery(format, filter, shape) | Query(format, filter, shape),
+                Reply::Found(found),
+            ) => {
                 self.expect(Name::Index(format), &[Altered, Present], context)?;
-                let states = self.states(format, filter, context);
+                let mut states = self.states(format, filter, context);
+                if matches!(op, LimitedQuery(..)) {
+                    states.retain(|key, _| key.is_shared());
+                }
                 self.on_seen(&scan::check(states, filter, shape, found)?, context);
             }
             _ => return Err("that is no reply to this request".to_owned()),
@@ -203,7 +213,10 @@ impl Model {
 
 fn change(op: SearchOp) -> Option<(Name, Value)> {
     Some(match op {
-        SearchOp::Abort(_) | SearchOp::BloomExists { .. } | SearchOp::Query(..) => return None,
+        SearchOp::Abort(_)
+        | SearchOp::BloomExists { .. }
+        | SearchOp::LimitedQuery(..)
+        | SearchOp::Query(..) => return None,
         SearchOp::Alter(format) => (Name::Index(format), Value::Altered),
         SearchOp::BloomAdd { item, .. } => (Name::Item(item), Value::Present),
         SearchOp::Create(format) => (Name::Index(format), Value::Present),

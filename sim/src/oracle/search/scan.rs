@@ -84,7 +84,7 @@ fn check_rows(
     } else if rows.len() > limit || !places.is_sorted() {
         return Err("the documents are too many, or out of order".to_owned());
     } else if let Some(key) = shown.keys().find(|key| !states.contains_key(key)) {
-        return Err(format!("nobody has written {}", key.name()));
+        return Err(format!("nobody has written {}, or the user may not read it", key.name()));
     }
     let is_cut_off = |document| rows.len() == limit && places.last() <= Some(&order(document));
     for (key, possible) in states {

@@ -255,15 +255,12 @@ impl Selector {
         self.keys.as_ref().is_none_or(|keys| keys.iter().any(is_all))
     }
 
-    /// Whether one pattern allows writing all keys with this prefix: it matches the prefix, and ends in a wildcard.
-    pub(super) fn may_write_all_with(&self, prefix: &[u8]) -> bool {
-        let covers = |KeyPattern { pattern, writes, .. }: &KeyPattern| {
-            // After a backslash or an open bracket, `*` may stand for itself.
-            let is_open =
-                pattern.ends_with(b"*") && !pattern.ends_with(b"\\*") && !pattern.contains(&b'[');
-            *writes && is_open && (**pattern == *b"*" || glob::matches(pattern, prefix))
-        };
-        self.keys.as_ref().is_none_or(|keys| keys.iter().any(covers))
+    /// Whether all possible keys with this prefix may be accessed. Reading and writing each need a single pattern.
+    pub(super) fn may_access_all_with(&self, prefix: &[u8], access: Access) -> bool {
+        let Some(keys) = &self.keys else { return true };
+        let covering = || keys.iter().filter(|key| glob::matches_all_with(&key.pattern, prefix));
+        (!access.reads() || covering().any(|key| key.reads))
+            && (!access.writes() || covering().any(|key| key.writes))
     }
 
     pub(super) fn may_access(&self, key: &[u8], access: Access) -> bool {

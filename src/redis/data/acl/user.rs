@@ -9,7 +9,11 @@ use super::{
     selector::{Denied, Selector},
 };
 use crate::command::{Spec, spec::Access};
-use crate::{messages::Topic, store::strong::StrongDb, tx::Rights};
+use crate::{
+    messages::Topic,
+    store::strong::StrongDb,
+    tx::{KeyFilter, Rights},
+};
 use base::{
     proto::{Args, reply::ReplyWriter},
     record::VALUE_SIZE_MAX,
@@ -261,6 +265,14 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
+    /// Returns the selectors that allow a request that names no keys.
+    fn selectors_for(&self, db: StrongDb, request: Args<'_>) -> Vec<&Selector> {
+        let Ok(called) = Spec::of(request) else { return Vec::new() };
+        self.all_selectors()
+            .filter(|one| one.check(called, request, db.number(), &[]).is_ok())
+            .collect()
+    }
+
     fn all_selectors_mut(&mut self) -> impl Iterator<Item = &mut Selector> {
         std::iter::once(&mut self.root).chain(&mut self.selectors)
     }
@@ -337,17 +349,22 @@ fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
 }
 
 impl Rights for User {
-    fn allows_key(&self, db: StrongDb, request: Args<'_>, key: &[u8]) -> bool {
-        let Ok(called) = Spec::of(request) else { return false };
-        let keys = [(key, Access::Read)];
-        self.all_selectors().any(|one| one.check(called, request, db.number(), &keys).is_ok())
+    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter<'_> {
+        let selectors = self.selectors_for(db, request);
+        Box::new(move |key| selectors.iter().any(|one| one.may_access(key, Access::Read)))
     }
 
-    fn deletes_all_with(&self, db: StrongDb, request: Args<'_>, prefix: &[u8]) -> bool {
-        let Ok(called) = Spec::of(request) else { return false };
-        self.all_selectors().any(|one| {
-            one.may_write_all_with(prefix) && one.check(called, request, db.number(), &[]).is_ok()
-        })
+    fn allows_prefixes(
+        &self,
+        db: StrongDb,
+        request: Args<'_>,
+        prefixes: &[Vec<u8>],
+        access: Access,
+    ) -> bool {
+        let selectors = self.selectors_for(db, request);
+        prefixes
+            .iter()
+            .all(|prefix| selectors.iter().any(|one| one.may_access_all_with(prefix, access)))
     }
 
     fn fingerprint(&self) -> u64 {

@@ -11,6 +11,21 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_while(pattern, text, |_| true) == Some(true)
 }
 
+/// Whether `pattern` matches `prefix` and ends in a wildcard star, so that it matches every text with that prefix.
+#[must_use]
+pub fn matches_all_with(pattern: &[u8], prefix: &[u8]) -> bool {
+    let (mut rest, mut ends_in_star) = (pattern, false);
+    while let Some(first) = rest.first() {
+        ends_in_star = *first == b'*';
+        rest = match rest {
+            [b'[', ..] => Set::parse(rest).rest,
+            [b'\\', _, after @ ..] => after,
+            _ => &rest[1..],
+        };
+    }
+    ends_in_star && matches(pattern, prefix)
+}
+
 /// Like `matches`, but takes at most `steps` steps and subtracts those that it uses. Returns `None` if they run out.
 #[inline]
 pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
@@ -109,7 +124,18 @@ impl<'a> Set<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::matches;
+    use super::{matches, matches_all_with};
+
+    #[test]
+    fn a_pattern_that_covers_a_prefix_matches_whatever_follows_it() {
+        for pattern in ["*", "a*", "ab*", "a?*", "[ac]b*", "*b*", "\\ab*", "a**"] {
+            assert!(matches_all_with(pattern.as_bytes(), b"ab"), "{pattern}");
+        }
+        for pattern in ["", "ab", "a?", "*b", "abc*", "ab?*", "a\\*", "a[b*", "a[b*]", "a[b\\]*"] {
+            assert!(!matches_all_with(pattern.as_bytes(), b"ab"), "{pattern}");
+            assert!(!matches_all_with(pattern.as_bytes(), b"a*"), "{pattern}");
+        }
+    }
 
     #[test]
     fn patterns_match_as_in_redis() {

@@ -48,7 +48,7 @@ mod users;
 mod waiters;
 
 pub use access::{
-    Expired, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
+    Expired, KeyFilter, Lookups, Mode, NodeInfo, Options, Outcome, Performed, Records, Rights, Tx,
 };
 pub use due::Due;
 pub use excerpt::Excerpt;

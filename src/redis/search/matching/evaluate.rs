@@ -5,6 +5,7 @@
 use prefetch_index::prefetch_index;
 
 use super::{
+    corpus::Corpus,
     plan::{Operation, Plan, TextTerms},
     positions::{Phrase, Positions},
     scorer::{Scorer, Scoring},
@@ -49,6 +50,7 @@ type Within<'a> = Option<&'a [Match]>;
 
 pub(crate) struct Evaluator<'a> {
     pub(crate) contents: &'a Contents,
+    pub(crate) corpus: &'a Corpus,
     pub(crate) deadline: &'a Deadline<'a>,
     pub(crate) scoring: Scoring<'a>,
 }
@@ -195,7 +197,7 @@ impl Evaluator<'_> {
         let mut matches = Vec::new();
         for (at, plan) in plans.iter().enumerate() {
             matches.extend(self.operand(plan, within)?);
-            if at + 1 == plans.len() || matches.len() > 2 * self.contents.docs.len() {
+            if at + 1 == plans.len() || matches.len() > 2 * self.corpus.docs {
                 merge(&mut matches, &|kept, other| match self.scoring.scorer {
                     Scorer::DisMax => kept.sum = kept.sum.max(other.sum),
                     _ => kept.add(other),
@@ -214,9 +216,10 @@ impl Evaluator<'_> {
     ) -> Result<Vec<Match>> {
         let mut matches = Vec::new();
         for (at, list) in lists.iter().enumerate() {
-            self.read_list(list, terms, within, &mut matches);
+            let count = self.corpus.count(list, self.deadline)?;
+            self.read_list(list, count, terms, within, &mut matches);
             self.deadline.spend(list.len())?;
-            if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.contents.docs.len()) {
+            if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.corpus.docs) {
                 merge(&mut matches, &|_, _| {});
             }
         }
@@ -226,12 +229,13 @@ impl Evaluator<'_> {
     fn read_list(
         &self,
         list: &Postings,
+        count: usize,
         terms: Option<&TextTerms>,
         mut within: Within<'_>,
         out: &mut Vec<Match>,
     ) {
-        let idf = self.scoring.idf(list.len());
-        out.reserve(list.len().min(within.map_or(usize::MAX, <[Match]>::len)));
+        let idf = self.scoring.idf(count);
+        out.reserve(count.min(within.map_or(usize::MAX, <[Match]>::len)));
         // The least document that may still match.
         let mut wanted = within.and_then(<[Match]>::first).map_or(0, |first| first.doc);
         while let Some(block) = list.block_from(wanted) {

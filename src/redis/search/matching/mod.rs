@@ -4,11 +4,13 @@
 
 pub(crate) mod scorer;
 
+mod corpus;
 mod evaluate;
 mod plan;
 mod positions;
 
 use self::{
+    corpus::Corpus,
     evaluate::{Evaluator, Match, sorted_set},
     plan::{Operation, Plan, Planner},
     positions::Positions,
@@ -48,19 +50,26 @@ pub(crate) struct Found<'a> {
 impl<'a> Found<'a> {
     pub(crate) fn new(context: &'a Context<'a>, scorer: Scorer) -> Result<Self> {
         let Context { definition, contents, keyspace, deadline, options, query } = context;
+        let corpus = &Corpus::new(contents, *keyspace, deadline)?;
         let mut planner = Planner {
             contents,
+            corpus,
             deadline,
             ranges: &query.ranges,
             language: options.language.unwrap_or(definition.language),
             stemmed: definition.text_mask(&|field| !field.has(Flag::NoStem)),
             expansions: 0,
         };
-        let evaluator = Evaluator { contents, deadline, scoring: Scoring::new(scorer, contents) };
-        let mut within: Option<Vec<Match>> = options.in_keys.map(|keys| {
-            let docs = sorted_set(keys.iter().filter_map(|key| contents.docs.find(key)).collect());
-            docs.into_iter().map(|doc| Match::new(doc, 0.0)).collect()
-        });
+        let scoring = Scoring::new(scorer, contents, corpus);
+        let evaluator = Evaluator { contents, corpus, deadline, scoring };
+        let mut within = match options.in_keys {
+            Some(keys) => {
+                let docs = keys.iter().filter_map(|key| contents.docs.find(key));
+                let docs = sorted_set(docs.filter(|doc| corpus.has(*doc)).collect());
+                Some(docs.into_iter().map(|doc| Match::new(doc, 0.0)).collect())
+            }
+            None => corpus.within(),
+        };
         for filter in &query.filters {
             within = Some(evaluator.evaluate(&planner.plan(filter)?, within.as_deref())?);
         }
@@ -71,6 +80,10 @@ impl<'a> Found<'a> {
         };
         if keyspace.is_restricted() {
             matches.retain(|one| keyspace.is_visible(contents.docs.name(one.doc)));
+        }
+        if !corpus.is_whole_index() {
+            // Hidden documents affect the numbers of the others, and the first match that fails decides the error.
+            matches.sort_unstable_by_key(|one| contents.docs.name(one.doc));
         }
         let mut found = Self {
             context,

@@ -3,6 +3,7 @@
 //! The estimates are computed from exact counts. So the order of evaluation, and with it the rounding of scores,
 //! does not depend on the history of the index.
 
+use super::corpus::Corpus;
 use crate::{
     contents::{Contents, Structure, numbers::Numbers, terms::Terms, vectors::Vectors},
     document::Deadline,
@@ -43,8 +44,9 @@ pub(crate) struct TextTerms {
     pub(crate) is_stem: bool,
 }
 
-pub(crate) struct Planner<'a> {
+pub(crate) struct Planner<'a, 'c> {
     pub(crate) contents: &'a Contents,
+    pub(crate) corpus: &'c Corpus,
     pub(crate) deadline: &'a Deadline<'a>,
     pub(crate) ranges: &'a [VectorClause],
     pub(crate) language: Language,
@@ -53,7 +55,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) expansions: usize,
 }
 
-impl<'a> Planner<'a> {
+impl<'a> Planner<'a, '_> {
     pub(crate) fn plan(&mut self, node: &Node) -> Result<Plan<'a>> {
         const NOTHING: Operation<'_> = Operation::Lists(Vec::new(), None);
         let fields = &self.contents.fields;
@@ -92,7 +94,7 @@ impl<'a> Planner<'a> {
             }
             Node::Word { fields, text } => self.word(text, *fields)?,
         };
-        Ok(self.estimated(operation))
+        self.estimated(operation)
     }
 
     fn plan_all(&mut self, nodes: &[Node]) -> Result<Vec<Plan<'a>>> {
@@ -112,7 +114,7 @@ impl<'a> Planner<'a> {
         for (term, fields) in variants.into_iter().filter(|(_, fields)| *fields != 0) {
             let lists =
                 self.lists(&self.contents.text.terms, Pattern::Exact, term, Some(fields))?;
-            plans.push(self.estimated(lists));
+            plans.push(self.estimated(lists)?);
         }
         plans.retain(|plan| plan.estimate > 0);
         Ok(if plans.len() == 1 { plans.remove(0).operation } else { Operation::Or(plans) })
@@ -133,7 +135,10 @@ impl<'a> Planner<'a> {
                 let term = terms.dictionary.name(id);
                 self.deadline.spend(1 + term.len() * text.len() / 16)?;
                 let is_word = term.first().is_some_and(|first| *first != STEM_MARK);
-                if (is_word || fields.is_none()) && pattern.matches(text, term) {
+                if (is_word || fields.is_none())
+                    && pattern.matches(text, term)
+                    && self.corpus.has_term(terms.dictionary.value(id), self.deadline)?
+                {
                     ids.push(id);
                     self.expansions += 1;
                     at_most(
@@ -150,18 +155,23 @@ impl<'a> Planner<'a> {
         Ok(Operation::Lists(lists, fields.map(|fields| TextTerms { ids, fields, is_stem })))
     }
 
-    fn estimated(&self, operation: Operation<'a>) -> Plan<'a> {
+    fn estimated(&self, operation: Operation<'a>) -> Result<Plan<'a>> {
         let estimate = match &operation {
-            Operation::All | Operation::Not(_) | Operation::Optional(_) => self.contents.docs.len(),
+            Operation::All | Operation::Not(_) | Operation::Optional(_) => self.corpus.docs,
             Operation::And(plans, _) => plans.iter().map(|plan| plan.estimate).min().unwrap_or(0),
-            Operation::Lists(lists, _) => lists.iter().map(|list| list.len()).sum(),
-            Operation::Numbers(numbers, range) => numbers.count(range.min, range.max),
+            Operation::Lists(lists, _) => lists
+                .iter()
+                .map(|list| self.corpus.count(list, self.deadline))
+                .sum::<Result<_>>()?,
+            Operation::Numbers(numbers, range) => {
+                self.corpus.count_numbers(numbers, range, self.deadline)?
+            }
             Operation::Or(plans) => {
                 plans.iter().map(|plan| plan.estimate).fold(0, usize::saturating_add)
             }
             // Distances cost the most, so they come last.
             Operation::VectorRange(..) => usize::MAX,
         };
-        Plan { operation, weight: 1.0, estimate }
+        Ok(Plan { operation, weight: 1.0, estimate })
     }
 }

@@ -1,8 +1,9 @@
 //! The scoring functions, with the formulas and constants of Redis Stack 7.4.
 //!
 //! The score of a document is the sum over the conditions that it matches, which is then normalised.
-//! The statistics are those of all documents in the index.
+//! The statistics are those of the [`Corpus`].
 
+use super::corpus::Corpus;
 use crate::{
     contents::{Contents, Doc},
     error::{Result, fault, shown},
@@ -68,26 +69,28 @@ impl Scorer {
     }
 }
 
-/// A scorer with the statistics of an index.
+/// A scorer with the statistics of a corpus.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scoring<'a> {
     pub(crate) scorer: Scorer,
     contents: &'a Contents,
+    docs: usize,
     average_length: f64,
 }
 
 impl<'a> Scoring<'a> {
-    pub(crate) fn new(scorer: Scorer, contents: &'a Contents) -> Self {
+    pub(crate) fn new(scorer: Scorer, contents: &'a Contents, corpus: &Corpus) -> Self {
         Self {
             scorer,
             contents,
-            average_length: contents.length as f64 / contents.docs.len().max(1) as f64,
+            docs: corpus.docs,
+            average_length: corpus.length as f64 / corpus.docs.max(1) as f64,
         }
     }
 
     /// Returns the inverse document frequency of a term that `count` documents have.
     pub(crate) fn idf(&self, count: usize) -> f64 {
-        let docs = self.contents.docs.len();
+        let docs = self.docs;
         if self.scorer.is_standard() {
             return (1.0 + ((docs - count) as f64 + 0.5) / (count as f64 + 0.5)).ln();
         }

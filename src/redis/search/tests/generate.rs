@@ -173,6 +173,27 @@ impl Generator {
         format!("FT.{request} DIALECT 2")
     }
 
+    /// Returns a request that shows the scores of any query, fails for some documents, or opens a cursor.
+    pub(crate) fn revealing(&mut self) -> String {
+        self.dialect = 2;
+        let (query, scorer) = (self.query(2), self.pick(SCORERS));
+        let operands = self.several(4, " ", &|this| {
+            let operand =
+                if this.below(3) == 0 { this.condition() } else { this.pick(WORDS).into() };
+            format!("{}({operand})", this.pick("    ~ ~ -"))
+        });
+        let scores = format!("NOCONTENT WITHSCORES SCORER {scorer} LIMIT 0 99");
+        let request = match self.below(8) {
+            0..3 => format!("SEARCH i `{operands}` {scores}"),
+            3 => format!("SEARCH i `{query}` {scores}"),
+            4 => format!("SEARCH i `{query}` INKEYS 6 d01 d02 d03 d04 d10 d11 {scores}"),
+            5 => format!("SEARCH i `{query}` LIMIT 0 0"),
+            6 => format!("AGGREGATE i `{query}` APPLY `@c + 1` AS sum"),
+            _ => format!("AGGREGATE i `{query}` ADDSCORES LOAD 1 @id WITHCURSOR COUNT 2"),
+        };
+        format!("FT.{request} DIALECT 2")
+    }
+
     pub(crate) fn query(&mut self, depth: u64) -> String {
         if depth == 0 {
             return self.condition();

@@ -4,5 +4,6 @@ mod differential;
 mod examples;
 mod fuzzing;
 mod generate;
+mod hidden;
 mod properties;
 mod server;

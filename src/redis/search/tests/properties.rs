@@ -65,23 +65,6 @@ fn merged_parts_equal_one_part() {
 }
 
 #[test]
-fn invisible_documents_are_like_absent_ones() {
-    for seed in 2..12 {
-        let (mut generator, mut server) = with_history(seed);
-        let mut requests = Vec::from_iter((0..40).map(|_| generator.unscored()));
-        requests.push("FT.TAGVALS i c".to_owned());
-        server.visible = b"d1";
-        let count = server.index.keys().filter(|key| key.starts_with(b"d1")).count();
-        assert!(server.call(&words("FT.INFO i")).contains(&format!(" num_docs {count} ")));
-        check_same_replies(&mut server, &requests, &|server| {
-            server.visible = b"";
-            server.documents.retain(|key, _| key.starts_with(b"d1"));
-            rebuild(server);
-        });
-    }
-}
-
-#[test]
 fn operators_are_those_of_sets() {
     for seed in 1..8 {
         let (mut generator, mut server) = with_history(seed);

@@ -20,8 +20,8 @@ pub(crate) struct Server {
     pub(crate) style: Style,
     /// The number of parts into which a request is split, by the last byte of the keys.
     pub(crate) shards: u8,
-    /// The prefix of the visible keys.
-    pub(crate) visible: &'static [u8],
+    /// The keys that the user may read, unless that is all.
+    pub(crate) readable: Option<&'static dyn Fn(&[u8]) -> bool>,
     pub(crate) is_overdue: bool,
 }
 
@@ -34,7 +34,7 @@ impl Server {
             client: Client { owner: 1, now_ms: 0, random: 6, size_max: 16 << 20, is_remote: false },
             style: Style::Resp,
             shards: 1,
-            visible: b"",
+            readable: None,
             is_overdue: false,
         })
     }
@@ -126,16 +126,20 @@ struct View<'a> {
 
 impl Keyspace for View<'_> {
     fn is_restricted(&self) -> bool {
-        self.server.shards > 1 || !self.server.visible.is_empty()
+        self.server.shards > 1
     }
 
     fn is_visible(&self, key: &[u8]) -> bool {
-        key.starts_with(self.server.visible)
-            && key.last().unwrap_or(&0) % self.server.shards == self.shard
+        key.last().unwrap_or(&0) % self.server.shards == self.shard
+    }
+
+    fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool> {
+        self.server.readable
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {
         assert!(self.is_visible(key), "an invisible key is read");
+        assert!(self.readable_keys().is_none_or(|allows| allows(key)), "a hidden key is read");
         visit(self.server.documents[key].document());
     }
 

@@ -1,6 +1,6 @@
 //! The commands that create, change, drop and list the definitions of indexes.
 
-use super::indexing;
+use super::{indexing, rights};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -22,7 +22,6 @@ const TOO_MANY: &str = "ERR there can be at most 10000 indexes";
 const TOO_LARGE: &str = "ERR the definition is too large: one can have 16 MiB, and all of them 64 MiB \
     together with the function libraries";
 const UNKNOWN: &str = "Unknown index name";
-const DENIED: &str = "NOPERM No permissions to delete all keys with the prefixes of the index";
 
 /// Whether a request drops an index together with its documents.
 #[must_use]
@@ -44,12 +43,14 @@ pub(super) fn create<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     if tx.libraries().indexes().count() >= INDEXES_MAX {
         return Err(Fixed(TOO_MANY));
     }
-    store_parsed(tx, Definition::parse(args), reply)
+    store_parsed(tx, args, Definition::parse(args), reply)
 }
 
 pub(super) fn alter<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let old = find(tx, word(args, 1)).ok_or(Fixed(UNKNOWN))?;
-    store_parsed(tx, old.alter(args), reply)
+    // The errors of the parser would show which fields the index has.
+    rights::check_change(tx, args, &old)?;
+    store_parsed(tx, args, old.alter(args), reply)
 }
 
 /// With shards, each is first asked to delete its documents, and only then is the definition dropped.
@@ -63,26 +64,14 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let Some(definition) = find(tx, word(args, 1)) else {
         return already_done(args, UNKNOWN, reply);
     };
-    let keys = if deletes { documents_to_delete(tx, &definition, args)? } else { Vec::new() };
+    rights::check_change(tx, args, &definition)?;
+    let keys = if deletes { documents_to_delete(tx, &definition) } else { Vec::new() };
     tx.drop_index(definition.name(), &keys);
     reply.ok();
     Ok(())
 }
 
-fn documents_to_delete(
-    tx: &mut Tx<'_>,
-    definition: &Definition,
-    request: Args<'_>,
-) -> Checked<'static, Vec<Vec<u8>>> {
-    // The verdict does not depend on the documents, so no shard deletes what another refuses.
-    if let Some(rights) = tx.rights()
-        && !definition
-            .prefixes()
-            .iter()
-            .all(|prefix| rights.deletes_all_with(tx.db, request, prefix))
-    {
-        return Err(Fixed(DENIED));
-    }
+fn documents_to_delete(tx: &mut Tx<'_>, definition: &Definition) -> Vec<Vec<u8>> {
     let (wall_ms, slots, mut keys) = (tx.wall_ms, tx.shown_slots(), Vec::new());
     tx.update_index(definition.name(), |index, tables| {
         indexing::prepare(index, tables, wall_ms, usize::MAX);
@@ -92,7 +81,7 @@ fn documents_to_delete(
         let documents = index.contents.keys().chain(indexing::expired_documents(index, tables));
         keys.extend(documents.filter(is_shown).map(<[u8]>::to_vec));
     });
-    Ok(keys)
+    keys
 }
 
 pub(super) fn add_alias<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -106,12 +95,13 @@ pub(super) fn update_alias<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_,
     let alias = checked_key(word(args, 1))?;
     let mut definition =
         named(tx, word(args, 2)).ok_or(Fixed("Unknown index name (or name is an alias itself)"))?;
+    rights::check_change(tx, args, &definition)?;
     if named(tx, alias).is_some() {
         return Err(Fixed("Alias conflicts with an existing index name"));
     }
     if definition.aliases.insert(alias.into()) {
         let library = checked_library(tx, &definition)?;
-        remove_alias(tx, alias);
+        remove_alias(tx, args, alias)?;
         tx.put_library(&library);
     }
     reply.ok();
@@ -119,7 +109,7 @@ pub(super) fn update_alias<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_,
 }
 
 pub(super) fn delete_alias<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    if !remove_alias(tx, word(args, 1)) {
+    if !remove_alias(tx, args, word(args, 1))? {
         return already_done(args, "Alias does not exist", reply);
     }
     reply.ok();
@@ -133,10 +123,14 @@ pub(super) fn list<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Do
     Ok(())
 }
 
-pub(super) fn dump<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let indexes = tx.libraries().indexes();
-    reply.array(indexes.clone().count());
-    indexes.for_each(|library| reply.bulk(&library.code));
+/// Like KEYS, this leaves out what the user may not see.
+pub(super) fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
+    let mut indexes = Vec::from_iter(tx.libraries().indexes().cloned());
+    if tx.rights().is_some() {
+        indexes.retain(|it| it.index().is_some_and(|index| rights::may_inspect(tx, args, &index)));
+    }
+    reply.array(indexes.len());
+    indexes.iter().for_each(|library| reply.bulk(&library.code));
     Ok(())
 }
 
@@ -173,20 +167,23 @@ fn with_alias(tx: &mut Tx<'_>, alias: &[u8]) -> Option<Definition> {
 }
 
 /// Returns whether the alias existed.
-fn remove_alias(tx: &mut Tx<'_>, alias: &[u8]) -> bool {
-    let Some(mut definition) = with_alias(tx, alias) else { return false };
+fn remove_alias(tx: &mut Tx<'_>, request: Args<'_>, alias: &[u8]) -> Checked<'static, bool> {
+    let Some(mut definition) = with_alias(tx, alias) else { return Ok(false) };
+    rights::check_change(tx, request, &definition)?;
     definition.aliases.remove(alias);
     tx.put_library(&Library::of_index(&definition));
-    true
+    Ok(true)
 }
 
 fn store_parsed(
     tx: &mut Tx<'_>,
+    request: Args<'_>,
     parsed: Result<Definition, search::Error>,
     reply: Reply<'_, '_>,
 ) -> Done<'static> {
     match parsed {
         Ok(definition) => {
+            rights::check_change(tx, request, &definition)?;
             let library = checked_library(tx, &definition)?;
             tx.put_library(&library);
             reply.ok();

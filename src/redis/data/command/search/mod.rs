@@ -4,6 +4,7 @@
 mod definitions;
 mod indexing;
 mod queries;
+mod rights;
 
 pub use definitions::deletes_documents;
 pub use indexing::run_turn;

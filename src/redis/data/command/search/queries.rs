@@ -1,6 +1,6 @@
 //! The commands that read the contents of an index.
 
-use super::indexing;
+use super::{indexing, rights};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -31,16 +31,15 @@ struct View<'a> {
     kind: Kind,
     wall_ms: u64,
     slots: Option<SlotSet>,
-    /// `None` if the user may read all keys.
-    rights: Option<&'a dyn Rights>,
-    request: Args<'a>,
+    /// `None` if the user may read all keys with the prefixes of the index.
+    readable: Option<&'a dyn Fn(&[u8]) -> bool>,
     deadline: Deadline,
     size_max: usize,
 }
 
 impl Keyspace for View<'_> {
     fn is_restricted(&self) -> bool {
-        self.slots.is_some() || self.rights.is_some()
+        self.slots.is_some()
     }
 
     fn is_only_part(&self) -> bool {
@@ -49,9 +48,10 @@ impl Keyspace for View<'_> {
 
     fn is_visible(&self, key: &[u8]) -> bool {
         self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key, self.tables.slots()).0))
-            && self
-                .rights
-                .is_none_or(|rights| rights.allows_key(StrongDb::FIRST, self.request, key))
+    }
+
+    fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool> {
+        self.readable
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {
@@ -116,18 +116,19 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
         tx.await_index();
         return Ok(());
     }
+    let readable = rights::check_read(tx, called, args, index.contents.definition())?;
     let view = View {
         tables,
         kind: indexing::kind_of(index.contents.definition()),
         wall_ms,
         slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
-        rights: tx.rights().filter(|rights| !rights.reads_all_in(StrongDb::FIRST, args)),
-        request: args,
+        readable: readable.as_deref(),
         deadline,
         size_max: tx.limits.reply_size_max,
     };
     let progress = index.scan.map_or(1.0, |(slot, _)| f64::from(slot) / f64::from(tables.slots()));
     let part = index.contents.run(args, &view, progress);
+    drop(readable);
     // The work of a query is not known, but it reads at most the whole index.
     tx.charge(0, index.contents.memory() as usize);
     if !tx.check_time() {

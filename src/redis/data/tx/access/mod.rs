@@ -36,7 +36,7 @@ mod records;
 mod shards;
 
 pub(super) use options::ShardScope;
-pub use options::{Expired, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
+pub use options::{Expired, KeyFilter, Lookups, Mode, NodeInfo, Options, Outcome, Rights};
 pub(super) use records::RecordAccess;
 pub use records::{Performed, Records};
 

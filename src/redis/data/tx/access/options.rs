@@ -1,7 +1,7 @@
 //! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
 
 use crate::{
-    command::usage::KeyUsage,
+    command::{spec::Access, usage::KeyUsage},
     messages::{Audience, Events},
     store::strong::{StrongDb, Tables},
     tx::{
@@ -134,12 +134,21 @@ pub enum Mode {
     Leader { floor: Version },
 }
 
+/// Tells whether a key is allowed.
+pub type KeyFilter<'a> = Box<dyn Fn(&[u8]) -> bool + 'a>;
+
 /// The permissions of a request's user, for the checks that depend on more than the request's arguments.
 pub trait Rights {
-    /// Whether a request may read a key that it does not name.
-    fn allows_key(&self, db: StrongDb, request: Args<'_>, key: &[u8]) -> bool;
-    /// Whether this request may delete every possible key that begins with `prefix`.
-    fn deletes_all_with(&self, db: StrongDb, request: Args<'_>, prefix: &[u8]) -> bool;
+    /// Returns a filter for the keys that a request may read, although it names none.
+    fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter<'_>;
+    /// Whether this request may access every possible key that begins with one of `prefixes`.
+    fn allows_prefixes(
+        &self,
+        db: StrongDb,
+        request: Args<'_>,
+        prefixes: &[Vec<u8>],
+        access: Access,
+    ) -> bool;
     /// Returns a hash of the user's name and permissions.
     fn fingerprint(&self) -> u64;
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;

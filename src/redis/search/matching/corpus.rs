@@ -1,0 +1,92 @@
+//! The documents that exist for a query: those that its user may read.
+//!
+//! Invariant: the reply is the one that an index of only these documents would give. So planning and scoring take
+//! every count from here. Even an estimate matters, because it orders the operands, and their order changes scores.
+
+use super::evaluate::Match;
+use crate::{
+    contents::{Contents, numbers::Numbers},
+    document::{Deadline, Keyspace},
+    error::Result,
+    query::tree::Range,
+    tables::postings::Postings,
+};
+
+pub(crate) struct Corpus {
+    /// One bit for each number of a document. `None` if the user may read all.
+    readable: Option<Vec<u64>>,
+    pub(crate) docs: usize,
+    /// The sum of the lengths of the documents.
+    pub(crate) length: u64,
+}
+
+impl Corpus {
+    pub(crate) fn new(
+        contents: &Contents,
+        keyspace: &dyn Keyspace,
+        deadline: &Deadline<'_>,
+    ) -> Result<Self> {
+        let Some(is_readable) = keyspace.readable_keys() else {
+            return Ok(Self { readable: None, docs: contents.docs.len(), length: contents.length });
+        };
+        let (mut bits, mut docs, mut length) = (Vec::new(), 0, 0);
+        for doc in contents.docs.ids() {
+            deadline.spend(1)?;
+            if is_readable(contents.docs.name(doc)) {
+                bits.resize(doc as usize / 64 + 1, 0);
+                bits[doc as usize / 64] |= 1 << (doc % 64);
+                docs += 1;
+                length += u64::from(contents.docs.value(doc).length);
+            }
+        }
+        Ok(Self { readable: Some(bits), docs, length })
+    }
+
+    pub(crate) const fn is_whole_index(&self) -> bool {
+        self.readable.is_none()
+    }
+
+    /// Returns the documents to which the evaluation must be limited, unless that is all of them.
+    pub(crate) fn within(&self) -> Option<Vec<Match>> {
+        let numbers = 0..64 * self.readable.as_ref()?.len() as u32;
+        Some(numbers.filter(|doc| self.has(*doc)).map(|doc| Match::new(doc, 0.0)).collect())
+    }
+
+    #[inline]
+    pub(crate) fn has(&self, doc: u32) -> bool {
+        self.readable.as_ref().is_none_or(|bits| {
+            bits.get(doc as usize / 64).is_some_and(|word| word >> (doc % 64) & 1 == 1)
+        })
+    }
+
+    /// Whether any document has the term of this list.
+    #[inline]
+    pub(crate) fn has_term(&self, list: &Postings, deadline: &Deadline<'_>) -> Result<bool> {
+        Ok(self.is_whole_index() || self.count(list, deadline)? > 0)
+    }
+
+    /// Returns how many documents are in a list.
+    #[inline]
+    pub(crate) fn count(&self, list: &Postings, deadline: &Deadline<'_>) -> Result<usize> {
+        if self.is_whole_index() {
+            return Ok(list.len());
+        }
+        deadline.spend(list.len())?;
+        Ok(list.docs().filter(|doc| self.has(*doc)).count())
+    }
+
+    /// Returns how many numbers the documents have between the bounds of a range.
+    pub(crate) fn count_numbers(
+        &self,
+        numbers: &Numbers,
+        range: &Range,
+        deadline: &Deadline<'_>,
+    ) -> Result<usize> {
+        let all = numbers.count(range.min, range.max);
+        if self.is_whole_index() {
+            return Ok(all);
+        }
+        deadline.spend(all)?;
+        Ok(numbers.range(range.min, range.max).filter(|(_, doc)| self.has(*doc)).count())
+    }
+}
