@@ -11,6 +11,7 @@
 //! | [`shards`] | the list of shards, and which of them owns which slots |
 //! | [`protocol`] | the versions of the protocol between nodes, and their features |
 //! | [`limits`] | every limit, with its reason |
+//! | [`meter`] | the steps and the bytes that one request has used |
 //! | [`deadlines`] | when a request that waits for a majority fails |
 //! | [`silence`], [`running`] | timeouts across long turns; what a long turn executes |
 //! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
@@ -23,6 +24,7 @@ pub mod deadlines;
 pub mod duration;
 pub mod limits;
 pub mod members;
+pub mod meter;
 pub mod probe;
 pub mod proto;
 pub mod protocol;

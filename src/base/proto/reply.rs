@@ -41,6 +41,12 @@ const SPECIAL_CODES: [&str; 10] = [
 ];
 /// How deep lists can nest. COMMAND needs the most.
 const DEPTH_MAX: usize = 8;
+/// The most bytes that RESP writes around a string.
+const FRAMING_SIZE_MAX: usize = 32;
+/// The most bytes that a byte of a plain value takes when it is quoted.
+const QUOTED_PER_BYTE: usize = 4;
+/// A reply of this size is written whatever its limit is.
+const SHORT_SIZE: usize = 1024;
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 #[derive(Debug)]
@@ -50,6 +56,8 @@ pub struct ReplyWriter<'a> {
     /// For each open list in plain style: the number of elements that are missing before its `END`.
     missing: [u32; DEPTH_MAX],
     depth: usize,
+    /// The size beyond which the output does not grow for a string, or 0 once a string was left out for that.
+    size_max: usize,
 }
 
 /// A position in a reply, to which the writer can rewind.
@@ -58,11 +66,26 @@ pub struct Mark {
     size: usize,
     missing: [u32; DEPTH_MAX],
     depth: usize,
+    size_max: usize,
 }
 
 impl<'a> ReplyWriter<'a> {
     pub const fn new(out: &'a mut OutBuf, style: Style) -> Self {
-        Self { out, style, missing: [0; DEPTH_MAX], depth: 0 }
+        Self { out, style, missing: [0; DEPTH_MAX], depth: 0, size_max: usize::MAX }
+    }
+
+    /// From here on, leaves out the strings for which the output would have to allocate more than `memory` bytes. The
+    /// caller must discard a reply that [is cut](ReplyWriter::is_cut).
+    #[inline(always)]
+    pub const fn limit_memory(&mut self, memory: usize) {
+        // The output doubles its capacity.
+        self.size_max = self.out.len() + memory / 2 + SHORT_SIZE;
+    }
+
+    #[inline(always)]
+    #[must_use]
+    pub const fn is_cut(&self) -> bool {
+        self.size_max == 0
     }
 
     pub const fn style(&self) -> Style {
@@ -89,7 +112,12 @@ impl<'a> ReplyWriter<'a> {
     #[inline]
     #[must_use]
     pub const fn mark(&self) -> Mark {
-        Mark { size: self.size(), missing: self.missing, depth: self.depth }
+        Mark {
+            size: self.size(),
+            missing: self.missing,
+            depth: self.depth,
+            size_max: self.size_max,
+        }
     }
 
     /// Discards what was written since `mark`.
@@ -98,6 +126,7 @@ impl<'a> ReplyWriter<'a> {
         self.out.tail().truncate(kept);
         self.missing = mark.missing;
         self.depth = mark.depth;
+        self.size_max = mark.size_max;
     }
 
     /// Writes bytes unchanged, for another protocol such as HTTP.
@@ -128,23 +157,52 @@ impl<'a> ReplyWriter<'a> {
     }
 
     fn quoted(&mut self, value: &[u8]) {
-        quote(value, self.out.tail());
-        self.plain_line(b"");
+        if self.fits(QUOTED_PER_BYTE * value.len()) {
+            quote(value, self.out.tail());
+            self.plain_line(b"");
+        }
     }
 
     #[inline]
     pub fn bulk(&mut self, value: &[u8]) {
         match self.style {
-            Style::Plain if is_plain(value) => self.plain_line(value),
-            Style::Plain => self.quoted(value),
+            Style::Plain => self.plain_bulk(value),
             Style::Resp | Style::Resp3 => {
-                self.header(b'$', value.len() as u64);
                 // Reserve first, or appending the CRLF could reallocate a large value.
-                self.out.tail().reserve(value.len() + 2);
-                self.out.extend(value);
-                self.out.extend(b"\r\n");
+                let (size, out) = (value.len() + FRAMING_SIZE_MAX, self.out.tail());
+                if out.capacity() - out.len() >= size || self.grow(size) {
+                    self.header(b'$', value.len() as u64);
+                    self.out.extend(value);
+                    self.out.extend(b"\r\n");
+                }
             }
         }
+    }
+
+    fn plain_bulk(&mut self, value: &[u8]) {
+        if !is_plain(value) {
+            self.quoted(value);
+        } else if self.fits(value.len()) {
+            self.plain_line(value);
+        }
+    }
+
+    /// Reserves `size` bytes, unless that exceeds the limit.
+    #[inline(never)]
+    fn grow(&mut self, size: usize) -> bool {
+        let fits = self.fits(size);
+        if fits {
+            self.out.tail().reserve(size);
+        }
+        fits
+    }
+
+    /// Whether `size` more bytes are within the limit. If not, the reply is cut.
+    const fn fits(&mut self, size: usize) -> bool {
+        if self.out.len() + size > self.size_max {
+            self.size_max = 0;
+        }
+        !self.is_cut()
     }
 
     /// Writes a floating-point number, given as text. Only RESP3 has a type for it.

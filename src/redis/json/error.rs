@@ -2,10 +2,14 @@
 
 use std::fmt;
 
+use base::meter::Exceeded;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Error {
     /// A limit was exceeded. `what` is the limited quantity.
     Limit { what: &'static str, limit: usize },
+    /// The meter of the caller has stopped the work. That has an error of its own.
+    Meter(Exceeded),
     /// An invalid path. `position` counts bytes from 0.
     Path { expected: &'static str, position: usize },
     /// Invalid JSON text. `problem` has the wording of Redis.
@@ -30,6 +34,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Limit { what, limit } => write!(f, "the {what} exceeds the limit of {limit}"),
+            Self::Meter(_) => f.write_str("the path needs too many steps or too much memory"),
             Self::Path { expected, position } => {
                 write!(f, "Error occurred on position {position} of the path, expected {expected}")
             }
@@ -37,6 +42,12 @@ impl fmt::Display for Error {
                 write!(f, "{problem} at line {line} column {column}")
             }
         }
+    }
+}
+
+impl From<Exceeded> for Error {
+    fn from(exceeded: Exceeded) -> Self {
+        Self::Meter(exceeded)
     }
 }
 

@@ -4,6 +4,9 @@ use std::fmt;
 
 use crate::value::{Number, Value};
 
+/// The size of the longest escape, such as `\u0001`.
+const ESCAPE_SIZE_MAX: usize = 6;
+
 /// The whitespace of JSON.GET. The default is none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Format<'a> {
@@ -14,12 +17,15 @@ pub struct Format<'a> {
     pub space: &'a [u8],
 }
 
-/// Appends text to a buffer, and stops soon after the buffer has exceeded a limit. The caller checks for that.
+/// Appends text to a buffer, and stops as soon as it is clear that the text exceeds a limit. The caller checks for that
+/// with [`Writer::size`].
 #[derive(Debug)]
 pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
     format: Format<'a>,
     size_max: usize,
+    /// Bytes that were left out because they did not fit.
+    omitted: usize,
     depth: usize,
     /// Whether the innermost open array or object is still empty.
     is_empty: bool,
@@ -27,23 +33,53 @@ pub struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub const fn new(out: &'a mut Vec<u8>, format: Format<'a>, size_max: usize) -> Self {
-        Self { out, format, size_max, depth: 0, is_empty: true }
+        Self { out, format, size_max, omitted: 0, depth: 0, is_empty: true }
+    }
+
+    /// Returns the size of the text. If that exceeds the limit, the text is incomplete, and this is only a lower bound.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.out.len().saturating_add(self.omitted)
     }
 
     pub fn value(&mut self, value: Value<'_>) {
+        if self.format.is_empty() || self.fits(self.format.size_of(value, self.depth)) {
+            self.write(value);
+        }
+    }
+
+    /// Writes an array of these items.
+    #[inline]
+    pub fn array<'v>(&mut self, items: impl Iterator<Item = Value<'v>> + Clone) {
+        if !self.format.is_empty() {
+            let mut size = 0_usize;
+            for item in items.clone() {
+                size = size.saturating_add(self.format.size_of_item(item, self.depth + 1));
+                if !self.fits(size) {
+                    return;
+                }
+            }
+        }
+        self.write_array(items);
+    }
+
+    fn write(&mut self, value: Value<'_>) {
         match value {
             _ if self.is_full() => {}
             Value::Null => self.out.extend_from_slice(b"null"),
             Value::Bool(false) => self.out.extend_from_slice(b"false"),
             Value::Bool(true) => self.out.extend_from_slice(b"true"),
             Value::Number(number) => write_number(number, self.out),
-            Value::String(string) => write_string(string, self.out),
-            Value::Array(array) => self.array(array.iter()),
+            Value::String(string) => self.string(string),
+            Value::Array(array) => self.write_array(array.iter()),
             Value::Object(object) => {
                 self.start_object();
                 for (name, value) in object.iter() {
+                    if self.is_full() {
+                        break;
+                    }
                     self.name(name);
-                    self.value(value);
+                    self.write(value);
                 }
                 self.end_object();
             }
@@ -51,11 +87,14 @@ impl<'a> Writer<'a> {
     }
 
     #[inline]
-    pub fn array<'v>(&mut self, items: impl Iterator<Item = Value<'v>>) {
+    fn write_array<'v>(&mut self, items: impl Iterator<Item = Value<'v>>) {
         self.open(b'[');
         for item in items {
+            if self.is_full() {
+                break;
+            }
             self.separate();
-            self.value(item);
+            self.write(item);
         }
         self.close(b']');
     }
@@ -68,7 +107,7 @@ impl<'a> Writer<'a> {
     #[inline]
     pub fn name(&mut self, name: &[u8]) {
         self.separate();
-        write_string(name, self.out);
+        self.string(name);
         self.out.push(b':');
         self.whitespace(self.format.space);
     }
@@ -78,7 +117,26 @@ impl<'a> Writer<'a> {
     }
 
     const fn is_full(&self) -> bool {
-        self.out.len() > self.size_max
+        self.size() > self.size_max
+    }
+
+    /// Whether `size` more bytes fit. If not, they count as left out.
+    #[inline]
+    const fn fits(&mut self, size: usize) -> bool {
+        let fits = self.size().saturating_add(size) <= self.size_max;
+        if !fits {
+            self.omitted = self.omitted.saturating_add(size);
+        }
+        fits
+    }
+
+    #[inline]
+    fn string(&mut self, string: &[u8]) {
+        let is_short = string.len().saturating_mul(ESCAPE_SIZE_MAX)
+            <= self.size_max.saturating_sub(self.size());
+        if is_short || self.fits(escaped_size(string)) {
+            write_string(string, self.out);
+        }
     }
 
     fn open(&mut self, bracket: u8) {
@@ -117,9 +175,33 @@ impl<'a> Writer<'a> {
 
     #[inline]
     fn whitespace(&mut self, text: &[u8]) {
-        if !text.is_empty() && !self.is_full() {
+        if !text.is_empty() && self.fits(text.len()) {
             self.out.extend_from_slice(text);
         }
+    }
+}
+
+impl Format<'_> {
+    const fn is_empty(&self) -> bool {
+        self.indent.is_empty() && self.newline.is_empty() && self.space.is_empty()
+    }
+
+    /// Returns the bytes of whitespace inside a value at this depth, without the line of its closing bracket.
+    fn size_of(&self, value: Value<'_>, depth: usize) -> usize {
+        let add = |sum: usize, item| sum.saturating_add(self.size_of_item(item, depth + 1));
+        match value {
+            Value::Array(array) => array.iter().fold(0, add),
+            Value::Object(object) => {
+                let spaces = object.len().saturating_mul(self.space.len());
+                object.iter().map(|(_, value)| value).fold(spaces, add)
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
+        }
+    }
+
+    /// Like `size_of`, for a value on a line of its own.
+    fn size_of_item(&self, item: Value<'_>, depth: usize) -> usize {
+        (self.newline.len() + depth * self.indent.len()).saturating_add(self.size_of(item, depth))
     }
 }
 
@@ -157,6 +239,16 @@ fn write_number(number: Number, out: &mut Vec<u8>) {
             }
         }
     }
+}
+
+#[cold]
+fn escaped_size(string: &[u8]) -> usize {
+    let size = |byte: &u8| match byte {
+        b'"' | b'\\' | 0x08 | 0x0c | b'\n' | b'\r' | b'\t' => 2,
+        ..0x20 => ESCAPE_SIZE_MAX,
+        _ => 1,
+    };
+    string.iter().map(size).sum()
 }
 
 #[inline]

@@ -41,7 +41,7 @@ mod value;
 pub use decode::Decoded;
 pub use decoder::Unfit;
 pub use indexes::SearchIndexes;
-pub use libraries::{dump_libraries, load_libraries};
+pub use libraries::{LIBRARIES_TOO_LARGE, dump_libraries, load_libraries};
 pub use module::{ModuleField, ModuleValue};
 pub use newest::Newest;
 pub use payload::{BadPayload, dump, load, seal};

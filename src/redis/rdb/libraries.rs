@@ -19,6 +19,8 @@ pub(super) const VERSION: u16 = 10;
 /// Bytes that a library counts for in addition to its code, so that a payload of empty ones can't fill the memory.
 const LIBRARY_COST: usize = 32;
 
+pub const LIBRARIES_TOO_LARGE: &str = "ERR the libraries in the payload are too large";
+
 /// Serializes the code of each library.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut body = Vec::new();
@@ -46,7 +48,7 @@ pub fn load_libraries(payload: &[u8], size_max: usize) -> Result<Vec<Vec<u8>>, &
         let is_whole = input.string(room, &mut code);
         let is_whole = is_whole.map_err(|_| "ERR Failed loading library payload")?;
         let left = room.checked_sub(code.len() + LIBRARY_COST).filter(|_| is_whole);
-        room = left.ok_or("ERR the libraries in the payload are too large")?;
+        room = left.ok_or(LIBRARIES_TOO_LARGE)?;
         codes.push(code);
     }
     Ok(codes)

@@ -5,11 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use base::proto::{Args, reply::ReplyWriter};
+use base::{
+    meter::Meter,
+    proto::{Args, reply::ReplyWriter},
+};
 
 use crate::{
     aggregate::steps::Table,
-    error::{Result, at_most, fault},
+    error::{Result, ResultLimit, at_most, fault},
     info::CursorCounts,
     limits::{CURSORS_MAX, CURSORS_SIZE_MAX},
     reply::write_rows,
@@ -64,6 +67,7 @@ impl Cursors {
         &mut self,
         args: Args<'_>,
         client: Client,
+        meter: &Meter,
         reply: &mut ReplyWriter<'_>,
     ) -> Result<()> {
         self.expire(client.now_ms);
@@ -83,6 +87,9 @@ impl Cursors {
                 if !words.0.is_empty() {
                     return Err(fault!("Unknown argument `{}`", words.peek(0)));
                 }
+                let rows = cursor.rows.as_slice();
+                let size = size_of_rows(&rows[..options.count.min(rows.len())]);
+                ResultLimit { size_max: usize::MAX, meter }.check(size)?;
                 cursor.options = options;
                 if !cursor.read(id, client.now_ms, reply) {
                     self.open.remove(&id);

@@ -1,16 +1,14 @@
 //! What search needs from its caller: documents, and the keys that a request may see.
 //!
-//! A [`Source`] finds a value in a document. A [`Deadline`] ends a request that takes too long.
+//! A [`Source`] finds a value in a document.
 
-use std::{cell::Cell, fmt};
+use std::fmt;
 
 use crate::{
     error::{Result, fault},
     value::Value,
 };
-
-/// Units of work between two looks at the clock. A unit is roughly one document or term.
-const WORK_PER_POLL: usize = 16_384;
+use base::meter::Meter;
 
 pub trait HashFields {
     fn get(&self, name: &[u8]) -> Option<&[u8]>;
@@ -42,37 +40,13 @@ pub trait Keyspace {
     fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool>;
     /// Visits the document of a key, if there is one.
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
-    /// Whether the request has taken too long, and must fail.
-    fn is_overdue(&self) -> bool;
+    /// The meter of the request. A step is roughly one document or term.
+    fn meter(&self) -> &Meter;
     /// The maximum bytes of a result.
     fn size_max(&self) -> usize;
     /// Whether the part will be merged with no other. It then leaves out the documents before the offset of LIMIT.
     fn is_only_part(&self) -> bool {
         false
-    }
-}
-
-pub(crate) struct Deadline<'a> {
-    keyspace: &'a dyn Keyspace,
-    work: Cell<usize>,
-}
-
-impl<'a> Deadline<'a> {
-    pub(crate) const fn new(keyspace: &'a dyn Keyspace) -> Self {
-        Self { keyspace, work: Cell::new(0) }
-    }
-
-    /// Counts work, and fails if the request is overdue.
-    #[inline]
-    pub(crate) fn spend(&self, work: usize) -> Result<()> {
-        self.work.set(self.work.get() + work);
-        if self.work.get() >= WORK_PER_POLL {
-            self.work.set(0);
-            if self.keyspace.is_overdue() {
-                return Err(fault!("Timeout limit was reached"));
-            }
-        }
-        Ok(())
     }
 }
 
@@ -91,34 +65,55 @@ impl Source {
     }
 
     /// Returns what the path selects. The field of a hash is returned as a string, which need not be UTF-8.
-    pub(crate) fn select<'a>(&self, document: Document<'a>) -> Result<Vec<json::Value<'a>>> {
+    pub(crate) fn select<'a>(
+        &self,
+        document: Document<'a>,
+        meter: &Meter,
+    ) -> Result<Vec<json::Value<'a>>> {
         match (document, &self.path) {
             (Document::Hash(hash), _) => {
+                meter.spend_on_bytes(self.identifier.len())?;
                 Ok(Vec::from_iter(hash.get(&self.identifier).map(json::Value::String)))
             }
             (Document::Json(root), Some(path)) => path
-                .select(root)
+                .select(root, meter)
                 .map_err(|error| fault!("{}", error.to_string().trim_start_matches("ERR "))),
             (Document::Json(_), None) => Ok(Vec::new()),
         }
     }
 
     /// Returns the first selected value. Arrays and objects become JSON text.
-    pub(crate) fn first(&self, document: Document<'_>) -> Result<Option<Value>> {
-        Ok(self.select(document)?.first().map(|value| to_value(*value)))
+    pub(crate) fn first(&self, document: Document<'_>, meter: &Meter) -> Result<Option<Value>> {
+        let size = meter.size();
+        let first = self.select(document, meter)?.first().copied();
+        meter.release_to(size);
+        first.map(|value| to_value(value, meter)).transpose()
     }
 }
 
-pub(crate) fn to_value(value: json::Value<'_>) -> Value {
-    match value {
+pub(crate) fn to_value(value: json::Value<'_>, meter: &Meter) -> Result<Value> {
+    Ok(match value {
         json::Value::Array(_) | json::Value::Object(_) => {
-            let mut text = Vec::new();
-            value.write(&mut text);
-            Value::Text(text)
+            to_text(meter, |writer| writer.value(value))?
         }
         json::Value::Bool(is_true) => Value::of_bool(is_true),
         json::Value::Null => Value::Null,
         json::Value::Number(number) => Value::Number(number.to_f64()),
-        json::Value::String(text) => Value::Text(text.to_vec()),
-    }
+        json::Value::String(text) => {
+            meter.check_size(text.len())?;
+            meter.spend_on_bytes(text.len())?;
+            Value::Text(text.to_vec())
+        }
+    })
+}
+
+/// Returns the JSON text that `write` writes.
+pub(crate) fn to_text(meter: &Meter, write: impl FnOnce(&mut json::Writer<'_>)) -> Result<Value> {
+    let mut text = Vec::new();
+    // The text doubles its capacity as it grows.
+    let writer = &mut json::Writer::new(&mut text, json::Format::default(), meter.size_left() / 2);
+    write(writer);
+    meter.check_size(writer.size().saturating_mul(2))?;
+    meter.spend(text.len() / 8)?;
+    Ok(Value::Text(text))
 }

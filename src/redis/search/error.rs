@@ -2,6 +2,7 @@
 //!
 //! Programs look for the texts of Redis, so an error that Redis has too keeps its text.
 
+use base::meter::{Exceeded, Meter};
 use std::{borrow::Cow, fmt};
 
 /// The options that Redis has and quorate lacks, as pairs of command and option.
@@ -26,6 +27,9 @@ pub const MISSING_OPTIONS: &[(&str, &str)] = &[
 
 /// How many bytes of a user's word an error repeats.
 const SHOWN_SIZE_MAX: usize = 128;
+
+/// The memory that a byte of a result takes, with the spare capacity of its lists and its copy in the reply.
+const MEMORY_PER_RESULT_BYTE: usize = 3;
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
@@ -54,6 +58,13 @@ impl fmt::Display for Error {
     }
 }
 
+/// The meter remembers its own error, and the caller replies with that one.
+impl From<Exceeded> for Error {
+    fn from(_: Exceeded) -> Self {
+        Self("The meter of the request has stopped the search".to_owned())
+    }
+}
+
 impl std::error::Error for Error {}
 
 /// Makes an [`Error`] from a format string.
@@ -72,6 +83,27 @@ pub(crate) fn at_most(count: usize, limit: usize, of: &str) -> Result<()> {
     if count > limit { Err(Error::beyond(limit, of)) } else { Ok(()) }
 }
 
-pub(crate) fn check_result_size(size: usize, size_max: usize) -> Result<()> {
-    at_most(size, size_max, "bytes in a result")
+/// The limits on the size of a result, or of a part of one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ResultLimit<'a> {
+    pub(crate) size_max: usize,
+    pub(crate) meter: &'a Meter,
+}
+
+impl ResultLimit<'_> {
+    /// Checks that values of `size` bytes may be a result, and that there is memory for them.
+    #[inline]
+    pub(crate) fn check(self, size: usize) -> Result<()> {
+        at_most(size, self.size_max, "bytes in a result")?;
+        Ok(self.meter.check_size(size.saturating_mul(MEMORY_PER_RESULT_BYTE))?)
+    }
+
+    /// Like `check`, for values that stay while others are computed. They replace all that was allocated after the meter
+    /// showed `base` bytes.
+    #[inline]
+    pub(crate) fn hold(self, base: usize, size: usize) -> Result<()> {
+        self.meter.release_to(base);
+        self.check(size)?;
+        Ok(self.meter.allocate(size * MEMORY_PER_RESULT_BYTE)?)
+    }
 }

@@ -12,8 +12,8 @@ use crate::{
         extract::{Failure, extract},
     },
     definition::Definition,
-    document::{Deadline, Document, Keyspace},
-    error::{Result, check_result_size, fault},
+    document::{Document, Keyspace},
+    error::{Result, ResultLimit, fault},
     info::{self, Info},
     matching::Context,
     part::{Content, Part},
@@ -27,6 +27,8 @@ use crate::{
 
 /// The bytes of an element of [`Index::by_time`], in a B-tree that is two thirds full.
 const TIME_ENTRY_SIZE: usize = 24;
+/// The most bytes that the tree of a query takes for each byte of its text.
+const MEMORY_PER_QUERY_BYTE: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct Index {
@@ -102,7 +104,7 @@ impl Index {
     pub fn run(&self, args: Args<'_>, keyspace: &dyn Keyspace, progress: f64) -> Result<Part> {
         Ok(Part(match Words(args).peek(0).as_str() {
             "FT.AGGREGATE" => {
-                let request = Aggregation::parse(args)?;
+                let request = Aggregation::parse(args, keyspace.meter())?;
                 Content::Matches(rows::collect(
                     &self.context(&request.options, keyspace)?,
                     &request,
@@ -144,15 +146,9 @@ impl Index {
         keyspace: &'a dyn Keyspace,
     ) -> Result<Context<'a>> {
         let Self { definition, contents, .. } = self;
+        keyspace.meter().allocate_each(options.text.len(), MEMORY_PER_QUERY_BYTE)?;
         let query = parser::parse(definition, options)?;
-        Ok(Context {
-            definition,
-            contents,
-            keyspace,
-            deadline: Deadline::new(keyspace),
-            options,
-            query,
-        })
+        Ok(Context { definition, contents, keyspace, meter: keyspace.meter(), options, query })
     }
 
     fn info(&self, keyspace: &dyn Keyspace, progress: f64) -> Info {
@@ -183,14 +179,15 @@ impl Index {
             return Err(fault!("Not a tag field"));
         };
         let is_visible = |doc| keyspace.is_visible(self.contents.docs.name(doc));
-        let (deadline, mut values, mut size) = (Deadline::new(keyspace), Vec::new(), 0);
+        let limit = ResultLimit { size_max: keyspace.size_max(), meter: keyspace.meter() };
+        let (mut values, mut size) = (Vec::new(), 0);
         for id in tags.starting_with(b"") {
             let postings = tags.dictionary.value(id);
-            deadline.spend(postings.len())?;
+            limit.meter.spend(postings.len())?;
             if !keyspace.is_restricted() || postings.docs().any(is_visible) {
                 let tag = Value::Text(tags.dictionary.name(id).to_vec());
                 size += tag.size();
-                check_result_size(size, keyspace.size_max())?;
+                limit.check(size)?;
                 values.push(tag);
             }
         }

@@ -24,8 +24,6 @@ pub const DIMENSIONS_MAX: usize = 32_768;
 pub const STEPS_MAX: usize = 256;
 /// Bytes of a value that a function computes. Each APPLY could otherwise double it.
 pub const VALUE_SIZE_MAX: usize = 16 << 20;
-/// Rows times operations in the steps that follow the merge, where no deadline can be checked.
-pub const MERGE_WORK_MAX: usize = 100_000_000;
 /// Open cursors of a node.
 pub const CURSORS_MAX: usize = 1024;
 /// Bytes of the unread rows of all cursors of a node.

@@ -6,8 +6,8 @@ use std::borrow::Cow;
 
 use crate::{
     contents::{Structure, numbers::Numbers, vectors::Vectors},
-    document::{Document, Source, to_value},
-    error::{Result, check_result_size, fault, shown},
+    document::{Document, Source, to_text, to_value},
+    error::{Result, fault, shown},
     field::{Flag, Kind},
     matching::Context,
     query::tree::VectorClause,
@@ -15,6 +15,7 @@ use crate::{
     tables::{dictionary::Bytes, paged::Paged},
     value::{Name, Row, Value},
 };
+use base::meter::Meter;
 
 /// Reading a document counts as this much work.
 const READ_WORK: usize = 64;
@@ -34,17 +35,20 @@ pub(crate) enum Property<'a> {
 
 impl<'a> Property<'a> {
     /// Finds a property for RETURN or LOAD, which need not be in the schema.
-    pub(crate) fn returned(context: &'a Context<'a>, identifier: &[u8]) -> Self {
+    pub(crate) fn returned(context: &'a Context<'a>, identifier: &[u8]) -> Result<Self> {
         let is_on_json = context.definition.is_on_json();
-        match (Self::implicit(context, identifier), context.definition.field(identifier)) {
+        Ok(match (Self::implicit(context, identifier), context.definition.field(identifier)) {
             (Some(property @ Self::Number(_)), _) if !is_on_json => property,
             (_, Some((_, field))) => Self::Returned(Cow::Borrowed(&field.source)),
             (Some(property), None) => property,
-            (None, None) => Self::Returned(Cow::Owned(Source::new(
-                identifier,
-                is_on_json && identifier.starts_with(b"$"),
-            ))),
-        }
+            (None, None) => {
+                let source = Source::new(identifier, is_on_json && identifier.starts_with(b"$"));
+                let memory = identifier.len() + source.path.as_ref().map_or(0, json::Path::memory);
+                context.meter.allocate(memory)?;
+                context.meter.spend_on_bytes(memory)?;
+                Self::Returned(Cow::Owned(source))
+            }
+        })
     }
 
     /// Finds a property that a request uses without loading it.
@@ -115,8 +119,13 @@ impl<'a> Property<'a> {
 
     fn in_document(&self, context: &Context<'_>, document: Document<'_>) -> Result<Option<Value>> {
         match self {
-            Self::First(source) => source.first(document),
-            Self::Returned(source) => returned(context, &source.select(document)?),
+            Self::First(source) => source.first(document, context.meter),
+            Self::Returned(source) => {
+                let size = context.meter.size();
+                let value = returned(context, &source.select(document, context.meter)?);
+                context.meter.release_to(size);
+                value
+            }
             Self::Distance(..) | Self::Key | Self::Number(_) | Self::Sortable(_) => Ok(None),
         }
     }
@@ -131,26 +140,35 @@ pub(crate) struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
+    pub(crate) const fn len(&self) -> usize {
+        self.properties.len()
+    }
+
     pub(crate) fn has(&self, name: &Name) -> bool {
         self.properties.iter().any(|(own, _)| own == name)
     }
 
     /// Adds a property, unless there is one of that name.
-    pub(crate) fn add(&mut self, name: &Name, property: Property<'a>) {
+    pub(crate) fn add(&mut self, name: &Name, property: Property<'a>, meter: &Meter) -> Result<()> {
+        meter.spend(self.properties.len() * (1 + name.len() / 32))?;
         if !self.has(name) {
             self.properties.push((name.clone(), property));
         }
+        Ok(())
     }
 
     pub(crate) fn load(&self, context: &'a Context<'a>, doc: u32, distance: f64) -> Result<Row> {
-        let mut row =
-            Row { key: context.contents.docs.name(doc).to_vec(), distance, properties: Vec::new() };
+        let mut row = Row {
+            key: context.contents.docs.name(doc).to_vec(),
+            distance,
+            properties: Vec::with_capacity(self.properties.len()),
+        };
         if self.loads_all || self.properties.iter().any(|(_, property)| property.needs_document()) {
             read(context, doc, &mut |document| self.fill(context, doc, Some(document), &mut row))?;
         } else {
             self.fill(context, doc, None, &mut row)?;
         }
-        context.deadline.spend(self.properties.len() + row.size() / 16)?;
+        context.meter.spend(self.properties.len() + row.size() / 16)?;
         Ok(row)
     }
 
@@ -171,7 +189,7 @@ impl<'a> Loader<'a> {
             };
             if let Some(value) = value {
                 size += value.size();
-                check_result_size(size, context.keyspace.size_max())?;
+                context.limit().check(size)?;
                 row.properties.push((name.clone(), value));
             }
         }
@@ -179,20 +197,29 @@ impl<'a> Loader<'a> {
             Some(Document::Hash(hash)) => {
                 let payload =
                     context.definition.payload_field.as_ref().map(|source| &source.identifier[..]);
-                let named = row.properties.len();
+                let (named, mut outcome) = (row.properties.len(), Ok(()));
                 hash.for_each(&mut |name, value| {
-                    if Some(name) != payload
+                    if outcome.is_err() || Some(name) == payload {
+                        return;
+                    }
+                    size += size_of::<(Name, Value)>() + name.len() + value.len();
+                    outcome = context
+                        .limit()
+                        .check(size)
+                        .and_then(|()| Ok(context.meter.spend(1 + named)?));
+                    if outcome.is_ok()
                         && row.properties[..named].iter().all(|(own, _)| **own != *name)
                     {
                         row.properties.push((name.into(), Value::Text(value.to_vec())));
                     }
                 });
+                outcome?;
             }
             Some(Document::Json(root)) => {
                 let text = if context.options.dialect >= 3 {
                     returned(context, &[root])?
                 } else {
-                    Some(json_text(root))
+                    Some(to_text(context.meter, |writer| writer.value(root))?)
                 };
                 row.set(&Name::from(*b"$"), text.unwrap_or(Value::Null));
             }
@@ -207,31 +234,26 @@ fn read(
     doc: u32,
     visit: &mut dyn FnMut(Document<'_>) -> Result<()>,
 ) -> Result<()> {
-    context.deadline.spend(READ_WORK)?;
+    context.meter.spend(READ_WORK)?;
     let mut result = Ok(());
     context
         .keyspace
         .read(context.contents.docs.name(doc), &mut |document| result = visit(document));
+    context.meter.result()?;
     result
 }
 
 fn returned(context: &Context<'_>, selected: &[json::Value<'_>]) -> Result<Option<Value>> {
     let Some(&first) = selected.first() else { return Ok(None) };
     if context.options.dialect < 3 || !context.definition.is_on_json() {
-        return Ok(Some(to_value(first)));
+        return to_value(first, context.meter).map(Some);
     }
     let mut text = Vec::new();
-    for value in selected {
-        text.push(if text.is_empty() { b'[' } else { b',' });
-        value.write(&mut text);
-        check_result_size(text.len(), context.keyspace.size_max())?;
-    }
-    text.push(b']');
+    let size_max = context.keyspace.size_max().min(context.meter.size_left() / 2);
+    let writer = &mut json::Writer::new(&mut text, json::Format::default(), size_max);
+    writer.array(selected.iter().copied());
+    // If the text was cut short, its size exceeds one of the two limits.
+    context.limit().check(writer.size())?;
+    context.meter.spend(text.len() / 8)?;
     Ok(Some(Value::Text(text)))
-}
-
-fn json_text(value: json::Value<'_>) -> Value {
-    let mut text = Vec::new();
-    value.write(&mut text);
-    Value::Text(text)
 }

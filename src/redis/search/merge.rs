@@ -2,12 +2,15 @@
 //!
 //! The order of the parts does not matter.
 
-use base::proto::{Args, reply::ReplyWriter};
+use base::{
+    meter::Meter,
+    proto::{Args, reply::ReplyWriter},
+};
 
 use crate::{
     aggregate::steps::{Page, Step, Table},
     cursors::{Client, Cursors},
-    error::{Error, Result, check_result_size, fault},
+    error::{Error, Result, ResultLimit, fault},
     part::{Content, Hit, Matches, Part},
     rank::{Best, Rank, SortKey},
     reply::{write_hits, write_rows, write_value},
@@ -16,22 +19,26 @@ use crate::{
     words::Words,
 };
 
-/// Writes the reply to a request, from parts for disjoint sets of keys. After an error nothing is written.
+/// Writes the reply to a request, from parts for disjoint sets of keys. After an error nothing is written. This charges
+/// the memory of the parts to `meter`, so the caller must not.
 pub fn answer(
     args: Args<'_>,
     parts: Vec<Part>,
     cursors: &mut Cursors,
     client: Client,
+    meter: &Meter,
     reply: &mut ReplyWriter<'_>,
 ) -> Result<()> {
     let mut contents = parts.into_iter().map(|part| part.0);
     let first = contents.next().ok_or_else(mismatch)?;
-    let index = args.get(1).unwrap_or_default();
+    let (index, limit) =
+        (args.get(1).unwrap_or_default(), ResultLimit { size_max: client.size_max, meter });
     match (Words(args).peek(0).as_str(), contents.try_fold(first, merge)?) {
         ("FT.AGGREGATE", Content::Matches(matches)) => {
-            let request = Aggregation::parse(args)?;
-            let table = aggregate(matches, &request, client.size_max)?;
-            check_result_size(size_of_rows(&table.rows), client.size_max)?;
+            let request = Aggregation::parse(args, meter)?;
+            let base = meter.size();
+            let table = aggregate(matches, &request, limit)?;
+            limit.hold(base, size_of_rows(&table.rows))?;
             match request.cursor {
                 Some(options) => cursors.open(index, table, options, client, reply)?,
                 None => write_rows(table.total, &table.rows, reply),
@@ -41,13 +48,13 @@ pub fn answer(
         ("FT.SEARCH", Content::Matches(matches)) => {
             let request = Search::parse(args)?;
             let hits = page(&matches, &request.page);
-            check_result_size(hits.iter().map(|hit| hit.size()).sum(), client.size_max)?;
+            limit.check(hits.iter().map(|hit| hit.size()).sum())?;
             write_hits(matches.total, &hits, &request, reply);
         }
         ("FT.TAGVALS", Content::Tags(mut tags)) => {
             tags.sort();
             tags.dedup();
-            check_result_size(size_of_values(&tags), client.size_max)?;
+            limit.check(size_of_values(&tags))?;
             reply.set(tags.len());
             tags.iter().for_each(|tag| write_value(tag, reply));
         }
@@ -103,14 +110,18 @@ fn page<'a>(matches: &'a Matches, page: &Page) -> Vec<&'a Hit> {
     best.finish().iter().skip(offset).map(|rank| &hits[rank.at]).collect()
 }
 
-fn aggregate(matches: Matches, request: &Aggregation<'_>, size_max: usize) -> Result<Table> {
-    let Matches { total, nearest, mut rows, groups, .. } = matches;
-    Page { count: nearest.unwrap_or(usize::MAX), ..Page::default() }.trim(&mut rows);
+fn aggregate(matches: Matches, request: &Aggregation<'_>, limit: ResultLimit<'_>) -> Result<Table> {
+    let (Matches { total, nearest, mut rows, groups, .. }, meter) = (matches, limit.meter);
+    let base = meter.size();
+    ResultLimit { size_max: usize::MAX, meter }.hold(base, size_of_rows(&rows) + groups.size())?;
+    Page { count: nearest.unwrap_or(usize::MAX), ..Page::default() }.trim(&mut rows, meter)?;
     let (mut table, steps) = match (nearest, request.split_steps().1) {
         (Some(_), _) => (Table { rows, total }, &request.steps[..]),
-        (None, [Step::Group(grouping), later @ ..]) => (Table::of_groups(groups, grouping), later),
+        (None, [Step::Group(grouping), later @ ..]) => {
+            (Table::of_groups(groups, grouping, meter)?, later)
+        }
         (None, later) => (Table { rows, total }, later),
     };
-    table.run(steps, size_max)?;
+    table.run(steps, limit, base)?;
     Ok(table)
 }

@@ -23,6 +23,10 @@ impl SortKey<'_> {
         }
     }
 
+    const fn copied_size(&self) -> usize {
+        if let Self::Text(Cow::Owned(text)) = self { text.len() } else { 0 }
+    }
+
     pub(crate) fn into_value(self) -> Value {
         match self {
             Self::Missing => Value::Null,
@@ -85,11 +89,23 @@ pub(crate) struct Best<'a> {
     count: usize,
     pub(crate) is_descending: bool,
     has_dropped: bool,
+    copied_size: usize,
 }
 
 impl<'a> Best<'a> {
     pub(crate) const fn new(count: usize, is_descending: bool) -> Self {
-        Self { ranks: Vec::new(), count, is_descending, has_dropped: false }
+        Self { ranks: Vec::new(), count, is_descending, has_dropped: false, copied_size: 0 }
+    }
+
+    /// Returns the bytes that it takes to find the first `count` of `offered` ranks, apart from their sort keys.
+    pub(crate) fn memory(count: usize, offered: usize) -> usize {
+        // The ranks need spare capacity, and a buffer for the sort.
+        3 * offered.min(count.saturating_mul(2)) * size_of::<Rank<'_>>()
+    }
+
+    /// Returns the bytes of the sort keys that were copied from documents.
+    pub(crate) const fn copied_size(&self) -> usize {
+        self.copied_size
     }
 
     /// Returns a rank that every further one has to beat.
@@ -116,6 +132,7 @@ impl<'a> Best<'a> {
         if !self.admits(&rank) {
             return;
         }
+        self.copied_size += rank.sort_key.copied_size();
         self.ranks.push(rank);
         if self.ranks.len() / 2 >= self.count {
             self.sort();
@@ -130,6 +147,7 @@ impl<'a> Best<'a> {
 
     fn sort(&mut self) {
         self.ranks.sort_by(|a, b| a.compare(b, self.is_descending));
-        self.ranks.truncate(self.count);
+        let dropped = self.ranks.drain(self.count.min(self.ranks.len())..);
+        self.copied_size -= dropped.map(|rank| rank.sort_key.copied_size()).sum::<usize>();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! They are parsed without the definition of the index, because the node that merges the parts needs them too.
 
-use base::proto::Args;
+use base::{meter::Meter, proto::Args};
 
 use crate::{
     aggregate::{
@@ -21,6 +21,8 @@ use crate::{
 
 /// How many rows a cursor gives at a time without COUNT.
 const DEFAULT_CURSOR_COUNT: usize = 1000;
+/// The most bytes that the tree of an expression takes for each byte of its text.
+const MEMORY_PER_EXPRESSION_BYTE: usize = 64;
 
 /// A property in RETURN or LOAD.
 #[derive(Clone, Debug)]
@@ -89,7 +91,12 @@ pub(crate) struct Aggregation<'a> {
 }
 
 impl<'a> Aggregation<'a> {
-    pub(crate) fn parse(args: Args<'a>) -> Result<Self> {
+    pub(crate) fn parse(args: Args<'a>, meter: &Meter) -> Result<Self> {
+        let expression = |text: &[u8]| {
+            meter.allocate_each(text.len(), MEMORY_PER_EXPRESSION_BYTE)?;
+            meter.spend(text.len())?;
+            Expression::parse(text)
+        };
         let mut words = Words(args.from(2));
         let mut request = Self { options: start_options(&mut words)?, ..Self::default() };
         while let Some(word) = words.next() {
@@ -99,11 +106,9 @@ impl<'a> Aggregation<'a> {
                 "APPLY" => {
                     let text = words.word(&option)?;
                     let name = if words.eat("AS") { words.word("AS")? } else { text };
-                    request.steps.push(Step::Apply(Expression::parse(text)?, name.into()));
+                    request.steps.push(Step::Apply(expression(text)?, name.into()));
                 }
-                "FILTER" => {
-                    request.steps.push(Step::Filter(Expression::parse(words.word(&option)?)?))
-                }
+                "FILTER" => request.steps.push(Step::Filter(expression(words.word(&option)?)?)),
                 "GROUPBY" => request.steps.push(Step::Group(Grouping::parse(&mut words)?)),
                 "LIMIT" => request.change_page(&mut |page| page.parse_limit(&mut words))?,
                 "LOAD" if request.steps.iter().any(|step| matches!(step, Step::Group(_))) => {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     aggregate::steps::Step,
-    error::{Result, check_result_size, fault, shown},
+    error::{Result, fault, shown},
     load::{Loader, Property},
     matching::{Context, Found},
     part::Matches,
@@ -25,47 +25,49 @@ pub(crate) fn collect(context: &Context<'_>, request: &Aggregation<'_>) -> Resul
     let (per_row, later) =
         if nearest.is_some() { (&[][..], &[][..]) } else { request.split_steps() };
     let mut part = Matches { total: found.len() as u64, nearest, ..Matches::default() };
+    let (limit, meter) = (context.limit(), context.meter);
     let positions: Vec<usize> = match (per_row, later) {
         // Only the keys decide which rows are on the page, so the others are not loaded.
         ([], [Step::Page(page), ..]) if page.order.is_empty() => {
+            meter.check_size(Best::memory(page.end(), found.len()))?;
             let mut best = Best::new(page.end(), false);
             (0..found.len()).for_each(|at| best.offer(found.rank(at)));
             best.finish().iter().map(|rank| rank.at).collect()
         }
-        _ => (0..found.len()).collect(),
+        _ => {
+            meter.allocate_each(found.len(), size_of::<usize>())?;
+            (0..found.len()).collect()
+        }
     };
-    let (score, size_max) = (Name::from(SCORE), context.keyspace.size_max());
-    let mut size = 0;
+    let (score, base, mut size) = (Name::from(SCORE), meter.size(), 0);
     'rows: for at in positions {
         let mut row = loader.load(context, found.doc(at), found.rank(at).distance)?;
         if request.adds_scores {
             row.properties.insert(0, (score.clone(), Value::Number(found.score(at)?)));
         }
-        for step in per_row.iter().chain(later.first()) {
-            context.deadline.spend(step.work(&row))?;
-            if !step.run_on(&mut row)? {
+        for step in per_row {
+            if !step.run_on(&mut row, meter)? {
                 part.total -= 1;
                 continue 'rows;
             }
-            check_result_size(row.size(), size_max)?;
+            limit.check(row.size())?;
         }
         if let [Step::Group(grouping), ..] = later {
-            part.groups.add(grouping, &row, size_max)?;
+            part.groups.add(grouping, &row, limit, base)?;
             continue;
         }
         size += row.size();
         part.rows.push(row);
         if let [Step::Page(page), ..] = later
-            && (part.rows.len() / 2 > page.end() || size > size_max)
+            && (part.rows.len() / 2 > page.end() || size > limit.size_max)
         {
-            context.deadline.spend(part.rows.len())?;
-            page.trim(&mut part.rows);
+            page.trim(&mut part.rows, meter)?;
             size = size_of_rows(&part.rows);
         }
-        check_result_size(size, size_max)?;
+        limit.hold(base, size)?;
     }
     if let [Step::Page(page), ..] = later {
-        page.trim(&mut part.rows);
+        page.trim(&mut part.rows, meter)?;
     }
     Ok(part)
 }
@@ -75,16 +77,17 @@ fn loader<'a>(context: &'a Context<'a>, request: &Aggregation<'_>) -> Result<Loa
     let mut loader = Loader::default();
     loader.loads_all = request.loads_all;
     for (name, _) in context.query.distances() {
-        loader.add(name, Property::required(context, name)?);
+        loader.add(name, Property::required(context, name)?, context.meter)?;
     }
     let mut inputs = BTreeSet::new();
     inputs.extend(request.steps.iter().flat_map(Step::inputs).map(|name| &name[..]));
     for wanted in &request.loaded {
-        let property = Property::returned(context, wanted.identifier);
+        let property = Property::returned(context, wanted.identifier)?;
         loader.add(
             &wanted.name,
             if inputs.contains(&*wanted.name) { property.into_first() } else { property },
-        );
+            context.meter,
+        )?;
     }
     let mut computed = BTreeSet::new();
     computed.extend(request.adds_scores.then_some(SCORE));
@@ -92,6 +95,7 @@ fn loader<'a>(context: &'a Context<'a>, request: &Aggregation<'_>) -> Result<Loa
     let loads_hash = request.loads_all && !context.definition.is_on_json();
     for step in &request.steps {
         for name in step.inputs() {
+            context.meter.spend(loader.len())?;
             if computed.contains(&name[..]) || (!is_grouped && loader.has(name)) {
                 continue;
             }
@@ -99,11 +103,11 @@ fn loader<'a>(context: &'a Context<'a>, request: &Aggregation<'_>) -> Result<Loa
                 return Err(fault!("Property `{}` not loaded nor in pipeline", shown(name)));
             }
             let property = if loads_hash {
-                Property::returned(context, name)
+                Property::returned(context, name)?
             } else {
                 Property::required(context, name)?
             };
-            loader.add(name, property);
+            loader.add(name, property, context.meter)?;
         }
         match step {
             Step::Apply(_, name) => {

@@ -4,7 +4,7 @@
 //! all of the nearest, because only the merge shows which of them count.
 
 use crate::{
-    error::{Result, check_result_size},
+    error::Result,
     load::{Loader, Property},
     matching::{Context, Found},
     part::{Hit, Matches},
@@ -21,6 +21,7 @@ pub(crate) fn select(context: &Context<'_>, search: &Search<'_>) -> Result<Match
     let nearest = context.query.nearest.as_ref().map(|(count, _)| *count).filter(|_| !is_only);
     let count =
         if search.page.count == 0 { 0 } else { nearest.unwrap_or_else(|| search.page.end()) };
+    context.meter.allocate(Best::memory(count, found.len()))?;
     let best = Best::new(count, search.page.is_descending());
     let ranks =
         if count == 0 { Vec::new() } else { rank(context, &mut found, sorted_by.as_ref(), best)? };
@@ -34,7 +35,7 @@ pub(crate) fn select(context: &Context<'_>, search: &Search<'_>) -> Result<Match
         .as_ref()
         .filter(|_| search.with_payloads)
         .map(Property::first);
-    let mut size = 0;
+    let (base, mut size) = (context.meter.size(), 0);
     for rank in ranks.into_iter().skip(skipped) {
         let doc = found.doc(rank.at);
         let hit = Hit {
@@ -51,7 +52,7 @@ pub(crate) fn select(context: &Context<'_>, search: &Search<'_>) -> Result<Match
             },
         };
         size += hit.size();
-        check_result_size(size, context.keyspace.size_max())?;
+        context.limit().hold(base, size)?;
         part.hits.push(hit);
     }
     Ok(part)
@@ -84,9 +85,11 @@ fn rank<'a>(
                 rank.score = found.score(at)?;
             }
             best.offer(rank);
-            context.deadline.spend(16)?;
+            context.meter.spend(16)?;
+            context.meter.check_size(best.copied_size())?;
         }
     }
+    context.meter.allocate(best.copied_size())?;
     Ok(best.finish())
 }
 
@@ -100,7 +103,7 @@ fn loader<'a>(context: &'a Context<'a>, search: &Search<'_>) -> Result<Loader<'a
     let distances = context.query.distances().map(|(name, _)| name);
     for name in distances.chain(search.page.order.iter().map(|(name, _)| name)) {
         if let Some(wanted) = search.returned.iter().find(|wanted| wanted.name == *name) {
-            loader.add(name, Property::returned(context, wanted.identifier));
+            loader.add(name, Property::returned(context, wanted.identifier)?, context.meter)?;
         } else if loader.loads_all {
             let property = match context.definition.field(name) {
                 // A field of the hash is returned as it is stored.
@@ -109,11 +112,11 @@ fn loader<'a>(context: &'a Context<'a>, search: &Search<'_>) -> Result<Loader<'a
                 }
                 _ => Property::required(context, name)?,
             };
-            loader.add(name, property);
+            loader.add(name, property, context.meter)?;
         }
     }
     for wanted in &search.returned {
-        loader.add(&wanted.name, Property::returned(context, wanted.identifier));
+        loader.add(&wanted.name, Property::returned(context, wanted.identifier)?, context.meter)?;
     }
     Ok(loader)
 }

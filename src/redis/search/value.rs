@@ -125,6 +125,11 @@ impl Row {
         self.properties.iter().find(|(own, _)| **own == *name).map(|(_, value)| value)
     }
 
+    /// Returns the most steps that it takes to find a property.
+    pub(crate) const fn search_steps(&self, name: &[u8]) -> usize {
+        self.properties.len() * (1 + name.len() / 32)
+    }
+
     pub(crate) fn set(&mut self, name: &Name, value: Value) {
         match self.properties.iter_mut().find(|(own, _)| own == name) {
             Some((_, old)) => *old = value,

@@ -4,7 +4,10 @@
 use std::fmt;
 
 use super::op::errors::TOO_LONG;
-use base::proto::{Style, reply::ReplyWriter};
+use base::{
+    meter::Exceeded,
+    proto::{Style, reply::ReplyWriter},
+};
 use base::{
     proto::{Args, typed},
     record::KEY_SIZE_MAX,
@@ -29,6 +32,9 @@ pub enum CommandError<'a> {
 
     /// An argument of a command for expiring hash fields that is neither an option nor a field.
     UnknownArgument(&'a [u8]),
+    /// The meter has stopped the command. The whole request is undone, so the command may leave changes and a part of
+    /// its reply behind.
+    Exceeded(Exceeded),
     /// An expiry that is out of range, or not above zero where it must be.
     ExpireTime {
         name: &'static str,
@@ -142,6 +148,7 @@ impl fmt::Display for CommandError<'_> {
  nothing written"
                 )
             }
+            Self::Exceeded(exceeded) => exceeded.fmt(f),
             Self::Fixed(text) => f.write_str(text),
             Self::ExpireTime { name } => write!(f, "ERR invalid expire time in '{name}' command"),
             Self::Json(error) => write!(f, "ERR {error}"),
@@ -192,7 +199,13 @@ impl fmt::Display for CommandError<'_> {
 
 impl From<json::Error> for CommandError<'_> {
     fn from(error: json::Error) -> Self {
-        Self::Json(error)
+        if let json::Error::Meter(exceeded) = error { exceeded.into() } else { Self::Json(error) }
+    }
+}
+
+impl From<Exceeded> for CommandError<'_> {
+    fn from(exceeded: Exceeded) -> Self {
+        Self::Exceeded(exceeded)
     }
 }
 

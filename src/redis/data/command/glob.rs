@@ -3,6 +3,8 @@
 //! `*` matches any bytes, `?` one byte, `[abc]`, `[a-z]` and `[^a]` one of a set, and `\\` escapes the next byte. The
 //! time is at most proportional to the size of the pattern times that of the text.
 
+use base::meter::Meter;
+
 const SET_BYTES_PER_STEP: usize = 16;
 
 /// Whether `pattern` matches all of `text`.
@@ -32,10 +34,16 @@ pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<
     matches_while(pattern, text, |cost| steps.checked_sub(cost).map(|left| *steps = left).is_some())
 }
 
+/// Like `matches`, but charges `meter` for its steps. Once that is exceeded, nothing matches.
+#[must_use]
+pub fn matches_metered(pattern: &[u8], text: &[u8], meter: &Meter) -> bool {
+    matches_while(pattern, text, |cost| meter.spend(cost).is_ok()) == Some(true)
+}
+
 /// Matches `text` against `pattern`, calling `allows` before each step with the cost of that step. Returns `None` as
 /// soon as `allows` returns false.
 #[inline(always)]
-pub(super) fn matches_while(
+fn matches_while(
     pattern: &[u8],
     text: &[u8],
     mut allows: impl FnMut(usize) -> bool,

@@ -33,6 +33,15 @@ struct Piece {
     length: usize,
 }
 
+/// Returns the bytes that [`write`] allocates for values of these sizes.
+pub(super) const fn memory(first: usize, second: usize) -> usize {
+    match (first + 1).checked_mul(second + 1) {
+        // The rows double their capacity, and the bitmaps of the bytes have up to as many bits again.
+        Some(cells @ ..=CELLS_MAX) => 3 * cells / 8,
+        _ => 0,
+    }
+}
+
 pub fn write(ask: LcsAsk, first: &[u8], second: &[u8], reply: &mut ReplyWriter<'_>) {
     let Some(table) = Table::of(first, second, ask != LcsAsk::Length) else {
         let (a, b) = (first.len(), second.len());

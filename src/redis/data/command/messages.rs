@@ -5,11 +5,11 @@
 
 use super::{
     error::CommandError::{self, Fixed},
+    glob,
     parse::{optional_word, word},
     request::Subscribe,
     run::words::Done,
     spec::{Group, Run::Function, Spec, specs},
-    time_limit::TimeLimit,
 };
 use crate::{
     messages::{CHANNEL_SIZE_MAX, Message, PATTERN_SIZE_MAX, Topic},
@@ -134,23 +134,25 @@ fn channels<'a>(
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
     let pattern = optional_word(args)?.unwrap_or(b"*");
-    let mut limit = TimeLimit::of(tx, true);
-    let all = tx.audience().into_iter().flat_map(|audience| audience.names(topic));
+    let (audience, meter) = tx.audience();
+    let all = audience.into_iter().flat_map(|audience| audience.names(topic));
     let (mut found, mut seen) = (Vec::new(), 0);
     for name in all {
         seen += 1;
-        found.extend((pattern == b"*" || limit.matches(pattern, name)).then_some(name));
+        if pattern == b"*" || glob::matches_metered(pattern, name, meter) {
+            meter.allocate(2 * size_of_val(&name))?;
+            found.push(name);
+        }
     }
-    if !limit.has_passed() {
-        reply.array(found.len());
-        found.into_iter().for_each(|name| reply.key(name));
-    }
+    meter.result()?;
+    reply.array(found.len());
+    found.into_iter().for_each(|name| reply.key(name));
     tx.charge(seen, 0);
-    limit.finish(tx)
+    Ok(())
 }
 
 fn patterns<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    reply.integer(tx.audience().map_or(0, |audience| audience.len(Topic::Pattern) as i64));
+    reply.integer(tx.audience().0.map_or(0, |audience| audience.len(Topic::Pattern) as i64));
     Ok(())
 }
 
@@ -160,7 +162,7 @@ fn subscribers<'a>(
     args: Args<'a>,
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
-    let (audience, names) = (tx.audience(), args.from(2));
+    let (audience, names) = (tx.audience().0, args.from(2));
     reply.array(2 * names.len());
     for name in names.iter() {
         reply.key(name);

@@ -36,7 +36,6 @@ pub(crate) mod run;
 pub mod search;
 mod shards;
 mod subcommands;
-pub(crate) mod time_limit;
 pub(crate) mod types;
 
 pub use self::{

@@ -3,12 +3,20 @@
 //! A short request can ask for gigabytes: it can name one large value many times, or a collection that is larger than a
 //! reply may be. Such a command first subtracts the size of each value from a [`Room`]. The sizes need not be exact,
 //! because the reply and the changes of every request are measured again after it has run.
+//!
+//! A room is never larger than the memory that the meter of the request has left.
 
 use super::error::CommandError;
 use crate::tx::{EXCEEDS_MEMORY, Tx};
+use base::meter::Exceeded;
 
 /// The minimum number of bytes that RESP writes around a string.
 pub(super) const FRAMING_SIZE: usize = 6;
+
+/// The memory that a byte of a reply takes, in a buffer that doubles.
+const MEMORY_PER_REPLY_BYTE: usize = 2;
+/// The memory that a byte of a result takes: in the edit, in a log entry that doubles, and in the tables.
+const MEMORY_PER_STORED_BYTE: usize = 4;
 
 type Checked = Result<(), CommandError<'static>>;
 
@@ -16,6 +24,7 @@ type Checked = Result<(), CommandError<'static>>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     left: usize,
+    /// The limit that is nearest.
     limit: usize,
     bound: Bound,
 }
@@ -25,6 +34,7 @@ pub(super) struct Room {
 enum Bound {
     Changes,
     Memory,
+    Meter,
     Reply,
 }
 
@@ -32,17 +42,30 @@ impl Room {
     /// Returns the size budget for the reply of one command.
     #[inline]
     pub(super) const fn for_reply(tx: &Tx<'_>) -> Self {
-        let limit = tx.limits.reply_size_max;
-        Self { left: limit, limit, bound: Bound::Reply }
+        Self::within(tx, (tx.limits.reply_size_max, Bound::Reply), MEMORY_PER_REPLY_BYTE)
     }
 
     /// Returns the size budget for the changes of one command.
     pub(super) fn for_changes(tx: &Tx<'_>) -> Self {
-        let (limit, bound) = match tx.memory_for_result() {
+        let limit = match tx.memory_for_result() {
             Some(limit) => (limit, Bound::Memory),
             None => (tx.limits.changes_size_max, Bound::Changes),
         };
-        Self { left: limit, limit, bound }
+        Self::within(tx, limit, MEMORY_PER_STORED_BYTE)
+    }
+
+    #[inline]
+    const fn within(tx: &Tx<'_>, (limit, bound): (usize, Bound), memory_per_byte: usize) -> Self {
+        let left = tx.meter.size_left() / memory_per_byte;
+        if left < limit {
+            Self { left, limit: tx.limits.work_size_max, bound: Bound::Meter }
+        } else {
+            Self { left: limit, limit, bound }
+        }
+    }
+
+    pub(super) const fn left(self) -> usize {
+        self.left
     }
 
     /// Subtracts one value of `size` bytes from the budget, or fails if it does not fit.
@@ -75,11 +98,12 @@ impl Room {
         if bound <= self.left { Ok(()) } else { self.take_all(sizes) }
     }
 
-    const fn error(self) -> CommandError<'static> {
+    pub(super) const fn error(self) -> CommandError<'static> {
         let limit = self.limit;
         match self.bound {
             Bound::Changes => CommandError::ChangesSize { limit },
             Bound::Memory => CommandError::Fixed(EXCEEDS_MEMORY),
+            Bound::Meter => CommandError::Exceeded(Exceeded::Size(limit)),
             Bound::Reply => CommandError::ReplySize { limit },
         }
     }

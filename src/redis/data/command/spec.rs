@@ -5,7 +5,8 @@ use crate::tx::Tx;
 use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
-/// A function that executes a command. If it returns an error, it has changed no data and written no reply.
+/// A function that executes a command. If it returns an error, it has changed no data and written no reply, unless
+/// that is [`CommandError::Exceeded`].
 pub type Function =
     for<'a> fn(&mut Tx<'_>, Args<'a>, &mut ReplyWriter<'_>) -> Result<(), CommandError<'a>>;
 

@@ -5,6 +5,8 @@
 //! so the larger a script's objects are, the more often the clock is read. Simulations have no clock, and limit the
 //! steps instead.
 //!
+//! A script shares the deadline of its request's meter, and gets no more memory than that meter has left.
+//!
 //! The garbage collector runs only when it is called explicitly. That way the growth of the heap bounds the size of a
 //! new object, and the contents of weak tables don't depend on earlier scripts.
 
@@ -45,6 +47,8 @@ const GROWTH_MIN: usize = 32 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exceeded {
     Memory,
+    /// The request will be undone, and gets an error of its own.
+    Request,
     Steps,
     Time,
 }
@@ -60,6 +64,10 @@ pub(super) struct Budget {
     deadline: Deadline,
     steps_max: u64,
     memory_max: usize,
+    /// The bytes that the request has left for the interpreter.
+    pub(super) memory_left: usize,
+    /// Whether a script has needed more than `memory_left`.
+    pub(super) lacks_memory: bool,
     pub(super) has_timed_out: bool,
     /// Number of steps used since the turn started.
     used: u64,
@@ -77,6 +85,8 @@ impl Budget {
             deadline: Deadline::NEVER,
             steps_max: limits.script_steps_max.saturating_mul(UNTIMED_FACTOR),
             memory_max: limits.script_memory_max,
+            memory_left: usize::MAX,
+            lacks_memory: false,
             has_timed_out: false,
             used: 0,
             before: 0,
@@ -93,6 +103,7 @@ impl Budget {
         };
         let (value_size_max, _) = largest_value(limits);
         self.memory_max = (VALUES_HELD * value_size_max).max(MEMORY_MIN).min(self.memory_ceiling);
+        (self.memory_left, self.lacks_memory) = (limits.work_size_max, false);
         self.has_timed_out = false;
         self.before = self.used;
     }
@@ -112,6 +123,11 @@ impl Budget {
 
     pub(super) const fn is_turn_spent(&self) -> bool {
         self.used > self.steps_unit / TURN_SHARE
+    }
+
+    /// Returns how much the heap may grow during a script.
+    fn heap_max(&self) -> usize {
+        self.memory_max.min(self.memory_left)
     }
 
     const fn exceeded(&self) -> Option<Exceeded> {
@@ -142,6 +158,9 @@ struct Meter {
     is_wary: bool,
     /// The interpreter's memory use at the last check, in bytes.
     memory: usize,
+    /// The interpreter's memory use when the script began, and when it last called a command or was checked.
+    base: usize,
+    latest: usize,
     memory_limit: usize,
     collect_at: usize,
 }
@@ -163,6 +182,8 @@ impl Meter {
             is_wary: false,
             interval: INTERVAL_MAX,
             memory: 0,
+            base: 0,
+            latest: 0,
             memory_limit: usize::MAX,
             collect_at: usize::MAX,
         }
@@ -189,7 +210,7 @@ impl Meter {
     /// that a full heap is collected over and over.
     fn plan_collection(&mut self, memory: usize) {
         let room = self.memory_limit.saturating_sub(memory);
-        let growth = (room / 2).max(self.budget.memory_max / 16).min(memory.max(GROWTH_MIN));
+        let growth = (room / 2).max(self.budget.heap_max() / 16).min(memory.max(GROWTH_MIN));
         self.collect_at = memory + growth;
         self.memory = memory;
     }
@@ -249,10 +270,34 @@ fn largest_value(limits: RequestLimits) -> (usize, &'static str) {
 pub(super) fn begin_script(lua: &Lua, is_wary: bool) -> Result<()> {
     let memory = lua.used_memory();
     METER.with_borrow_mut(|meter| {
-        meter.memory_limit = memory + meter.budget.memory_max;
+        (meter.base, meter.latest) = (memory, memory);
+        meter.memory_limit = memory + meter.budget.heap_max();
         meter.plan_collection(memory);
     });
     check_every(lua, if is_wary { WARY_INTERVAL } else { INTERVAL_MAX })
+}
+
+/// Notes the size of the heap for [`heap_size`].
+#[inline]
+pub(super) fn measure(lua: &Lua) {
+    METER.with_borrow_mut(|meter| meter.latest = lua.used_memory());
+}
+
+/// Returns by how many bytes the running script has grown the heap.
+#[must_use]
+pub fn heap_size() -> usize {
+    METER.with_borrow(|meter| meter.latest.saturating_sub(meter.base))
+}
+
+/// Sets the bytes that the request has left for the running script. [`unlimited`] passes them on to the allocator.
+pub(super) fn set_memory_left(size: usize) {
+    METER.with_borrow_mut(|meter| {
+        meter.budget.memory_left = size;
+        let limit = meter.base + meter.budget.heap_max();
+        meter.collect_at =
+            meter.collect_at.saturating_sub(meter.memory_limit.saturating_sub(limit));
+        meter.memory_limit = limit;
+    });
 }
 
 /// Sets the number of instructions between checks, also for coroutines that are created later.
@@ -297,10 +342,20 @@ pub(super) fn add(steps: usize) {
 }
 
 /// Fails if a buffer of `size` bytes would exceed the memory limit. Call this before growing a buffer outside the
-/// interpreter.
+/// interpreter. The buffer may double its capacity, and is copied into a string.
 pub(super) fn reserve(size: usize) -> Result<()> {
     let fits = METER.with_borrow(|meter| size <= meter.budget.memory_max);
-    if fits { Ok(()) } else { Err(exceed(Exceeded::Memory)) }
+    if fits { reserve_copies(size, 3) } else { Err(exceed(Exceeded::Memory)) }
+}
+
+/// Fails if the request has no memory left for `count` copies of `size` bytes beside the heap.
+pub(super) fn reserve_copies(size: usize, count: usize) -> Result<()> {
+    let fits = METER.with_borrow_mut(|meter| {
+        let left = meter.budget.memory_left.saturating_sub(meter.latest.saturating_sub(meter.base));
+        meter.budget.lacks_memory |= size.saturating_mul(count) > left;
+        !meter.budget.lacks_memory
+    });
+    if fits { Ok(()) } else { Err(exceed(Exceeded::Request)) }
 }
 
 /// Appends to a buffer outside the interpreter, within the memory limit, and charges for the copy.
@@ -314,6 +369,7 @@ pub(super) fn check(lua: &Lua) -> Result<()> {
     let memory = lua.used_memory();
     let (exceeded, shorter, collects) = METER.with_borrow_mut(|meter| {
         meter.account();
+        meter.latest = memory;
         let growth = memory.saturating_sub(std::mem::replace(&mut meter.memory, memory));
         meter.is_small &= growth <= SMALL_MAX;
         if !meter.is_small || meter.untimed >= UNTIMED_MAX {
@@ -342,6 +398,7 @@ pub(super) fn collect(lua: &Lua) -> Result<()> {
     let memory = lua.used_memory();
     let fits = METER.with_borrow_mut(|meter| {
         meter.plan_collection(memory);
+        meter.latest = memory;
         memory <= meter.memory_limit
     });
     if fits { collected } else { Err(exceed(Exceeded::Memory)) }
@@ -350,7 +407,10 @@ pub(super) fn collect(lua: &Lua) -> Result<()> {
 /// Records that a limit is exceeded, which ends the script. Returns the error to raise.
 #[cold]
 pub(super) fn exceed(what: Exceeded) -> Error {
-    METER.with_borrow_mut(|meter| meter.exceeded = meter.exceeded.or(Some(what)));
+    METER.with_borrow_mut(|Meter { budget, exceeded, .. }| {
+        let is_memory = *exceeded.get_or_insert(what) == Exceeded::Memory;
+        budget.lacks_memory |= is_memory && budget.memory_left < budget.memory_max;
+    });
     Error::runtime("limit exceeded")
 }
 
@@ -362,6 +422,7 @@ pub(super) fn error() -> Option<String> {
                 let (_, setting) = largest_value(budget.limits);
                 format!("{} bytes of memory (four times {setting})", budget.memory_max)
             }
+            Exceeded::Request => "its request".to_owned(),
             Exceeded::Steps => format!("{} instructions", budget.steps_max),
             Exceeded::Time => format!("{} ms (script-timeout)", budget.limits.time_max.0),
         };

@@ -149,11 +149,13 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Charges the running script for a command that has processed `keys` keys and `bytes` bytes.
+/// Charges the running script for a command that has processed `keys` keys and `bytes` bytes. After that command,
+/// the request has `memory_left` bytes for the interpreter.
 ///
 /// # Errors
 /// If the script has no steps left, which ends it.
-pub fn charge(keys: usize, bytes: usize) -> Result<(), String> {
+pub fn charge(keys: usize, bytes: usize, memory_left: usize) -> Result<(), String> {
+    budget::set_memory_left(memory_left);
     budget::add(keys * KEY_STEPS + budget::steps_of(bytes));
     // One MGET can copy a large value thousands of times.
     if budget::has_steps() { Ok(()) } else { Err(String::new()) }
@@ -162,7 +164,7 @@ pub fn charge(keys: usize, bytes: usize) -> Result<(), String> {
 /// Ends the running script in a way that it can't catch. Returns the error for its current command.
 #[must_use]
 pub fn abort() -> String {
-    budget::exceed(budget::Exceeded::Memory).to_string()
+    budget::exceed(budget::Exceeded::Request).to_string()
 }
 
 fn shown(word: &[u8]) -> impl std::fmt::Display {

@@ -36,6 +36,7 @@ mod source;
 mod timed_out;
 
 use budget::Budget;
+pub use budget::heap_size;
 
 pub use call::{Call, Code};
 use call_stats::CallStats;
@@ -82,6 +83,17 @@ impl Engine {
     /// Starts a request. All scripts until the next request share one budget, as those of a transaction do.
     pub fn begin_request(&mut self, limits: RequestLimits, deadline: Deadline) {
         self.budget.begin_request(limits, deadline);
+    }
+
+    /// Sets the bytes that the request has left for the next script.
+    pub const fn limit_memory(&mut self, size: usize) {
+        self.budget.memory_left = size;
+    }
+
+    /// Whether a script of the running request has needed more memory than the request had left.
+    #[must_use]
+    pub const fn lacks_memory(&self) -> bool {
+        self.budget.lacks_memory
     }
 
     /// Ends a request, and appends the commands that failed in its scripts to `failures`. If `failures` is `None`, none

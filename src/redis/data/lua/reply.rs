@@ -19,6 +19,8 @@ use base::{
 /// Maximum nesting depth of tables in a reply. As in Redis, a deeper table becomes an error element, which also
 /// stops a table that contains itself.
 const DEPTH_MAX: usize = 128;
+/// A reply is written into a buffer that doubles its capacity, and then copied.
+const COPIES: usize = 3;
 /// Up to this magnitude Redis writes a whole number with all its digits.
 pub(super) const WHOLE_MAX: u64 = 1 << 62;
 
@@ -34,6 +36,7 @@ pub(super) fn of(
         Value::Nil => Answer::Nil,
         Value::Integer(number) => Answer::Integer(*number),
         Value::String(text) if text.as_bytes().len() <= budget::reply_size_max() => {
+            budget::reserve_copies(text.as_bytes().len(), COPIES)?;
             Answer::Bulk(text.as_bytes().to_vec().into())
         }
         _ => {
@@ -243,5 +246,5 @@ fn check_size(size: usize) -> Result<()> {
             "ERR the reply of a script can have at most {most} bytes (max-reply-size)."
         )));
     }
-    Ok(())
+    budget::reserve_copies(size, COPIES)
 }

@@ -52,6 +52,7 @@ pub(super) fn apply(
     }
     let payload = match args.len() {
         ..=7 => Cow::Borrowed(args.get(6).unwrap_or_default()),
+        _ if tx.meter.allocate(args.size()).is_err() => return,
         _ => Cow::Owned(Vec::from_iter(args.from(6).iter()).concat()),
     };
     let (before, rights) = (tx.savepoint(), tx.rights.take());
@@ -128,7 +129,7 @@ fn version(digits: &[u8]) -> Option<Version> {
 enum Halt {
     /// The reply to FOLLOW APPLY.
     Error(String),
-    /// The request has taken too long or written too much, or needs the leader.
+    /// The request has exceeded its meter or written too much, or needs the leader.
     Limit,
 }
 
@@ -195,6 +196,7 @@ impl Batch<'_, '_> {
     }
 
     fn step(&mut self, args: Args<'_>) -> Result<(), Halt> {
+        let work = self.tx.work;
         let shortage = self.requests.context.shortage.as_deref().or(self.tx.scope.shortage);
         let outcome = match (Spec::of(args), shortage) {
             (Ok(called), Some(error)) if called.is("denyoom") => {
@@ -210,7 +212,11 @@ impl Batch<'_, '_> {
             (Err(error), _) => Err(error.to_string()),
         };
         let tx = &mut *self.tx;
-        if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
+        let steps = 1 + (tx.work.0 - work.0) + (tx.work.1 - work.1 + self.out.len()) / 32;
+        if tx.needs_leader
+            || tx.meter.spend(steps).is_err()
+            || tx.has_too_many_changes(self.changes)
+        {
             return Err(Halt::Limit);
         }
         outcome.map_err(|error| self.failure(word(args, 0), &error))?;
@@ -228,7 +234,8 @@ impl Batch<'_, '_> {
             Run::Function(function) | Run::Inside(function)
                 if called.is_nestable() || called.name == "flushall" =>
             {
-                tx.call((called, function), args, reply).map_err(|error| error.to_string())?;
+                tx.call_nested((called, function), args, reply)
+                    .map_err(|error| error.to_string())?;
             }
             Run::Libraries => functions::run((called, args), tx, self.lua, reply),
             Run::Script => {

@@ -8,7 +8,7 @@ use crate::{
         CommandError::{self, Fixed},
         Spec,
         args::{is_flush_mode, optional_word, too_many, word},
-        time_limit::{OVERDUE, TimeLimit},
+        glob,
     },
     lua::{Engine, Header},
     rdb,
@@ -17,6 +17,8 @@ use crate::{
 use base::proto::{Args, reply::ReplyWriter};
 
 const ENGINE: &[u8] = b"LUA";
+/// Number of times that a command may copy the code of a library.
+const COPIES: usize = 4;
 
 /// Why a command has changed nothing.
 enum Refusal<'a> {
@@ -55,6 +57,17 @@ pub(super) fn run(
     lua: &mut Engine,
     reply: &mut ReplyWriter<'_>,
 ) {
+    let size = match called.name {
+        "function|dump" | "function|list" => tx.libraries().size(),
+        _ => args.size(),
+    };
+    let is_deletion = matches!(called.name, "function|delete" | "function|flush");
+    if !is_deletion && tx.meter.check_size(COPIES * size).is_err() {
+        return;
+    }
+    lua.limit_memory(tx.meter.size_left());
+    reply.limit_memory(usize::MAX);
+    let logged = tx.changes.len();
     let outcome = match called.name {
         "function|delete" => delete(tx, word(args, 2)).map(|()| reply.ok()),
         "function|dump" => return dump(tx, reply),
@@ -70,7 +83,12 @@ pub(super) fn run(
         Err(Refusal::Library(error)) => reply.error(error),
     }
     // Loading and matching can take long, and a transaction may have many such commands.
-    tx.check_time();
+    _ = tx.meter.check_time();
+    if lua.lacks_memory() {
+        tx.meter.exceed(tx.meter.too_large());
+    } else if !is_deletion {
+        _ = tx.meter.allocate_each(tx.changes.len() - logged, COPIES);
+    }
 }
 
 fn load<'a>(
@@ -146,11 +164,18 @@ fn restore<'a>(tx: &mut Tx<'_>, lua: &mut Engine, args: Args<'a>) -> Outcome<'a>
         )),
     }?;
     let mut restored = Libraries::default();
-    for code in rdb::load_libraries(word(args, 2), LIBRARIES_SIZE_MAX).map_err(Fixed)? {
+    let size_max = LIBRARIES_SIZE_MAX.min(tx.meter.size_left() / COPIES);
+    let codes = match rdb::load_libraries(word(args, 2), size_max) {
+        Err(rdb::LIBRARIES_TOO_LARGE) if size_max < LIBRARIES_SIZE_MAX => {
+            Err(tx.meter.exceed(tx.meter.too_large()).into())
+        }
+        loaded => loaded.map_err(Fixed),
+    };
+    for code in codes? {
         let library = Arc::new(compile(&restored, lua, &code, false)?);
         restored.replace(&library.name, Some(Arc::clone(&library)));
         check_size(restored.size())?;
-        tx.check_time().then_some(()).ok_or(OVERDUE)?;
+        tx.meter.check_time().map_err(CommandError::from)?;
     }
     let mut kept = tx.libraries().clone();
     if policy == Policy::Flush {
@@ -211,11 +236,11 @@ fn list<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Out
             return Err(CommandError::Word("ERR Unknown argument ", option, "").into());
         }
     }
-    let (mut limit, start) = (TimeLimit::new(tx.deadline()), reply.size());
-    let libraries = tx.libraries();
+    let (start, libraries) = (reply.size(), tx.peek_tables().libraries());
     let listed = Vec::from_iter(libraries.lua().filter(|library| {
-        let matches =
-            |pattern: &Vec<u8>| limit.matches(pattern, &library.name.to_ascii_lowercase());
+        let matches = |pattern: &Vec<u8>| {
+            glob::matches_metered(pattern, &library.name.to_ascii_lowercase(), &tx.meter)
+        };
         pattern.as_ref().is_none_or(matches)
     }));
     reply.array(listed.len());

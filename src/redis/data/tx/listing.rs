@@ -3,13 +3,10 @@
 
 use super::{replies::Replies, requests::Requests};
 use crate::{
-    command::{
-        CommandError,
-        time_limit::{OVERDUE, TimeLimit},
-    },
+    command::{CommandError, glob},
     store::strong::{SnapshotId, StrongDb, Tables},
 };
-use base::{buffer::OutBuf, proto::reply::ReplyWriter, time::Deadline};
+use base::{buffer::OutBuf, meter::Meter, proto::reply::ReplyWriter};
 
 /// The budget of one turn, which is enough for a few thousand keys and takes less than a millisecond.
 const SLICE_SIZE: usize = 256 * 1024;
@@ -39,21 +36,20 @@ impl Listing {
     }
 
     /// Does one slice of the work for request `at`. Returns whether its reply was added. The request fails if the slice
-    /// passes `deadline`, or if the reply grows beyond `reply_size_max` bytes.
+    /// exceeds `meter`, or if the reply grows beyond `reply_size_max` bytes.
     pub fn step(
         &mut self,
         tables: &mut Tables,
         (requests, at): (&Requests, usize),
         replies: &mut Replies,
-        (deadline, reply_size_max): (Deadline, usize),
+        (meter, reply_size_max): (&Meter, usize),
     ) -> bool {
-        let mut limit = TimeLimit::new(deadline);
         let (context, pattern) = (&requests.context, requests.args(at).get(1).unwrap_or_default());
         let review = context.credentials.review(|stamp| tables.users_after(stamp));
         let user = review.user().or(context.user.as_deref());
         let is_done = tables.list_snapshot(self.snapshot, SLICE_SIZE, |db, record| {
             let is_shown = record.visible(self.wall_ms).is_some()
-                && limit.matches(pattern, record.key)
+                && glob::matches_metered(pattern, record.key, meter)
                 && user.is_none_or(|user| user.sees(db.number(), record.key));
             if is_shown {
                 self.len += 1;
@@ -61,8 +57,9 @@ impl Listing {
             }
         });
         let reply = &mut ReplyWriter::new(&mut replies.bytes, context.style);
-        if limit.has_passed() {
-            OVERDUE.write(reply);
+        // The keys are collected in a buffer that doubles, and then copied to the reply.
+        if let Err(exceeded) = meter.check_size(3 * self.found.len()) {
+            reply.error(exceeded);
         } else if self.found.len() > reply_size_max {
             CommandError::ReplySize { limit: reply_size_max }.write(reply);
         } else if is_done {

@@ -168,6 +168,12 @@ impl Requests {
         self.words.size() + self.last_commands.as_deref().map_or(0, Stored::size)
     }
 
+    /// Returns the number and the bytes of all arguments, without those of the commands in transactions that are kept apart.
+    #[inline]
+    pub(super) const fn arguments(&self) -> (usize, usize) {
+        (self.words.arguments(), self.words.size())
+    }
+
     #[must_use]
     pub fn memory(&self) -> usize {
         let commands = self.last_commands.as_deref().map_or(0, Stored::memory);

@@ -24,6 +24,7 @@ use crate::{
 };
 use base::{
     limits::RequestLimits,
+    meter::Exceeded,
     probe::{Mutant, planted},
     proto::{Args, Style, reply::ReplyWriter},
     time::Stopwatch,
@@ -56,9 +57,9 @@ pub enum Stop {
 pub(super) enum Failure {
     /// The changes exceed their limit, or the headroom.
     Changes,
+    Meter(Exceeded),
     Reply,
     Stop(Stop),
-    Time,
 }
 
 impl Requests {
@@ -93,6 +94,7 @@ impl Requests {
         tx.all_are_strong = context.all_are_strong;
         tx.scope.asked = context.extent.asked();
         tx.scope.speaks_cluster = matches!(context.extent, Extent::Shard);
+        tx.scope.is_guarded |= tx.is_large(self.arguments());
         tx.lookups = replies.lookups;
 
         let may_share = tx.shares_values && context.style != Style::Plain;
@@ -155,17 +157,24 @@ impl Requests {
         let size = reply.size();
         let outcome = match self.called(at).run {
             Run::Function(function) => {
+                reply.limit_memory(tx.meter.size_left());
                 tx.call((self.called(at), function), self.args(at), reply)
                     .unwrap_or_else(|error| error.write(reply));
                 if tx.wait.is_some() && !tx.needs_leader {
                     tx.lookups = lookups;
+                    tx.end_request();
                     return Err(Stop::Waits);
+                }
+                if reply.is_cut() {
+                    tx.meter.exceed(tx.meter.too_large());
                 }
                 self.check_with::<true>(at, tx, before.changes, reply.size() - size)
             }
             _ => {
                 let outcome = self.run_several(at, tx, lua, (reply, &mut replies.timing));
-                replies.timing.was_stopped |= tx.is_overdue || lua.has_timed_out();
+                let is_overdue =
+                    matches!(tx.meter.result(), Err(Exceeded::Killed | Exceeded::Time(_)));
+                replies.timing.was_stopped |= is_overdue || lua.has_timed_out();
                 if lua.is_busy() {
                     tx.charge(TURN_KEYS + 1, 0);
                 }
@@ -177,7 +186,7 @@ impl Requests {
                 outcome
             }
         };
-        tx.deadline = None;
+        tx.end_request();
         if let Err(failure) = outcome {
             return self.undo(failure, before, lookups, tx, replies);
         }
@@ -203,17 +212,20 @@ impl Requests {
         }
         tx.take_room(before.changes, 0);
         let lack_of_room = tx.lack_of_room.take();
-        let is_killed = std::mem::take(&mut tx.is_killed);
+
         replies.retract();
         tx.excerpts.clear();
-        (tx.is_overdue, tx.shared) = (false, None);
-        let RequestLimits { reply_size_max, changes_size_max, time_max, .. } = tx.limits;
-        let exceeded = match failure {
-            Failure::Changes => {
-                format!("write at most {changes_size_max} bytes (twice client-query-buffer-limit)")
+        tx.shared = None;
+        let RequestLimits { reply_size_max, changes_size_max, .. } = tx.limits;
+        let exceeded = |limit| format!("ERR an atomic request can {limit}; nothing written");
+        let error = match failure {
+            Failure::Changes => exceeded(format!(
+                "write at most {changes_size_max} bytes (twice client-query-buffer-limit)"
+            )),
+            Failure::Reply => {
+                exceeded(format!("return at most {reply_size_max} bytes (max-reply-size)"))
             }
-            Failure::Reply => format!("return at most {reply_size_max} bytes (max-reply-size)"),
-            Failure::Time => format!("run for at most {} ms (script-timeout)", time_max.0),
+            Failure::Meter(exceeded) => exceeded.to_string(),
             Failure::Stop(stop) => {
                 (tx.lookups, tx.needs_leader, tx.wait) = (lookups, false, None);
                 if std::mem::take(&mut tx.awaits_index) {
@@ -225,22 +237,15 @@ impl Requests {
         // A follower that repeated the request would have no clock to stop it.
         tx.is_unrepeatable = true;
         let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
-        match lack_of_room {
-            Some(error) => reply.error(error),
-            None if is_killed => {
-                reply.error("ERR Script killed by user with SCRIPT KILL; nothing written")
-            }
-            None => {
-                reply.error(format_args!("ERR an atomic request can {exceeded}; nothing written"))
-            }
-        }
+        reply.error(lack_of_room.unwrap_or(&error));
         replies.end(None);
         Ok(())
     }
 
     /// Checks that this shard serves the slots of request `at`, that its changed user still may make it, that it adds
     /// no data while the shard is out of memory or disk space, and that it does not write while the shard follows a
-    /// source. Called only if one of these can apply. Returns false if it has answered the request with an error.
+    /// source. Also charges for its arguments. Called only if one of these can apply. Returns false if it has answered
+    /// the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
         let shard_state = tx.shard_state().filter(|_| tx.scope.is_sharded);
@@ -273,7 +278,9 @@ impl Requests {
                 let refusal =
                     denial.or_else(|| is_refused.then(|| follow_checks::refusal(tx)).flatten());
                 let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
-                let Some(error) = refusal.as_deref().or(shortage) else { return Ok(true) };
+                let Some(error) = refusal.as_deref().or(shortage) else {
+                    return Ok(self.admit_arguments(at, tx, replies));
+                };
                 let is_transaction = self.called(at).name == "exec";
                 let head = if is_transaction {
                     "EXECABORT Transaction discarded because of: "
@@ -286,6 +293,20 @@ impl Requests {
                 Ok(false)
             }
         }
+    }
+
+    /// Charges for the arguments of a single command. Returns false if it has answered the request with an error.
+    fn admit_arguments(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> bool {
+        if matches!(self.called(at).run, Run::Function(_))
+            && let Err(exceeded) = tx.charge_arguments(self.called(at), self.args(at))
+        {
+            ReplyWriter::new(&mut replies.bytes, self.context.style).error(exceeded);
+            replies.end(None);
+            tx.is_unrepeatable = true;
+            tx.end_request();
+            return false;
+        }
+        true
     }
 
     /// Whether request `at` has this command flag, or is a transaction with such a command. The commands of a script
@@ -321,8 +342,8 @@ impl Requests {
         let size = tx.changes.len() - changes + reply_size;
         if tx.needs_leader {
             Err(Failure::Stop(Stop::NeedsLeader))
-        } else if tx.is_overdue {
-            Err(Failure::Time)
+        } else if let Err(exceeded) = tx.meter.result() {
+            Err(Failure::Meter(exceeded))
         } else if reply_size > tx.limits.reply_size_max {
             Err(Failure::Reply)
         } else if !self.may_write(at) {
@@ -354,7 +375,7 @@ impl Requests {
         let index_slice = std::mem::replace(&mut tx.index_slice, usize::MAX);
 
         tx.may_share = false;
-        lua.begin_request(tx.limits, tx.deadline());
+        lua.begin_request(tx.limits, tx.meter.deadline());
         let mut judge = Judge::begin(self, at, tx.slots(), tx.scope.is_sharded);
         let outcome = match self.called(at) {
             called if matches!(called.run, Run::Libraries | Run::Script) => self
@@ -415,15 +436,17 @@ impl Requests {
         reply.array(self.commands(at).len());
         let mut watch = Stopwatch::start(tx.clock);
         for (count, args) in self.commands(at).enumerate() {
+            let start = reply.size();
             match Spec::of(args) {
                 Ok(called) => self.step((called, args), (changes, judge), tx, lua, reply)?,
                 Err(error) => error.write(reply),
             }
+            tx.charge_reply(reply.size() - start);
             if let Some(nanos) = watch.lap() {
                 timing.push_queued(nanos);
             }
             if count >= UNTIMED_COMMANDS || tx.has_done_enough() || lua.has_timed_out() {
-                tx.is_overdue |= tx.deadline().had_passed(watch);
+                tx.meter.on_lap(watch);
             }
             self.check(at, tx, changes, reply.size() - size)?;
         }
@@ -444,7 +467,8 @@ impl Requests {
                 if called.is_compound {
                     judge.on_call((called, args));
                 }
-                tx.call((called, function), args, reply).unwrap_or_else(|error| error.write(reply));
+                tx.call_nested((called, function), args, reply)
+                    .unwrap_or_else(|error| error.write(reply));
             }
             Run::Script => {
                 if script::run(self, (called, args), (tx, changes, judge), lua, reply) {

@@ -11,6 +11,7 @@ use super::{
     route::{NESTED_SEARCH, Route},
 };
 use crate::{
+    command::spec::Function,
     command::{
         CommandError, Eval, Script, Spec,
         args::word,
@@ -23,6 +24,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
+    meter::{Exceeded, Meter},
     probe::{Mutant, planted},
     proto::{Args, Style, integer, reply::ReplyWriter},
     rng::Rng,
@@ -34,6 +36,13 @@ const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only k
     declares; declare one, and give all the same tag in braces";
 const ALL_SHARDS: &str = "CROSSSLOT with several shards, a script can't list or count all keys; on the cluster port it \
     gets those of one shard";
+
+/// The bytes that a value takes besides its text, on its way from a reply or a request into a table of Lua.
+const MEMORY_PER_VALUE: usize = 128;
+/// The bytes that the statistics keep for each command of a script until the turn ends.
+const MEMORY_PER_CALL: usize = 32;
+/// A reply is copied once when it is parsed, and again for the interpreter. Its buffer doubles its capacity.
+const COPIES_OF_REPLY: usize = 4;
 
 /// Runs EVAL, FCALL or a related command. A script that fails is undone. `changes` is the offset in the log entry at
 /// which the request's changes start. Returns whether those changes have exceeded their size limit.
@@ -67,6 +76,11 @@ pub(super) fn run(
     let call = Call { code, keys, arguments, style, read_only, shortage };
     let (before, db) = (tx.savepoint(), tx.db);
     let review = context.credentials.review(|stamp| tx.users_after(stamp));
+    // KEYS and ARGV are created before the interpreter can check its memory.
+    if tx.meter.check_size(args.size() + args.len() * MEMORY_PER_VALUE).is_err() {
+        return false;
+    }
+    lua.limit_memory(tx.meter.size_left());
     let running = tx.running.filter(|_| !planted(Mutant::IgnoresKill));
     running.into_iter().for_each(Running::begin_script);
     let is_guess = tx.is_at_follower() && called.may_write && !called.calls_function();
@@ -81,13 +95,17 @@ pub(super) fn run(
     };
     let result = lua.run(&call, review.user().or(context.user.as_deref()), &mut caller);
     if running.is_some_and(Running::end_script) {
-        (tx.is_overdue, tx.is_killed) = (true, true);
+        tx.meter.exceed(Exceeded::Killed);
+    } else if lua.lacks_memory() {
+        tx.meter.exceed(tx.meter.too_large());
     }
     // The error may be about the time, which a follower does not measure when it repeats a read.
     tx.is_unrepeatable |= result.is_err();
     let is_too_large = tx.has_too_many_changes(changes);
     tx.select(db);
     let before = if planted(Mutant::HalfARequest) { tx.savepoint() } else { before };
+    // The script's memory had room for its reply.
+    reply.limit_memory(usize::MAX);
     result
         .inspect_err(|_| tx.undo_all_but_expiries(before))
         .unwrap_or_else(|error| error)
@@ -145,6 +163,35 @@ impl Caller<'_, '_> {
         self.judge.on_call((called, request));
         Ok(())
     }
+
+    /// Runs a command, and parses its reply.
+    fn execute(
+        &mut self,
+        (called, function): (&Spec, Function),
+        request: Args<'_>,
+        is_resp3: bool,
+    ) -> Result<Answer<'static>, String> {
+        self.out.clear();
+        let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
+        let reply = &mut ReplyWriter::new(&mut self.out, style);
+        self.tx
+            .call_nested((called, function), request, reply)
+            .map_err(|error| error.to_string())?;
+        let meter = &self.tx.meter;
+        let size = meter.size();
+        meter.allocate_each(self.out.len(), COPIES_OF_REPLY).map_err(|error| error.to_string())?;
+        let answer = if is_resp3 && !self.out.pending().starts_with(b"-") {
+            Some(Answer::Written(self.out.pending().to_vec().into()))
+        } else {
+            parse_metered(&mut self.out.pending(), meter)
+        };
+        meter.release_to(size);
+        match answer {
+            Some(Answer::Error(error)) => Err(error.into_owned()),
+            Some(answer) => Ok(answer),
+            None => Err(format!("ERR a script can't read the reply of '{}'", called.name)),
+        }
+    }
 }
 
 fn lists_keys(called: &Spec) -> bool {
@@ -177,31 +224,28 @@ impl Commands for Caller<'_, '_> {
         } else if !(self.tx.scope.speaks_cluster && lists_keys(called)) {
             self.judge.on_call((called, request));
         }
-        let (work, tx) = (self.tx.work, &mut *self.tx);
-        self.out.clear();
-        let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
-        let outcome =
-            tx.call((called, function), request, &mut ReplyWriter::new(&mut self.out, style));
+        let (work, heap) = (self.tx.work, lua::heap_size());
+        let outcome = self
+            .tx
+            .meter
+            .allocate(heap)
+            .map_err(|_| lua::abort())
+            .and_then(|()| self.execute((called, function), request, is_resp3));
+        let tx = &mut *self.tx;
         if let Some(reader) = self.reader {
             tx.track(reader, called, request);
         }
         tx.needs_leader |= self.is_guess && called.keys.is_empty();
-        if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
+        let is_stopped = tx.meter.allocate(MEMORY_PER_CALL).is_err();
+        if tx.needs_leader || is_stopped || tx.has_too_many_changes(self.changes) {
             // The whole request will be undone, so the script must not be able to catch this error.
             return Err(lua::abort());
         }
+        tx.meter.release_to(tx.meter.size() - heap);
         // The work of a script's commands is charged as script steps instead of to the `Tx`.
         let (keys, bytes) = std::mem::replace(&mut tx.work, work);
-        lua::charge(keys - work.0, bytes - work.1 + self.out.len())?;
-        outcome.map_err(|error| error.to_string())?;
-        if is_resp3 && !self.out.pending().starts_with(b"-") {
-            return Ok(Answer::Written(self.out.pending().to_vec().into()));
-        }
-        match parse_reply(&mut self.out.pending()) {
-            Some(Answer::Error(error)) => Err(error.into_owned()),
-            Some(answer) => Ok(answer),
-            None => Err(format!("ERR a script can't read the reply of '{}'", called.name)),
-        }
+        lua::charge(keys - work.0, bytes - work.1 + self.out.len(), tx.meter.size_left())?;
+        outcome
     }
 
     fn db_number(&self) -> u8 {
@@ -227,6 +271,10 @@ impl Commands for Caller<'_, '_> {
 
 /// Parses and consumes one RESP2 reply at the front of `bytes`. The null of RESP3 is accepted too.
 pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
+    parse_metered(bytes, &Meter::unlimited())
+}
+
+fn parse_metered(bytes: &mut &[u8], meter: &Meter) -> Option<Answer<'static>> {
     let end = memchr::memchr(b'\r', bytes)?;
     let ((sigil, line), rest) = (bytes.get(..end)?.split_first()?, bytes.get(end + 2..)?);
     *bytes = rest;
@@ -242,7 +290,8 @@ pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
             Answer::Bulk(rest[..size].to_vec().into())
         }
         (b'*', Some(Ok(count))) => {
-            Answer::List((0..count).map(|_| parse_reply(bytes)).collect::<Option<_>>()?)
+            meter.allocate_each(count, MEMORY_PER_VALUE).ok()?;
+            Answer::List((0..count).map(|_| parse_metered(bytes, meter)).collect::<Option<_>>()?)
         }
         _ => return None,
     })

@@ -15,6 +15,7 @@ use crate::{
     limits::PATH_SIZE_MAX,
     value::{Array, Encoded, Object, Value},
 };
+use base::meter::Meter;
 use syntax::{Segment, Selector};
 
 #[derive(Clone, Debug)]
@@ -22,6 +23,7 @@ pub struct Path {
     segments: Vec<Segment>,
     is_legacy: bool,
     is_portable: bool,
+    memory: usize,
 }
 
 impl Path {
@@ -30,12 +32,16 @@ impl Path {
     pub fn parse(text: &[u8]) -> Result<Self, Error> {
         Error::check("size of the path in bytes", text.len(), PATH_SIZE_MAX)?;
         let is_legacy = Self::is_legacy_text(text);
-        let (segments, is_portable) = if matches!(text, b"$" | b".") {
-            (Vec::new(), true)
-        } else {
-            parse::path(text, is_legacy)?
-        };
-        Ok(Self { segments, is_legacy, is_portable })
+        if matches!(text, b"$" | b".") {
+            return Ok(Self { segments: Vec::new(), is_legacy, is_portable: true, memory: 0 });
+        }
+        parse::path(text, is_legacy)
+    }
+
+    /// Returns an estimate of the bytes that the path takes.
+    #[must_use]
+    pub const fn memory(&self) -> usize {
+        self.memory
     }
 
     #[must_use]
@@ -45,7 +51,7 @@ impl Path {
 
     /// Whether Redis accepts the path too, and is certain to change the same values of `root` through it.
     #[must_use]
-    pub fn is_portable(&self, root: Encoded<'_>) -> bool {
+    pub fn is_portable(&self, root: Encoded<'_>, meter: &Meter) -> bool {
         let is_filter = |segment: &Segment| matches!(segment.selector, Selector::Filter(_));
         let Some(last) = self.segments.iter().rposition(is_filter) else { return self.is_portable };
         let before = &self.segments[..last];
@@ -53,7 +59,8 @@ impl Path {
             return false;
         }
         // RedisJSON 2.8 can't change what a filter selects among the members of an object.
-        select::all(before, root).is_ok_and(|all| all.iter().all(|value| value.kind() != OBJECT))
+        select::all(before, root, meter)
+            .is_ok_and(|all| all.iter().all(|value| value.kind() != OBJECT))
     }
 
     #[must_use]
@@ -75,22 +82,26 @@ impl Path {
     /// Returns the matching values.
     ///
     /// # Errors
-    /// If there are too many, or it takes too many steps to find them.
-    pub fn select<'a>(&self, root: Value<'a>) -> Result<Vec<Value<'a>>, Error> {
+    /// If there are too many, if it takes too many steps to find them, or if `meter` stops the work.
+    pub fn select<'a>(&self, root: Value<'a>, meter: &Meter) -> Result<Vec<Value<'a>>, Error> {
         if let Value::Array(Array(root)) | Value::Object(Object(root)) = root {
-            return Ok(self.find(root)?.into_iter().map(Encoded::value).collect());
+            return Ok(self.find(root, meter)?.into_iter().map(Encoded::value).collect());
         }
-        Ok(vec![root; self.find(Document::of(root).encoded())?.len()])
+        Ok(vec![root; self.find(Document::of(root).encoded(), meter)?.len()])
     }
 
     /// Like [`Path::select`], but returns the values with their places, for an [`Editor`](crate::Editor).
-    pub fn find<'a>(&self, root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
-        select::all(&self.segments, root)
+    pub fn find<'a>(&self, root: Encoded<'a>, meter: &Meter) -> Result<Vec<Encoded<'a>>, Error> {
+        select::all(&self.segments, root, meter)
     }
 
     /// Like [`Path::find`], for the path without its last segment.
-    pub fn find_parents<'a>(&self, root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
-        select::all(&self.segments[..self.segments.len().saturating_sub(1)], root)
+    pub fn find_parents<'a>(
+        &self,
+        root: Encoded<'a>,
+        meter: &Meter,
+    ) -> Result<Vec<Encoded<'a>>, Error> {
+        select::all(&self.segments[..self.segments.len().saturating_sub(1)], root, meter)
     }
 
     /// Returns the last segment, if it is one name.

@@ -1,4 +1,6 @@
 //! Evaluates a path, one segment at a time. The work is limited by counting steps, so every node fails alike.
+//!
+//! The steps are charged to the meter of the caller too, and so are the lists of matches once they are long.
 
 use std::cmp::Ordering;
 
@@ -9,30 +11,42 @@ use crate::{
     limits::{MATCHES_MAX, NESTING_MAX, REPEATED_SIZE_MAX, STEPS_MAX, STEPS_PER_BYTE},
     value::{Encoded, Value},
 };
+use base::meter::Meter;
 
 /// Number of steps that compiling a pattern counts as, besides those for its size.
 const COMPILE_STEPS: usize = 256;
+/// A list of up to this many matches is not charged for its memory.
+const UNCHARGED_LEN_MAX: usize = 256;
+/// Comparing two objects sorts their members, which takes up to this many bytes for each of theirs.
+const SORTED_PER_BYTE: usize = 32;
 
-pub(super) fn all<'a>(segments: &[Segment], root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
+/// The memory of the returned list stays charged to `meter`.
+pub(super) fn all<'a>(
+    segments: &[Segment],
+    root: Encoded<'a>,
+    meter: &Meter,
+) -> Result<Vec<Encoded<'a>>, Error> {
     let steps_max = STEPS_MAX.saturating_add(STEPS_PER_BYTE.saturating_mul(root.bytes.len()));
-    let matches = Search { root, steps: 0, steps_max }.all(segments, root)?;
+    let matches = Search { root, steps: 0, steps_max, meter }.all(segments, root)?;
     let size = matches.iter().fold(0, |size, value| value.bytes.len().saturating_add(size));
     let size_max = REPEATED_SIZE_MAX.saturating_add(NESTING_MAX.saturating_mul(root.bytes.len()));
     Error::check("total size of the path's matches in bytes", size, size_max)?;
     Ok(matches)
 }
 
-struct Search<'a> {
+struct Search<'a, 'm> {
     root: Encoded<'a>,
     steps: usize,
     steps_max: usize,
+    meter: &'m Meter,
 }
 
-impl<'a> Search<'a> {
+impl<'a> Search<'a, '_> {
     #[inline]
-    const fn charge(&mut self, steps: usize) -> Result<(), Error> {
+    fn charge(&mut self, steps: usize) -> Result<(), Error> {
         self.steps = self.steps.saturating_add(steps);
-        Error::check("number of steps to evaluate the path", self.steps, self.steps_max)
+        Error::check("number of steps to evaluate the path", self.steps, self.steps_max)?;
+        Ok(self.meter.spend(steps)?)
     }
 
     fn all(&mut self, segments: &[Segment], from: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
@@ -84,21 +98,24 @@ impl<'a> Search<'a> {
             }
             Selector::Index(index) if value.kind() == ARRAY => {
                 self.charge(position(*index))?;
-                add(value.parts().nth(position(*index)), found)
+                self.add(value.parts().nth(position(*index)), found)
             }
             Selector::Name(name) if value.kind() == OBJECT => {
                 self.charge(value.count().saturating_mul(1 + name.len() / 64))?;
-                add(value.member(name), found)
+                self.add(value.member(name), found)
             }
             Selector::Slice { start, end, step } if value.kind() == ARRAY => {
                 self.charge(position(*end))?;
-                add(value.parts().take(position(*end)).skip(position(*start)).step_by(*step), found)
+                self.add(
+                    value.parts().take(position(*end)).skip(position(*start)).step_by(*step),
+                    found,
+                )
             }
             Selector::Index(_) | Selector::Name(_) | Selector::Slice { .. } => Ok(()),
             Selector::Union(all) => all.iter().try_for_each(|one| self.selector(one, value, found)),
             Selector::Wildcard => {
                 self.charge(value.count())?;
-                add(value.children(), found)
+                self.add(value.children(), found)
             }
         }
     }
@@ -109,7 +126,8 @@ impl<'a> Search<'a> {
         value: Encoded<'a>,
         found: &mut Vec<Encoded<'a>>,
     ) -> Result<(), Error> {
-        add(self.test(filter, value)?.then_some(value), found)
+        let is_match = self.test(filter, value)?;
+        self.add(is_match.then_some(value), found)
     }
 
     fn test(&mut self, filter: &Filter, current: Encoded<'a>) -> Result<bool, Error> {
@@ -147,11 +165,13 @@ impl<'a> Search<'a> {
     where
         'a: 'o,
     {
+        let size = self.meter.size();
         let found = match operand {
             Operand::Current(segments) => self.all(segments, current)?,
             Operand::Literal(literal) => return Ok(Some(literal.encoded())),
             Operand::Root(segments) => self.all(segments, self.root)?,
         };
+        self.meter.release_to(size);
         Ok(if let [only] = found[..] { Some(only) } else { None })
     }
 
@@ -162,6 +182,9 @@ impl<'a> Search<'a> {
         right: Encoded<'_>,
     ) -> Result<bool, Error> {
         self.charge(left.bytes.len().min(right.bytes.len()) / 4)?;
+        if left.kind() >= ARRAY && right.kind() >= ARRAY {
+            self.meter.check_size(SORTED_PER_BYTE * left.bytes.len().min(right.bytes.len()))?;
+        }
         let (left, right) = (left.value(), right.value());
         let order = match (left, right) {
             (Value::Null, Value::Null) => Some(Ordering::Equal),
@@ -192,15 +215,20 @@ impl<'a> Search<'a> {
         self.charge((1 + text.len()).saturating_mul(pattern.steps_per_byte))?;
         Ok(pattern.regex.is_match(text))
     }
-}
 
-fn add<'a>(
-    values: impl IntoIterator<Item = Encoded<'a>>,
-    found: &mut Vec<Encoded<'a>>,
-) -> Result<(), Error> {
-    for value in values {
-        Error::check("number of values that the path matches", found.len() + 1, MATCHES_MAX)?;
-        found.push(value);
+    #[inline]
+    fn add(
+        &self,
+        values: impl IntoIterator<Item = Encoded<'a>>,
+        found: &mut Vec<Encoded<'a>>,
+    ) -> Result<(), Error> {
+        for value in values {
+            Error::check("number of values that the path matches", found.len() + 1, MATCHES_MAX)?;
+            if found.len() == found.capacity() && found.len() >= UNCHARGED_LEN_MAX {
+                self.meter.allocate_each(2 * found.len(), size_of::<Encoded<'_>>())?;
+            }
+            found.push(value);
+        }
+        Ok(())
     }
-    Ok(())
 }

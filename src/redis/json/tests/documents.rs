@@ -1,5 +1,6 @@
 //! Tests of the encoding, the limits and the chunks. The commands' tests compare paths and changes with Redis.
 
+use base::meter::Meter;
 use quorate_json::{Document, Editor, Encoded, Error, Number, Path, Value, chunks};
 
 fn parse(text: &str) -> Document {
@@ -7,7 +8,7 @@ fn parse(text: &str) -> Document {
 }
 
 fn find<'a>(path: &str, root: Encoded<'a>) -> Result<Vec<Encoded<'a>>, Error> {
-    Path::parse(path.as_bytes())?.find(root)
+    Path::parse(path.as_bytes())?.find(root, &Meter::unlimited())
 }
 
 fn next(seed: &mut u64) -> u64 {

@@ -10,6 +10,7 @@ use crate::{
     text::{closing_quote, unescape, word_size},
     value::{Name, Row, Value, parse_number},
 };
+use base::meter::Meter;
 
 /// The binary operators, from the loosest to the tightest. All associate to the left.
 const LEVELS: [&[&str]; 6] =
@@ -22,24 +23,24 @@ pub(crate) struct Expression {
     root: Node,
     /// The properties that it reads.
     pub(crate) properties: Vec<Name>,
-    /// The number of operands, as a measure of the work for one row.
-    pub(crate) operands: usize,
 }
 
 impl Expression {
     pub(crate) fn parse(text: &[u8]) -> Result<Self> {
         at_most(text.len(), QUERY_SIZE_MAX, "bytes in an expression")?;
-        let mut parser =
-            Parser { rest: text, size: text.len(), depth: 0, properties: Vec::new(), operands: 0 };
+        let mut parser = Parser { rest: text, size: text.len(), depth: 0, properties: Vec::new() };
         let root = parser.chain(0)?;
         if !parser.rest.is_empty() {
             return Err(parser.error());
         }
-        Ok(Self { root, properties: parser.properties, operands: parser.operands })
+        Ok(Self { root, properties: parser.properties })
     }
 
-    pub(crate) fn evaluate(&self, row: &Row) -> Result<Value> {
-        self.root.evaluate(row)
+    pub(crate) fn evaluate(&self, row: &Row, meter: &Meter) -> Result<Value> {
+        let size = meter.size();
+        let value = self.root.evaluate(row, meter);
+        meter.release_to(size);
+        value
     }
 }
 
@@ -54,35 +55,53 @@ enum Node {
 }
 
 impl Node {
-    fn evaluate(&self, row: &Row) -> Result<Value> {
+    /// The memory of the result stays charged to `meter`, unless it is a number.
+    fn evaluate(&self, row: &Row, meter: &Meter) -> Result<Value> {
+        let (base, evaluate) = (meter.size(), |node: &Self| node.evaluate(row, meter));
+        let copy = |value: &Value| {
+            meter.allocate(value.size())?;
+            meter.spend_on_bytes(value.size())?;
+            Ok(value.clone())
+        };
         match self {
             Self::Call(function, nodes) => {
                 let (mut arguments, mut size) = (Vec::new(), 0);
                 for node in nodes {
-                    let argument = node.evaluate(row)?;
+                    let argument = evaluate(node)?;
                     size += argument.size();
                     at_most(size, VALUE_SIZE_MAX, "bytes in the arguments of a function")?;
                     arguments.push(argument);
                 }
-                Ok(function.call(&arguments))
+                meter.check_size(size * function.growth())?;
+                let value = function.call(&arguments);
+                // Most functions work on one character at a time.
+                meter.spend((size + value.size()) / 4)?;
+                meter.release_to(base);
+                meter.allocate(value.size())?;
+                Ok(value)
             }
             Self::Chain(first, others) => {
-                let mut value = first.evaluate(row)?;
+                let mut value = evaluate(first)?;
                 for (operator, node) in others {
                     value = match *operator {
-                        "||" => Value::of_bool(value.is_true() || node.evaluate(row)?.is_true()),
-                        "&&" => Value::of_bool(value.is_true() && node.evaluate(row)?.is_true()),
+                        "||" => Value::of_bool(value.is_true() || evaluate(node)?.is_true()),
+                        "&&" => Value::of_bool(value.is_true() && evaluate(node)?.is_true()),
                         "+" | "-" | "*" | "/" | "%" | "^" => {
-                            calculate(operator, &value, &node.evaluate(row)?)?
+                            calculate(operator, &value, &evaluate(node)?)?
                         }
-                        _ => Value::of_bool(compare(operator, &value, &node.evaluate(row)?)?),
+                        _ => Value::of_bool(compare(operator, &value, &evaluate(node)?)?),
                     };
+                    meter.release_to(base);
+                    meter.spend(1)?;
                 }
                 Ok(value)
             }
-            Self::Constant(value) => Ok(value.clone()),
-            Self::Not(node) => Ok(Value::of_bool(!node.evaluate(row)?.is_true())),
-            Self::Property(name) => Ok(row.get(name).clone()),
+            Self::Constant(value) => copy(value),
+            Self::Not(node) => Ok(Value::of_bool(!evaluate(node)?.is_true())),
+            Self::Property(name) => {
+                meter.spend(row.search_steps(name))?;
+                copy(row.get(name))
+            }
         }
     }
 }
@@ -134,7 +153,6 @@ struct Parser<'a> {
     size: usize,
     depth: usize,
     properties: Vec<Name>,
-    operands: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -154,7 +172,7 @@ impl<'a> Parser<'a> {
     fn operand(&mut self) -> Result<Node> {
         at_most(self.depth, NESTING_MAX, "levels of nesting in an expression")?;
         self.depth += 1;
-        self.operands += 1;
+
         let node = if self.eat(b'(') {
             let node = self.chain(0)?;
             self.expect(b')')?;
@@ -169,7 +187,7 @@ impl<'a> Parser<'a> {
             self.property()?
         } else if let [quote @ (b'"' | b'\''), rest @ ..] = self.rest {
             let size = closing_quote(rest, *quote).ok_or_else(|| self.error())?;
-            self.operands += size / 64;
+
             Node::Constant(Value::Text(unescape(&self.take(size + 2)[1..=size])))
         } else {
             self.constant_or_call()?

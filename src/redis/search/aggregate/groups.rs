@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 
 use super::reducer::{Reducer, State};
 use crate::{
-    error::{Result, at_most, check_result_size, fault, shown},
+    error::{Result, ResultLimit, at_most, fault, shown},
     limits::{EXPANSIONS_MAX, FIELDS_MAX, STEPS_MAX},
     value::{Name, Row, Value, size_of_values},
     words::Words,
 };
+use base::meter::Meter;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Grouping {
@@ -48,7 +49,7 @@ impl Grouping {
     }
 
     /// Returns the number of groups to which a row belongs.
-    pub(crate) fn groups_of(&self, row: &Row) -> usize {
+    fn groups_of(&self, row: &Row) -> usize {
         self.properties
             .iter()
             .map(|name| row.get(name).items().len().max(1))
@@ -63,31 +64,52 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn add(&mut self, grouping: &Grouping, row: &Row, size_max: usize) -> Result<()> {
+    /// Adds a row. The groups are charged to the meter as all that was allocated after it showed `base` bytes.
+    pub(crate) fn add(
+        &mut self,
+        grouping: &Grouping,
+        row: &Row,
+        limit: ResultLimit<'_>,
+        base: usize,
+    ) -> Result<()> {
         let count = grouping.groups_of(row);
         at_most(count, EXPANSIONS_MAX, "groups for one row")?;
+        let meter = limit.meter;
         for mut combination in 0..count {
-            let mut values = Vec::with_capacity(grouping.properties.len());
+            let (mut values, mut size) = (Vec::with_capacity(grouping.properties.len()), 0);
             for name in &grouping.properties {
                 let items = row.get(name).items();
-                values.push(
-                    items.get(combination % items.len().max(1)).cloned().unwrap_or(Value::Null),
-                );
+                let value = items.get(combination % items.len().max(1)).unwrap_or(&Value::Null);
+                size += value.size();
+                limit.check(size)?;
+                meter.spend(row.search_steps(name) + value.size() / 8)?;
+                values.push(value.clone());
                 combination /= items.len().max(1);
             }
-            let states = self.states.entry(values).or_insert_with_key(|values| {
-                self.size +=
-                    size_of_values(values) + (1 + grouping.reducers.len()) * size_of::<State>();
+            let states = self.states.entry(values).or_insert_with(|| {
+                self.size += size + (1 + grouping.reducers.len()) * size_of::<State>();
                 vec![State::default(); grouping.reducers.len()]
             });
             for (reducer, state) in grouping.reducers.iter().zip(states) {
-                self.size -= state.size;
+                let (growth, old_size) = (reducer.growth(row), state.size);
+                limit.check(growth)?;
+                // The steps include a share of sorting the state.
+                meter.spend(1 + row.properties.len() + growth / 4)?;
                 reducer.add(state, row);
-                self.size += state.size;
+                self.size = self.size - old_size + state.size;
+                limit.hold(base, self.size)?;
             }
-            check_result_size(self.size, size_max)?;
+            limit.hold(base, self.size)?;
         }
         Ok(())
+    }
+
+    /// Returns the bytes of the groups.
+    pub(crate) fn size(&self) -> usize {
+        let of_states = |states: &[State]| {
+            states.iter().map(|state| size_of::<State>() + state.size).sum::<usize>()
+        };
+        self.states.iter().map(|(values, states)| size_of_values(values) + of_states(states)).sum()
     }
 
     /// Adds the groups of another shard. No row may be added afterwards.
@@ -101,14 +123,16 @@ impl Groups {
         }
     }
 
-    pub(crate) fn finish(self, grouping: &Grouping) -> Vec<Row> {
-        let rows = self.states.into_iter().map(|(values, states)| {
+    pub(crate) fn finish(self, grouping: &Grouping, meter: &Meter) -> Result<Vec<Row>> {
+        let mut rows = Vec::with_capacity(self.states.len());
+        for (values, states) in self.states {
+            meter.spend(1 + states.iter().map(|state| 1 + state.size / 4).sum::<usize>())?;
             let results =
                 grouping.reducers.iter().zip(states).map(|(reducer, state)| reducer.finish(state));
             let properties =
                 grouping.outputs().cloned().zip(values.into_iter().chain(results)).collect();
-            Row { properties, ..Row::default() }
-        });
-        rows.collect()
+            rows.push(Row { properties, ..Row::default() });
+        }
+        Ok(rows)
     }
 }

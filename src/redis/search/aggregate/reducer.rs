@@ -107,6 +107,18 @@ impl Reducer {
         Ok(Self { function, properties, name: name.into() })
     }
 
+    /// Returns the most bytes by which a row makes a state grow.
+    pub(crate) fn growth(&self, row: &Row) -> usize {
+        let inputs = self.properties.iter().map(|name| row.get(name));
+        let candidate_size = 4 * size_of::<Value>() + row.key.len();
+        let candidates = match self.function {
+            Function::First { .. } => 1,
+            Function::Sample(_) => inputs.clone().map(|input| input.items().len()).sum(),
+            _ => 0,
+        };
+        inputs.map(Value::size).sum::<usize>() + candidates * candidate_size
+    }
+
     pub(crate) fn add(&self, state: &mut State, row: &Row) {
         let input = |at: usize| self.properties.get(at).map_or(&Value::Null, |name| row.get(name));
         let items = input(0).items().iter().filter(|item| !item.is_null());

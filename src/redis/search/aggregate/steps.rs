@@ -9,11 +9,12 @@ use super::{
     groups::{Grouping, Groups},
 };
 use crate::{
-    error::{Result, at_most, check_result_size, fault, shown},
-    limits::{FIELDS_MAX, MERGE_WORK_MAX},
-    value::{Name, Row},
+    error::{Result, ResultLimit, at_most, fault, shown},
+    limits::FIELDS_MAX,
+    value::{Name, Row, Value, size_of_rows},
     words::{Words, keyword},
 };
+use base::meter::Meter;
 
 /// How many results FT.SEARCH and SORTBY give without a limit.
 pub(crate) const DEFAULT_COUNT: usize = 10;
@@ -33,10 +34,13 @@ impl Step {
     }
 
     /// Runs an APPLY or a FILTER. Returns whether the row stays.
-    pub(crate) fn run_on(&self, row: &mut Row) -> Result<bool> {
+    pub(crate) fn run_on(&self, row: &mut Row, meter: &Meter) -> Result<bool> {
         match self {
-            Self::Apply(expression, name) => row.set(name, expression.evaluate(row)?),
-            Self::Filter(expression) => return Ok(expression.evaluate(row)?.is_true()),
+            Self::Apply(expression, name) => {
+                meter.spend(row.search_steps(name))?;
+                row.set(name, expression.evaluate(row, meter)?);
+            }
+            Self::Filter(expression) => return Ok(expression.evaluate(row, meter)?.is_true()),
             Self::Group(_) | Self::Page(_) => {}
         }
         Ok(true)
@@ -54,18 +58,6 @@ impl Step {
             }
             Self::Page(page) => page.order.iter().map(|(name, _)| name).collect(),
         }
-    }
-
-    /// Estimates the work for one row.
-    pub(crate) fn work(&self, row: &Row) -> usize {
-        let operations = match self {
-            Self::Apply(expression, _) | Self::Filter(expression) => expression.operands,
-            Self::Group(grouping) => {
-                grouping.groups_of(row).saturating_mul(1 + grouping.outputs().count())
-            }
-            Self::Page(page) => 1 + 4 * page.order.len(),
-        };
-        operations.saturating_mul(1 + row.size() / 1024).min(MERGE_WORK_MAX + 1)
     }
 }
 
@@ -124,22 +116,58 @@ impl Page {
     }
 
     /// Sorts the rows, and drops those after the page.
-    pub(crate) fn trim(&self, rows: &mut Vec<Row>) {
-        rows.sort_by(|a, b| self.compare(a, b));
-        rows.truncate(self.end());
+    pub(crate) fn trim(&self, rows: &mut Vec<Row>, meter: &Meter) -> Result<()> {
+        let mut order =
+            sorted_positions(rows.len(), |a, b| self.compare(&rows[a], &rows[b], meter))?;
+        order.truncate(self.end());
+        *rows = order.into_iter().map(|at| std::mem::take(&mut rows[at])).collect();
+        Ok(())
     }
 
     /// A row without the property comes last in both directions. Null is the least value.
-    fn compare(&self, a: &Row, b: &Row) -> Ordering {
-        let mut orders =
-            self.order.iter().map(|(name, is_descending)| match (a.find(name), b.find(name)) {
+    fn compare(&self, a: &Row, b: &Row, meter: &Meter) -> Result<Ordering> {
+        for (name, is_descending) in &self.order {
+            let (first, second) = (a.find(name), b.find(name));
+            meter.spend(a.search_steps(name) + first.map_or(0, Value::size) / 32)?;
+            let order = match (first, second) {
                 (Some(a), Some(b)) if *is_descending => b.cmp(a),
                 (Some(a), Some(b)) => a.cmp(b),
                 (a, b) => b.is_some().cmp(&a.is_some()),
-            });
-        let tie = || if self.is_descending() { b.default_order(a) } else { a.default_order(b) };
-        orders.find(|order| order.is_ne()).unwrap_or_else(tie)
+            };
+            if order.is_ne() {
+                return Ok(order);
+            }
+        }
+        meter.spend_on_bytes(a.key.len())?;
+        Ok(if self.is_descending() { b.default_order(a) } else { a.default_order(b) })
     }
+}
+
+/// Returns the positions below `len` in sorted order. This is a stable merge sort that stops when a comparison fails,
+/// which the sorts of the standard library can't.
+fn sorted_positions(
+    len: usize,
+    compare: impl Fn(usize, usize) -> Result<Ordering>,
+) -> Result<Vec<usize>> {
+    let (mut runs, mut merged, mut width) = (Vec::from_iter(0..len), Vec::with_capacity(len), 1);
+    while width < len {
+        for pair in runs.chunks(2 * width) {
+            let (mut left, mut right) = pair.split_at(width.min(pair.len()));
+            let is_sorted = match (left.last(), right.first()) {
+                (Some(last), Some(first)) if width > 1 => compare(*last, *first)?.is_le(),
+                _ => false,
+            };
+            while !is_sorted && let ([a, ..], [b, ..]) = (left, right) {
+                let next = if compare(*a, *b)?.is_le() { &mut left } else { &mut right };
+                merged.extend(next.split_off_first());
+            }
+            merged.extend(left.iter().chain(right));
+        }
+        std::mem::swap(&mut runs, &mut merged);
+        merged.clear();
+        width *= 2;
+    }
+    Ok(runs)
 }
 
 /// The rows of an aggregation after the parts were merged.
@@ -151,32 +179,41 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn of_groups(groups: Groups, grouping: &Grouping) -> Self {
-        let mut table = Self { total: groups.states.len() as u64, rows: groups.finish(grouping) };
+    pub(crate) fn of_groups(groups: Groups, grouping: &Grouping, meter: &Meter) -> Result<Self> {
+        let mut table =
+            Self { total: groups.states.len() as u64, rows: groups.finish(grouping, meter)? };
         table.fix_order();
-        table
+        Ok(table)
     }
 
-    pub(crate) fn run(&mut self, steps: &[Step], size_max: usize) -> Result<()> {
-        let mut work = 0;
+    /// Runs the steps. The rows are charged to the meter as all that was allocated after it showed `base` bytes.
+    pub(crate) fn run(
+        &mut self,
+        steps: &[Step],
+        limit: ResultLimit<'_>,
+        base: usize,
+    ) -> Result<()> {
+        // Only a page of the merged rows has to fit into a result.
+        let (memory, meter) = (ResultLimit { size_max: usize::MAX, ..limit }, limit.meter);
         for step in steps {
-            work += self.rows.iter().map(|row| step.work(row)).sum::<usize>();
-            at_most(work, MERGE_WORK_MAX, "operations after the first GROUPBY or SORTBY")?;
+            let size = size_of_rows(&self.rows);
+            meter.spend_on_bytes(size)?;
+            memory.hold(base, size)?;
             match step {
-                Step::Apply(..) => self.run_per_row(step, size_max)?,
+                Step::Apply(..) => self.run_per_row(step, limit)?,
                 Step::Filter(_) => {
-                    self.run_per_row(step, size_max)?;
+                    self.run_per_row(step, limit)?;
                     self.total = self.rows.len() as u64;
                 }
                 Step::Group(grouping) => {
-                    let mut groups = Groups::default();
-                    for row in &self.rows {
-                        groups.add(grouping, row, size_max)?;
+                    let (mut groups, base) = (Groups::default(), meter.size());
+                    for row in std::mem::take(&mut self.rows) {
+                        groups.add(grouping, &row, limit, base)?;
                     }
-                    *self = Self::of_groups(groups, grouping);
+                    *self = Self::of_groups(groups, grouping, meter)?;
                 }
                 Step::Page(page) => {
-                    page.trim(&mut self.rows);
+                    page.trim(&mut self.rows, meter)?;
                     self.rows.drain(..page.offset.min(self.rows.len()));
                     self.fix_order();
                 }
@@ -185,12 +222,15 @@ impl Table {
         Ok(())
     }
 
-    fn run_per_row(&mut self, step: &Step, size_max: usize) -> Result<()> {
-        let mut size = 0;
+    fn run_per_row(&mut self, step: &Step, limit: ResultLimit<'_>) -> Result<()> {
+        let (base, mut size, mut growth) = (limit.meter.size(), 0, 0);
         for mut row in std::mem::take(&mut self.rows) {
-            if step.run_on(&mut row)? {
+            let old_size = row.size();
+            if step.run_on(&mut row, limit.meter)? {
                 size += row.size();
-                check_result_size(size, size_max)?;
+                growth += row.size().saturating_sub(old_size);
+                at_most(size, limit.size_max, "bytes in a result")?;
+                limit.hold(base, growth)?;
                 self.rows.push(row);
             }
         }

@@ -13,6 +13,7 @@ use crate::{
     text::Language,
     value::{Row, Value, parse_number},
 };
+use base::meter::Meter;
 
 /// Why a document is malformed.
 pub(crate) type Failure = &'static str;
@@ -45,7 +46,8 @@ pub(crate) fn extract<'a>(
     {
         return Ok(None);
     }
-    let read = |source: &Option<Source>| source.as_ref()?.first(document).ok()?;
+    let read =
+        |source: &Option<Source>| source.as_ref()?.first(document, &Meter::unlimited()).ok()?;
     let language =
         read(&definition.language_field).and_then(|name| Language::parse(&name.to_text()?).ok());
     let score = read(&definition.score_field).and_then(|score| score.to_number());
@@ -65,20 +67,23 @@ fn passes_filter(definition: &Definition, key: &[u8], document: Document<'_>) ->
     let mut row = Row::default();
     for name in &filter.properties {
         let value = match definition.field(name) {
-            Some((_, field)) => field.source.first(document),
+            Some((_, field)) => field.source.first(document, &Meter::unlimited()),
             None if **name == *b"__key" => Ok(Some(Value::Text(key.to_vec()))),
-            None => Source::new(name, definition.is_on_json()).first(document),
+            None => Source::new(name, definition.is_on_json()).first(document, &Meter::unlimited()),
         };
         if let Ok(Some(value)) = value {
             row.set(name, value);
         }
     }
-    filter.evaluate(&row).is_ok_and(|value| value.is_true())
+    filter.evaluate(&row, &Meter::unlimited()).is_ok_and(|value| value.is_true())
 }
 
 fn values<'a>(field: &Field, document: Document<'a>) -> Result<Values<'a>, Failure> {
     let is_hash = matches!(document, Document::Hash(_));
-    let selected = field.source.select(document).map_err(|_| "The path selects too many values")?;
+    let selected = field
+        .source
+        .select(document, &Meter::unlimited())
+        .map_err(|_| "The path selects too many values")?;
     if selected.is_empty() {
         return Ok(Values::Missing);
     }

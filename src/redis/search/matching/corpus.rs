@@ -6,11 +6,12 @@
 use super::evaluate::Match;
 use crate::{
     contents::{Contents, numbers::Numbers},
-    document::{Deadline, Keyspace},
+    document::Keyspace,
     error::Result,
     query::tree::Range,
     tables::postings::Postings,
 };
+use base::meter::Meter;
 
 pub(crate) struct Corpus {
     /// One bit for each number of a document. `None` if the user may read all.
@@ -21,17 +22,13 @@ pub(crate) struct Corpus {
 }
 
 impl Corpus {
-    pub(crate) fn new(
-        contents: &Contents,
-        keyspace: &dyn Keyspace,
-        deadline: &Deadline<'_>,
-    ) -> Result<Self> {
+    pub(crate) fn new(contents: &Contents, keyspace: &dyn Keyspace, meter: &Meter) -> Result<Self> {
         let Some(is_readable) = keyspace.readable_keys() else {
             return Ok(Self { readable: None, docs: contents.docs.len(), length: contents.length });
         };
         let (mut bits, mut docs, mut length) = (Vec::new(), 0, 0);
         for doc in contents.docs.ids() {
-            deadline.spend(1)?;
+            meter.spend(1)?;
             if is_readable(contents.docs.name(doc)) {
                 bits.resize(doc as usize / 64 + 1, 0);
                 bits[doc as usize / 64] |= 1 << (doc % 64);
@@ -61,17 +58,17 @@ impl Corpus {
 
     /// Whether any document has the term of this list.
     #[inline]
-    pub(crate) fn has_term(&self, list: &Postings, deadline: &Deadline<'_>) -> Result<bool> {
-        Ok(self.is_whole_index() || self.count(list, deadline)? > 0)
+    pub(crate) fn has_term(&self, list: &Postings, meter: &Meter) -> Result<bool> {
+        Ok(self.is_whole_index() || self.count(list, meter)? > 0)
     }
 
     /// Returns how many documents are in a list.
     #[inline]
-    pub(crate) fn count(&self, list: &Postings, deadline: &Deadline<'_>) -> Result<usize> {
+    pub(crate) fn count(&self, list: &Postings, meter: &Meter) -> Result<usize> {
         if self.is_whole_index() {
             return Ok(list.len());
         }
-        deadline.spend(list.len())?;
+        meter.spend(list.len())?;
         Ok(list.docs().filter(|doc| self.has(*doc)).count())
     }
 
@@ -80,13 +77,13 @@ impl Corpus {
         &self,
         numbers: &Numbers,
         range: &Range,
-        deadline: &Deadline<'_>,
+        meter: &Meter,
     ) -> Result<usize> {
         let all = numbers.count(range.min, range.max);
         if self.is_whole_index() {
             return Ok(all);
         }
-        deadline.spend(all)?;
+        meter.spend(all)?;
         Ok(numbers.range(range.min, range.max).filter(|(_, doc)| self.has(*doc)).count())
     }
 }

@@ -12,11 +12,11 @@ use super::{
 };
 use crate::{
     contents::{Contents, numbers::Numbers, vectors::Vectors},
-    document::Deadline,
     error::Result,
     query::tree::{Proximity, Range, VectorClause},
     tables::postings::Postings,
 };
+use base::meter::Meter;
 
 /// How many documents ahead a scan prefetches vectors, and forward indexes.
 const VECTORS_AHEAD: usize = 2;
@@ -51,12 +51,14 @@ type Within<'a> = Option<&'a [Match]>;
 pub(crate) struct Evaluator<'a> {
     pub(crate) contents: &'a Contents,
     pub(crate) corpus: &'a Corpus,
-    pub(crate) deadline: &'a Deadline<'a>,
+    pub(crate) meter: &'a Meter,
     pub(crate) scoring: Scoring<'a>,
 }
 
 impl Evaluator<'_> {
     pub(crate) fn evaluate(&self, plan: &Plan<'_>, within: Within<'_>) -> Result<Vec<Match>> {
+        let size = self.meter.size();
+        self.meter.allocate_each(self.len_max(plan, within), size_of::<Match>())?;
         let mut matches = match &plan.operation {
             Operation::All => {
                 let mut all = self.all(within);
@@ -96,8 +98,30 @@ impl Evaluator<'_> {
                 one.sum *= plan.weight;
             }
         }
-        self.deadline.spend(1 + matches.len())?;
+        self.meter.release_to(size);
+        self.meter.spend(1 + matches.len())?;
         Ok(matches)
+    }
+
+    /// Returns for how many matches an operator may need memory at one time, apart from the work of its operands.
+    fn len_max(&self, plan: &Plan<'_>, within: Within<'_>) -> usize {
+        let docs = self.corpus.docs;
+        let len = plan.estimate.min(within.map_or(docs, <[Match]>::len));
+        // Concatenated lists are merged once they have twice as many matches as there are documents. They also need spare
+        // capacity, and a buffer for the sort.
+        let merged = |lists: usize| 3 * plan.estimate.min(len.saturating_mul(lists)).min(3 * docs);
+        match &plan.operation {
+            Operation::All => len,
+            Operation::Lists(lists, _) if lists.len() == 1 => len,
+            Operation::Lists(lists, _) => merged(lists.len()),
+            Operation::Or(plans) => merged(plans.len()),
+            Operation::Numbers(..) if within.is_none() => 2 * plan.estimate,
+            Operation::And(..)
+            | Operation::Not(_)
+            | Operation::Numbers(..)
+            | Operation::Optional(_)
+            | Operation::VectorRange(..) => 3 * len,
+        }
     }
 
     /// Visits the candidates within the radius, with their distances. `visit` returns the radius from then on.
@@ -116,7 +140,7 @@ impl Evaluator<'_> {
             {
                 radius = visit(*one, distance);
             }
-            self.deadline.spend(1 + vectors.space.dimensions / 64)?;
+            self.meter.spend(1 + vectors.space.dimensions / 64)?;
         }
         Ok(())
     }
@@ -180,11 +204,11 @@ impl Evaluator<'_> {
                 prefetch_index(ahead, 0);
             }
             let is_near = if let Some(phrase) = &phrase {
-                self.deadline.spend(1 + forwards[at].len() / 8)?;
+                self.meter.spend(1 + forwards[at].len() / 8)?;
                 phrase.is_in(forwards[at])
             } else {
-                self.deadline.spend(positions.read(plans, forwards[at]))?;
-                positions.are_near(proximity)
+                positions.read(plans, forwards[at], self.meter)?;
+                positions.are_near(proximity, self.meter)?
             };
             if is_near {
                 near.push(*one);
@@ -216,9 +240,9 @@ impl Evaluator<'_> {
     ) -> Result<Vec<Match>> {
         let mut matches = Vec::new();
         for (at, list) in lists.iter().enumerate() {
-            let count = self.corpus.count(list, self.deadline)?;
+            let count = self.corpus.count(list, self.meter)?;
             self.read_list(list, count, terms, within, &mut matches);
-            self.deadline.spend(list.len())?;
+            self.meter.spend(list.len())?;
             if at > 0 && (at + 1 == lists.len() || matches.len() > 2 * self.corpus.docs) {
                 merge(&mut matches, &|_, _| {});
             }
@@ -272,11 +296,11 @@ impl Evaluator<'_> {
     fn in_range(&self, numbers: &Numbers, range: &Range, within: Within<'_>) -> Result<Vec<Match>> {
         let sum = self.scoring.of_condition();
         let docs: Vec<u32> = if let Some(within) = within {
-            self.deadline.spend(within.len())?;
+            self.meter.spend(within.len())?;
             let docs = within.iter().map(|one| one.doc);
             docs.filter(|doc| numbers.of(*doc).any(|number| range.contains(number))).collect()
         } else {
-            self.deadline.spend(numbers.count(range.min, range.max))?;
+            self.meter.spend(numbers.count(range.min, range.max))?;
             let found =
                 numbers.range(range.min, range.max).filter(|(number, _)| range.contains(*number));
             sorted_set(found.map(|(_, doc)| doc).collect())

@@ -19,21 +19,28 @@ use self::{
 use crate::{
     contents::{Contents, Structure},
     definition::Definition,
-    document::{Deadline, Keyspace},
-    error::Result,
+    document::Keyspace,
+    error::{Result, ResultLimit},
     field::Flag,
     query::tree::{Node, Options, Query, VectorClause},
     rank::{Best, Rank},
 };
+use base::meter::Meter;
 
 /// What one request works on.
 pub(crate) struct Context<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) contents: &'a Contents,
     pub(crate) keyspace: &'a dyn Keyspace,
-    pub(crate) deadline: Deadline<'a>,
+    pub(crate) meter: &'a Meter,
     pub(crate) options: &'a Options<'a>,
     pub(crate) query: Query,
+}
+
+impl Context<'_> {
+    pub(crate) fn limit(&self) -> ResultLimit<'_> {
+        ResultLimit { size_max: self.keyspace.size_max(), meter: self.meter }
+    }
 }
 
 /// The matches of a query, in no meaningful order. The methods take the position of a match.
@@ -49,19 +56,22 @@ pub(crate) struct Found<'a> {
 
 impl<'a> Found<'a> {
     pub(crate) fn new(context: &'a Context<'a>, scorer: Scorer) -> Result<Self> {
-        let Context { definition, contents, keyspace, deadline, options, query } = context;
-        let corpus = &Corpus::new(contents, *keyspace, deadline)?;
+        let Context { definition, contents, keyspace, meter, options, query } = context;
+        let corpus = &Corpus::new(contents, *keyspace, meter)?;
         let mut planner = Planner {
             contents,
             corpus,
-            deadline,
+            meter,
             ranges: &query.ranges,
             language: options.language.unwrap_or(definition.language),
             stemmed: definition.text_mask(&|field| !field.has(Flag::NoStem)),
             expansions: 0,
         };
         let scoring = Scoring::new(scorer, contents, corpus);
-        let evaluator = Evaluator { contents, corpus, deadline, scoring };
+        let evaluator = Evaluator { contents, corpus, meter, scoring };
+        if !corpus.is_whole_index() {
+            meter.allocate_each(corpus.docs, 2 * size_of::<Match>())?;
+        }
         let mut within = match options.in_keys {
             Some(keys) => {
                 let docs = keys.iter().filter_map(|key| contents.docs.find(key));
@@ -75,9 +85,16 @@ impl<'a> Found<'a> {
         }
         let plan = planner.plan(&query.root)?;
         let mut matches = match (&query.root, &query.nearest) {
-            (Node::All, Some(_)) => evaluator.all(within.as_deref()),
+            (Node::All, Some(_)) => {
+                meter.check_size(
+                    within.as_ref().map_or_else(|| contents.docs.len(), Vec::len)
+                        * size_of::<Match>(),
+                )?;
+                evaluator.all(within.as_deref())
+            }
             _ => evaluator.evaluate(&plan, within.as_deref())?,
         };
+        meter.allocate_each(matches.capacity(), size_of::<Match>())?;
         if keyspace.is_restricted() {
             matches.retain(|one| keyspace.is_visible(contents.docs.name(one.doc)));
         }
@@ -139,7 +156,7 @@ impl<'a> Found<'a> {
             && self.scorer.uses_distance()
         {
             let forward = &self.context.contents.docs.value(one.doc).forward;
-            self.context.deadline.spend(self.positions.read(plans, forward))?;
+            self.positions.read(plans, forward, self.context.meter)?;
             distance = match self.positions.distance() {
                 0 => u64::from(one.operands - 1),
                 measured => measured,
@@ -155,6 +172,9 @@ impl<'a> Found<'a> {
         clause: &VectorClause,
     ) -> Result<()> {
         let contents = self.context.contents;
+        self.context
+            .meter
+            .check_size(Best::memory(count, self.len()) + 2 * size_of_val(&self.matches[..]))?;
         let (mut best, mut seen) = (Best::new(count, false), Vec::new());
         if let Structure::Vectors(vectors) = &contents.fields[clause.field].structure
             && count > 0

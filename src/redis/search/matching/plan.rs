@@ -6,13 +6,13 @@
 use super::corpus::Corpus;
 use crate::{
     contents::{Contents, Structure, numbers::Numbers, terms::Terms, vectors::Vectors},
-    document::Deadline,
     error::{Result, at_most},
     limits::EXPANSIONS_MAX,
     query::tree::{Node, Proximity, Range, VectorClause},
     tables::postings::Postings,
     text::{Language, Pattern, STEM_MARK},
 };
+use base::meter::Meter;
 
 #[derive(Debug)]
 pub(crate) struct Plan<'a> {
@@ -47,7 +47,7 @@ pub(crate) struct TextTerms {
 pub(crate) struct Planner<'a, 'c> {
     pub(crate) contents: &'a Contents,
     pub(crate) corpus: &'c Corpus,
-    pub(crate) deadline: &'a Deadline<'a>,
+    pub(crate) meter: &'a Meter,
     pub(crate) ranges: &'a [VectorClause],
     pub(crate) language: Language,
     /// The TEXT fields without NOSTEM.
@@ -59,7 +59,9 @@ impl<'a> Planner<'a, '_> {
     pub(crate) fn plan(&mut self, node: &Node) -> Result<Plan<'a>> {
         const NOTHING: Operation<'_> = Operation::Lists(Vec::new(), None);
         let fields = &self.contents.fields;
-        self.deadline.spend(16)?;
+        self.meter.spend(16)?;
+        // A word has a plan for each of its forms.
+        self.meter.allocate(4 * size_of::<Plan<'_>>())?;
         let operation = match node {
             Node::All => Operation::All,
             Node::And(nodes, proximity) => {
@@ -133,13 +135,14 @@ impl<'a> Planner<'a, '_> {
         } else {
             for id in terms.starting_with(pattern.fixed_start(text)) {
                 let term = terms.dictionary.name(id);
-                self.deadline.spend(1 + term.len() * text.len() / 16)?;
+                self.meter.spend(1 + term.len() * text.len() / 16)?;
                 let is_word = term.first().is_some_and(|first| *first != STEM_MARK);
                 if (is_word || fields.is_none())
                     && pattern.matches(text, term)
-                    && self.corpus.has_term(terms.dictionary.value(id), self.deadline)?
+                    && self.corpus.has_term(terms.dictionary.value(id), self.meter)?
                 {
                     ids.push(id);
+                    self.meter.allocate(2 * size_of::<(u32, &Postings)>())?;
                     self.expansions += 1;
                     at_most(
                         self.expansions,
@@ -159,12 +162,11 @@ impl<'a> Planner<'a, '_> {
         let estimate = match &operation {
             Operation::All | Operation::Not(_) | Operation::Optional(_) => self.corpus.docs,
             Operation::And(plans, _) => plans.iter().map(|plan| plan.estimate).min().unwrap_or(0),
-            Operation::Lists(lists, _) => lists
-                .iter()
-                .map(|list| self.corpus.count(list, self.deadline))
-                .sum::<Result<_>>()?,
+            Operation::Lists(lists, _) => {
+                lists.iter().map(|list| self.corpus.count(list, self.meter)).sum::<Result<_>>()?
+            }
             Operation::Numbers(numbers, range) => {
-                self.corpus.count_numbers(numbers, range, self.deadline)?
+                self.corpus.count_numbers(numbers, range, self.meter)?
             }
             Operation::Or(plans) => {
                 plans.iter().map(|plan| plan.estimate).fold(0, usize::saturating_add)

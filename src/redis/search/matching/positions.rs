@@ -5,8 +5,10 @@
 use super::plan::{Operation, Plan};
 use crate::{
     contents::forward::{self, Token},
+    error::Result,
     query::tree::Proximity,
 };
+use base::meter::Meter;
 
 /// Buffers for the positions of words, which are reused from one document to the next.
 #[derive(Debug, Default)]
@@ -18,40 +20,54 @@ pub(crate) struct Positions {
 }
 
 impl Positions {
-    /// Finds the operands in a document, and returns the amount of work.
-    pub(crate) fn read(&mut self, operands: &[Plan<'_>], forward: &[u8]) -> usize {
+    /// Finds the operands in a document.
+    pub(crate) fn read(
+        &mut self,
+        operands: &[Plan<'_>],
+        forward: &[u8],
+        meter: &Meter,
+    ) -> Result<()> {
         self.tokens.clear();
+        if forward.len() > self.tokens.capacity() {
+            // A token takes at least a byte of the forward index.
+            meter.check_size(forward.len() * size_of::<Token>())?;
+        }
         self.tokens.extend(forward::tokens(forward));
         self.lists.resize_with(operands.len(), Vec::new);
         self.len = 0;
-        let mut leaves = 0;
         for operand in operands {
             let list = &mut self.lists[self.len];
             list.clear();
-            leaves += collect(operand, &self.tokens, list);
+            collect(operand, &self.tokens, list, meter)?;
             list.sort_unstable();
             self.len += usize::from(!list.is_empty());
         }
-        leaves * (1 + self.tokens.len() / 8)
+        Ok(())
     }
 
-    pub(crate) fn are_near(&self, proximity: Proximity) -> bool {
+    pub(crate) fn are_near(&self, proximity: Proximity, meter: &Meter) -> Result<bool> {
         let lists = &self.lists[..self.len];
-        let [first, others @ ..] = lists else { return true };
+        let [first, others @ ..] = lists else { return Ok(true) };
         let width_max = proximity.slop.unwrap_or(usize::MAX).saturating_add(others.len());
         let fits = |start: u32, end: Option<u32>| {
             end.is_some_and(|end| (end - start) as usize <= width_max)
         };
-        if proximity.is_ordered {
-            let end = |start| {
-                others.iter().try_fold(start, |at: u32, list| first_from(list, at.checked_add(1)?))
-            };
-            return first.iter().any(|start| fits(*start, end(*start)));
+        let is_start = |start: u32| {
+            if proximity.is_ordered {
+                let next = |at: u32, list: &Vec<u32>| first_from(list, at.checked_add(1)?);
+                fits(start, others.iter().try_fold(start, next))
+            } else {
+                lists.iter().all(|list| fits(start, first_from(list, start)))
+            }
+        };
+        let starts = if proximity.is_ordered { std::slice::from_ref(first) } else { lists };
+        for start in starts.iter().flatten() {
+            meter.spend(lists.len())?;
+            if is_start(*start) {
+                return Ok(true);
+            }
         }
-        lists
-            .iter()
-            .flatten()
-            .any(|start| lists.iter().all(|list| fits(*start, first_from(list, *start))))
+        Ok(false)
     }
 
     /// Returns the whole part of the root of the summed squares of the least distances between neighbouring operands.
@@ -113,27 +129,31 @@ fn first_from(list: &[u32], position: u32) -> Option<u32> {
     list.get(list.partition_point(|other| *other < position)).copied()
 }
 
-/// Appends the positions of the terms of a plan, and returns the number of its leaves.
-fn collect(plan: &Plan<'_>, tokens: &[Token], out: &mut Vec<u32>) -> usize {
+/// Appends the positions of the terms of a plan.
+fn collect(plan: &Plan<'_>, tokens: &[Token], out: &mut Vec<u32>, meter: &Meter) -> Result<()> {
     match &plan.operation {
         Operation::And(plans, _) | Operation::Or(plans) => {
-            plans.iter().map(|plan| collect(plan, tokens, out)).sum()
+            plans.iter().try_for_each(|plan| collect(plan, tokens, out, meter))
         }
         Operation::Lists(_, Some(terms)) => {
             for token in tokens {
                 if terms.ids.binary_search(&token.term).is_ok()
                     && terms.fields >> token.field & 1 == 1
                 {
+                    if out.len() == out.capacity() {
+                        // The list doubles, and is kept for the next document.
+                        meter.allocate_each(out.len(), size_of::<u32>())?;
+                    }
                     out.push(token.position);
                 }
             }
-            1
+            Ok(meter.spend(1 + tokens.len() / 4)?)
         }
-        Operation::Optional(plan) => collect(plan, tokens, out),
+        Operation::Optional(plan) => collect(plan, tokens, out, meter),
         Operation::All
         | Operation::Lists(_, None)
         | Operation::Not(_)
         | Operation::Numbers(..)
-        | Operation::VectorRange(..) => 1,
+        | Operation::VectorRange(..) => Ok(meter.spend(1)?),
     }
 }

@@ -3,6 +3,7 @@
 use quorate_search::{Definition, MISSING_OPTIONS, limits};
 
 use crate::server::{Server, words, workspace};
+use base::meter::Meter;
 
 /// Runs FT.CREATE and then the other lines. A line may end with ` -> ` and its reply.
 #[track_caller]
@@ -201,10 +202,10 @@ fn limits_give_errors() {
         let reply = server.call(&words(format!("FT.{request}")));
         assert!(reply.starts_with("ERR Search limit") && reply.ends_with(limit), "{reply}");
     }
-    server.is_overdue = true;
+    server.meter = Meter::of_steps(1000);
     assert_eq!(
         server.call(&words(format!("FT.SEARCH i `{}`", "*q ".repeat(99)))),
-        "ERR Timeout limit was reached"
+        "ERR The meter of the request has stopped the search"
     );
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{
     buffer::OutBuf,
+    meter::Meter,
     proto::{Style, Workspace, reply::ReplyWriter},
 };
 use quorate_search::{
@@ -22,7 +23,7 @@ pub(crate) struct Server {
     pub(crate) shards: u8,
     /// The keys that the user may read, unless that is all.
     pub(crate) readable: Option<&'static dyn Fn(&[u8]) -> bool>,
-    pub(crate) is_overdue: bool,
+    pub(crate) meter: Meter,
 }
 
 impl Server {
@@ -35,7 +36,7 @@ impl Server {
             style: Style::Resp,
             shards: 1,
             readable: None,
-            is_overdue: false,
+            meter: Meter::unlimited(),
         })
     }
 
@@ -66,11 +67,11 @@ impl Server {
         let (words, mut out) = (workspace(request), OutBuf::new());
         let reply = &mut ReplyWriter::new(&mut out, self.style);
         let result = if words.pushed().get(0) == Some(b"FT.CURSOR") {
-            self.cursors.run(words.pushed(), self.client, reply)
+            self.cursors.run(words.pushed(), self.client, &self.meter, reply)
         } else {
             self.parts(request).and_then(|mut parts| {
                 parts.extend(further);
-                answer(words.pushed(), parts, &mut self.cursors, self.client, reply)
+                answer(words.pushed(), parts, &mut self.cursors, self.client, &self.meter, reply)
             })
         };
         let mut rest = out.pending();
@@ -143,8 +144,8 @@ impl Keyspace for View<'_> {
         visit(self.server.documents[key].document());
     }
 
-    fn is_overdue(&self) -> bool {
-        self.server.is_overdue
+    fn meter(&self) -> &Meter {
+        &self.server.meter
     }
 
     fn size_max(&self) -> usize {

@@ -5,11 +5,7 @@ use crate::{
     replication::raft_log::RaftLog,
     turn::{Budget, Turn},
 };
-use base::{
-    limits::Limits,
-    record::Version,
-    time::{Deadline, Stopwatch},
-};
+use base::{limits::Limits, meter::Meter, record::Version, time::Stopwatch};
 use data::{
     lua,
     messages::Audience,
@@ -133,7 +129,7 @@ pub(super) fn continue_listing(session: &mut Session, turn: &mut Turn<'_>) {
     else {
         return;
     };
-    let limits = (Deadline::after(turn.clock, turn.limits.time_max), turn.limits.reply_size_max);
+    let limits = (&Meter::new(&turn.limits, turn.clock, None), turn.limits.reply_size_max);
     let mut watch = Stopwatch::start(turn.clock);
     let request = (&batch.requests, batch.first);
     let is_done = listing.step(turn.tables, request, &mut session.replies, limits);

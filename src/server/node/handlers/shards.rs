@@ -151,7 +151,7 @@ impl Node {
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
             let reached =
                 |link| addresses(link).unwrap_or(Addresses::UNKNOWN).to.ip().to_canonical();
-            let local_status = local_status!(self);
+            let (local_status, hooks) = (local_status!(self), self.strong.hooks());
             shards.end_turn(
                 now.mono,
                 (local_status, &reached),
@@ -160,7 +160,9 @@ impl Node {
                     tables: &mut self.tables,
                     rng: &mut self.rng,
                     wall_ms: now.wall_ms,
-                    reply_size_max: self.monitoring.observer.settings.requests.reply_size_max,
+                    limits: self.monitoring.observer.settings.requests,
+                    clock: hooks.clock,
+                    running: hooks.running,
                 },
             );
         }

@@ -2,9 +2,13 @@
 //! merged.
 
 use base::{
+    limits::RequestLimits,
+    meter::Meter,
     proto::{Args, reply::ReplyWriter},
     rng::Rng,
+    running::Running,
     shards::SlotSet,
+    time::Clock,
 };
 use data::{
     command::{Spec, op::Answer, search::client},
@@ -17,13 +21,18 @@ const UNREADABLE: &str = "ERR the reply of a shard can't be read";
 const PARTLY_WRITTEN: &str =
     "INDOUBT some shards have carried out their part of this write, and others may not have: ";
 
+/// The memory that a byte of a shard's part of a search takes once it is decoded.
+const MEMORY_PER_ENCODED_BYTE: usize = 6;
+
 /// What merging replies needs from the node.
 pub(crate) struct Merging<'a> {
     /// The tables keep the cursors of aggregations.
     pub(crate) tables: &'a mut Tables,
     pub(crate) rng: &'a mut Rng,
     pub(crate) wall_ms: u64,
-    pub(crate) reply_size_max: usize,
+    pub(crate) limits: RequestLimits,
+    pub(crate) clock: Option<Clock>,
+    pub(crate) running: Option<&'static Running>,
 }
 
 /// The keys or slots that one shard gets, or those that are still unanswered.
@@ -201,14 +210,23 @@ fn write_search(
     merging: &mut Merging<'_>,
     reply: &mut ReplyWriter<'_>,
 ) {
+    let meter = &Meter::new(&merging.limits, merging.clock, merging.running);
+    let size: usize = parts.iter().map(Vec::len).sum();
+    if let Err(exceeded) = meter.check_size(size * MEMORY_PER_ENCODED_BYTE) {
+        return reply.error(exceeded);
+    }
     let Some(parts) = parts.iter().map(|part| Part::decode(part)).collect() else {
         return reply.error(UNREADABLE);
     };
     let rights = requests.context.user.as_deref().map(|user| user as &dyn Rights);
-    let client = client(rights, merging.wall_ms, merging.reply_size_max, merging.rng);
-    if let Err(error) =
-        search::answer(requests.args(at), parts, &mut merging.tables.cursors, client, reply)
-    {
+    let client = client(rights, merging.wall_ms, merging.limits.reply_size_max, merging.rng);
+    let (cursors, start) = (&mut merging.tables.cursors, reply.mark());
+    let outcome =
+        meter.killable(|| search::answer(requests.args(at), parts, cursors, client, meter, reply));
+    if let Err(exceeded) = meter.result() {
+        reply.rewind(start);
+        reply.error(exceeded);
+    } else if let Err(error) = outcome {
         reply.error(error);
     }
 }

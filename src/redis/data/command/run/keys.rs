@@ -9,9 +9,9 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
+        glob,
         op::{Action, Answer, Op, Refusal},
         parse::{self, number, server, word},
-        time_limit::TimeLimit,
         types,
         usage::Measure,
     },
@@ -37,6 +37,8 @@ const TRIED_MAX: usize = 1 << 20;
 const KEYS_PER_DRAW: usize = 64;
 /// Number of draws that RANDOMKEY makes in addition, however few keys there are.
 const DRAWS_MIN: usize = 4;
+/// KEYS and SCAN collect names in a buffer that doubles its capacity, and then copy them to the reply.
+const COPIES_OF_NAMES: usize = 3;
 
 pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     count(parse::keys(args)?.iter().filter(|key| tx.delete(tx.key(key))).count(), reply)
@@ -228,21 +230,22 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (is_shown, db, pattern) = (viewer(tx), tx.db, word(args, 1));
     let keys = tx.tables().counts(db).keys as usize;
     tx.charge(keys, 0);
-    let (mut limit, size_max) = (TimeLimit::of(tx, true), tx.limits.reply_size_max);
-    let (has_slot, tables, mut found, mut count) = (shown_slots(tx), tx.tables(), OutBuf::new(), 0);
+    let (meter, size_max) = (&tx.meter, tx.limits.reply_size_max);
+    let (has_slot, tables, mut found, mut count) =
+        (shown_slots(tx), tx.peek_tables(), OutBuf::new(), 0);
     for slot in occupied_slots(tables, db, 0).filter(|slot| has_slot(*slot)) {
         tables.page(db, slot, PageCursor::default(), |record| {
-            if is_shown(&record) && limit.matches(pattern, record.key) {
+            if is_shown(&record) && glob::matches_metered(pattern, record.key, meter) {
                 ReplyWriter::new(&mut found, reply.style()).key(record.key);
                 count += 1;
             }
-            found.len() <= size_max && !limit.has_passed()
+            found.len() <= size_max && meter.check_size(COPIES_OF_NAMES * found.len()).is_ok()
         });
         if found.len() > size_max {
             return Err(CommandError::ReplySize { limit: size_max });
         }
+        meter.result()?;
     }
-    limit.finish(tx)?;
     reply.array_of(count, found.pending());
     Ok(())
 }
@@ -256,23 +259,24 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let own = shown.as_ref().filter(|_| tx.scope.slot.is_some() && !tx.scope.speaks_cluster);
     let mut ends = own.into_iter().flat_map(SlotSet::ranges).map(|range| range.end);
     let end = ends.find(|end| *end > cursor.slot()).unwrap_or(slots).min(slots);
-    let mut limit = TimeLimit::of(tx, pattern.is_some());
-    let source = ScannedSlots { tables: tx.tables(), db, shown: shown.as_ref() };
+    // The page ends early if it would get too large.
+    let (meter, page_size) = (&tx.meter, size_max.min(tx.meter.size_left() / COPIES_OF_NAMES) / 2);
+    let source = ScannedSlots { tables: tx.peek_tables(), db, shown: shown.as_ref() };
     let (mut found, mut matches) = (OutBuf::new(), 0);
     let (next, read) = cursor.advance(&source, end, count, |record| {
         if kind
             .is_none_or(|kind| kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes()))
             && is_shown(&record)
-            && pattern.is_none_or(|pattern| limit.matches(pattern, record.key))
+            && pattern.is_none_or(|pattern| glob::matches_metered(pattern, record.key, meter))
         {
             ReplyWriter::new(&mut found, reply.style()).key(record.key);
             matches += 1;
         }
-        found.len() < size_max / 2 && !limit.has_passed()
+        found.len() < page_size && meter.result().is_ok()
     });
     let next = if next.0 == 0 && end < slots { ScanCursor::at(end) } else { next };
     tx.charge(read, 0);
-    limit.finish(tx)?;
+    tx.meter.result()?;
     reply.array(2);
     reply.bulk(next.0.to_string().as_bytes());
     reply.array_of(matches, found.pending());

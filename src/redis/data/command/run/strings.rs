@@ -291,10 +291,12 @@ pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
     let ask = several::lcs_options(args)?;
     let not_strings = |_| Fixed("ERR The specified keys must contain string values");
     let keys = [key(tx, args, 1)?, key(tx, args, 2)?];
-    let first =
-        tx.read(keys[0]).map_err(not_strings)?.map_or(Vec::new(), |held| held.value.to_vec());
-    let second = tx.read(keys[1]).map_err(not_strings)?.map_or(&[][..], |held| held.value);
-    lcs::write(ask, &first, second, reply);
+    for key in keys {
+        tx.read(key).map_err(not_strings)?;
+    }
+    let [first, second] = keys.map(|key| tx.peek_string(key).unwrap_or_default());
+    tx.meter.allocate(lcs::memory(first.len(), second.len()))?;
+    lcs::write(ask, first, second, reply);
     // A thousand cells take about as long as one key lookup.
     let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);
     tx.charge(cells / 1000, 0);

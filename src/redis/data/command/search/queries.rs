@@ -7,20 +7,22 @@ use crate::{
         parse::word,
         run::words::Done,
         spec::Spec,
-        time_limit::OVERDUE,
     },
     tx::{Rights, Tx},
 };
 use base::{
+    meter::Meter,
     probe::{Mutant, planted},
     proto::{Args, reply::ReplyWriter},
     rng::Rng,
     shards::SlotSet,
     slot::Slot,
-    time::Deadline,
 };
 use search::{Client, Document, Keyspace};
-use store::strong::{Kind, StrongDb, Tables};
+use store::{
+    strong::stored_size,
+    strong::{Kind, StrongDb, Tables},
+};
 
 /// Programs look for either half of this text.
 const NOT_FOUND: &str = "Unknown index name: index not found";
@@ -33,7 +35,7 @@ struct View<'a> {
     slots: Option<SlotSet>,
     /// `None` if the user may read all keys with the prefixes of the index.
     readable: Option<&'a dyn Fn(&[u8]) -> bool>,
-    deadline: Deadline,
+    meter: &'a Meter,
     size_max: usize,
 }
 
@@ -55,13 +57,16 @@ impl Keyspace for View<'_> {
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>)) {
-        if let Some(record) = self.tables.get(StrongDb::FIRST, key) {
+        let Some(record) = self.tables.get(StrongDb::FIRST, key) else { return };
+        // The chunks of a JSON document are joined before it is read.
+        let copied = if self.kind == Kind::Json { stored_size(&record) as usize } else { 0 };
+        if self.meter.check_size(copied).and_then(|()| self.meter.spend_on_bytes(copied)).is_ok() {
             indexing::read(self.tables, record, self.kind, self.wall_ms, visit);
         }
     }
 
-    fn is_overdue(&self) -> bool {
-        self.deadline.has_passed()
+    fn meter(&self) -> &Meter {
+        self.meter
     }
 
     fn size_max(&self) -> usize {
@@ -98,7 +103,7 @@ fn client_of(tx: &mut Tx<'_>) -> Client {
 
 /// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS and FT.INFO. A shard that is asked for some slots replies with its encoded part.
 pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    let (called, name, deadline) = (Spec::of(args)?, word(args, 1), tx.deadline());
+    let (called, name) = (Spec::of(args)?, word(args, 1));
     // A follower's request can't be put off, so it builds the whole index.
     let (wall_ms, budget) = (tx.wall_ms, if tx.is_forwarded { usize::MAX } else { tx.index_slice });
     tx.update_index(name, |index, tables| indexing::prepare(index, tables, wall_ms, budget));
@@ -123,22 +128,24 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
         wall_ms,
         slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
         readable: readable.as_deref(),
-        deadline,
+        meter: &tx.meter,
         size_max: tx.limits.reply_size_max,
     };
     let progress = index.scan.map_or(1.0, |(slot, _)| f64::from(slot) / f64::from(tables.slots()));
-    let part = index.contents.run(args, &view, progress);
+    let base = tx.meter.size();
+    let part = tx.meter.killable(|| index.contents.run(args, &view, progress));
+    tx.meter.release_to(base);
     drop(readable);
     // The work of a query is not known, but it reads at most the whole index.
     tx.charge(0, index.contents.memory() as usize);
-    if !tx.check_time() {
-        return Err(OVERDUE);
-    }
+    tx.meter.result()?;
     match part {
         Ok(part) if tx.scope.asked.is_some() => reply.bulk(&part.encode()),
         Ok(part) => {
             let client = client_of(tx);
-            search::answer(args, vec![part], tx.cursors(), client, reply)
+            let (cursors, meter) = tx.cursors();
+            meter
+                .killable(|| search::answer(args, vec![part], cursors, client, meter, reply))
                 .unwrap_or_else(|error| reply.error(error));
         }
         Err(error) => reply.error(error),
@@ -148,6 +155,7 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
 
 pub(super) fn cursor<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let client = client_of(tx);
-    tx.cursors().run(args, client, reply).unwrap_or_else(|error| reply.error(error));
+    let (cursors, meter) = tx.cursors();
+    cursors.run(args, client, meter, reply).unwrap_or_else(|error| reply.error(error));
     Ok(())
 }

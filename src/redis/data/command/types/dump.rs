@@ -6,6 +6,8 @@
 
 use super::{
     kinds::{descriptor, value_of},
+    streams,
+    words::charge_collection,
     words::{Checked, Done, Reply, is, key, number, value_or_null, word},
 };
 use crate::{
@@ -18,12 +20,19 @@ use crate::{
     tx::{EXCEEDS_MEMORY, Tx},
 };
 use base::proto::Args;
+use store::strong::{Collection, Kind};
 
 const MALFORMED: &str = "ERR Bad data format";
 const TOO_LARGE: &str = "ERR the payload has a string over proto-max-bulk-len, a name over 65,535 bytes, or more than \
     one request can write; quorate import copies larger collections";
 const OTHER_TYPE: &str =
     "ERR Bad data format: the payload is of a module, or of a type that does not exist here";
+
+/// DUMP copies a value and encodes the copy, in buffers that double their capacity.
+const COPIES: usize = 4;
+/// The bytes that DUMP takes for an element besides its text, and for a field of a stream.
+const MEMORY_PER_ELEMENT: usize = 32;
+const MEMORY_PER_FIELD: usize = 160;
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Data
     "dump" 2 [1 0 1 Read] "readonly" "keyspace"
@@ -39,11 +48,16 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
     let value = match tx.read_any(key) {
         None => None,
-        Some((None, current)) => Some(Value::String(current.value.to_vec())),
+        Some((None, _)) => {
+            let string = tx.peek_string(key).unwrap_or_default();
+            tx.meter.allocate_each(string.len(), COPIES)?;
+            Some(Value::String(string.to_vec()))
+        }
         Some((Some(kind), _)) => {
             let current = tx.peek(key);
             if let Some(current) = current {
                 (descriptor(kind).check_size)(Room::for_reply(tx), current)?;
+                tx.meter.allocate(memory_of_dump(current))?;
             }
             current.map(value_of)
         }
@@ -51,6 +65,22 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     // The copy of the value is freed before the reply is written.
     value_or_null(value.map(|value| rdb::dump(&value)).as_deref(), reply);
     Ok(())
+}
+
+/// Returns the bytes that DUMP allocates for a collection.
+fn memory_of_dump(collection: Collection<'_>) -> usize {
+    let (size, len) = (collection.elements.size(), collection.elements.len());
+    match collection.head.kind {
+        // JSON text is longer than the stored document.
+        Kind::Json => 2 * COPIES * size,
+        // A stream is copied into lists of separate strings first, with the names of the fields in every entry.
+        Kind::Stream => {
+            let entries = streams::entry_sizes(collection)
+                .map(|(size, fields)| COPIES * size + fields * MEMORY_PER_FIELD);
+            entries.sum::<usize>() + COPIES * size + len * MEMORY_PER_FIELD
+        }
+        _ => COPIES * size + len * MEMORY_PER_ELEMENT,
+    }
 }
 
 fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -84,9 +114,14 @@ fn restore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a
 
 fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
     let memory = tx.memory_for_result();
-    let value = match rdb::load(payload, memory.unwrap_or(tx.limits.changes_size_max) as u64) {
+    let (size_max, left) =
+        (memory.unwrap_or(tx.limits.changes_size_max), tx.meter.size_left() / COPIES);
+    let value = match rdb::load(payload, size_max.min(left) as u64) {
         Ok(Ok(value)) => value,
         Ok(Err(Unfit::Empty)) | Err(BadPayload::Malformed) => return Err(Fixed(MALFORMED)),
+        Ok(Err(Unfit::TooLarge)) if left < size_max.min(tx.limits.value_size_max) => {
+            return Err(tx.meter.too_large().into());
+        }
         Ok(Err(Unfit::TooLarge)) if memory.is_some() => return Err(Fixed(EXCEEDS_MEMORY)),
         Ok(Err(Unfit::TooLarge)) => return Err(Fixed(TOO_LARGE)),
         Ok(Err(Unfit::Type(_))) | Err(BadPayload::UnknownType(_)) => return Err(Fixed(OTHER_TYPE)),
@@ -95,6 +130,16 @@ fn load<'a>(tx: &mut Tx<'_>, payload: &[u8]) -> Checked<'a, Value> {
         }
     };
     tx.charge(0, value.size());
+    match &value {
+        Value::Hash(all, _) | Value::List(all) | Value::Set(all) => {
+            charge_collection(&tx.meter, all.len(), value.size())
+        }
+        // The index of a sorted set has a second element for each member.
+        Value::SortedSet(all, _) => charge_collection(&tx.meter, 2 * all.len(), 2 * value.size()),
+        Value::Stream(stream) => charge_collection(&tx.meter, stream.fields.len(), value.size()),
+        Value::Module(_) => charge_collection(&tx.meter, 0, value.size()),
+        Value::String(string) => tx.meter.allocate_each(string.len(), 3),
+    }?;
     let longest = match &value {
         Value::Hash(all, _) | Value::List(all) | Value::Set(all) | Value::SortedSet(all, _) => {
             all.iter().map(<[u8]>::len).max()

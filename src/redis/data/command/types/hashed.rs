@@ -10,20 +10,24 @@ use super::words::{Checked, is, number, word};
 use crate::{
     command::{
         error::CommandError,
+        glob,
         parse::server::{ONLY_IN_HSCAN, cursor},
         room::{FRAMING_SIZE, Room},
-        time_limit::TimeLimit,
     },
     store::strong::Kind,
     tx::Tx,
 };
-use base::{proto::Args, rng::Rng};
+use base::{meter::Meter, proto::Args, rng::Rng};
 
 pub(super) const HASH_SIZE: usize = 4;
 /// Maximum size of a member whose place is prefetched. A longer one takes longer to hash than to look up.
 pub(super) const PREFETCHED_SIZE_MAX: usize = 256;
 /// A scan call with more elements than this ends before COUNT if its reply would otherwise get too large.
 const LONG_PAGE: usize = 16 * 1024;
+/// The steps for finding a member by its rank.
+const DRAW_STEPS: usize = 8;
+/// The most memory that a byte of a page takes, in its lists of elements and in the reply.
+const MEMORY_PER_PAGE_BYTE: usize = 8;
 
 #[inline]
 pub(super) fn hash(seed: u64, member: &[u8]) -> [u8; HASH_SIZE] {
@@ -36,6 +40,8 @@ pub(super) struct Scan<'a> {
     pattern: Option<&'a [u8]>,
     count: usize,
     reply_size_max: usize,
+    /// The size at which a page ends for lack of memory.
+    page_size_max: usize,
     /// Whether the reply has the value of each field of a hash.
     pub(super) has_values: bool,
 }
@@ -47,6 +53,7 @@ impl<'a> Scan<'a> {
         Ok(Self {
             cursor: cursor(word(args, 2))?,
             reply_size_max,
+            page_size_max: tx.meter.size_left() / MEMORY_PER_PAGE_BYTE,
             pattern: None,
             count: 10,
             has_values: true,
@@ -77,13 +84,8 @@ impl<'a> Scan<'a> {
         Ok(self)
     }
 
-    /// The time limit for [`Scan::matches`]. The clock is read only for a request that may have a pattern.
-    pub(super) fn time_limit(tx: &mut Tx<'_>, args: Args<'_>) -> TimeLimit {
-        TimeLimit::of(tx, args.len() > 3)
-    }
-
-    pub(super) fn matches(&self, member: &[u8], limit: &mut TimeLimit) -> bool {
-        self.pattern.is_none_or(|pattern| limit.matches(pattern, member))
+    pub(super) fn matches(&self, member: &[u8], meter: &Meter) -> bool {
+        self.pattern.is_none_or(|pattern| glob::matches_metered(pattern, member, meter))
     }
 
     /// Returns the hash at which the scan resumes.
@@ -109,7 +111,7 @@ impl<'a> Scan<'a> {
         for element in elements {
             size += element.len() + 2 * FRAMING_SIZE;
             let is_large = page.len() >= LONG_PAGE && size > self.reply_size_max / 2;
-            if (page.len() >= self.count || is_large)
+            if (page.len() >= self.count || is_large || size > self.page_size_max)
                 && page.last().is_some_and(|last| hash_of(last) != hash_of(element))
             {
                 return (page, hash_of(element).into());
@@ -133,13 +135,13 @@ pub(super) enum RandomRanks {
 
 impl RandomRanks {
     /// Draws `count` ranks below `len`. With a negative count they may repeat.
-    pub(super) fn draw(rng: &mut Rng, len: usize, count: i64) -> Self {
+    pub(super) fn draw(tx: &mut Tx<'_>, len: usize, count: i64) -> Checked<'static, Self> {
         let wanted = count.unsigned_abs() as usize;
-        if count < 0 && len > 0 {
-            Self::Repeating { seed: rng.bits(), len, count: wanted }
+        Ok(if count < 0 && len > 0 {
+            Self::Repeating { seed: tx.rng.bits(), len, count: wanted }
         } else {
-            Self::Distinct(distinct_ranks(rng, len, wanted))
-        }
+            Self::Distinct(distinct_ranks(tx, len, wanted)?)
+        })
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -149,36 +151,45 @@ impl RandomRanks {
         }
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = usize> {
+    /// Iterates over the ranks. This ends early if `meter` is exceeded.
+    pub(super) fn iter(&self, meter: &Meter) -> impl Iterator<Item = usize> {
         let (stored, (seed, len, count)) = match *self {
             Self::Distinct(ref ranks) => (&ranks[..], (0, 0, 0)),
             Self::Repeating { seed, len, count } => (&[][..], (seed, len, count)),
         };
         let mut rng = Rng::new(seed);
-        stored.iter().copied().chain((0..count).map(move |_| rng.below(len as u64) as usize))
+        let ranks =
+            stored.iter().copied().chain((0..count).map(move |_| rng.below(len as u64) as usize));
+        ranks.take_while(|_| meter.spend(DRAW_STEPS).is_ok())
     }
 
     /// Checks that the chosen members fit into a reply. `total` is the size of their collection in bytes, and `size_at`
     /// returns the size of the member at a rank.
     pub(super) fn check(
         &self,
-        room: Room,
+        tx: &Tx<'_>,
         total: usize,
         size_at: impl Fn(usize) -> usize,
     ) -> Checked<'static, ()> {
+        let room = Room::for_reply(tx);
         room.check_count(self.len(), 0)?;
         let bound = match self {
             Self::Distinct(_) => total,
             Self::Repeating { count, .. } => count.saturating_mul(total + FRAMING_SIZE),
         };
-        room.check(bound, self.iter().map(size_at))
+        room.check(bound, self.iter(&tx.meter).map(size_at))
     }
 }
 
 /// Returns `count` distinct random ranks below `len`, or all if there are fewer, in ascending order. Every subset is
 /// equally likely.
-pub(super) fn distinct_ranks(rng: &mut Rng, len: usize, count: usize) -> Vec<usize> {
-    let mut below = |bound: usize| rng.below(bound as u64) as usize;
+pub(super) fn distinct_ranks(
+    tx: &mut Tx<'_>,
+    len: usize,
+    count: usize,
+) -> Checked<'static, Vec<usize>> {
+    tx.meter.allocate_each(count.min(len), 2 * size_of::<usize>())?;
+    let mut below = |bound: usize| tx.rng.below(bound as u64) as usize;
     if count >= len / 4 {
         let mut wanted = count.min(len);
         let takes = |rank: &usize| {
@@ -186,7 +197,7 @@ pub(super) fn distinct_ranks(rng: &mut Rng, len: usize, count: usize) -> Vec<usi
             wanted -= usize::from(is_taken);
             is_taken
         };
-        return (0..len).filter(takes).collect();
+        return Ok((0..len).filter(takes).collect());
     }
     let mut ranks = Vec::with_capacity(count);
     while ranks.len() < count {
@@ -194,5 +205,5 @@ pub(super) fn distinct_ranks(rng: &mut Rng, len: usize, count: usize) -> Vec<usi
         ranks.sort_unstable();
         ranks.dedup();
     }
-    ranks
+    Ok(ranks)
 }

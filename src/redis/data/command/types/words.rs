@@ -13,11 +13,25 @@ use crate::{
     },
     tx::Tx,
 };
-use base::proto::{Args, integer, reply::ReplyWriter};
+use base::{
+    meter::{Exceeded, Meter},
+    proto::{Args, integer, reply::ReplyWriter},
+};
 
 pub(super) type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
 pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+
+/// The bytes that a member of a new collection takes besides its text: in the lists that sort the members, in the edit,
+/// in the log entry and in the tables.
+const MEMORY_PER_STORED_MEMBER: usize = 160;
+/// Number of copies of a member's text in those places. The edit and the log entry double their capacity.
+const COPIES_OF_STORED_MEMBER: usize = 5;
+
+/// Charges for building and storing a collection of `len` members that have `size` bytes in total.
+pub(super) fn charge_collection(meter: &Meter, len: usize, size: usize) -> Result<(), Exceeded> {
+    meter.allocate(len * MEMORY_PER_STORED_MEMBER + size * COPIES_OF_STORED_MEMBER)
+}
 
 /// Whether `word` equals `option`, ignoring case.
 #[inline]

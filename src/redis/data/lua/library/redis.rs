@@ -74,6 +74,7 @@ pub(super) fn install(redis: &Library<'_>) -> Result<()> {
 
 fn call(lua: &Lua, words: &[Value], raises: bool) -> Result<Value> {
     budget::add(COMMAND_STEPS);
+    budget::measure(lua);
     let answer = with_request(words.iter(), |request| HOST.with(|host| host.call(request)));
     budget::unlimited(lua, || match answer {
         Ok(answer) => value(lua, &answer),

@@ -25,7 +25,9 @@ pub(super) fn install(internal: &Library<'_>) -> Result<()> {
     })?;
     let in_place = |name, change: fn(&mut [u8])| {
         string.add(name, move |args| {
-            let mut text = args.string(1)?.as_bytes().to_vec();
+            let text = args.string(1)?.as_bytes();
+            budget::reserve_copies(text.len(), 2)?;
+            let mut text = text.to_vec();
             change(&mut text);
             native::string(args.lua, &text)
         })

@@ -31,6 +31,7 @@ use crate::{
 };
 use base::{
     buffer::Shared,
+    meter::Meter,
     probe::{Mutant, planted},
     proto::{Args, reply::ReplyWriter},
     record::Version,
@@ -80,6 +81,19 @@ impl<'a> Tx<'a> {
     ) -> Checked<Option<Collection<'_>>> {
         let found = self.look_up(key);
         self.of_kind(found, kind)
+    }
+
+    /// Like `read_collection` if `is_read`, and otherwise like `collection`. The meter is returned too, so that it can be
+    /// used while the collection is borrowed.
+    #[inline(always)]
+    pub(crate) fn metered_collection(
+        &mut self,
+        key: Key<'_>,
+        kind: Kind,
+        is_read: bool,
+    ) -> Checked<(Option<Collection<'_>>, &Meter)> {
+        let found = if is_read { self.look_up(key) } else { self.find(key) };
+        Ok((self.of_kind(found, kind)?, &self.meter))
     }
 
     /// Returns the collection of a key that this command has already looked up. Takes `&self`, so several can be held

@@ -12,6 +12,7 @@ use crate::store::{
 };
 use crate::tx::removal::IndexDrop;
 use base::{
+    meter::Meter,
     probe::{Mutant, planted},
     record::Version,
     shards::{Catalog, ShardId, SlotSet, creation_key, is_user},
@@ -299,7 +300,7 @@ impl Tx<'_> {
         });
     }
 
-    /// Returns the tables after [`Tx::update_index`], without borrowing the `Tx` mutably.
+    /// Returns the tables after [`Tx::update_index`] or [`Tx::tables`], without borrowing the `Tx` mutably.
     pub(crate) const fn peek_tables(&self) -> &Tables {
         self.tables
     }
@@ -310,8 +311,8 @@ impl Tx<'_> {
         self.charge(super::TURN_KEYS + 1, 0);
     }
 
-    pub(crate) const fn cursors(&mut self) -> &mut search::Cursors {
-        &mut self.tables.cursors
+    pub(crate) const fn cursors(&mut self) -> (&mut search::Cursors, &Meter) {
+        (&mut self.tables.cursors, &self.meter)
     }
 
     /// Deletes these documents, and then their index, unless this shard was asked only for its share of the documents.

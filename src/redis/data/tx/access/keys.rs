@@ -373,7 +373,8 @@ impl Tx<'_> {
     /// Overwrites a part of a string that was just looked up and has `size` bytes. The part must end within the size
     /// limit for values.
     pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
-        if self.lack_of_room.is_some() || (offset > size && !self.may_allocate(offset - size, 0)) {
+        let is_refused = self.lack_of_room.is_some() || self.meter.result().is_err();
+        if is_refused || (offset > size && !self.may_allocate(offset - size, 0)) {
             return;
         }
         self.work.1 += offset.saturating_sub(size) + bytes.len();

@@ -19,17 +19,14 @@ use crate::{
     },
 };
 use base::{
-    buffer::Shared,
-    limits::RequestLimits,
-    record::Version,
-    rng::Rng,
-    running::Running,
-    time::{Clock, Deadline},
+    buffer::Shared, limits::RequestLimits, meter::Meter, record::Version, rng::Rng,
+    running::Running, time::Clock,
 };
 
 mod collections;
 mod databases;
 mod keys;
+mod metering;
 mod options;
 mod publishing;
 mod records;
@@ -103,16 +100,14 @@ pub struct Tx<'a> {
 
     /// The likely key of the running request, already hashed.
     pub(super) hint: Option<Key<'a>>,
-    /// The deadline of the running request. A single command gets one only when it first asks for it.
-    pub(super) deadline: Option<Deadline>,
-    /// Whether the running request has passed its deadline. If so, it is undone and its reply is replaced by an error.
-    pub(super) is_overdue: bool,
+    /// The steps and the bytes of the running request. If it exceeds a limit, the request is undone and its reply is
+    /// replaced by an error.
+    pub(crate) meter: Meter,
     /// The error for the running request, if it does not fit into the headroom. It is then undone.
     pub(super) lack_of_room: Option<&'static str>,
     /// Bytes that the running request has written without logging them: the padding and the copies of strings.
     unlogged: usize,
-    /// Whether the request is overdue because its script was killed.
-    pub(super) is_killed: bool,
+
     /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
     /// meaningless.
     pub(super) needs_leader: bool,
@@ -182,11 +177,10 @@ impl<'a> Tx<'a> {
             author: None,
             has_signed: false,
             hint: None,
-            deadline: None,
-            is_overdue: false,
+            meter: Meter::new(&options.limits, options.clock, options.running),
             lack_of_room: None,
             unlogged: 0,
-            is_killed: false,
+
             needs_leader: false,
             awaits_index: false,
             is_unrepeatable: false,
@@ -278,24 +272,10 @@ impl<'a> Tx<'a> {
         self.tables
     }
 
-    /// Records that a command has processed `keys` keys and `bytes` bytes.
+    /// Records that a command has processed `keys` keys and `bytes` bytes, which decides when the turn ends. Work that
+    /// has to stop at a limit is charged to the meter instead.
     pub(crate) const fn charge(&mut self, keys: usize, bytes: usize) {
         self.work = (self.work.0.saturating_add(keys), self.work.1.saturating_add(bytes));
-    }
-
-    /// Returns the deadline of the running request, for work whose duration does not follow from the size of the data,
-    /// such as pattern matching. A command that stops at the deadline must call [`Tx::check_time`].
-    pub(crate) fn deadline(&mut self) -> Deadline {
-        *self.deadline.get_or_insert_with(|| {
-            Deadline::after(self.clock, self.limits.time_max).or_kill(self.running)
-        })
-    }
-
-    /// Reads the clock. Returns false if the request has passed its deadline. The request is then undone, and gets an
-    /// error in place of whatever reply the command writes.
-    pub(crate) fn check_time(&mut self) -> bool {
-        self.is_overdue |= self.deadline().has_passed();
-        !self.is_overdue
     }
 
     /// Shows the driver the number of the command that runs next.
@@ -455,12 +435,13 @@ impl Tx<'_> {
     /// Checks, before they are allocated, that there is room for `size` bytes that are not logged and that replace
     /// `freed` bytes. If not, the caller must skip its change, and the request will be undone.
     pub(crate) fn may_allocate(&mut self, size: usize, freed: usize) -> bool {
-        let Some(headroom) = &self.headroom else { return true };
-        self.unlogged += size;
-        let growth = self.tables.memory() as i64 - headroom.memory + size as i64 - freed as i64;
-        let demand = Demand { growth, logged: 0, written: self.unlogged as i64 };
-        self.lack_of_room = self.lack_of_room.or_else(|| headroom.refusal(demand));
-        self.lack_of_room.is_none()
+        if let Some(headroom) = &self.headroom {
+            self.unlogged += size;
+            let growth = self.tables.memory() as i64 - headroom.memory + size as i64 - freed as i64;
+            let demand = Demand { growth, logged: 0, written: self.unlogged as i64 };
+            self.lack_of_room = self.lack_of_room.or_else(|| headroom.refusal(demand));
+        }
+        self.lack_of_room.is_none() && self.meter.allocate(size).is_ok()
     }
 
     /// Measures the request so far. Returns `None` if no headroom limits it.

@@ -7,7 +7,10 @@ use crate::{
     messages::{Counts, Events, Listening, Message, Reader, Topic, keyspace},
     store::{Key, strong::StrongDb},
 };
-use base::proto::{Args, reply::ReplyWriter};
+use base::{
+    meter::Meter,
+    proto::{Args, reply::ReplyWriter},
+};
 
 /// Number of patterns that can be matched in the time of one key lookup.
 const PATTERNS_PER_KEY: usize = 4;
@@ -23,6 +26,9 @@ impl Tx<'_> {
     ) -> Result<(), CommandError<'r>> {
         let before = self.changes.len();
         let outcome = function(self, args, reply);
+        if let Err(CommandError::Exceeded(exceeded)) = outcome {
+            self.meter.exceed(exceeded);
+        }
         if self.events.is_on() {
             self.announce((called, args), before);
         }
@@ -53,14 +59,15 @@ impl Tx<'_> {
         }
     }
 
-    /// Returns the subscriber counts of the whole cluster. Only the leader knows them for certain.
-    pub(crate) fn audience(&mut self) -> Option<Counts<'_>> {
+    /// Returns the subscriber counts of the whole cluster. Only the leader knows them for certain. The meter
+    /// is returned too, so that it can be used while they are borrowed.
+    pub(crate) fn audience(&mut self) -> (Option<Counts<'_>>, &Meter) {
         self.is_unrepeatable = true;
         self.needs_leader |= self.audience.is_none();
         if let Some(added) = &self.subscribed {
             self.work.0 += Topic::ALL.into_iter().map(|topic| added.of(topic).len()).sum::<usize>();
         }
-        Some(Counts { all: self.audience?, added: self.subscribed.as_deref() })
+        (self.audience.map(|all| Counts { all, added: self.subscribed.as_deref() }), &self.meter)
     }
 
     /// Handles SUBSCRIBE or a related command inside a transaction. The client's node has inserted the transaction's

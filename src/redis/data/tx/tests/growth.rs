@@ -12,7 +12,7 @@ use crate::{
     store::strong::StrongDb,
     tx::{Listing, Options, Replies, Requests, Tx},
 };
-use base::{proto::Stored, slot::SLOTS, time::Deadline};
+use base::{meter::Meter, proto::Stored, slot::SLOTS};
 
 const LEN: usize = 5000;
 
@@ -162,7 +162,7 @@ fn keys_in_slices_does_not_pay_for_values_or_other_databases() {
     let (requests, mut replies) = (request(host, "KEYS *7"), Replies::default());
     let mut listing = Listing::begin(&mut host.tables, host.context.db, host.wall_ms);
     repeat(host, 100, "if n < 50 then c('DEL', 'k' .. n) end");
-    let limits = (Deadline::NEVER, usize::MAX);
+    let limits = (&Meter::unlimited(), usize::MAX);
     assert!(listing.step(&mut host.tables, (&requests, 0), &mut replies, limits));
     assert!(replies.bytes(0, 1).starts_with(b"*10\r\n"));
 }

@@ -13,10 +13,7 @@ use crate::{
     tx::{Listing, Options, Replies, Requests, Stop, Tx},
 };
 use base::{
-    probe::Mutant,
-    proto::Stored,
-    slot::SLOTS,
-    time::{Deadline, Millis},
+    limits::RequestLimits, meter::Meter, probe::Mutant, proto::Stored, slot::SLOTS, time::Millis,
 };
 
 /// Asserts that a request gets the error for this limit, and returns whether it left no changes behind.
@@ -250,7 +247,7 @@ fn keys_in_slices_shows_each_key_of_one_moment_once() {
     host.lead(&eval("for n = 1, 15000 do redis.call('SET', n, 'x') end"));
     let (requests, mut replies) = (pipeline(&host, &["KEYS *"]), Replies::default());
     let mut listing = Listing::begin(&mut host.tables, host.context.db, host.wall_ms);
-    let (limits, mut slices) = ((Deadline::NEVER, usize::MAX), 1);
+    let (limits, mut slices) = ((&Meter::unlimited(), usize::MAX), 1);
     while !listing.step(&mut host.tables, (&requests, 0), &mut replies, limits) {
         let script =
             format!("for n = {slices}, 15000, 9 do redis.pcall('RENAME', n, 'new' .. n) end");
@@ -269,7 +266,7 @@ fn keys_in_slices_shows_each_key_of_one_moment_once() {
 fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
     let mut host = Host::new(1, 1);
     host.tell(&format!("SET {} v", "a".repeat(2000)));
-    let mut list = |pattern: &str, limits| {
+    let mut list = |pattern: &str, limits: (&Meter, usize)| {
         let (requests, mut replies) =
             (pipeline(&host, &[&format!("KEYS {pattern}")]), Replies::default());
         let mut listing = Listing::begin(&mut host.tables, host.context.db, host.wall_ms);
@@ -277,11 +274,11 @@ fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
         String::from_utf8_lossy(replies.bytes(0, 1)).into_owned()
     };
     thread_local!(static NOW: Cell<u64> = const { Cell::new(0) });
-    let passed = Deadline::after(Some(|| NOW.replace(u64::MAX)), Millis(1));
+    let passed = &Meter::new(&RequestLimits::DEFAULT, Some(|| NOW.replace(u64::MAX)), None);
     let slow = format!("*{}b", "a".repeat(1000));
     assert!(list(&slow, (passed, usize::MAX)).contains("script-timeout"));
-    assert_eq!(list(&slow, (Deadline::NEVER, usize::MAX)), "*0\r\n");
-    assert!(list("*", (Deadline::NEVER, 2000)).contains("max-reply-size"));
+    assert_eq!(list(&slow, (&Meter::unlimited(), usize::MAX)), "*0\r\n");
+    assert!(list("*", (&Meter::unlimited(), 2000)).contains("max-reply-size"));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The bodies of the fuzz targets `json` and `jsonpath`.
 
+use base::meter::Meter;
 use quorate_json::{Document, Editor, Encoded, Error, Path, Value, chunks};
 
 const SAMPLE: &[u8] =
@@ -35,7 +36,7 @@ fn check_round_trip(root: Encoded<'_>) {
 
 /// Changes all matches in each of several ways, and checks the results.
 fn change(root: Encoded<'_>, path: &Path, check: fn(Encoded<'_>)) {
-    let Ok(matches) = path.find(root) else { return };
+    let Ok(matches) = path.find(root, &Meter::unlimited()) else { return };
     let new = Document::parse(br#"{"a":{"b":1,"c":null},"b":2,"c":null}"#).expect("a document");
     for way in 0..6 {
         let mut editor = Editor::new(root, SIZE_MAX);

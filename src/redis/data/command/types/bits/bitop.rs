@@ -54,6 +54,8 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
             *sources.entry(source.bytes).or_default() += 1;
         }
     }
+    // The result is logged and stored, and ONE needs a second buffer.
+    tx.meter.allocate_each(size, 3 + usize::from(operator == Operator::One))?;
     let (mut result, mut repeated) = (Vec::with_capacity(size), Vec::new());
     for (at, (source, times)) in sources.into_iter().enumerate() {
         let source = tx.get(tx.key(source))?.map_or(&[][..], |current| current.value);

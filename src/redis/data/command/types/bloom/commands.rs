@@ -35,7 +35,8 @@ const HEADER_CURSOR: usize = 1;
 /// What Redis adds to the size in BF.INFO for the filter, and for each sub-filter.
 const FILTER_OVERHEAD: usize = 32;
 const SUB_FILTER_OVERHEAD: usize = 64;
-const ITEMS_PER_TIME_CHECK: usize = 64;
+/// The steps for testing or setting one bit.
+const BIT_STEPS: usize = 16;
 
 pub(super) fn reserve<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (parameters, key) = (options::of_reserve(args)?, key(tx, args, 1)?);
@@ -173,6 +174,7 @@ pub(super) fn loadchunk<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_
                 return Err(Fixed("ERR invalid chunk - Too big for current filter"));
             }
             filter.write(elements(tx, key), position, chunk);
+            tx.meter.check_size(filter.memory())?;
             filter
         }
     };
@@ -195,8 +197,8 @@ fn add_items<'a>(
     let mut outcomes = Vec::with_capacity(items.len());
     // Redis replicas get only the new items, so that their command can't fail.
     let mut command: Vec<&[u8]> = vec![b"BF.MADD", key.bytes];
-    for (index, item) in items.iter().enumerate() {
-        charge_item(tx, &filter, index)?;
+    for item in items.iter() {
+        charge_item(tx, &filter)?;
         let outcome = filter.add(elements(tx, key), item);
         outcomes.push(outcome);
         match outcome {
@@ -215,20 +217,18 @@ fn test_items<'a>(tx: &mut Tx<'_>, key: Key<'_>, items: Args<'_>) -> Checked<'a,
     // As in Redis, a key of another type counts as an empty filter.
     if let Some(filter) = open(tx.read_collection(key, Kind::Bloom).unwrap_or_default())? {
         for (index, item) in items.iter().enumerate() {
-            charge_item(tx, &filter, index)?;
+            charge_item(tx, &filter)?;
             found[index] = filter.contains(elements(tx, key), item);
         }
     }
     Ok(found)
 }
 
-/// Counts the work for the item at `index` of a request, and fails if the request has passed its deadline.
-fn charge_item<'a>(tx: &mut Tx<'_>, filter: &Filter, index: usize) -> Done<'a> {
-    tx.charge(filter.header.last().hashes as usize, 0);
-    if (index + 1).is_multiple_of(ITEMS_PER_TIME_CHECK) && !tx.check_time() {
-        return Err(Fixed("ERR the request took longer than script-timeout"));
-    }
-    Ok(())
+/// Charges for one more item.
+fn charge_item<'a>(tx: &Tx<'_>, filter: &Filter) -> Done<'a> {
+    let bits = filter.header.last().hashes as usize + filter.header.sub_filters.len();
+    tx.meter.spend(bits * BIT_STEPS)?;
+    Ok(tx.meter.check_size(filter.memory())?)
 }
 
 /// Stores the changes of a filter, if its new sub-filters fit. Redis replicas get `command`.

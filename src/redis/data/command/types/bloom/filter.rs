@@ -71,6 +71,11 @@ impl Filter {
         &self.header.sub_filters[self.stored_count..]
     }
 
+    /// Returns the bytes that the changed blocks take: here, in the edit, in the log entry and in the undo.
+    pub(super) fn memory(&self) -> usize {
+        self.changed.len() * 6 * BLOCK_SIZE
+    }
+
     pub(super) fn contains(&self, stored: Sequence<'_>, item: &[u8]) -> bool {
         self.has_bits(stored, ItemHash::of(item))
     }

@@ -14,7 +14,7 @@ use crate::{
     command::{
         room::Room,
         types::{
-            sorted_sets::{SortedSet, build_distinct, store},
+            sorted_sets::{SortedSet, build_metered, store},
             words::{Done, Reply, key},
         },
     },
@@ -22,6 +22,9 @@ use crate::{
     tx::Tx,
 };
 use base::proto::Args;
+
+/// The fewest bytes that the distance, the score or the point of a member takes in a reply.
+const DETAIL_SIZE: usize = 4;
 
 /// A member that lies in the area.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +43,7 @@ pub(super) fn search<'a>(
     let (query, area) = Query::parse(form, args, SortedSet::read(tx, source)?)?;
     let target = query.target.map(|at| key(tx, args, at)).transpose()?;
     let mut hits = find(tx, source, area, query.count.filter(|_| query.takes_any));
+    tx.meter.result()?;
     let len = hits.len().min(query.count.unwrap_or(usize::MAX));
     if let Some(order) = query.order {
         keep_first(&mut hits, len, order);
@@ -50,10 +54,11 @@ pub(super) fn search<'a>(
             let (member, score) = set.at(hit.rank);
             (member, if query.stores_distance { hit.distance_m / query.unit_m } else { score })
         });
-        let built = build_distinct(seed, members);
+        let built = build_metered(seed, members, &tx.meter)?;
         return store(tx, target, (len, built), reply);
     }
     let set = SortedSet::again(tx, source);
+    Room::for_reply(tx).check_count(len, query.details() * DETAIL_SIZE)?;
     set.check_reply(Room::for_reply(tx), hits.iter().map(|hit| hit.rank))?;
     reply.array(len);
     for hit in hits {
@@ -75,7 +80,7 @@ pub(super) fn search<'a>(
     Ok(())
 }
 
-/// Returns the members in the area, cell by cell. Stops once it has found `enough`.
+/// Returns the members in the area, cell by cell. Stops once it has found `enough`, or the meter is exceeded.
 fn find(tx: &mut Tx<'_>, key: Key<'_>, area: Area, enough: Option<usize>) -> Vec<Hit> {
     let (set, enough) = (SortedSet::again(tx, key), enough.unwrap_or(usize::MAX));
     let ranks = |scores: Range<f64>| set.below(scores.start)..set.below(scores.end);
@@ -86,7 +91,9 @@ fn find(tx: &mut Tx<'_>, key: Key<'_>, area: Area, enough: Option<usize>) -> Vec
         tried += 1;
         Some(Hit { rank, distance_m: area.distance_m(Point::of(score))? })
     });
-    let hits = Vec::from_iter(hits.take(enough));
+    let hits = Vec::from_iter(
+        hits.take(enough).take_while(|_| tx.meter.allocate(2 * size_of::<Hit>()).is_ok()),
+    );
     tx.charge(tried, 0);
     hits
 }

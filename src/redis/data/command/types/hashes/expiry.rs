@@ -150,6 +150,9 @@ fn get_and_change<'a>(
     let (current, room) = (Members::of(tx.peek(key), Hash), Room::for_reply(tx));
     let most = current.elements.size().saturating_add(FRAMING_SIZE).saturating_mul(names.len());
     room.check(most, sizes(current, names))?;
+    if expiry != Expiry::Keep && !matches!(expiry, Expiry::At(at_ms) if at_ms <= tx.due_ms) {
+        check_room(Room::for_changes(tx), current, names)?;
+    }
     let (mut values, mut is_changed): (Results<_>, _) = (smallvec![None; names.len()], false);
     let update = Update::new(current, 0, names.iter(), |at, old| {
         values[at] = old.map(|old| old.value);

@@ -12,13 +12,15 @@ use crate::{
     },
     tx::Tx,
 };
-use base::proto::Args;
-use json::{Document, Encoded, Format, Path, Writer};
+use base::{meter::Meter, proto::Args};
+use json::{Encoded, Format, Path, Writer};
 use smallvec::SmallVec;
 use store::strong::Kind;
 
 /// The initial capacity for a text in bytes.
 const TYPICAL_SIZE: usize = 1024;
+/// A text doubles its capacity as it grows, and is then copied to the reply.
+const COPIES: usize = 3;
 
 pub(super) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (mut format, mut paths) = (Format::default(), SmallVec::<[&[u8]; 2]>::new());
@@ -38,19 +40,21 @@ pub(super) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
         }
     }
     let mut text = Vec::with_capacity(TYPICAL_SIZE);
-    let writer = &mut Writer::new(&mut text, format, tx.limits.reply_size_max);
+    let writer = &mut Writer::new(&mut text, format, text_size_max(tx));
     if paths.len() > 1 {
         write_several(tx, args, &paths, writer)?;
     } else {
         let target = Target::with_path(tx, args, paths.first().copied())?;
-        if target::read(tx, target.key, |root| {
-            write(&target.path, target.path.is_legacy(), root, writer)
+        if target::read(tx, target.key, |root, meter| {
+            write(&target.path, target.path.is_legacy(), root, writer, meter)
         })? == Some(false)
         {
             return Err(target.error(MISSING));
         }
     }
-    reply_with(&text, &mut Room::for_reply(tx), reply)
+    check_text(tx, writer, &mut Room::for_reply(tx))?;
+    reply_with(&text, reply);
+    Ok(())
 }
 
 pub(super) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -59,29 +63,37 @@ pub(super) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 }
 
 fn reply_for_keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let path = Path::parse(word(args, args.len() - 1))?;
+    let path = target::parse_path(word(args, args.len() - 1), &tx.meter)?;
     let (mut room, mut text) = (Room::for_reply(tx), Vec::with_capacity(TYPICAL_SIZE));
     reply.array(args.len() - 2);
     for index in 1..args.len() - 1 {
         let key = key(tx, args, index)?;
-        if tx.has_done_enough() || !path.is_single() {
-            target::check_time(tx)?;
-        }
         text.clear();
+        let writer = &mut Writer::new(&mut text, Format::default(), text_size_max(tx));
         if tx.collection(key, Kind::Json).is_ok() {
-            let writer = &mut Writer::new(&mut text, Format::default(), tx.limits.reply_size_max);
-            target::read(tx, key, |root| write(&path, path.is_legacy(), root, writer))?;
+            target::read(tx, key, |root, meter| {
+                write(&path, path.is_legacy(), root, writer, meter)
+            })?;
         }
-        reply_with(&text, &mut room, reply)?;
+        check_text(tx, writer, &mut room)?;
+        reply_with(&text, reply);
     }
     Ok(())
 }
 
+fn text_size_max(tx: &Tx<'_>) -> usize {
+    tx.limits.reply_size_max.min(tx.meter.size_left() / COPIES)
+}
+
+/// Takes room for a text. A text that was cut short exceeds the room or the meter.
+fn check_text(tx: &Tx<'_>, writer: &Writer<'_>, room: &mut Room) -> Done<'static> {
+    room.take(writer.size().min(usize::MAX / 2))?;
+    Ok(tx.meter.check_size(writer.size() * COPIES)?)
+}
+
 /// Replies with a text, or with null if none was written.
-fn reply_with(text: &[u8], room: &mut Room, reply: Reply<'_, '_>) -> Done<'static> {
-    room.take(text.len())?;
+fn reply_with(text: &[u8], reply: Reply<'_, '_>) {
     value_or_null((!text.is_empty()).then_some(text), reply);
-    Ok(())
 }
 
 /// Writes an array of the matches, or only the first match. Returns false if there is nothing to write.
@@ -90,8 +102,10 @@ fn write(
     only_first: bool,
     root: Encoded<'_>,
     writer: &mut Writer<'_>,
+    meter: &Meter,
 ) -> Checked<'static, bool> {
-    let matches = path.find(root)?;
+    let matches = path.find(root, meter)?;
+    matches.iter().try_for_each(|value| meter.spend_on_bytes(value.bytes().len()))?;
     match matches.first() {
         _ if !only_first => writer.array(matches.into_iter().map(Encoded::value)),
         Some(first) => writer.value(first.value()),
@@ -108,22 +122,23 @@ fn write_several<'a>(
     writer: &mut Writer<'_>,
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let Some(document) = target::read(tx, key, |root| Ok(Document::of(root.value())))? else {
-        return Ok(());
-    };
-    let (are_legacy, mut seen) =
-        (paths.iter().all(|path| Path::is_legacy_text(path)), BTreeSet::new());
-    writer.start_object();
-    for path in paths {
-        if !seen.insert(*path) {
-            continue;
+    target::read(tx, key, |root, meter| {
+        let (are_legacy, mut seen) =
+            (paths.iter().all(|path| Path::is_legacy_text(path)), BTreeSet::new());
+        writer.start_object();
+        for path in paths {
+            if !seen.insert(*path) {
+                continue;
+            }
+            let base = meter.size();
+            writer.name(path);
+            if !write(&target::parse_path(path, meter)?, are_legacy, root, writer, meter)? {
+                return Err(CommandError::Word("ERR Path '", path, MISSING));
+            }
+            meter.release_to(base);
         }
-        target::check_time(tx)?;
-        writer.name(path);
-        if !write(&Path::parse(path)?, are_legacy, document.encoded(), writer)? {
-            return Err(CommandError::Word("ERR Path '", path, MISSING));
-        }
-    }
-    writer.end_object();
+        writer.end_object();
+        Ok(())
+    })?;
     Ok(())
 }

@@ -48,8 +48,9 @@ pub(super) fn type_name<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_
 
 pub(super) fn resp<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let target = Target::new(tx, args)?;
+    let end = reply.size() + Room::for_reply(tx).left();
     let found = describe(tx, &target, reply, &|value, reply| {
-        write_resp(value.value(), reply);
+        write_resp(value.value(), end, reply);
         true
     });
     match found? {
@@ -170,11 +171,12 @@ fn describe(
     describe: Describe<'_>,
 ) -> Checked<'static, Found> {
     let (room, start, size_before) = (Room::for_reply(tx), reply.mark(), reply.size());
-    let found = target::read(tx, target.key, |root| {
-        let matches = target.path.find(root)?;
+    let found = target::read(tx, target.key, |root, meter| {
+        let matches = target.path.find(root, meter)?;
         if target.path.is_legacy() {
             let Some(first) = matches.first() else { return Ok(Found::NoMatch) };
             let is_suitable = describe(*first, reply);
+            room.check_count(1, reply.size() - size_before)?;
             return Ok(if is_suitable {
                 Found::Described
             } else {
@@ -183,6 +185,8 @@ fn describe(
         }
         reply.array(matches.len());
         for value in matches {
+            // Describing a value may have to pass over all values inside it.
+            meter.spend_on_bytes(value.bytes().len())?;
             if !describe(value, reply) {
                 reply.null();
             }
@@ -193,8 +197,10 @@ fn describe(
     Ok(found.inspect_err(|_| reply.rewind(start))?.unwrap_or(Found::NoKey))
 }
 
-fn write_resp(value: Value<'_>, reply: Reply<'_, '_>) {
+/// Writes a value, but stops once the reply is longer than `end`.
+fn write_resp(value: Value<'_>, end: usize, reply: Reply<'_, '_>) {
     match value {
+        _ if reply.size() > end => {}
         Value::Null => reply.null(),
         Value::Bool(is_true) => reply.simple(if is_true { "true" } else { "false" }),
         Value::Number(number) => write_number(number, reply),
@@ -206,14 +212,14 @@ fn write_resp(value: Value<'_>, reply: Reply<'_, '_>) {
         Value::Array(array) => {
             reply.array(1 + array.iter().count());
             reply.simple("[");
-            array.iter().for_each(|item| write_resp(item, reply));
+            array.iter().for_each(|item| write_resp(item, end, reply));
         }
         Value::Object(object) => {
             reply.array(1 + 2 * object.iter().count());
             reply.simple("{");
             for (name, value) in object.iter() {
                 reply.bulk(name);
-                write_resp(value, reply);
+                write_resp(value, end, reply);
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     stored::{self, JSON},
-    target::{INCOMPLETE, NO_FORMAT, Target, WRONG_TYPE, check_time, document},
+    target::{INCOMPLETE, NO_FORMAT, Target, WRONG_TYPE, document},
 };
 use crate::{
     command::{
@@ -16,7 +16,7 @@ use crate::{
     messages::Events,
     tx::Tx,
 };
-use base::proto::Args;
+use base::{meter::Meter, proto::Args};
 use json::{Document, Editor, Encoded, Number, Value};
 use store::strong::Kind;
 
@@ -81,13 +81,22 @@ pub(super) fn mset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     for start in (0..args.len() - 1).step_by(3) {
         let assignment = Assignment::new(tx, args.from(start).first(4), Mode::Always)?;
         let key = assignment.target.key.bytes;
-        let copy = assignment.try_on(tx, copies.remove(key), &mut room)?;
+        let earlier: Option<Vec<u8>> = copies.remove(key);
+        let base = tx.meter.size() - earlier.as_ref().map_or(0, Vec::len);
+        let copy = assignment.try_on(tx, earlier, &mut room)?;
+        tx.meter.release_to(base);
+        tx.meter.allocate(copy.len())?;
         copies.insert(key, copy);
         assignments.push(assignment);
     }
-    drop(copies);
+    tx.meter
+        .release_to(tx.meter.size() - copies.into_values().map(|copy| copy.len()).sum::<usize>());
     for assignment in assignments {
+        let (base, logged) = (tx.meter.size(), tx.changes.len());
         assignment.store(tx, "json.mset")?;
+        tx.meter.release_to(base);
+        // The changes stay: in a log entry that doubles its capacity, and in the tables.
+        tx.meter.allocate_each(tx.changes.len() - logged, 3)?;
     }
     reply.ok();
     Ok(())
@@ -173,17 +182,26 @@ impl<'a> Assignment<'a> {
         earlier: Option<Vec<u8>>,
         room: &mut Room,
     ) -> Checked<'a, Vec<u8>> {
-        let collection = tx.collection(self.target.key, Kind::Json).map_err(|_| WRONG_TYPE)?;
+        let size_max = tx.limits.value_size_max;
+        let (collection, meter) =
+            tx.metered_collection(self.target.key, Kind::Json, false).map_err(|_| WRONG_TYPE)?;
         if self.target.path.is_root() {
             return Ok(self.value.encoded().bytes().to_vec());
         }
+        let size = earlier
+            .as_ref()
+            .map(Vec::len)
+            .or_else(|| Some(collection?.elements.size()))
+            .unwrap_or(0);
+        meter.allocate_each(size, 2)?;
+        meter.spend_on_bytes(2 * size)?;
         let old = earlier
             .or_else(|| Some(stored::join(collection?.elements).into_owned()))
             .ok_or(NOT_AT_ROOT)?;
-        check_time(tx)?;
+
         let root = Encoded::new(&old).ok_or(INCOMPLETE)?;
-        let mut editor = Editor::new(root, tx.limits.value_size_max);
-        self.edit(&mut editor, root, &self.target.find_to_change(root, room)?)?;
+        let mut editor = Editor::new(root, size_max);
+        self.edit(&mut editor, root, &self.target.find_to_change(root, room, meter)?)?;
         Ok(editor.finish()?.apply(&old))
     }
 
@@ -207,7 +225,8 @@ impl<'a> Assignment<'a> {
             return Err(Fixed("ERR wrong static path"));
         } else if matches.is_empty() {
             let name = path.last_name().ok_or(Fixed("ERR array index out of range"))?;
-            if let [parent] = path.find_parents(root)?[..]
+            // The search for the matches has been charged for the same steps.
+            if let [parent] = path.find_parents(root, &Meter::unlimited())?[..]
                 && let Value::Object(_) = parent.value()
             {
                 editor.add_member(parent, name, self.value.root())?;

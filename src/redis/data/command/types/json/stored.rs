@@ -34,6 +34,11 @@ pub(super) fn join(elements: Sequence<'_>) -> Cow<'_, [u8]> {
     Cow::Owned(bytes)
 }
 
+/// Returns the bytes that [`join`] allocates.
+pub(super) fn joined_size(elements: Sequence<'_>) -> usize {
+    if elements.len() <= 1 { 0 } else { elements.size() }
+}
+
 /// Returns the edit that stores a document in an empty collection.
 pub(super) fn build(document: &Document) -> Edit {
     let mut edit = Edit::new();

@@ -5,13 +5,15 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed, Word},
         room::Room,
-        time_limit::OVERDUE,
         types::words::{self, Checked, Done},
     },
     messages::Events,
     tx::Tx,
 };
-use base::proto::{Args, integer};
+use base::{
+    meter::Meter,
+    proto::{Args, integer},
+};
 use json::{Document, Editor, Encoded, Path};
 use store::{Key, strong::Kind};
 
@@ -26,6 +28,15 @@ pub(super) const INCOMPLETE: CommandError<'_> = Fixed("ERR the stored document i
 pub(super) const MISSING: &str = "' does not exist";
 pub(super) const NO_ARRAY: &str = "' does not exist or not an array";
 pub(super) const NO_OBJECT: &str = "' does not exist or not an object";
+
+/// The memory that the change of one match takes in the editor, in the patch and in the reply.
+const MEMORY_PER_MATCH: usize = 384;
+/// The memory that the chunks around one change take: rewritten, in the edit, in the log entry and in the tables.
+const MEMORY_PER_SPLICE: usize = 8 * 1024;
+/// Number of those copies of a chunk.
+const COPIES: usize = 5;
+/// A path to a single value is not charged if it has at most this many bytes.
+const SHORT_PATH_MAX: usize = 256;
 
 /// A function that changes a document. It gets the root and the matches of the path.
 pub(super) type Change<'f, 'a> =
@@ -51,7 +62,7 @@ impl<'a> Target<'a> {
         path: Option<&'a [u8]>,
     ) -> Checked<'a, Self> {
         let (key, path_text) = (words::key(tx, args, 1)?, path.unwrap_or(b"."));
-        Ok(Self { key, path: Path::parse(path_text)?, path_text, args: args.from(1) })
+        Ok(Self { key, path: parse_path(path_text, &tx.meter)?, path_text, args: args.from(1) })
     }
 
     /// Returns an error that quotes a legacy path as a JSONPath.
@@ -73,8 +84,14 @@ impl<'a> Target<'a> {
         &self,
         root: Encoded<'d>,
         room: &mut Room,
+        meter: &Meter,
     ) -> Checked<'a, Vec<Encoded<'d>>> {
-        let matches = self.path.find(root)?;
+        let matches = self.path.find(root, meter)?;
+        if matches.len() > 1 {
+            meter.allocate_each(matches.len(), MEMORY_PER_MATCH)?;
+            // A change may have to pass over all values inside its match.
+            matches.iter().try_for_each(|value| meter.spend_on_bytes(value.bytes().len()))?;
+        }
         if matches.len() > 1 && self.args.len() > 2 {
             room.take((matches.len() - 1) * self.args.from(2).size())?;
         }
@@ -84,11 +101,17 @@ impl<'a> Target<'a> {
     /// Changes the document for the command `name`, which is also the keyspace event. Fails if there is no document.
     pub(super) fn change(&self, tx: &mut Tx<'_>, name: &str, change: Change<'_, 'a>) -> Done<'a> {
         let (size_max, mut room) = (tx.limits.value_size_max, Room::for_changes(tx));
-        let collection = tx.collection(self.key, Kind::Json).map_err(|_| WRONG_TYPE)?;
+        let (collection, meter) =
+            tx.metered_collection(self.key, Kind::Json, false).map_err(|_| WRONG_TYPE)?;
         let elements = collection.ok_or(NO_KEY)?.elements;
+        // The deletion of a value works however little memory is left.
+        let is_charged = name != "json.del" || !self.path.is_single();
+        if is_charged {
+            meter.allocate(stored::joined_size(elements))?;
+        }
         let old = stored::join(elements);
         let root = Encoded::new(&old).ok_or(INCOMPLETE)?;
-        let matches = self.find_to_change(root, &mut room)?;
+        let matches = self.find_to_change(root, &mut room, meter)?;
         let (size, count) = (old.len(), matches.len());
         let mut editor = Editor::new(root, size_max);
         change(&mut editor, root, &matches)?;
@@ -96,9 +119,12 @@ impl<'a> Target<'a> {
             tx.charge(count, size);
             return Ok(());
         }
+        if count > 1 {
+            meter.allocate((count * MEMORY_PER_SPLICE).min(size * COPIES))?;
+        }
         let edit = &mut stored::edit(elements, &old, &editor.finish()?);
         // Redis has other results for overlapping matches and for some powers, so it then gets the whole document.
-        let is_portable = self.path.is_portable(root)
+        let is_portable = self.path.is_portable(root, meter)
             && name != "json.numpowby"
             && Encoded::outermost(matches).len() == count;
         tx.charge(count, size);
@@ -123,13 +149,19 @@ impl<'a> Target<'a> {
 pub(super) fn read<'a, T>(
     tx: &mut Tx<'_>,
     key: Key<'_>,
-    visit: impl FnOnce(Encoded<'_>) -> Checked<'a, T>,
+    visit: impl FnOnce(Encoded<'_>, &Meter) -> Checked<'a, T>,
 ) -> Checked<'a, Option<T>> {
-    let Some(collection) = tx.read_collection(key, Kind::Json).map_err(|_| WRONG_TYPE)? else {
+    let (Some(collection), meter) =
+        tx.metered_collection(key, Kind::Json, true).map_err(|_| WRONG_TYPE)?
+    else {
         return Ok(None);
     };
+    let base = meter.size();
+    meter.allocate(stored::joined_size(collection.elements))?;
+    meter.spend_on_bytes(stored::joined_size(collection.elements))?;
     let bytes = stored::join(collection.elements);
-    let (size, result) = (bytes.len(), visit(Encoded::new(&bytes).ok_or(INCOMPLETE)?));
+    let (size, result) = (bytes.len(), visit(Encoded::new(&bytes).ok_or(INCOMPLETE)?, meter));
+    meter.release_to(base);
     tx.charge(0, size);
     result.map(Some)
 }
@@ -151,7 +183,12 @@ pub(super) fn clamp(index: i64, len: usize) -> usize {
     (if index < 0 { index + len as i64 } else { index }).clamp(0, len as i64) as usize
 }
 
-/// Fails if the request has passed its deadline. For commands that evaluate any number of paths.
-pub(super) fn check_time(tx: &mut Tx<'_>) -> Done<'static> {
-    if tx.check_time() { Ok(()) } else { Err(OVERDUE) }
+/// Parses a path, and charges for it if it is large.
+pub(super) fn parse_path(text: &[u8], meter: &Meter) -> Checked<'static, Path> {
+    let path = Path::parse(text)?;
+    if !path.is_single() || text.len() > SHORT_PATH_MAX {
+        meter.allocate(path.memory())?;
+        meter.spend_on_bytes(path.memory())?;
+    }
+    Ok(path)
 }

@@ -150,15 +150,17 @@ pub(super) fn arrpop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         return Err(NO_FORMAT);
     }
     let (target, index) = (Target::new(tx, args)?, integer_or(args, 3, -1)?);
-    let mut room = Room::for_reply(tx);
+    // The text of an item is written before its size is known.
+    let (mut room, size_max) = (Room::for_reply(tx), Room::for_reply(tx).left());
     let outcomes = update(tx, &target, "json.arrpop", &mut |editor, value| {
         let Value::Array(array) = value.value() else { return Ok(Outcome::WrongType) };
         let index = clamp(index, array.len()).min(array.len().saturating_sub(1));
-        let outcome = editor.pop(value, index).map_or(Outcome::Empty, Outcome::text);
-        if let Outcome::Text(text) = &outcome {
-            room.take(text.len())?;
-        }
-        Ok(outcome)
+        let Some(item) = editor.pop(value, index) else { return Ok(Outcome::Empty) };
+        let mut text = Vec::new();
+        let writer = &mut Writer::new(&mut text, Format::default(), size_max);
+        writer.value(item);
+        room.take(writer.size())?;
+        Ok(Outcome::Text(text))
     })?;
     answer(&target, &outcomes, target.error(NO_ARRAY), reply)
 }

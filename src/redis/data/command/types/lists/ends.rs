@@ -21,6 +21,9 @@ use crate::{
 };
 use base::proto::Args;
 
+/// An element that LMOVE moves is copied, and then put into an edit, the log entry, the tables and the reply.
+const COPIES_OF_MOVED: usize = 5;
+
 pub(super) const LEFT: bool = true;
 pub(super) const RIGHT: bool = false;
 pub(super) const LIST: CollectionHeader = CollectionHeader::plain(Kind::List);
@@ -171,6 +174,7 @@ fn move_one<'a>(
     let (source, target) = (key(tx, args, 1)?, key(tx, args, 2)?);
     let awaited = || std::iter::once(source.bytes);
     let is_in_vain = tx.is_rerun_in_vain(awaited(), Kind::List);
+    let room = tx.meter.size_left();
     let list = if is_in_vain { None } else { tx.collection(source, Kind::List)? };
     let Some(all) = list.map(|list| list.elements) else {
         match wait {
@@ -183,8 +187,11 @@ fn move_one<'a>(
         return Ok(());
     };
     let at = if from_left { 0 } else { all.len() - 1 };
-    let (element, edit) =
-        (SmallVec::<[u8; 128]>::from_slice(all.get(at).unwrap_or_default()), &mut Edit::new());
+    let element = all.get(at).unwrap_or_default();
+    if element.len() * COPIES_OF_MOVED > room {
+        return Err(tx.meter.too_large().into());
+    }
+    let (element, edit) = (SmallVec::<[u8; 128]>::from_slice(element), &mut Edit::new());
     tx.collection(target, Kind::List)?;
     edit.remove(at..at + 1);
     // A move within one list is a single edit, so that a list with only one element is not deleted and keeps its

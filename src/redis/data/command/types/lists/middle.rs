@@ -23,6 +23,9 @@ use base::proto::Args;
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
     negative to start from the end of the list";
 
+/// The memory that a match of LPOS takes, in a list and in the reply.
+const MEMORY_PER_POSITION: usize = 40;
+
 /// Returns the elements of a list, or none if the key does not exist.
 fn read<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Sequence<'t>> {
     Ok(tx.read_collection(key, Kind::List)?.map(|list| list.elements).unwrap_or_default())
@@ -112,8 +115,12 @@ pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (key, all_if_zero) =
         (key(tx, args, 1)?, |count_max: usize| if count_max == 0 { usize::MAX } else { count_max });
     read(tx, key)?;
-    let taken = (nth.unsigned_abs() as usize - 1, wanted.map_or(1, all_if_zero));
+    // One match more than there is memory for is enough to refuse the request.
+    let count_fitting = tx.meter.size_left() / MEMORY_PER_POSITION;
+    let taken =
+        (nth.unsigned_abs() as usize - 1, wanted.map_or(1, all_if_zero).min(count_fitting + 1));
     let found = search(tx, (key, word(args, 2)), (nth < 0, all_if_zero(count_max)), taken);
+    tx.meter.allocate_each(found.len(), MEMORY_PER_POSITION)?;
     match wanted {
         Some(_) => reply.array(found.len()),
         None if found.is_empty() => reply.null(),

@@ -102,17 +102,18 @@ pub(in crate::command::types) fn random<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let len = Members::of(tx.read_collection(key, kind)?, kind).len();
-    let ranks = RandomRanks::draw(tx.rng, len, count);
+    let ranks = RandomRanks::draw(tx, len, count)?;
     let (current, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
+    if current.head.deadline.is_some() {
+        tx.meter.allocate_each(len, 2 * size_of::<usize>())?;
+    }
     let live = current.live_ranks();
     let at =
         |rank| current.at(live.as_ref().and_then(|live| live.get(rank)).map_or(rank, |at| *at));
-    ranks.check(Room::for_reply(tx), current.elements.size(), |rank| {
-        reply_size(at(rank), true, with_values)
-    })?;
+    ranks.check(tx, current.elements.size(), |rank| reply_size(at(rank), true, with_values))?;
     let wanted = ranks.len();
     reply.array(if with_values && !is_nested { 2 * wanted } else { wanted });
-    for rank in ranks.iter() {
+    for rank in ranks.iter(&tx.meter) {
         if with_values && is_nested {
             reply.array(2);
         }
@@ -130,8 +131,9 @@ pub(in crate::command::types) fn scan<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (mut scan, key) = (Scan::new(tx, args)?, key(tx, args, 1)?);
-    let (mut limit, mut room) = (Scan::time_limit(tx, args), Room::for_reply(tx));
-    let current = Members::of(tx.read_collection(key, kind)?, kind);
+    let mut room = Room::for_reply(tx);
+    let (current, meter) = tx.metered_collection(key, kind, true)?;
+    let current = Members::of(current, kind);
     if !current.elements.is_empty() {
         scan = scan.with_options(args, kind)?;
     }
@@ -146,16 +148,15 @@ pub(in crate::command::types) fn scan<'a>(
     let page = page.into_iter().filter(|element| is_live(current.head, element));
     let page = page.map(|element| split(current.head, element));
     let with_values = kind == Kind::Hash && scan.has_values;
-    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, &mut limit)));
-    if !limit.has_passed() {
-        room.take_all(page.iter().map(|pair| reply_size(*pair, true, with_values)))?;
-        reply.array(2);
-        reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
-        reply.array(page.len() * (1 + usize::from(with_values)));
-        page.into_iter().for_each(|pair| write(pair, with_values, reply));
-    }
+    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, meter)));
+    meter.result()?;
+    room.take_all(page.iter().map(|pair| reply_size(*pair, true, with_values)))?;
+    reply.array(2);
+    reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+    reply.array(page.len() * (1 + usize::from(with_values)));
+    page.into_iter().for_each(|pair| write(pair, with_values, reply));
     tx.charge(seen, size);
-    limit.finish(tx)
+    Ok(())
 }
 
 fn reply_size((member, value): Pair<'_>, with_member: bool, with_value: bool) -> usize {

@@ -3,9 +3,10 @@
 //! An intersection iterates over the smallest set and a difference over the first one, and both look those members up
 //! in the other sets. A difference with many small sets sorts their members instead. A union sorts all members.
 
-use std::{cell::Cell, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::{
+    command::types::words::charge_collection,
     command::{
         error::CommandError::{self, Fixed},
         room::Room,
@@ -17,26 +18,16 @@ use crate::{
     store::strong::Kind::Set,
     tx::Tx,
 };
-use base::proto::Args;
+use base::{meter::Meter, proto::Args};
 
 pub(super) const INTERSECTION: u8 = 0;
 pub(super) const UNION: u8 = 1;
 pub(super) const DIFFERENCE: u8 = 2;
 
-/// Counts the members that an operation reads or looks up, and their bytes.
-#[derive(Debug, Default)]
-struct Work(Cell<(usize, usize)>);
-
-impl Work {
-    fn add(&self, member: &[u8], times: usize) {
-        self.0.update(|(members, bytes)| (members + times, bytes + times * member.len()));
-    }
-
-    fn charge(&self, tx: &mut Tx<'_>) {
-        let (members, bytes) = self.0.get();
-        tx.charge(members, bytes);
-    }
-}
+/// The steps for reading a member, or for looking it up in one set.
+const MEMBER_STEPS: usize = 16;
+/// The memory that a member of a reply takes while duplicates are removed.
+const MEMORY_PER_MEMBER: usize = 128;
 
 /// SINTER, SUNION and SDIFF.
 pub(super) fn show<'a, const HOW: u8>(
@@ -46,18 +37,18 @@ pub(super) fn show<'a, const HOW: u8>(
 ) -> Done<'a> {
     let (keys, seed) = (args.from(1), tx.rng.bits());
     look_up(tx, keys)?;
-    let (sets, work) = (operands::<HOW>(tx, keys), Work::default());
-    let mut all = Vec::from_iter(result::<HOW>(&sets, &work));
+    let (sets, meter) = (operands::<HOW>(tx, keys), &tx.meter);
+    let size = if HOW == UNION { MEMORY_PER_MEMBER } else { 2 * size_of::<&[u8]>() };
+    let mut all =
+        Vec::from_iter(result::<HOW>(&sets, meter).take_while(|_| meter.allocate(size).is_ok()));
+    meter.result()?;
     if HOW == UNION {
         all = members::distinct(seed, all.into_iter());
     }
-    let fits = Room::for_reply(tx).take_all(all.iter().map(|member| member.len()));
-    if fits.is_ok() {
-        reply.set(all.len());
-        all.into_iter().for_each(|member| reply.bulk(member));
-    }
-    work.charge(tx);
-    fits
+    Room::for_reply(tx).take_all(all.iter().map(|member| member.len()))?;
+    reply.set(all.len());
+    all.into_iter().for_each(|member| reply.bulk(member));
+    Ok(())
 }
 
 /// SINTERSTORE, SUNIONSTORE and SDIFFSTORE.
@@ -68,11 +59,12 @@ pub(super) fn store<'a, const HOW: u8>(
 ) -> Done<'a> {
     let (target, keys, seed) = (key(tx, args, 1)?, args.from(2), tx.rng.bits());
     look_up(tx, keys)?;
-    let (sets, work) = (operands::<HOW>(tx, keys), Work::default());
-    let pairs = result::<HOW>(&sets, &work).map(|member| (member, &[][..]));
+    let (sets, meter) = (operands::<HOW>(tx, keys), &tx.meter);
+    let fits = |member: &&[u8]| charge_collection(meter, 1, member.len()).is_ok();
+    let pairs = result::<HOW>(&sets, meter).take_while(fits).map(|member| (member, &[][..]));
     let (head, mut edit) = members::build(seed, Set, pairs);
     let len = edit.steps().iter().count();
-    work.charge(tx);
+    tx.meter.result()?;
     tx.put_collection(target, (head, None), &mut edit);
     count(len, reply)
 }
@@ -91,9 +83,9 @@ pub(super) fn sintercard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     }
     let limit = if limit == 0 { usize::MAX } else { limit };
     look_up(tx, keys)?;
-    let (sets, work) = (operands::<INTERSECTION>(tx, keys), Work::default());
-    let common = result::<INTERSECTION>(&sets, &work).take(limit).count();
-    work.charge(tx);
+    let sets = operands::<INTERSECTION>(tx, keys);
+    let common = result::<INTERSECTION>(&sets, &tx.meter).take(limit).count();
+    tx.meter.result()?;
     count(common, reply)
 }
 
@@ -118,21 +110,29 @@ fn operands<'t, const HOW: u8>(tx: &'t Tx<'_>, keys: Args<'_>) -> Vec<Members<'t
     sets
 }
 
-/// Iterates over the members of the result. For a union they may repeat.
-fn result<'t, const HOW: u8>(sets: &[Members<'t>], work: &Work) -> impl Iterator<Item = &'t [u8]> {
+/// Iterates over the members of the result. For a union they may repeat. This ends early if the meter is
+/// exceeded.
+fn result<'t, const HOW: u8>(
+    sets: &[Members<'t>],
+    meter: &Meter,
+) -> impl Iterator<Item = &'t [u8]> {
     let members = |set: &Members<'t>| set.pairs().map(|(member, _)| member);
     let (sources, mut others) =
         sets.split_at(if HOW == UNION { sets.len() } else { sets.len().min(1) });
+    let spend = |member: &[u8], times: usize| {
+        meter.spend(times * (MEMBER_STEPS + member.len() / 32)).is_ok()
+    };
     let mut subtracted = Vec::new();
     if HOW == DIFFERENCE
         && has_few_to_subtract(sets.iter().map(|set| (set.len(), set.elements.size())))
     {
-        subtracted.extend(std::mem::take(&mut others).iter().flat_map(members));
-        subtracted.iter().for_each(|member| work.add(member, 1));
+        let fits =
+            |member: &&[u8]| meter.allocate(2 * size_of_val(member)).is_ok() && spend(member, 1);
+        subtracted.extend(std::mem::take(&mut others).iter().flat_map(members).take_while(fits));
         subtracted.sort_unstable();
     }
-    sources.iter().flat_map(members).filter(move |member| {
-        work.add(member, 1 + others.len());
+    let all = sources.iter().flat_map(members);
+    all.take_while(move |member| spend(member, 1 + others.len())).filter(move |member| {
         subtracted.binary_search(member).is_err()
             && others.iter().all(|set| set.value(member).is_some() == (HOW == INTERSECTION))
     })

@@ -49,7 +49,7 @@ pub(super) fn spop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     };
     let key = key(tx, args, 1)?;
     let len = Members::of(tx.collection(key, Set)?, Set).len();
-    let ranks = distinct_ranks(tx.rng, len, count_max);
+    let ranks = distinct_ranks(tx, len, count_max)?;
     let current = Members::of(tx.peek(key), Set);
     Room::for_reply(tx)
         .check(current.elements.size(), ranks.iter().map(|rank| current.at(*rank).0.len()))?;

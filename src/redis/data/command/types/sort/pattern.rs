@@ -6,19 +6,18 @@
 use crate::{
     command::{
         room::Room,
-        time_limit::TimeLimit,
         types::{hashes, words::Done},
     },
     store::{Key, strong::Kind},
     tx::Tx,
 };
-use base::record::KEY_SIZE_MAX;
+use base::{
+    meter::{Exceeded, Meter},
+    record::KEY_SIZE_MAX,
+};
 
-/// The cost of a lookup in time-limit steps, in addition to one step for each byte that it hashes.
-const LOOKUP_STEPS: usize = 64;
-/// No time limit applies if the patterns cost at most this many steps per element, which is about a dozen typical
-/// patterns.
-const UNTIMED_STEPS_MAX: usize = 1024;
+/// The cost of a lookup, as a number of bytes that could be hashed in that time.
+const LOOKUP_COST: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pattern<'a> {
@@ -108,22 +107,17 @@ impl<'a> Pattern<'a> {
 
 /// Looks up what each pattern names for each element, and checks that the values fit into `room`.
 ///
-/// Many or long patterns multiply the work, so in that case the lookups stop at the time limit.
+/// Many or long patterns multiply the work, so the meter is charged for the lookups, and for those of [`values`].
 pub(super) fn look_up_all<'e>(
     tx: &mut Tx<'_>,
     patterns: &[Pattern<'_>],
     elements: impl Iterator<Item = &'e [u8]>,
     mut room: Room,
 ) -> Done<'static> {
-    let steps = |pattern: &Pattern<'_>| LOOKUP_STEPS + pattern.hashed_size();
-    let mut limit =
-        TimeLimit::of(tx, patterns.iter().map(steps).sum::<usize>() > UNTIMED_STEPS_MAX);
     let name = &mut Vec::new();
     for element in elements {
         for pattern in patterns {
-            if !limit.allows(steps(pattern) + element.len()) {
-                return limit.finish(tx);
-            }
+            tx.meter.spend_on_bytes(2 * (LOOKUP_COST + pattern.hashed_size() + element.len()))?;
             room.take(pattern.look_up(tx, element, name).map_or(0, <[u8]>::len))?;
         }
     }
@@ -143,9 +137,12 @@ pub(super) fn values<'v>(
 }
 
 impl Values {
-    pub(super) fn push(&mut self, value: Option<&[u8]>) {
+    /// Adds a value, unless the meter has no memory left for it. Both lists double their capacity.
+    pub(super) fn push(&mut self, value: Option<&[u8]>, meter: &Meter) -> Result<(), Exceeded> {
+        meter.allocate(2 * (size_of::<(usize, bool)>() + value.map_or(0, <[u8]>::len)))?;
         self.bytes.extend_from_slice(value.unwrap_or_default());
         self.ends.push((self.bytes.len(), value.is_some()));
+        Ok(())
     }
 
     pub(super) const fn len(&self) -> usize {

@@ -22,7 +22,10 @@ use crate::{
     },
     tx::Tx,
 };
-use base::proto::Args;
+use base::{
+    meter::{Exceeded, Meter},
+    proto::Args,
+};
 
 pub(super) fn sort<'a, const MAY_STORE: bool>(
     tx: &mut Tx<'_>,
@@ -75,7 +78,9 @@ fn load<'a>(
     (key, kind): (Key<'_>, Kind),
     options: &Options<'_>,
 ) -> Checked<'a, (Values, Range<usize>)> {
-    let Some(current) = tx.collection(key, kind)? else { return Ok((Values::default(), 0..0)) };
+    let (Some(current), meter) = tx.metered_collection(key, kind, false)? else {
+        return Ok((Values::default(), 0..0));
+    };
     let len = match kind {
         Kind::SortedSet => sorted_sets::members(current).len(),
         _ => current.elements.len(),
@@ -88,18 +93,25 @@ fn load<'a>(
     };
     let mut elements = Values::default();
     let count = needed.len();
-    copy(current, needed, &mut elements);
+    // The weights are sorted in a list that doubles its capacity, and the order is a further list.
+    meter.allocate_each(count, 2 * size_of::<(f64, usize)>() + size_of::<usize>())?;
+    copy(current, needed, &mut elements, meter)?;
     tx.charge(count, 0);
     Ok((elements, window))
 }
 
-fn copy(current: Collection<'_>, ranks: Range<usize>, out: &mut Values) {
-    let push = |element| out.push(Some(element));
+fn copy(
+    current: Collection<'_>,
+    ranks: Range<usize>,
+    out: &mut Values,
+    meter: &Meter,
+) -> Result<(), Exceeded> {
+    let push = |element| out.push(Some(element), meter);
     match current.head.kind {
-        Kind::List => current.elements.range(ranks).for_each(push),
-        Kind::Set => sets::members_in(current, ranks).for_each(push),
+        Kind::List => current.elements.range(ranks).try_for_each(push),
+        Kind::Set => sets::members_in(current, ranks).try_for_each(push),
         Kind::SortedSet => {
-            sorted_sets::members_in(current, ranks).map(|(member, _)| member).for_each(push);
+            sorted_sets::members_in(current, ranks).map(|(member, _)| member).try_for_each(push)
         }
         _ => unreachable!("the type was checked"),
     }
@@ -118,7 +130,7 @@ fn sorted<'a>(
         pattern::look_up_all(tx, &[by], elements.iter().flatten(), Room::for_reply(tx))?;
         let copies = named.insert(Values::default());
         pattern::values(tx, &[by], elements.iter().flatten())
-            .for_each(|weight| copies.push(weight));
+            .try_for_each(|weight| copies.push(weight, &tx.meter))?;
     }
     let weights = named.as_ref().unwrap_or(elements);
     let scores =

@@ -1,12 +1,12 @@
 //! Unions, intersections and differences. Their sources may be plain sets, whose members have the score 1.
 //!
 //! With distinct keys, the work is bounded by the size of the data. A repeated key changes the scores of a union or an
-//! intersection, so its members are processed again. Such a request is stopped at the time limit.
+//! intersection, so its members are processed again. The meter stops such a request.
 
 use std::collections::BTreeSet;
 
 use super::{
-    edits::{build_distinct, store},
+    edits::{build_metered, store},
     score::{self, write_members},
     view::SortedSet,
 };
@@ -15,7 +15,6 @@ use crate::{
         error::CommandError::{self, Fixed},
         room::Room,
         spec::Spec,
-        time_limit::TimeLimit,
         types::{
             sets,
             words::{Checked, Done, Reply, at_least, count, float, is, key, number, word},
@@ -27,10 +26,15 @@ use crate::{
     },
     tx::Tx,
 };
-use base::proto::Args;
+use base::{
+    meter::{Exceeded, Meter},
+    proto::Args,
+};
 
-/// The cost of looking up or sorting a member in time-limit steps, in addition to one step for each of its bytes.
-const MEMBER_STEPS: usize = 64;
+/// The cost of looking up or sorting a member, as a number of bytes that could be compared in that time.
+const MEMBER_COST: usize = 256;
+/// The memory that a member takes in a list that doubles its capacity and is sorted.
+const MEMORY_PER_MEMBER: usize = 3 * size_of::<Scored<'_>>();
 /// A union gathers at least this many bytes of members before it merges the equal ones.
 const GATHERED_SIZE_MIN: usize = 1024 * 1024;
 
@@ -106,9 +110,6 @@ pub(super) fn combine<'a>(
         // Redis goes from the smallest source to the largest, and sums are rounded in that order.
         sources.sort_by_key(|source| source.len);
     }
-    let has_repeats = operation != Operation::Difference
-        && sources.len() > 2
-        && !sources.iter().all(|source| met.insert(source.key.bytes));
     let is_read_whole = operation == Operation::Union
         || (operation == Operation::Difference
             && sets::has_few_to_subtract(sources.iter().map(|source| (source.len, source.size))));
@@ -117,28 +118,28 @@ pub(super) fn combine<'a>(
     } else if output != Output::Count {
         request.charge_lookups(tx, request.sources[0].len);
     }
-    let (mut limit, seed) = (TimeLimit::of(tx, has_repeats), target.map(|_| tx.rng.bits()));
-    let inputs = request.inputs(tx);
+    let seed = target.map(|_| tx.rng.bits());
+    let (inputs, meter) = (request.inputs(tx), &tx.meter);
     if output == Output::Count {
         let mut tried = 0;
-        let each = intersect(&inputs, request.aggregate, &mut limit).inspect(|_| tried += 1);
+        let each = intersect(&inputs, request.aggregate, meter).inspect(|_| tried += 1);
         let common = each.flatten().take(request.limit.unwrap_or(usize::MAX)).count();
         request.charge_lookups(tx, tried);
-        limit.finish(tx)?;
+        tx.meter.result()?;
         return count(common, reply);
     }
     let mut members = match operation {
-        Operation::Difference if is_read_whole => subtract_sorted(&inputs),
-        Operation::Difference => subtract(&inputs),
+        Operation::Difference if is_read_whole => subtract_sorted(&inputs, meter),
+        Operation::Difference => subtract(&inputs, meter),
         Operation::Intersection => {
-            intersect(&inputs, request.aggregate, &mut limit).flatten().collect()
+            gather(intersect(&inputs, request.aggregate, meter).flatten(), meter)
         }
-        Operation::Union => unite(&inputs, request.aggregate, &mut limit),
+        Operation::Union => unite(&inputs, request.aggregate, meter)?,
     };
-    if limit.has_passed() {
-        return limit.finish(tx);
-    } else if let Some((target, seed)) = target.zip(seed) {
-        let built = (members.len(), build_distinct(seed, members.into_iter()));
+    meter.result()?;
+    if let Some((target, seed)) = target.zip(seed) {
+        let built = (members.len(), build_metered(seed, members.iter().copied(), meter)?);
+        drop(members);
         return store(tx, target, built, reply);
     }
     Room::for_reply(tx).take_all(members.iter().map(|(member, _)| member.len()))?;
@@ -280,25 +281,36 @@ const fn zero_if_nan(score: f64) -> f64 {
 
 /// Returns the union of `inputs`. Equal members are merged whenever the collected members have doubled in size, so
 /// memory use depends on the sizes of the result and of the largest input, not on the number of inputs.
-fn unite<'t>(inputs: &[Input<'t>], aggregate: Aggregate, limit: &mut TimeLimit) -> Vec<Scored<'t>> {
+fn unite<'t>(
+    inputs: &[Input<'t>],
+    aggregate: Aggregate,
+    meter: &Meter,
+) -> Result<Vec<Scored<'t>>, Exceeded> {
     let size_of = |some: &[Scored<'_>]| {
-        some.iter().map(|(member, _)| member.len() + MEMBER_STEPS).sum::<usize>()
+        some.iter().map(|(member, _)| member.len() + MEMBER_COST).sum::<usize>()
     };
     let (mut all, mut merged_size, mut gathered_size) = (Vec::new(), 0, 0);
+    let base = meter.size();
     for input in inputs {
         if gathered_size > merged_size.max(GATHERED_SIZE_MIN) {
             merge_equal(&mut all, aggregate);
-            if !limit.allows(std::mem::take(&mut gathered_size)) {
-                break;
-            }
+            meter.spend_on_bytes(std::mem::take(&mut gathered_size))?;
+            meter.release_to(base);
+            meter.allocate_each(all.len(), MEMORY_PER_MEMBER)?;
             merged_size = size_of(&all);
         }
         let before = all.len();
-        all.extend(input.members());
+        all.extend(input.members().take_while(|_| meter.allocate(MEMORY_PER_MEMBER).is_ok()));
+        meter.result()?;
         gathered_size += size_of(&all[before..]);
     }
     merge_equal(&mut all, aggregate);
-    all
+    Ok(all)
+}
+
+/// Collects members until the meter is exceeded.
+fn gather<T>(members: impl Iterator<Item = T>, meter: &Meter) -> Vec<T> {
+    members.take_while(|_| meter.allocate(MEMORY_PER_MEMBER).is_ok()).collect()
 }
 
 /// Removes duplicate members, aggregating their scores in the order in which they were added.
@@ -317,13 +329,13 @@ fn merge_equal(all: &mut Vec<Scored<'_>>, aggregate: Aggregate) {
 fn intersect<'t>(
     inputs: &[Input<'t>],
     aggregate: Aggregate,
-    limit: &mut TimeLimit,
+    meter: &Meter,
 ) -> impl Iterator<Item = Option<Scored<'t>>> {
     inputs[0].unweighted().map(move |(member, own)| {
         let next = |so_far, input: &Input<'_>| {
-            limit
-                .allows(if input.is_first { 1 } else { MEMBER_STEPS + member.len() })
-                .then_some(())?;
+            meter
+                .spend_on_bytes(if input.is_first { 0 } else { MEMBER_COST + member.len() })
+                .ok()?;
             let score = if input.is_first { input.weighted(own) } else { input.score(member)? };
             Some(aggregate.of(so_far, score))
         };
@@ -331,14 +343,14 @@ fn intersect<'t>(
     })
 }
 
-fn subtract<'t>(inputs: &[Input<'t>]) -> Vec<Scored<'t>> {
+fn subtract<'t>(inputs: &[Input<'t>], meter: &Meter) -> Vec<Scored<'t>> {
     let is_kept = |member| inputs[1..].iter().all(|input| input.score(member).is_none());
-    inputs[0].members().filter(|(member, _)| is_kept(member)).collect()
+    gather(inputs[0].members().filter(|(member, _)| is_kept(member)), meter)
 }
 
-fn subtract_sorted<'t>(inputs: &[Input<'t>]) -> Vec<Scored<'t>> {
+fn subtract_sorted<'t>(inputs: &[Input<'t>], meter: &Meter) -> Vec<Scored<'t>> {
     let others = inputs[1..].iter().flat_map(|input| input.members());
-    let mut others = Vec::from_iter(others.map(|(member, _)| member));
+    let mut others = gather(others.map(|(member, _)| member), meter);
     others.sort_unstable();
-    inputs[0].members().filter(|(member, _)| others.binary_search(member).is_err()).collect()
+    gather(inputs[0].members().filter(|(member, _)| others.binary_search(member).is_err()), meter)
 }

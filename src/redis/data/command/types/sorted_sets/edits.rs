@@ -9,11 +9,15 @@ use super::{
     view::{ENTRY_SIZE, Located, SortedSet, entry_start},
 };
 use crate::{
+    command::types::words::charge_collection,
     command::types::words::{Done, Reply, count},
     store::{Key, sequence::Edit, strong::CollectionHeader},
     tx::Tx,
 };
-use base::rng::Rng;
+use base::{
+    meter::{Exceeded, Meter},
+    rng::Rng,
+};
 
 /// The limits of the small layout, which are Redis' defaults.
 const SMALL_LEN_MAX: usize = 128;
@@ -164,6 +168,19 @@ pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (Collectio
     members.sort_by_key(|(member, _)| *member);
     members.dedup_by_key(|(member, _)| *member);
     build_distinct(rng.bits(), members.into_iter())
+}
+
+/// Like [`build_distinct`], for members that are not in the request. Charges `meter` first.
+pub(crate) fn build_metered<'m>(
+    seed: u64,
+    members: impl Iterator<Item = (&'m [u8], f64)> + Clone,
+    meter: &Meter,
+) -> Result<(CollectionHeader, Edit), Exceeded> {
+    let (len, size) =
+        members.clone().fold((0, 0), |(len, size), (member, _)| (len + 1, size + member.len()));
+    // The index has a second element for each member.
+    charge_collection(meter, 2 * len, 2 * size)?;
+    Ok(build_distinct(seed, members))
 }
 
 /// Builds a new set from distinct members. `seed` is used if the set gets the large layout.

@@ -32,7 +32,7 @@ mod reading;
 pub(crate) use edits::build;
 pub(super) use {
     adding::{NOT_A_FLOAT, Options, add},
-    edits::{build_distinct, store},
+    edits::{build_metered, store},
     prefetch::prefetch,
     propagation::propagate,
     score::write as write_double,

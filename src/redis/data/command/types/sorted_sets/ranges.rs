@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::{
     bounds::{Bounds, By, LEX, RANK, SCORE},
-    edits::{build_distinct, remove_range, store},
+    edits::{build_metered, remove_range, store},
     score::{begin_members, write_member, write_members},
     view::SortedSet,
 };
@@ -122,7 +122,7 @@ pub(super) fn zrangestore<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     let set = SortedSet::read(tx, source)?;
     let some = query.ranks(set);
     let len = some.len();
-    let built = build_distinct(tx.rng.bits(), SortedSet::again(tx, source).range(some));
+    let built = build_metered(tx.rng.bits(), SortedSet::again(tx, source).range(some), &tx.meter)?;
     store(tx, target, (len, built), reply)
 }
 

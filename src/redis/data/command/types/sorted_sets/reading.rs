@@ -87,20 +87,25 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
         return Err(Fixed("ERR value is out of range"));
     }
     let len = SortedSet::read(tx, key)?.len();
-    let (ranks, set) = (RandomRanks::draw(tx.rng, len, wanted), SortedSet::again(tx, key));
+    let (ranks, set) = (RandomRanks::draw(tx, len, wanted)?, SortedSet::again(tx, key));
     // In the reply, a score takes at least the framing of a string and one digit.
     let score_size = usize::from(with_scores) * (FRAMING_SIZE + 1);
     Room::for_reply(tx).check_count(ranks.len(), score_size)?;
-    ranks.check(Room::for_reply(tx), set.all.size(), |rank| set.at(rank).0.len() + score_size)?;
-    score::write_members((ranks.len(), with_scores), ranks.iter().map(|rank| set.at(rank)), reply);
+    ranks.check(tx, set.all.size(), |rank| set.at(rank).0.len() + score_size)?;
+    score::write_members(
+        (ranks.len(), with_scores),
+        ranks.iter(&tx.meter).map(|rank| set.at(rank)),
+        reply,
+    );
     Ok(())
 }
 
 /// ZSCAN. A set in the small layout is returned as one page.
 pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (scan, key) = (Scan::new(tx, args)?, key(tx, args, 1)?);
-    let (mut limit, mut room) = (Scan::time_limit(tx, args), Room::for_reply(tx));
-    let set = SortedSet::read(tx, key)?;
+    let mut room = Room::for_reply(tx);
+    let (set, meter) = tx.metered_collection(key, Kind::SortedSet, true)?;
+    let set = SortedSet::of(set);
     let scan = if set.is_empty() { scan } else { scan.with_options(args, Kind::SortedSet)? };
     let (ranks, cursor) = if set.seed.is_some() {
         let (entries, cursor) =
@@ -115,19 +120,18 @@ pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     };
     let (seen, size) = (ranks.len(), set.size_of(ranks.len()));
     let page = ranks.into_iter().map(|rank| set.at(rank));
-    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, &mut limit)));
-    if !limit.has_passed() {
-        room.take_all(page.iter().map(|(member, _)| member.len()))?;
-        reply.array(2);
-        reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
-        reply.array(2 * page.len());
-        for (member, score) in page {
-            reply.bulk(member);
-            score::with_text(score, |text| reply.bulk(text));
-        }
+    let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, meter)));
+    meter.result()?;
+    room.take_all(page.iter().map(|(member, _)| member.len()))?;
+    reply.array(2);
+    reply.bulk(itoa::Buffer::new().format(cursor).as_bytes());
+    reply.array(2 * page.len());
+    for (member, score) in page {
+        reply.bulk(member);
+        score::with_text(score, |text| reply.bulk(text));
     }
     tx.charge(seen, size);
-    limit.finish(tx)
+    Ok(())
 }
 
 /// Returns whether the request ends with `option` at index 3. Any other arguments from that index on are a syntax

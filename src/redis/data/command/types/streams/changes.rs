@@ -15,6 +15,9 @@ use super::{
 };
 use crate::store::sequence::Edit;
 
+/// The memory that the change of one pending entry takes, until it is logged and stored.
+pub(super) const MEMORY_PER_PENDING: usize = 512;
+
 /// For at most this many changes, each key is simply looked up.
 const FEW: usize = 16;
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{
     changes::Changes,
+    changes::MEMORY_PER_PENDING,
     delivering::notify_of_consumer,
     id::Id,
     layout::{Consumer, Group, Pending},
@@ -87,7 +88,7 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
             return Err(CommandError::Syntax);
         }
     }
-    let key = key(tx, args, 1)?;
+    let (key, len_max) = (key(tx, args, 1)?, tx.meter.size_left() / MEMORY_PER_PENDING);
     let stream = Stream::read(tx, key)?;
     let group = stream.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
     let consumer = stream.active_consumer(group, name(args, 3)?, claim_options.wall_ms);
@@ -97,7 +98,7 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     for pending in rest.by_ref().take(count_max * TRIES_PER_CLAIM) {
         tried += 1;
         claims.consider(stream, pending.id, Some(pending));
-        if claims.claimed.len() + claims.dropped.len() == count_max {
+        if claims.claimed.len() + claims.dropped.len() == count_max.min(len_max + 1) {
             break;
         }
     }
@@ -185,6 +186,7 @@ impl Claims {
 
     /// Applies the claims to the stream. `args` contains the names of the group and the consumer.
     fn apply<'a>(&self, tx: &mut Tx<'_>, key: Key<'_>, args: Args<'a>) -> Done<'a> {
+        tx.meter.allocate_each(self.changed.len(), MEMORY_PER_PENDING)?;
         if !self.claim_options.wants_ids {
             let stream = Stream::again(tx, key);
             let entries = self.claimed.iter().filter_map(|id| stream.entry(*id));

@@ -22,6 +22,9 @@ use base::proto::Args;
 const BAD_COUNT: &str = "ERR Number of IDs must be a positive integer";
 const TOO_FEW_IDS: &str = "ERR The `numids` parameter must match the number of arguments";
 
+/// The steps for looking up an ID among the pending entries of one group.
+const GROUP_STEPS: usize = 16;
+
 /// The reply of XDELEX and XACKDEL for one ID.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
@@ -110,7 +113,9 @@ fn delete<'a>(
     let references = (policy != Policy::KeepRef).then(|| References::of(stream));
     let mut deletions = Deletions::new(stream);
     reply.array(ids.len());
+    let steps = references.as_ref().map_or(0, |all| all.group_count() * GROUP_STEPS);
     for id in ids.iter().copied() {
+        tx.meter.spend(steps)?;
         let fate = match &references {
             _ if group.is_some_and(|group| !deletions.acknowledge(group, id)) => Fate::Missing,
             Some(all) if policy == Policy::Acked && all.include(id, group) => Fate::Referenced,
@@ -124,9 +129,9 @@ fn delete<'a>(
         };
         reply.integer(fate as i64);
     }
-    let lookups = ids.len() * references.map_or(0, |all| all.group_count());
+
     let (mut edit, deleted) = deletions.finish();
-    tx.charge(lookups, 0);
+
     if deleted == 0 {
         tx.edit_quietly(key, &mut edit);
     } else {

@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 
 use super::{
     changes::Changes,
+    changes::MEMORY_PER_PENDING,
     fields::Reader,
     id::Id,
     idle::Idle,
@@ -20,7 +21,6 @@ use super::{
     request::{Request, begin_reply, begin_stream},
     stream::{ALL_IDS, Stream},
 };
-use crate::command::time_limit::OVERDUE;
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -45,6 +45,11 @@ const NO_DOLLAR: &str = "ERR The $ ID is meaningless in the context of XREADGROU
 const NO_PLUS: &str = "ERR The + ID is meaningless in the context of XREADGROUP: you want to read the history of \
     this consumer by specifying a proper ID, or use the > ID to get new messages. The + ID would just return an empty \
     result set.";
+
+/// The steps for examining a pending entry.
+const PENDING_STEPS: usize = 8;
+/// Up to this COUNT, a request is charged for that many entries without a look at the stream.
+const UNCOUNTED_MAX: usize = 16;
 
 /// The parameters of the request, which apply to each stream.
 #[derive(Clone, Copy, Debug)]
@@ -88,12 +93,10 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let (mut found, mut recheck_ms) = (SmallVec::<[_; 2]>::new(), u64::MAX);
     for Asked { key, behind, idle } in delivery.check(tx, request)? {
         delivery.idle_min_ms.take_if(|_| behind.is_some());
-        if idle.is_none() && delivery.idle_min_ms.is_some() && !tx.check_time() {
-            return Err(OVERDUE);
-        }
+
         let idle = idle.or_else(|| delivery.find_idle(Stream::again(tx, key)));
         if let Some(idle) = &idle {
-            tx.charge(idle.examined, 0);
+            tx.meter.spend(idle.examined * PENDING_STEPS)?;
             recheck_ms = recheck_ms.min(idle.recheck_ms);
         }
         let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind, idle);
@@ -149,11 +152,8 @@ impl<'a> Delivery<'a> {
         let mut idle_min_ms = self.idle_min_ms;
         for (at, id) in request.ids.iter().enumerate() {
             let key = key(tx, request.keys, at)?;
-            // With CLAIM, each repetition of a stream reads all its pending entries again.
-            if self.idle_min_ms.is_some() && counts.contains_key(key.bytes) && !tx.check_time() {
-                return Err(OVERDUE);
-            }
-            let stream = Stream::read(tx, key)?;
+            let (stream, meter) = tx.metered_collection(key, Kind::Stream, true)?;
+            let stream = Stream { all: stream.map(|stream| stream.elements).unwrap_or_default() };
             let no_group = CommandError::Words(&NO_GROUP, key.bytes, self.group);
             let group = stream.group(self.group).ok_or(no_group)?;
             let behind = match id {
@@ -167,14 +167,20 @@ impl<'a> Delivery<'a> {
             let delivered =
                 if request.keys.len() > 1 { counts.entry(key.bytes).or_default() } else { &mut 0 };
             idle_min_ms.take_if(|_| behind.is_some());
+            meter.allocate_each(
+                self.changed_max((stream, group), behind, idle_min_ms.is_some()),
+                MEMORY_PER_PENDING,
+            )?;
             let (mut idle, mut rest) = (None, Self { idle_min_ms, ..self });
             if is_repeated && self.idle_min_ms.is_some() {
                 // What the stream's earlier mentions leave to claim is not known yet, so assume the most.
                 let pending = stream.pending_in(group, None, ALL_IDS);
+                meter.spend(pending.len() * PENDING_STEPS)?;
                 let entries = pending.filter_map(|pending| stream.entry(pending.id));
                 let new = stream.all.range(stream.entries_behind(group.last_id, *delivered));
                 stream.shapes().take_room(entries.chain(new), &mut room)?;
             } else if let Some(found) = rest.find_idle(stream) {
+                meter.spend(found.examined * PENDING_STEPS)?;
                 let entries = found.entries.iter().filter_map(|pending| stream.entry(pending.id));
                 stream.shapes().take_room(entries, &mut room)?;
                 rest.count_max -= found.entries.len();
@@ -184,6 +190,23 @@ impl<'a> Delivery<'a> {
             asked.push(Asked { key, behind, idle });
         }
         Ok(asked)
+    }
+
+    /// Returns the most pending entries that the request can add or change in one stream.
+    #[inline]
+    fn changed_max(
+        self,
+        (stream, group): (Stream<'_>, Group),
+        behind: Option<Id>,
+        claims: bool,
+    ) -> usize {
+        if self.count_max <= UNCOUNTED_MAX {
+            return self.count_max;
+        }
+        let old = if claims || behind.is_some() { stream.pending_count(group, None) } else { 0 };
+        let adds = self.needs_ack && behind.is_none();
+        let new = if adds { stream.entries_behind(group.last_id, usize::MAX).len() } else { 0 };
+        self.count_max.min(old + new)
     }
 
     /// Searches for the entries to claim. Returns `None` without CLAIM.

@@ -10,7 +10,7 @@ pub(in crate::command::types) const DESCRIPTOR: Descriptor = Descriptor {
     len: super::entry_count,
     is_complete: |stream| super::has_whole_groups(stream.elements),
     // The stored size includes the names of the fields only once.
-    check_size: |mut room, stream| room.take_all(super::entry_sizes(stream)),
+    check_size: |mut room, stream| room.take_all(super::entry_sizes(stream).map(|(size, _)| size)),
     value: |stream| Value::Stream(Box::new(stream_of(super::whole(stream)))),
     build: |_, value| {
         let Value::Stream(stream) = value else { return None };

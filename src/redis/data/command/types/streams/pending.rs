@@ -20,6 +20,9 @@ use crate::{
 };
 use base::{proto::Args, record::KEY_SIZE_MAX};
 
+/// The memory that a pending entry or a consumer takes, in a list and in the reply.
+const MEMORY_PER_LISTED: usize = 192;
+
 /// Which pending entries XPENDING lists.
 #[derive(Clone, Debug)]
 struct Filter<'a> {
@@ -68,6 +71,7 @@ fn sum_up<'a>(tx: &mut Tx<'_>, (key, group): (Key<'_>, Group), reply: Reply<'_, 
     first.id.write(reply);
     all.next_back().unwrap_or(first).id.write(reply);
     drop(all);
+    tx.meter.allocate_each(stream.consumers(group).len(), MEMORY_PER_LISTED)?;
     let mut owners = Vec::from_iter(stream.owners(group));
     owners.sort_unstable();
     reply.array(owners.len());
@@ -90,9 +94,11 @@ fn list<'a>(
     let owner = filter.consumer.and_then(|name| stream.consumer(group, name));
     let count_max = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.count_max };
     let all = stream.pending_in(group, owner, filter.ids).inspect(|_| tried += 1);
+    let idle = all.filter(|pending| pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms);
     let found = Vec::from_iter(
-        all.filter(|pending| pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms).take(count_max),
+        idle.take(count_max).take_while(|_| tx.meter.allocate(MEMORY_PER_LISTED).is_ok()),
     );
+    tx.meter.result()?;
     // Each pending entry repeats the name of its consumer.
     let names = found.iter().map(|pending| stream.owner_name(group, *pending).len());
     Room::for_reply(tx).check(found.len() * KEY_SIZE_MAX, names)?;

@@ -12,6 +12,7 @@ use super::{
     stream::Stream,
 };
 use crate::command::types::words::is;
+use base::meter::Meter;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Policy {
@@ -79,24 +80,28 @@ impl<'a> References<'a> {
     }
 
     /// Finds the first `count_max` entries among `ranks` to which no group refers. Returns their ranks as ascending
-    /// runs, and the number of entries that were examined.
+    /// runs. This ends early if the meter is exceeded.
     pub(super) fn free_among(
         &self,
         ranks: Range<usize>,
         count_max: usize,
-    ) -> (Vec<Range<usize>>, usize) {
-        let (mut runs, mut found, mut examined) = (Vec::<Range<usize>>::new(), 0, 0);
-        let Some(ids) = self.ids_of(ranks.clone()) else { return (runs, 0) };
+        meter: &Meter,
+    ) -> Vec<Range<usize>> {
+        let (mut runs, mut found) = (Vec::<Range<usize>>::new(), 0);
+        let Some(ids) = self.ids_of(ranks.clone()) else { return runs };
         // The entries and the pending entries of each group are sorted by ID, so one pass merges them.
         let pending_of = |group| self.stream.pending_in(group, None, ids.clone()).peekable();
         let mut lists = Vec::from_iter(self.groups().map(pending_of));
         let delivered = self.groups().map(|group| group.last_id).min();
         for (rank, entry) in ranks.clone().zip(self.stream.all.range(ranks)) {
             let id = Reader(entry).id();
-            if found == count_max || id > delivered.unwrap_or(Id::MAX) {
+            if found == count_max
+                || id > delivered.unwrap_or(Id::MAX)
+                || meter.spend(1 + lists.len()).is_err()
+            {
                 break;
             }
-            examined += 1;
+
             let is_pending = lists.iter_mut().any(|list| {
                 while list.next_if(|pending| pending.id < id).is_some() {}
                 list.peek().is_some_and(|pending| pending.id == id)
@@ -110,7 +115,7 @@ impl<'a> References<'a> {
                 _ => runs.push(rank..rank + 1),
             }
         }
-        (runs, examined)
+        runs
     }
 
     fn groups(&self) -> impl Iterator<Item = Group> + use<'a> {

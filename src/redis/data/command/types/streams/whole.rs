@@ -89,11 +89,15 @@ pub(crate) fn whole(collection: Collection<'_>) -> Whole {
     }
 }
 
-/// Iterates over the approximate size of each entry in bytes, including its field names.
-pub(crate) fn entry_sizes(collection: Collection<'_>) -> impl Iterator<Item = usize> {
+/// Iterates over the approximate size of each entry in bytes, including its field names, and its number of fields.
+pub(crate) fn entry_sizes(collection: Collection<'_>) -> impl Iterator<Item = (usize, usize)> {
     let stream = Stream { all: collection.elements };
     let shapes = stream.shapes();
-    stream.all.range(stream.entries()).map(move |element| shapes.entry(element).size())
+    stream
+        .all
+        .range(stream.entries())
+        .map(move |element| shapes.entry(element))
+        .map(|entry| (entry.size(), entry.len))
 }
 
 /// Returns the edit that builds this stream from an empty sequence. Only the entries need to be sorted.

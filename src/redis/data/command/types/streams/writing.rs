@@ -255,12 +255,12 @@ impl Options {
         }
         let (references, mut changes, edit) =
             (References::of(stream), Changes::default(), &mut Edit::new());
-        let (mut removed, mut examined) = (allowed, allowed);
+        let mut removed = allowed;
         if self.policy == Some(Policy::Acked) {
             // Under MAXLEN, a later entry goes in place of each one to which a group refers.
             let len = if matches!(keep, TrimLimit::Last(_)) { entries.len() } else { excess };
-            let runs;
-            (runs, examined) = references.free_among(entries.start..entries.start + len, allowed);
+            let runs =
+                references.free_among(entries.start..entries.start + len, allowed, &tx.meter);
             removed = runs.iter().map(ExactSizeIterator::len).sum();
             runs.into_iter().rev().for_each(|run| edit.remove(run));
         } else {
@@ -272,7 +272,7 @@ impl Options {
         }
         // The elements of the groups come before the entries, so trimming leaves their ranks as they are.
         let (of_groups, groups) = (&mut changes.edit(stream), references.group_count());
-        tx.charge(examined.max(1) * groups, 0);
+        tx.charge(removed.max(1) * groups, 0);
         tx.edit(key, STREAM, edit);
         tx.edit(key, STREAM, of_groups);
         removed

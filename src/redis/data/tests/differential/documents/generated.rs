@@ -12,7 +12,7 @@ use std::{
     net::TcpStream,
 };
 
-use base::{proto::Style, rng::Rng};
+use base::{meter::Meter, proto::Style, rng::Rng};
 use json::{Document, Encoded, Path, Value};
 
 use super::{Group, shown};
@@ -92,9 +92,10 @@ impl Trial {
         let path =
             Path::parse(&arguments[if request.contains("MSET") { 5 } else { 2 }]).expect("a path");
         let parsed = Document::parse(document.as_bytes()).expect("a document");
-        let matches = path.find(parsed.encoded()).expect("few matches");
+        let matches = path.find(parsed.encoded(), &Meter::unlimited()).expect("few matches");
         // Redis changes overlapping matches one after the other, and can crash on them.
-        if !path.is_portable(parsed.encoded()) || matches.len() > Encoded::outermost(matches).len()
+        if !path.is_portable(parsed.encoded(), &Meter::unlimited())
+            || matches.len() > Encoded::outermost(matches).len()
         {
             self.group.run(&arguments);
             return;
