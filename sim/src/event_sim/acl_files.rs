@@ -2,7 +2,10 @@
 //!
 //! The file has one user, whose key pattern is the number of changes so far. No client deletes users if it changes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use base::shards::{Catalog, is_user};
 use data::acl::AclFile;
@@ -19,6 +22,8 @@ pub(super) struct AclFiles {
     pub(super) users: Arc<Catalog>,
     /// The contents that have been in force.
     applied: BTreeSet<usize>,
+    /// The contents that leaders have proposed, by the number of their users. Several may be committed in one turn.
+    proposed: BTreeMap<u64, usize>,
 }
 
 impl AclFiles {
@@ -31,14 +36,20 @@ impl AclFiles {
         Self { contents: (0..=changes).map(content).collect(), ..Self::default() }
     }
 
+    pub(super) fn on_proposed(&mut self, users: &Catalog) {
+        self.proposed.extend(self.content_of(users).map(|content| (users.number, content)));
+    }
+
     pub(super) fn on_committed(&mut self, users: &Arc<Catalog>) -> Result<(), String> {
         let (before, name) =
             (std::mem::replace(&mut self.users, Arc::clone(users)), FILE_USER.as_bytes());
-        let number = |users: &Catalog| {
-            self.contents.iter().position(|it| it.rules(name) == users.value(name))
-        };
-        let (last, next) =
-            (number(&before), number(users).ok_or("the user of the file is missing")?);
+        let next = self.content_of(users).ok_or("the user of the file is missing")?;
+        let mut last = self.content_of(&before);
+        for (_, between) in self.proposed.range(before.number + 1..users.number) {
+            if !self.applied.contains(between) {
+                last = last.min(Some(*between));
+            }
+        }
         let is_new = self.applied.insert(next);
         if !is_new && Some(next) < last {
             return Err(format!("content {next} of the ACL file has come back"));
@@ -51,5 +62,10 @@ impl AclFiles {
             return Err("a user was deleted, although the ACL file is unchanged".into());
         }
         Ok(())
+    }
+
+    fn content_of(&self, users: &Catalog) -> Option<usize> {
+        let name = FILE_USER.as_bytes();
+        self.contents.iter().position(|it| it.rules(name) == users.value(name))
     }
 }

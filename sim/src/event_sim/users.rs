@@ -177,9 +177,12 @@ impl World<'_> {
         let users = &node.tables().users().catalog;
         if self.case.config.acl_file_changes_ms.is_empty()
             || self.disaster_loss.last_start_us().is_some()
-            || users.number != node.claims().users_stamp()
             || users.number <= self.acl_files.users.number
         {
+            return Ok(());
+        }
+        if users.number != node.claims().users_stamp() {
+            self.acl_files.on_proposed(users);
             return Ok(());
         }
         self.acl_files

@@ -43,6 +43,15 @@ fn a_node_on_a_disk_snapshot_ignores_the_replies_to_its_previous_run() {
     assert_eq!(run_twice(&case, Simulator::Event).failure, None);
 }
 
+/// A late copy of the ACL file gets a content that the others have skipped, and then the next one. Both changes are
+/// committed in one turn, so the older content that follows them has not come back by itself.
+#[test]
+fn two_changes_of_the_acl_file_may_be_committed_together() {
+    let case = Case::from_json(include_str!("../../cases/exact/acl_file_commits_together.json"))
+        .expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn a_removed_node_of_the_last_release_stops() {
     let case = Case::from_json(include_str!("../../cases/exact/old_release_is_removed.json"))
