@@ -43,6 +43,8 @@ pub struct MemoryLog {
     pub stalled: bool,
     /// Whether checkpoints stay unfinished, while batches are written as usual.
     pub stalls_checkpoints: bool,
+    /// Whether the disk takes no part of a checkpoint.
+    pub blocks_checkpoints: bool,
 }
 
 /// The entries that replace the first `replaces` bytes of the log.
@@ -242,7 +244,7 @@ impl Storage for MemoryLog {
     }
 
     fn has_checkpoint_room(&self) -> bool {
-        !self.saving
+        !self.saving && !self.blocks_checkpoints
     }
 
     fn write_checkpoint(&mut self, part: CheckpointPart<'_>) {

@@ -56,6 +56,11 @@ impl Shared {
         self.whole.capacity()
     }
 
+    /// Returns how many values and records keep the allocation alive, including this one.
+    pub fn references(&self) -> usize {
+        Arc::strong_count(&self.whole)
+    }
+
     /// Returns a number that is equal for values that keep the same allocation alive. It differs from run to run, so
     /// nothing may depend on its order.
     pub fn address(&self) -> usize {

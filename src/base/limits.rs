@@ -64,7 +64,7 @@ pub struct Limits {
     /// Bytes in the buffers of all clients. Many clients send all their requests before they read, so the node keeps
     /// reading from a client that does not read, as long as that takes only a small part of the free space. If the
     /// limit is reached anyway, the client with the largest buffers is disconnected. The default admits the largest
-    /// request and its reply; the setting `max-memory-clients` replaces it.
+    /// request and its reply; the setting `max-memory-clients` replaces it. The memory of the process may allow less.
     pub buffers_total: usize,
     /// Open client connections: Redis' default.
     pub clients_max: usize,

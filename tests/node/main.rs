@@ -33,6 +33,7 @@ mod messages;
 mod moving_levels;
 mod old_peers;
 mod pipelines;
+mod process_memory;
 mod queued;
 mod quorum;
 mod reading_scripts;

@@ -192,6 +192,13 @@ impl Cluster {
         self.hosts[node].disk.stalls_checkpoints = stalled;
     }
 
+    /// Like [`Cluster::stall_checkpoints`], but a checkpoint stalls at its next part, and not at its end.
+    pub fn block_checkpoints(&mut self, node: usize, blocked: bool) {
+        self.stall_checkpoints(node, blocked);
+        self.hosts[node].disk.blocks_checkpoints = blocked;
+        self.turn(node);
+    }
+
     /// Remembers the current end of the durable data on a node's disk, for `lose_tail` and `roll_disk_back`.
     pub fn mark_disk(&mut self, node: usize) {
         self.hosts[node].disk.mark();
@@ -480,11 +487,9 @@ impl Cluster {
                 pipe.bytes.clear();
                 return true;
             };
-            let wanted = self.hosts[node].node.as_deref().is_some_and(|at| at.wants_read(link));
-            if !wanted {
-                return false;
-            }
-            let size = pipe.bytes.len().min(piece);
+            let reader = self.hosts[node].node.as_deref().filter(|at| at.wants_read(link));
+            let Some(reader) = reader else { return false };
+            let size = pipe.bytes.len().min(piece).min(reader.read_size_max(link));
             let bytes = pipe.bytes.make_contiguous()[..size].to_vec();
             pipe.bytes.drain(..size);
             let now = self.now(node);

@@ -16,7 +16,10 @@ pub struct Oversized {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Resource {
     Disk,
+    /// `max-memory`.
     Memory,
+    /// The memory of the process.
+    Process,
 }
 
 /// What one client sends: `count` writes, each of which creates a key of `size` bytes.
@@ -37,6 +40,10 @@ pub enum LargeWrite {
     BitOp,
     /// The first write is SETRANGE, and the others copy its key.
     Copy,
+    /// Every write is a SET of the same key.
+    Overwrite,
+    /// The first write is SETRANGE. The other requests read its key, and the client takes none of their replies.
+    Read,
     Set,
     SetBit,
     SetRange,

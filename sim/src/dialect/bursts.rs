@@ -35,7 +35,9 @@ fn write(&Burst { write, size, .. }: &Burst, key: &str, first: &str) -> String {
         LargeWrite::BitOp if key != first => format!("BITOP NOT {key} {first}"),
         LargeWrite::Copy if key != first => format!("COPY {first} {key}"),
         LargeWrite::UnionStore if key != first => format!("SUNIONSTORE {key} {first}"),
-        LargeWrite::BitOp | LargeWrite::Copy | LargeWrite::SetRange => {
+        LargeWrite::Read if key != first => format!("GETRANGE {first} 1 -1"),
+        LargeWrite::Overwrite => format!("SET {first} {}", value()),
+        LargeWrite::BitOp | LargeWrite::Copy | LargeWrite::Read | LargeWrite::SetRange => {
             format!("SETRANGE {key} {size} v")
         }
         LargeWrite::Set => format!("SET {key} {}", value()),

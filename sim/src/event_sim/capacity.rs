@@ -92,6 +92,9 @@ impl World<'_> {
     pub(super) fn write_oversized(&mut self) -> Result<(), Failure> {
         let Some(oversized) = &self.case.oversized else { return Ok(()) };
         self.features.add(Feature::Oversized);
+        if oversized.resource == Resource::Process {
+            return self.crowd_processes(oversized);
+        }
         let bounds = Vec::from_iter((0..self.hosts.len()).map(|id| self.leave_room(id, oversized)));
         let mut ends = Vec::new();
         for (tag, burst) in oversized.bursts.iter().enumerate() {
@@ -103,11 +106,7 @@ impl World<'_> {
         let mut step_ms = 2 * self.case.config.slowest_ms() + 5;
         if let Some(after_ms) = oversized.failover_after_ms {
             self.advance(after_ms)?;
-            for id in 0..self.hosts.len() {
-                if self.node(id).is_some_and(|node| node.raft().leads().is_some()) {
-                    self.end_incarnation(id, true);
-                }
-            }
+            self.kill_leaders();
             step_ms += 2 * self.case.config.timing.silence.0 / ROUND_TRIPS;
         }
         for _ in 0..ROUND_TRIPS {
@@ -141,7 +140,7 @@ impl World<'_> {
                 node.handle_measured(now, Measured { space, ..Measured::default() });
                 used / 4 + leaderless_bytes_that_fit(&oversized.bursts, room + used / 4)
             }
-            Resource::Memory => {
+            Resource::Memory | Resource::Process => {
                 host.memory_limit = MemoryLimit { bytes: used + room, evicts: false };
                 EXCESS
             }

@@ -352,7 +352,7 @@ impl World<'_> {
                 return;
             }
             let most = self.net.cut(end).map_or(READ_MAX, |chop| chop.read_max);
-            let bytes = self.net.read(end, most);
+            let bytes = self.net.read(end, most.min(node.read_size_max(link)));
             node.handle_bytes(now, link, &bytes);
             if self.net.ends[end].unproved && node.takes_for_member(link) {
                 let detail = format!("n{id} took a link for a member's that did not prove it");

@@ -64,6 +64,7 @@ mod members;
 mod nemesis;
 mod net;
 mod object_store;
+mod process_memory;
 mod pubsub;
 mod pubsub_state;
 mod queue_state;
@@ -592,6 +593,12 @@ impl<'c> World<'c> {
         if outbox > limits.outbox_size_max || clients > limits.buffers_total {
             let detail = format!("n{id} holds {outbox} B for a peer, {clients} B for clients");
             self.broken.get_or_insert(detail);
+        }
+        if let limit @ 1.. = node.settings().process_limit
+            && let held = node.memory_held()
+            && held > limit
+        {
+            self.broken.get_or_insert(format!("n{id} holds {held} B in a process of {limit} B"));
         }
         // A wrong count stays wrong, so it is enough to check it now and then.
         let all_turns = &mut self.hosts[id].all_turns;

@@ -290,6 +290,14 @@ named! {
         HostsWhenFull => "hosts_when_full",
         /// A write that is far larger than the free memory or disk space is kept.
         KeepsOversizedWrite => "keeps_oversized_write",
+        /// M1: a node accepts what fits its own memory, although another member has less.
+        IgnoresSmallestMember => "ignores_smallest_member",
+        /// M2: a large request is read although there is no memory for it.
+        AdmitsEveryRequest => "admits_every_request",
+        /// M3: keys keep changing however many old values the snapshots hold.
+        KeepsEveryOldValue => "keeps_every_old_value",
+        /// M4: clients that don't read stay connected although the process is short of memory.
+        KeepsSlowReaders => "keeps_slow_readers",
         /// S7: a node outside the first shard fetches scripts only on a new link.
         IgnoresRounds => "ignores_rounds",
         /// S5: a shard's versions stay below those of the previous owner of its slots.

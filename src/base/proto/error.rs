@@ -41,6 +41,10 @@ pub enum RequestError {
     Lookalike(Lookalike),
     /// An array's count is not a number.
     MultibulkLength,
+    /// The process has no memory for a request. If nothing else were in progress, it would have enough for `max` bytes.
+    NoMemory {
+        max: usize,
+    },
     /// A quote is not closed, or closed within a word.
     Quotes,
     /// The declared sizes make a request of more than `max` bytes.
@@ -94,8 +98,11 @@ impl RequestError {
 
 impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_malformed = !matches!(self, Self::TransactionSize { .. });
-        f.write_str(if is_malformed { "ERR Protocol error: " } else { "ERR " })?;
+        f.write_str(match self {
+            Self::NoMemory { .. } => "OOM ",
+            Self::TransactionSize { .. } => "ERR ",
+            _ => "ERR Protocol error: ",
+        })?;
         match *self {
             Self::ArgumentCount { max } => {
                 write!(f, "too many arguments; a request has at most {max}")
@@ -123,6 +130,11 @@ impl fmt::Display for RequestError {
             }
             Self::MultibulkHeader => f.write_str("too big mbulk count string"),
             Self::MultibulkLength => f.write_str("invalid multibulk length"),
+            Self::NoMemory { max } => write!(
+                f,
+                "no memory for this request; nothing written. Besides the data, max-process-memory leaves room for \
+                 {max} bytes of requests at a time"
+            ),
             Self::Quotes => f.write_str("unbalanced quotes in request"),
             Self::RequestSize { max } => {
                 write!(

@@ -107,6 +107,12 @@ impl Links {
         &self.accepted
     }
 
+    /// Returns the bytes that wait to be written to all links.
+    #[must_use]
+    pub fn unsent_size(&self) -> usize {
+        self.table.iter().map(|(_, open)| open.link.unsent().len()).sum()
+    }
+
     #[inline]
     pub fn send(&mut self, id: LinkId, frame: &Frame<'_>) {
         if let Some(open) = self.table.get_mut(id) {

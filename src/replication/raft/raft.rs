@@ -361,6 +361,11 @@ impl Raft {
         self.local.poll_message()
     }
 
+    /// Changes [`Config::kept`] and [`Config::kept_for_snapshot`].
+    pub const fn set_kept(&mut self, kept: u64, kept_for_snapshot: u64) {
+        (self.local.config.kept, self.local.config.kept_for_snapshot) = (kept, kept_for_snapshot);
+    }
+
     /// Drops entries up to `applied` from memory, unless a member lacks them and they are within the limits.
     pub fn compact(&mut self, applied: Index) {
         let (shared, pinned) = match &self.role {

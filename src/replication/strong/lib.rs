@@ -20,6 +20,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `request_id`, `turn` | the id of a batch from another node; the inputs and the budget of a turn |
+//! | `allowance` | the memory that the node leaves for entries, requests and replies |
 //! | `message`, `post` | the messages between members, and their framing |
 //! | `count`, `records` | a counter that is not hashed; the pages of the command RECORDS |
 //! | `digests` | the check that all members have the same keys |
@@ -34,6 +35,7 @@
 //! | `leader` | what only a leader has |
 //! | `engine` | the interface, and the order of a turn |
 
+mod allowance;
 mod client;
 mod count;
 mod digests;
@@ -53,6 +55,7 @@ mod turn;
 mod upgrade;
 
 pub use crate::{
+    allowance::Allowance,
     client::{
         attempts::suspect_replies,
         forwarding::Routed,

@@ -95,6 +95,11 @@ impl Post {
         begun.len() <= MESSAGE_SIZE_MAX
     }
 
+    /// Returns the bytes of the buffered parts from all members.
+    pub(crate) fn begun_size(&self) -> usize {
+        self.begun.values().map(Vec::len).sum()
+    }
+
     /// Removes and returns the buffered parts from a member. Called when the last part arrives, or when the link
     /// closes.
     pub(crate) fn take_begun(&mut self, from: NodeId) -> Option<Vec<u8>> {

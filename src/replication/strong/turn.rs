@@ -84,6 +84,12 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
+    /// Returns a budget of which at most `size_max` bytes are left.
+    #[inline]
+    pub(crate) const fn within(size_max: u64) -> Self {
+        Self { requests: 0, size: (SIZE_PER_TURN as u64).saturating_sub(size_max) as usize }
+    }
+
     /// Counts answered requests, and the bytes that they have added to the log.
     pub(crate) const fn add(&mut self, replies: &Replies, logged_size: usize) {
         self.requests += replies.len();

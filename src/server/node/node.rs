@@ -306,7 +306,9 @@ impl Node {
             Some(peer) => {
                 let answers = matches!(peer.side(), Side::Dialed { .. });
                 answers
-                    || (peer.link.backlog() < self.setup.limits.output_pause && !self.is_log_full())
+                    || (peer.link.backlog() < self.setup.limits.output_pause
+                        && !self.is_log_backed_up()
+                        && !self.strong.refuses_entries())
             }
             None => {
                 self.reads_client(link)
@@ -493,24 +495,33 @@ impl Node {
 
     /// Whether so many operations are in progress that clients must wait.
     pub(crate) fn is_loaded(&self) -> bool {
-        self.is_crowded() || self.clients.background.load().1 > self.setup.limits.requests_size_max
+        self.is_crowded() || self.clients.background.load().1 > self.requests_size_max()
     }
 
     /// Whether so many operations are in progress that background jobs must wait.
     pub(crate) fn is_crowded(&self) -> bool {
         let (count, size) = self.under_way();
-        count > self.setup.limits.requests_max || size > self.setup.limits.requests_size_max
+        count > self.setup.limits.requests_max || size > self.requests_size_max()
+    }
+
+    pub(crate) fn requests_size_max(&self) -> usize {
+        self.setup.limits.requests_size_max.min(self.capacity.shares.queue_max)
     }
 
     /// Whether client requests must wait. While the disk accepts no writes, a full log does not block clients: their
     /// writes are refused instead.
     pub(crate) fn holds_clients(&self) -> bool {
-        self.is_loaded() || (self.is_log_full() && !self.capacity.disk.is_stalled())
+        self.is_loaded() || (self.is_log_backed_up() && !self.capacity.disk.is_stalled())
     }
 
     /// Whether so much data is waiting for the disk that nothing more may be written.
     pub(crate) const fn is_log_full(&self) -> bool {
         self.group_commit.gathered() > self.setup.limits.log_gathered_max
+    }
+
+    /// Whether the node reads no requests, because the log is full or has used up its share of the memory.
+    pub(crate) const fn is_log_backed_up(&self) -> bool {
+        self.is_log_full() || self.group_commit.gathered() > self.capacity.shares.queue_max
     }
 }
 

@@ -34,6 +34,7 @@ use super::{
         freeze::Freezes,
         memory,
         open_files::clients_max,
+        resident::ResidentMemory,
         service::{Configuration, Service},
         stop::{StopSignals, Stopper},
     },
@@ -109,8 +110,7 @@ pub struct Reactor {
     stopper: Stopper,
     phase: Phase,
     measure_at: Instant,
-    /// See [`memory::limits`].
-    memory: (Option<u64>, Option<u64>),
+    memory: ResidentMemory,
     /// See [`Measured::startup_bytes`].
     startup_bytes: Option<u64>,
 }
@@ -193,7 +193,7 @@ impl Reactor {
             stopper,
             phase: Phase::Serving,
             measure_at: now.mono,
-            memory: memory::limits(),
+            memory: ResidentMemory::start()?,
             startup_bytes,
         })
     }
@@ -248,7 +248,6 @@ impl Reactor {
     pub fn run(mut self) -> Result<(), NodeError> {
         // A large recovery may have enabled huge pages.
         memory::avoid_huge_pages();
-        let _purger = memory::Purger::start()?;
         self.node.set_clock(Some(clock::for_commands()));
         self.node.set_running(Some(self.keepalive.running()));
         self.keepalive.watch_this_thread();
@@ -290,6 +289,7 @@ impl Reactor {
         self.begin_turn(now);
         self.poll_disk(now)?;
         self.measure(now);
+        self.memory.maybe_report(&mut self.node, now);
         self.report_failures(now);
         self.poll_seeds(now);
         self.poll_files(now);
@@ -394,7 +394,7 @@ impl Reactor {
         self.disk.set_keep_history(settings.keep_history, settings.history_size_max);
         if now.mono >= self.measure_at || self.disk.free_space.has_changed() {
             let (resident_bytes, peak_bytes) = memory::resident_bytes();
-            let (system_bytes, allowed_bytes) = self.memory;
+            let (system_bytes, allowed_bytes) = self.memory.limits(now.mono);
             let mut measured = Measured {
                 resident_bytes,
                 peak_bytes,
@@ -534,7 +534,7 @@ impl Reactor {
             if !node.wants_read(link) {
                 continue;
             }
-            match sockets.read(link) {
+            match sockets.read_at_most(link, node.read_size_max(link)) {
                 Read::Bytes(bytes) => {
                     size += bytes.len();
                     inbox.push(node, now, link, bytes);
@@ -640,11 +640,8 @@ fn node_config(
     access: &AccessOptions,
     fsync: Fsync,
 ) -> Result<NodeConfig, NodeError> {
-    let (_, allowed) = memory::limits();
     let limits = Limits {
         clients_max: clients_max(links_max, members),
-        buffers_total: memory::client_buffers_limit(allowed),
-        entries_kept_for_snapshot: memory::snapshot_entries_limit(allowed),
         held_max: HELD_MAX,
         ..Limits::DEFAULT
     };

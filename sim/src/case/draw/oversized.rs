@@ -14,7 +14,35 @@ pub(super) fn add(case: &mut Case) {
         (0..chance.between(1, 4)).map(|_| burst(&mut chance, case.config.nodes, room)).collect();
     let failover_after_ms =
         chance.percent(25).then(|| chance.below(4 * case.config.latency_ms.1 + 2));
-    case.oversized = Some(Oversized { resource, room, bursts, failover_after_ms });
+    let oversized = Oversized { resource, room, bursts, failover_after_ms };
+    let mut chance = Chance::new(case.seed, "crowd", 0);
+    let is_crowd = chance.percent(25);
+    case.oversized = Some(if is_crowd { crowd(&mut chance, case, oversized) } else { oversized });
+}
+
+/// Returns many clients that each fit the memory of a process, but not together.
+fn crowd(chance: &mut Chance, case: &Case, oversized: Oversized) -> Oversized {
+    use LargeWrite::{Copy, Overwrite, Read, Set};
+    let (room, nodes) = (chance.between(60_000, 100_000), case.config.nodes as u64);
+    let (first_node, is_spread) = (chance.below(nodes), chance.percent(50));
+    let kinds: &[LargeWrite] =
+        chance.pick(&[&[Overwrite][..], &[Read], &[Copy, Overwrite, Read, Set]]);
+    let burst = |_| {
+        let write = chance.pick(kinds);
+        let node = if is_spread { chance.below(nodes) } else { first_node } as usize;
+        let (size, count, grouping) = match write {
+            Read => (room / 100, 8, Grouping::Pipeline),
+            Copy => (room / 50, 4, chance.pick(&[Grouping::Script, Grouping::Transaction])),
+            _ => (room / chance.pick(&[10, 12, 30]), 2, Grouping::Pipeline),
+        };
+        Burst { node, db: 9, write, grouping, size, count }
+    };
+    Oversized {
+        resource: Resource::Process,
+        room,
+        bursts: (0..24).map(burst).collect(),
+        ..oversized
+    }
 }
 
 fn burst(chance: &mut Chance, nodes: usize, room: u64) -> Burst {

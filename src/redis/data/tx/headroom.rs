@@ -9,7 +9,7 @@
 use base::probe::{Mutant, planted};
 
 pub const EXCEEDS_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. The request needs more \
-    memory than that limit leaves; nothing written";
+    memory than max-memory or max-process-memory leaves; nothing written";
 pub const EXCEEDS_DISK: &str = "MISCONF the request needs more disk space than is free, for the log and a \
     checkpoint; not written. Free some space";
 
@@ -23,7 +23,7 @@ pub struct Headroom {
     pub shortage: Option<&'static str>,
     /// The memory of the tables to which the other figures refer.
     pub memory: i64,
-    /// The setting `max-memory`.
+    /// The limit of the data.
     pub memory_max: i64,
     /// How much the data may grow before there is a shortage.
     pub memory_left: i64,

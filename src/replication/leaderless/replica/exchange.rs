@@ -53,6 +53,11 @@ impl Replica {
         }
     }
 
+    /// Changes the bytes of a stream that may be unacknowledged before repair takes over.
+    pub fn set_outbox_size_max(&mut self, size_max: usize) {
+        self.streams.iter_mut().for_each(|stream| stream.outbox.size_max = size_max);
+    }
+
     /// Schedules a new repair pass to each peer.
     pub fn restart_repairs(&mut self, now: Now) {
         self.streams.iter_mut().for_each(|stream| stream.restart_repair(now));

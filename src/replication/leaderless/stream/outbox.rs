@@ -20,7 +20,7 @@ pub struct Outbox {
     acked: u64,
     sent: u64,
     behind: bool,
-    size_max: usize,
+    pub(crate) size_max: usize,
 }
 
 impl Outbox {

@@ -28,7 +28,7 @@ const SUSPECT: &str = "ERR the leader stopped while it was running this request,
 impl Sessions {
     /// Advances each attempt in progress, and fails those that are past their deadline.
     pub(crate) fn advance(&mut self, turn: &mut Turn<'_>, log: &RaftLog, lua: &mut lua::Engine) {
-        let (mut budget, mut wants_turn) = (Budget::default(), false);
+        let (mut budget, mut wants_turn) = (Budget::within(log.allowance.unsettled), false);
         self.for_each_attempt(|session| {
             wants_turn |= advance(session, turn, log, lua, &mut budget);
             wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);

@@ -253,6 +253,12 @@ impl Sessions {
         self.size
     }
 
+    /// Returns the bytes of the replies of the attempts in progress.
+    pub(crate) fn replies_size(&self) -> usize {
+        let running = self.running.iter().filter_map(|client| self.get(*client));
+        running.map(|session| session.replies.size()).sum()
+    }
+
     /// Returns the number of sessions whose requests wait for something other than their client.
     #[inline]
     pub(crate) fn busy(&self) -> usize {

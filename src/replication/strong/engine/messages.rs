@@ -38,6 +38,10 @@ use raft::{DataLoss, Fitness, Index, Term, Unfit};
 use std::sync::Arc;
 
 const MALFORMED: &str = "a message about the strong databases can't be read";
+/// The follower sends the request again on its next link.
+const NO_MEMORY: &str = "there is no memory for a forwarded request now (max-process-memory)";
+/// A leader always accepts this many bytes of unfinished messages: a few full batches.
+const RECEIVED_MIN: u64 = 8 << 20;
 
 /// What the node must do about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,6 +215,10 @@ impl Engine {
         }
         if !is_last {
             self.handle_receiving(turn, from);
+            let size_max = self.log.allowance.received.max(RECEIVED_MIN);
+            if is_request && self.post.begun_size() as u64 > size_max {
+                return Err(NO_MEMORY);
+            }
             return check(!is_answer && self.post.on_part(from, part))
                 .map(|()| Notification::Nothing);
         }
@@ -408,9 +416,10 @@ impl Engine {
         block: Option<BlockProgress<'_>>,
         requests: &[u8],
     ) -> bool {
-        let is_held = self.shard.is_held;
+        let (is_held, size_max) =
+            (self.shard.is_held, self.log.allowance.received.max(RECEIVED_MIN));
         let Some(leader) = self.leader_of(term) else { return true };
-        if leader.inbox.is_full() || is_held {
+        if leader.inbox.is_full() || leader.inbox.size() as u64 > size_max || is_held {
             leader.origins.respond(Due::Now, origin, number, Response::Replies(Replies::default()));
             return true;
         }

@@ -271,17 +271,18 @@ impl Engine {
     /// Starts the attempts of the queued batches, as far as the turn's budget allows. A leader alternates between the
     /// batches of other nodes and those of its own clients, and then does its background work.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
-        let budget = &mut Budget::default();
+        let budget = &mut Budget::within(self.log.allowance.unsettled);
         if let Some(headroom) = &mut turn.headroom {
             // Entries may have been applied since the turn began.
             headroom.take(turn.tables.memory() as i64, 0);
         }
         let queued = self.sessions.queued().len();
         let has_requests = queued > 0 || self.has_remote_jobs();
-        let mut own = queued;
+        let mut own = if self.log.allowance.holds_attempts { 0 } else { queued };
         while self.serve_due_blocked(turn, budget) {
             let runs_remote = self.has_remote_jobs()
                 && self.log.takes_writes()
+                && self.log.has_room_for_requests()
                 && !Shard::is_unverified(&self.log, turn.tables);
             if own == 0 && !runs_remote {
                 break;
@@ -378,7 +379,11 @@ impl Engine {
             _ if is_local && (has_all_keys || (self.is_new && log.is_whole())) => {
                 budget.add(read(session, turn, Mode::Copy, log.raft.leads(), lua, &log.limits), 0);
             }
-            _ if !is_serving || (leads && class == Class::Write && !log.has_room()) => return,
+            _ if !is_serving
+                || (leads && class == Class::Write && !log.has_room_for_requests()) =>
+            {
+                return;
+            }
             _ if leads => {
                 let job = Job::new(Source::Client(client), session.block.clone());
                 return self.run_job(turn, job, budget);

@@ -156,6 +156,13 @@ impl Departures {
             departure.stage = MoveStage::Failed;
         }
     }
+
+    /// Fails the move if it still reads its snapshot.
+    pub(crate) fn fail_if_copying(&mut self) {
+        if self.current.as_ref().is_some_and(|departure| departure.stage == MoveStage::Copying) {
+            self.fail();
+        }
+    }
 }
 
 /// The work of a turn.

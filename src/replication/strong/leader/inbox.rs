@@ -45,6 +45,10 @@ impl Inbox {
         (incarnation, number) > last || planted(Mutant::ForwardedTwice)
     }
 
+    pub(crate) const fn size(&self) -> usize {
+        self.size
+    }
+
     pub(crate) const fn is_full(&self) -> bool {
         self.size > SIZE_MAX
     }

@@ -5,6 +5,7 @@ use super::{
     snapshots::Content,
 };
 use crate::{
+    allowance::Allowance,
     digests::Digests,
     format::{
         notes::Note,
@@ -57,6 +58,7 @@ pub(crate) struct RaftLog {
     /// This node's incarnation, or 0 until it takes part in Raft.
     pub(crate) incarnation: u64,
     pub(crate) limits: Limits,
+    pub(crate) allowance: Allowance,
     pub(crate) timing: Timing,
     /// The time of the last turn.
     pub(crate) now: Instant,
@@ -112,6 +114,7 @@ impl RaftLog {
             me: members.me(),
             incarnation: 0,
             limits,
+            allowance: Allowance::default(),
             timing,
             now: Instant::ZERO,
             wall_ms: 0,
@@ -356,6 +359,13 @@ impl RaftLog {
 
     pub(crate) fn has_room(&self) -> bool {
         self.unsettled_size() <= self.limits.log_gathered_max as u64
+    }
+
+    /// Whether a leader may run requests that write. Evictions and expiry need only [`RaftLog::has_room`], because they
+    /// free memory.
+    pub(crate) fn has_room_for_requests(&self) -> bool {
+        self.unsettled_size() <= self.allowance.unsettled.min(self.limits.log_gathered_max as u64)
+            && !self.allowance.holds_writes
     }
 
     /// Returns the bytes of the entries that are uncommitted, or not on this node's disk.

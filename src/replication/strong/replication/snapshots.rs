@@ -52,7 +52,9 @@ struct SnapshotSend {
     /// Bytes sent to the follower. `received` is how many of them it has acknowledged.
     sent: u64,
     received: u64,
-    /// When this transfer ends. Set once the follower has declined it.
+    /// When `end_stalled` last found that `received` had changed, and its value then.
+    progress: Option<(Instant, u64)>,
+    /// When this transfer ends. Set once the follower has declined it, or has stalled.
     ends_at: Option<Instant>,
 }
 
@@ -81,6 +83,7 @@ impl SnapshotSends {
             writer,
             sent: 0,
             received: 0,
+            progress: None,
             ends_at: None,
         });
     }
@@ -94,6 +97,17 @@ impl SnapshotSends {
     pub(crate) fn on_declined(&mut self, now: Instant, from: NodeId, number: u64) {
         if let Some(send) = self.of(from, number) {
             send.ends_at.get_or_insert(now + RETRY);
+        }
+    }
+
+    /// Ends the transfers of which nothing was acknowledged since a call at least `timeout` ago.
+    pub(crate) fn end_stalled(&mut self, now: Instant, timeout: Millis) {
+        for send in self.all.iter_mut().filter(|send| !send.writer.is_done()) {
+            let earlier = send.progress.filter(|(_, received)| *received == send.received);
+            let (since, _) = *send.progress.insert(earlier.unwrap_or((now, send.received)));
+            if since + timeout <= now {
+                send.ends_at.get_or_insert(now);
+            }
         }
     }
 

@@ -68,6 +68,10 @@ impl Scripts {
         Self { most, size_max, ..Self::default() }
     }
 
+    pub(crate) const fn set_size_max(&mut self, size_max: usize) {
+        self.size_max = size_max;
+    }
+
     /// Whether another script of `size` bytes fits.
     pub(crate) fn has_room(&self, size: usize) -> bool {
         self.len() < self.most && self.size + size <= self.size_max

@@ -225,7 +225,12 @@ fn disk_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
 
 fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
-    let (counted, limit) = (capacity::counted(databases), settings.memory_max);
+    let (counted, limit) = (capacity::counted(databases), settings.data_limit());
+    let name = if limit == settings.memory_max {
+        "max-memory"
+    } else {
+        "their share of max-process-memory"
+    };
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
     let full = node.capacity.is_out_of_memory(databases, settings).then(|| {
         if counted > databases.memory().0 {
@@ -234,7 +239,7 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
             return (Kind::MemoryFull, text.to_owned());
         }
         let text = format!(
-            "the data exceed max-memory, so writes are refused; delete keys, raise the limit, or change \
+            "the data exceed {name}, so writes are refused; delete keys, raise the limit, or change \
              max-memory-policy ({}) or max-memory-databases ({})",
             settings.policy, settings.caches
         );
@@ -242,13 +247,13 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
     });
     let measured = node.monitoring.stats.load.measured.unwrap_or_default();
     let low = match measured.resident_bytes.zip(measured.allowed_bytes) {
-        Some((resident, allowed)) if is_near(resident, allowed) => Some(format!(
-            "the process uses {} of the {} that the system allows; add memory, or lower max-memory",
+        Some((resident, allowed)) if resident > allowed - allowed / 16 => Some(format!(
+            "the process uses {} of the {} that it may; add memory, or lower max-memory",
             size(resident),
             size(allowed)
         )),
         _ if is_near(counted, limit) && settings.policy.order.is_none() => Some(format!(
-            "the data take {}, and max-memory is {}; delete keys, or raise the limit",
+            "the data take {}, and {name} is {}; delete keys, or raise the limit",
             size(counted),
             size(limit)
         )),

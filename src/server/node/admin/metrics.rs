@@ -220,6 +220,11 @@ fn storage_metrics(node: &Node, out: &mut Metrics) {
     out.begin("memory_counted_bytes", "What counts against max-memory.")
         .is(capacity::counted(databases));
     out.begin("memory_limit_bytes", "max-memory.").maybe((limit > 0).then_some(limit));
+    out.begin(
+        "data_limit_bytes",
+        "The limit in force for the data: max-memory, or what the process leaves.",
+    )
+    .maybe(Some(node.settings().data_limit()).filter(|limit| *limit > 0));
     out.begin("log_sync_duration_seconds", "Syncs of the log.").histogram(&[], &measured.log_syncs);
     out.begin("log_written_bytes_total", "Bytes written to the log.").is(logged);
     out.begin("log_size_bytes", "The log since the last checkpoint.")

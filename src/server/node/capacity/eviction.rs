@@ -107,7 +107,7 @@ impl Eviction {
         }
         let (is_idle, due_at) = (now.mono >= self.active_until, self.due_at.take());
         let leaves_it = is_idle && due_at.is_none() && !settings.caches.has(Db::STRONG);
-        let slack = if leaves_it { settings.memory_max / SLACK_PART } else { 0 };
+        let slack = if leaves_it { settings.data_limit() / SLACK_PART } else { 0 };
         if excess(databases, settings) <= slack || !has_candidates(databases, settings) {
             return false;
         }
@@ -115,7 +115,7 @@ impl Eviction {
             self.due_at = Some(due_at.unwrap_or(now.mono + PAUSE));
             return false;
         }
-        let grown = counted(databases).saturating_sub(self.counted.max(settings.memory_max));
+        let grown = counted(databases).saturating_sub(self.counted.max(settings.data_limit()));
         self.looks = (LOOKS_PER_TURN + grown).min(LOOKS_MAX);
         true
     }

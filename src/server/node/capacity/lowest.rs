@@ -37,7 +37,7 @@ impl Lowest {
         self.sent_at.take_if(|at| *at + REPEAT <= now);
         let is_due = self.sent_at.is_none();
         self.sent_at.get_or_insert(now);
-        is_due.then_some(settings.memory_max)
+        is_due.then_some(settings.data_limit())
     }
 
     /// Handles a follower's limit, and returns whether this node applies it. It does not if its own settings exclude
@@ -48,7 +48,7 @@ impl Lowest {
         (limit, policy): (u64, Policy),
         own: &Settings,
     ) -> bool {
-        let evicts_as_much = own.policy.order.is_some() && (1..=limit).contains(&own.memory_max);
+        let evicts_as_much = own.policy.order.is_some() && (1..=limit).contains(&own.data_limit());
         let counts = limit > 0 && own.caches.has(Db::STRONG) && !evicts_as_much;
         self.received = counts.then_some((limit, policy, now + VALID));
         counts

@@ -14,7 +14,7 @@ pub(crate) fn counted(databases: Databases<'_>) -> u64 {
 
 /// Returns the bytes that eviction must free.
 pub(super) fn excess(databases: Databases<'_>, settings: &Settings) -> u64 {
-    let limit = settings.memory_max;
+    let limit = settings.data_limit();
     if limit == 0 { 0 } else { charged(databases, limit).saturating_sub(limit) }
 }
 
@@ -26,6 +26,6 @@ pub(super) fn charged(databases: Databases<'_>, limit: u64) -> u64 {
 
 /// Whether the limit is exceeded because tombstones take more than half of it.
 pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Settings) -> bool {
-    let (limit, counted) = (settings.memory_max, counted(databases));
+    let (limit, counted) = (settings.data_limit(), counted(databases));
     limit > 0 && counted > limit && counted - databases.memory().0 > limit / 2
 }

@@ -12,6 +12,7 @@ use data::{
     tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom, checkpoint_room},
 };
 
+pub(crate) mod budget;
 pub(crate) mod disk;
 pub(crate) mod eviction;
 mod gauge;
@@ -25,6 +26,7 @@ pub(crate) use eviction::{Cache, Candidate};
 pub(crate) use memory::counted;
 
 use base::record::Db;
+use budget::{Budget, Shares};
 use disk::{Disk, room_kept};
 use eviction::Eviction;
 use lowest::Lowest;
@@ -32,6 +34,8 @@ use memory::{charged, excess, has_too_many_tombstones};
 use usage::{Usage, UsageView};
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+const NO_PROCESS_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'. The data \
+    fill their share of max-process-memory, at this node or another member";
 const NOT_A_CACHE: &str = "OOM command not allowed when used memory > 'maxmemory'. Keys are \
     evicted only from the databases in max-memory-databases (default 1,2), and others hold data: add them there";
 const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'maxmemory'. \
@@ -43,6 +47,12 @@ const NO_DISKS: &str =
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Capacity {
+    pub(crate) budget: Budget,
+    pub(crate) shares: Shares,
+    /// The bytes of memory that the system allows the process, or 0 if that is unknown.
+    pub(crate) system_limit: u64,
+    /// Whether the data are near the limit that follows from the memory of the process.
+    pub(crate) is_near_limit: bool,
     pub(crate) disk: Disk,
     pub(crate) eviction: Eviction,
     pub(crate) lowest: Lowest,
@@ -59,7 +69,10 @@ impl Capacity {
     /// Whether requests must pass [`Capacity::admit`], because there is a limit to check or a policy to serve.
     #[inline(always)]
     pub(crate) const fn is_watchful(&self, settings: &Settings) -> bool {
-        settings.memory_max > 0 || self.disk.is_tight || tracks_usage(settings)
+        settings.memory_max > 0
+            || self.is_near_limit
+            || self.disk.is_tight
+            || tracks_usage(settings)
     }
 
     /// Checks that there is memory and disk space for a request. `of_size` is the error that its size has caused.
@@ -71,7 +84,7 @@ impl Capacity {
         args: Args<'_>,
         of_size: Option<&'static str>,
     ) -> Result<(), &'static str> {
-        let shortage = self.shortage(databases, settings);
+        let shortage = self.shortage_in(db, databases, settings);
         if let Some(error) = shortage.or(of_size)
             && (called.is("denyoom")
                 || self.disk.is_stalled() && (called.may_write || called.runs_script()))
@@ -116,6 +129,23 @@ impl Capacity {
         self.memory_shortage(databases, settings)
     }
 
+    /// Like [`Capacity::shortage`], for a request of this node's client. The limit that follows from the processes is
+    /// the same at the leader, which evicts before it runs more writes. So a strong cache needs no check of it here.
+    pub(crate) fn shortage_in(
+        &self,
+        db: Db,
+        databases: Databases<'_>,
+        settings: &Settings,
+    ) -> Option<&'static str> {
+        let leader_evicts = || {
+            db == Db::STRONG
+                && settings.data_limit() != settings.memory_max
+                && settings.caches.has(db)
+                && eviction::has_candidates(databases, settings)
+        };
+        self.shortage(databases, settings).filter(|error| *error == NO_DISK || !leader_evicts())
+    }
+
     /// Returns what the requests that this node runs as the leader may add, to its memory and to a majority's disks.
     pub(crate) fn headroom(&self, databases: Databases<'_>, settings: &Settings) -> Headroom {
         let disk_free = self.disk.usable_at_majority();
@@ -125,12 +155,12 @@ impl Capacity {
             memory: databases.strong.memory() as i64,
             memory_max: Headroom::UNLIMITED,
             memory_left: Headroom::UNLIMITED,
-            excess: settings.memory_excess as i64,
+            excess: settings.data_excess() as i64,
             evicts: false,
             disk_free,
             disk_left,
         };
-        if let limit @ 1.. = settings.memory_max.min(Headroom::UNLIMITED as u64) {
+        if let limit @ 1.. = settings.data_limit().min(Headroom::UNLIMITED as u64) {
             let shortage = self.memory_shortage(databases, settings);
             let has_candidates = eviction::has_candidates(databases, settings);
             let lag = if has_candidates { eviction_lag_max(settings) } else { 0 };
@@ -155,8 +185,8 @@ impl Capacity {
         } else if size as i64 > self.disk.usable() - room_kept(databases) {
             return Some(EXCEEDS_DISK);
         }
-        let (size, limit) = (size as u64, settings.memory_max);
-        if size <= settings.memory_excess || limit == 0 {
+        let (size, limit) = (size as u64, settings.data_limit());
+        if size <= settings.data_excess() || limit == 0 {
             return None;
         }
         let kept =
@@ -192,6 +222,8 @@ impl Capacity {
                 TOO_MANY_TOMBSTONES
             } else if eviction::spares_a_database(databases, settings) {
                 NOT_A_CACHE
+            } else if settings.data_limit() != settings.memory_max {
+                NO_PROCESS_MEMORY
             } else {
                 NO_MEMORY
             }
@@ -203,14 +235,14 @@ impl Capacity {
         let is_over = excess > 0
             && (!eviction::has_candidates(databases, settings)
                 || excess > eviction_lag_max(settings));
-        let fits_no_key = (1..RECORD_COST as u64).contains(&settings.memory_max);
+        let fits_no_key = (1..RECORD_COST as u64).contains(&settings.data_limit());
         is_over || fits_no_key || has_too_many_tombstones(databases, settings)
     }
 }
 
 /// Returns the bytes by which eviction may fall behind the writes.
 fn eviction_lag_max(settings: &Settings) -> u64 {
-    settings.memory_excess.max(settings.memory_max / 8)
+    settings.memory_excess.max(settings.data_limit() / 8).min(settings.data_excess_max())
 }
 
 /// Whether a request may add data to this shard.

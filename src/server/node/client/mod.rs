@@ -9,7 +9,7 @@ use crate::{
     Access, Addresses, LinkId, Proof, UnixSocketOptions,
     accounts::{Accounts, admission::Admission, is_local, is_user},
     connections::{
-        Connection, Connections, Ticket,
+        Connection, Connections, InputState, Ticket,
         buffers::Counted,
         list,
         state::{Caller, Client, ClientInfo, Wrote},
@@ -158,6 +158,7 @@ impl Clients {
             proof: None,
             waits: false,
             is_sliced: false,
+            input: InputState::Small,
             counted: Counted::default(),
             wrote: Wrote::default(),
             client_info: ClientInfo::new(addresses, self.unix_socket.as_ref(), now, login),

@@ -246,7 +246,7 @@ fn enqueue_compound(call: &mut Call<'_>, request: Submission<'_>) -> Result<(), 
     };
     let node = &mut *call.node;
     let (databases, settings) = (node.databases(), &node.monitoring.observer.settings);
-    let shortage = node.capacity.shortage(databases, settings);
+    let shortage = node.capacity.shortage_in(Db::STRONG, databases, settings);
     let shortage =
         shortage.or_else(|| node.capacity.shortage_for(databases, settings, request.args.size()));
     let address = Address { member: node.members.me(), link: call.link };

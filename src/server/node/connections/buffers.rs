@@ -6,12 +6,13 @@ use std::{
 };
 
 use crate::connections::Connection;
+use base::buffer::Shared;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buffers {
     total: usize,
-    /// The number of replies that hold each value.
-    holders: BTreeMap<Allocation, usize>,
+    /// The number of replies that hold each value, and the value.
+    holders: BTreeMap<Allocation, (usize, Shared)>,
 }
 
 /// One connection, as it is included in the [`Buffers`].
@@ -33,6 +34,12 @@ impl Buffers {
         self.total
     }
 
+    /// Returns the total without the values that something besides the replies holds.
+    pub(super) fn unshared(&self) -> usize {
+        let shared = self.holders.values().filter(|(count, value)| value.references() > count + 1);
+        self.total - shared.map(|(_, value)| value.memory()).sum::<usize>()
+    }
+
     /// Accounts for what has changed in a connection since it was last `counted`.
     #[inline(always)]
     pub(super) fn update(&mut self, counted: &mut Counted, connection: &Connection) {
@@ -52,7 +59,7 @@ impl Buffers {
     /// Returns a connection's part of the total. A value is divided among its holders.
     pub(super) fn part_of(&self, counted: &Counted) -> usize {
         counted.own
-            + counted.values.iter().map(|value| value.size / self.holders[value]).sum::<usize>()
+            + counted.values.iter().map(|value| value.size / self.holders[value].0).sum::<usize>()
     }
 
     /// Replaces `values` by those that the connection holds now, and returns their size.
@@ -61,7 +68,7 @@ impl Buffers {
         self.release(values);
         for shared in connection.replies.shared_values() {
             let value = Allocation { address: shared.address(), size: shared.memory() };
-            let holders = self.holders.entry(value).or_default();
+            let (holders, _) = self.holders.entry(value).or_insert_with(|| (0, shared.clone()));
             if *holders == 0 {
                 self.total += value.size;
             }
@@ -73,7 +80,7 @@ impl Buffers {
 
     fn release(&mut self, values: &mut Vec<Allocation>) {
         for value in values.drain(..) {
-            let holders = self.holders.get_mut(&value).expect("it was counted");
+            let (holders, _) = self.holders.get_mut(&value).expect("it was counted");
             *holders -= 1;
             if *holders == 0 {
                 self.holders.remove(&value);

@@ -1,7 +1,7 @@
 //! Closes the clients that exceed a limit on unread output: `client-output-buffer-limit` for one client, and
 //! `max-memory-clients` for all together. A warning in the log identifies the client.
 
-use super::{Connections, counting, state::Client, unread::Output};
+use super::{Connections, InputState, counting, state::Client, unread::Output};
 use crate::{
     LinkId,
     connections::Connection,
@@ -75,6 +75,24 @@ impl Connections {
                 "client closed: the buffers of all clients are full (max-memory-clients), and it holds most of them",
             );
         }
+    }
+
+    /// Closes the client with the largest buffers, to free memory for the process. Spares the clients whose request is
+    /// admitted, and those that hold only a small one. Returns whether there was any other.
+    pub(crate) fn close_largest_reader(&mut self) -> bool {
+        let others = self.iter().filter(|(_, client)| {
+            client.input != InputState::Admitted
+                && client.connection.unwritten() + client.connection.unparsed()
+                    > self.small_input_max
+        });
+        let sizes = others.map(|(link, client)| (self.buffers.part_of(&client.counted), link));
+        let Some((_, link)) = sizes.max() else { return false };
+        self.unread.on_evicted();
+        self.close_with_warning(
+            link,
+            "client closed: the process is short of memory (max-process-memory), and it has the largest buffers",
+        );
+        true
     }
 
     /// Closes a client, and logs a warning that identifies it by the fields of CLIENT LIST.

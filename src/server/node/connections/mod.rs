@@ -9,6 +9,7 @@
 pub(crate) mod buffers;
 mod closing;
 mod connection;
+mod inputs;
 pub(crate) mod list;
 pub(crate) mod state;
 mod unread;
@@ -30,6 +31,7 @@ use data::{
     command::{op::Absence, parameters::Settings},
     tx::Excerpt,
 };
+use inputs::LargeInput;
 use net::Table;
 use state::{Caller, Client};
 
@@ -37,6 +39,7 @@ pub use connection::{After, Connection, Done, Input, Note, Server, Submission, T
 pub(crate) use connection::{
     Finishing, NO_TRACKING_HERE, ReplyMode, Role, Tracking, TrackingMode, Transaction, push,
 };
+pub(crate) use inputs::{InputRoom, InputState, SMALL_INPUT_MAX, cost_of_request};
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
@@ -50,6 +53,11 @@ pub(crate) struct Connections {
     table: Table<Client>,
     pub(crate) limits: Limits,
     buffers: Buffers,
+    /// The bytes that the process has free, and the size above which a request needs an admission.
+    free: usize,
+    small_input_max: usize,
+    /// The requests that have or need an admission, oldest first.
+    large_inputs: Vec<LargeInput>,
     /// Connections to the HTTP port. They don't count as clients, because they could otherwise keep clients out.
     for_pages: VecDeque<LinkId>,
     /// Clients that were answered since their finished requests were last counted.
@@ -102,7 +110,7 @@ struct Overfull {
 
 impl Connections {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, ..Self::default() }
+        Self { limits, free: usize::MAX, small_input_max: usize::MAX, ..Self::default() }
     }
 
     /// Updates the limits from the settings. `initial` holds the limits that the node was started with.
@@ -133,6 +141,29 @@ impl Connections {
         self.buffers.total()
     }
 
+    /// Like [`Connections::buffered`], without the values that the databases hold anyway.
+    pub(crate) fn unshared(&self) -> usize {
+        self.buffers.unshared()
+    }
+
+    pub(crate) const fn set_room(&mut self, free: usize, small_input_max: usize) {
+        (self.free, self.small_input_max) = (free, small_input_max);
+    }
+
+    /// Returns how many bytes to read from a link at a time. If there is little memory for each client, not much more
+    /// is read than what is admitted.
+    #[inline]
+    pub(crate) fn read_size_max(&self, link: LinkId) -> usize {
+        let usual = self.small_input_max.max(SMALL_INPUT_MAX).saturating_mul(2);
+        if self.small_input_max >= SMALL_INPUT_MAX {
+            return usual;
+        }
+        self.get(link).map_or(usual, |client| {
+            let is_admitted = client.input == InputState::Admitted;
+            self.small_input_max.max(if is_admitted { client.connection.missing() } else { 0 })
+        })
+    }
+
     /// Returns the difference in bytes between the tracked total of the buffers and their actual total.
     pub(crate) fn miscounted(&self) -> usize {
         let mut actual = Buffers::default();
@@ -153,10 +184,12 @@ impl Connections {
     /// Whether to read more bytes from a connection. A client that sends without reading its replies gets only a share
     /// of the free buffer space. That leaves room for other clients however many do so, and for a buffer that has to
     /// double.
-    pub(crate) fn takes_more(&self, connection: &Connection) -> bool {
-        connection.wants_read()
-            || connection
-                .reads_ahead(self.limits.buffers_total.saturating_sub(self.buffers.total()) / 8)
+    pub(crate) fn takes_more(&self, Client { connection, input, .. }: &Client) -> bool {
+        if connection.wants_read() {
+            return *input != InputState::Waiting;
+        }
+        let left = self.limits.buffers_total.saturating_sub(self.buffers.total());
+        connection.reads_ahead((left / 8).min(self.free / 3))
     }
 
     pub(crate) fn insert(&mut self, link: LinkId, client: Client) {
@@ -188,6 +221,7 @@ impl Connections {
         self.for_pages.retain(|open| *open != link);
         self.slow_readers.retain(|watched| watched.link != link);
         self.sliced.retain(|other| *other != link);
+        self.large_inputs.retain(|input| input.link != link);
         self.unread.forget(link);
         self.dropped.extend(client.connection.into_excerpts());
     }
@@ -303,6 +337,11 @@ impl Connections {
         counting(&mut self.buffers, client, |_| ());
         if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
             self.held.push(link);
+        }
+        if client.connection.incoming() > self.small_input_max && client.input == InputState::Small
+        {
+            client.input = InputState::Waiting;
+            self.large_inputs.push(LargeInput::new(link, client));
         }
         let (has_grown, stalls) = (self.buffers.total() > before, client.connection.may_stall());
         if stalls && client.connection.take_yielded() {
@@ -581,6 +620,7 @@ mod tests {
                     proof,
                     waits,
                     is_sliced,
+                    input: InputState::Small,
                     counted,
                     wrote,
                     client_info,

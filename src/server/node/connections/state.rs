@@ -8,7 +8,7 @@ use std::{
 use super::buffers::Counted;
 use crate::{
     Addresses, LinkId, Proof, UnixSocketOptions,
-    connections::{Connection, Ticket},
+    connections::{Connection, InputState, Ticket},
     driver::Endpoint,
     monitoring::{load::Asked, slow_log::SlowLogClient},
 };
@@ -37,6 +37,7 @@ pub(crate) struct Client {
     pub(crate) waits: bool,
     /// Whether the client is in the list of those that need the next slice of a long reply.
     pub(crate) is_sliced: bool,
+    pub(crate) input: InputState,
     /// The size of the connection's buffers, as it is included in the total of all clients.
     pub(crate) counted: Counted,
     /// The databases that the client has written to, for WAIT.

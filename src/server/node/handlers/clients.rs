@@ -119,8 +119,11 @@ impl Node {
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.on_proved(link, proof));
     }
 
-    pub fn handle_measured(&mut self, now: Now, measured: Measured) {
+    pub fn handle_measured(&mut self, now: Now, mut measured: Measured) {
         let now = self.replica.wall_clock.read(now);
+        self.capacity.system_limit = measured.allowed_bytes.unwrap_or(0);
+        self.follow_process_limit();
+        measured.allowed_bytes = Some(self.settings().process_limit).filter(|limit| *limit > 0);
         self.monitoring.on_measured(now.mono, measured, &self.replica, &self.strong);
         // Entries of the strong databases wait in Raft's memory until the disk takes more.
         let entries = self.raft().size_after(self.raft().durable()) as usize;
@@ -146,6 +149,7 @@ impl Node {
             delay,
         );
         self.report_disk_space();
+        self.report_memory();
         self.capacity.stalls.on_measured(now.mono, measured.running_sync);
         self.watch_stalls(now);
         let found = diagnosis::problems_to_log(self, now);
@@ -244,6 +248,7 @@ impl Node {
         self.monitoring.observer.slow_log.trim(&settings);
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
+        self.follow_process_limit();
     }
 
     /// Calls [`Node::set_password`], and seeds the generator for ACL GENPASS. Must be called before the log is
@@ -426,7 +431,9 @@ impl Node {
         self.clients.table.get(link).is_some_and(|client| {
             // A new link may come from the very peer that the operations in progress are waiting for.
             (client.fresh && !planted(Mutant::HelloNotRead))
-                || (self.clients.table.takes_more(&client.connection) && !self.holds_clients())
+                || (self.clients.table.takes_more(client)
+                    // The writes that hold the clients may wait for this client's snapshot.
+                    && (!self.holds_clients() || self.strong.is_exporting(link)))
         })
     }
 

@@ -68,6 +68,7 @@ impl Node {
         self.deliver_answers(now);
         self.end_turn_of_clients(now);
         self.send_frames(now);
+        self.maybe_share_memory(now);
         self.count_script_calls(now);
         self.peers.logs.note(now, &mut self.group_commit, false);
     }
@@ -96,7 +97,10 @@ impl Node {
         if self.peers.service != Service::Full {
             self.run_relays(now);
         }
-        if self.settings().memory_max > 0 || self.capacity.eviction.due_at.is_some() {
+        if self.settings().memory_max > 0
+            || self.capacity.is_near_limit
+            || self.capacity.eviction.due_at.is_some()
+        {
             self.evict(now);
         }
         if self.levels.is_some() {
@@ -187,7 +191,7 @@ impl Node {
         self.replica.wall_clock.check(now.mono);
         self.watch_stalls(now);
         self.clients.close_overdue(now, &mut self.monitoring.stats);
-        let is_full = self.is_log_full() || self.is_loaded();
+        let is_full = self.is_log_backed_up() || self.is_loaded();
         let observer = &self.monitoring.observer;
         self.clients.close_idle(now, observer.settings.idle_seconds, is_full, &observer.monitors);
         self.forget_closed();
@@ -213,6 +217,7 @@ impl Node {
         due.maybe(self.levels.as_ref().and_then(|levels| levels.next_timer()));
         due.maybe(self.quorum.next_deadline());
         due.maybe(self.capacity.eviction.due_at);
+        due.maybe(self.capacity.shares.due_at);
         due.maybe(self.sentinel.as_ref().and_then(|sentinel| sentinel.next_timer()));
         due.maybe(self.cluster_port.as_ref().and_then(|port| port.next_timer()));
         due.get()
@@ -526,7 +531,7 @@ impl Node {
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
-        let limits = self.monitoring.observer.settings.requests;
+        let limits = self.request_limits();
         let Self { setup, members, cluster, monitoring, peers, .. } = self;
         let (clock, incarnation) = (&self.replica.wall_clock, self.replica.incarnation());
         let process = Process { setup, members, cluster, monitoring, clock, incarnation };

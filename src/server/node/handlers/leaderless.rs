@@ -273,7 +273,7 @@ impl Node {
             self.votes() && self.strong.has_all_keys() && self.peers.service == Service::Full;
         let ((count, size), limits) = (self.quorum.load(), &self.setup.limits);
         let is_busy =
-            self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;
+            self.is_log_full() || count > limits.requests_max || size > self.requests_size_max();
         let levels = self.levels.as_deref_mut()?;
         levels.follow(self.strong.committed_shard_state(), is_fit, self.strong.is_held());
         self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));

@@ -14,6 +14,7 @@
 //! | `leaderless` | the operations on databases 1 and 2 |
 //! | `users` | changes of users, and the users in the log |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
+//! | `memory` | the memory of the process, and the share of each component |
 //! | `disk` | startup, the log and checkpoints |
 //! | `end_of_turn` | timers, and the work at the end of a turn |
 
@@ -26,6 +27,7 @@ mod frames;
 mod leaderless;
 mod links;
 mod membership;
+mod memory;
 mod numbering;
 mod ports;
 mod shards;

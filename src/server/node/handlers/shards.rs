@@ -40,7 +40,7 @@ macro_rules! local_status {
                 + databases.live(Db::QUORUM)
                 + databases.live(Db::EVENTUAL),
             bytes: memory::counted(databases),
-            memory_max: $node.monitoring.observer.settings.memory_max,
+            memory_max: $node.monitoring.observer.settings.data_limit(),
             all_have_users: $node.clients.accounts.all_have_catalog(&$node.peers),
             all_are_here: $node
                 .peers
@@ -146,6 +146,7 @@ impl Node {
         if self.strong.committed_shard_state().is_some() || self.strong.has_routed() {
             self.ensure_shards();
         }
+        let limits = self.request_limits();
         if let Some(shards) = &mut self.shards {
             let addresses =
                 |link| self.clients.table.get(link).map(|client| client.client_info.addresses);
@@ -160,7 +161,7 @@ impl Node {
                     tables: &mut self.tables,
                     rng: &mut self.rng,
                     wall_ms: now.wall_ms,
-                    limits: self.monitoring.observer.settings.requests,
+                    limits,
                     clock: hooks.clock,
                     running: hooks.running,
                 },

@@ -42,6 +42,11 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
+    /// Lowers the limits on the bytes of all subscriptions, and of all tracked keys, to what the process can bear.
+    pub(crate) const fn set_size_max(&mut self, size_max: usize) {
+        (self.subscribers.size_max, self.trackers.size_max) = (Some(size_max), Some(size_max));
+    }
+
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.subscribers.len() + self.trackers.len() > 0

@@ -78,13 +78,18 @@ pub(crate) struct Replicas {
     led_at: Instant,
 }
 
+/// Returns the bytes that a replica or a standby may leave unread: its hard limit, as far as the process can bear it.
+fn unread_max(settings: &Settings) -> usize {
+    let hard = Some(settings.output_limits.replica.hard).filter(|hard| *hard > 0);
+    hard.unwrap_or(usize::MAX).min(settings.table_size_max().saturating_mul(2))
+}
+
 /// Returns what the settings for replicas mean for standbys.
 pub(crate) fn standby_limits(settings: &Settings) -> StandbyLimits {
-    let (hard, seconds) =
-        (settings.output_limits.replica.hard, u64::from(settings.backlog_seconds));
+    let seconds = u64::from(settings.backlog_seconds);
     StandbyLimits {
-        kept: settings.backlog_size as u64,
-        unread_max: if hard == 0 { u64::MAX } else { hard as u64 },
+        kept: settings.backlog_size.min(settings.table_size_max()) as u64,
+        unread_max: unread_max(settings) as u64,
         time_to_live: (seconds > 0).then_some(Millis(1000 * seconds)),
     }
 }
@@ -144,6 +149,10 @@ impl Replicas {
     pub(crate) fn command_of(&self, link: LinkId) -> Option<&'static str> {
         let replica = self.attached.iter().find(|replica| replica.link == link)?;
         Some(if matches!(replica.request, Request::Sync) { "sync" } else { "psync" })
+    }
+
+    pub(crate) fn is_getting_snapshot(&self, link: LinkId) -> bool {
+        self.attached.iter().any(|replica| replica.link == link && replica.is_getting_snapshot())
     }
 
     /// Drops the state of a closed connection.
@@ -315,12 +324,12 @@ impl Replicas {
         let Settings { backlog_size, backlog_seconds, output_limits, .. } = *source.settings;
         let (limit, end) = (output_limits.replica, self.backlog.as_ref().map_or(0, Backlog::end));
         // As in Redis, the hard limit is at least the size of the backlog, which is kept anyway.
-        let hard = if limit.hard == 0 { 0 } else { limit.hard.max(backlog_size) };
+        let hard = unread_max(source.settings).max(backlog_size);
         for replica in &mut self.attached {
             if replica.exceeds(now, end, OutputLimit { hard, ..limit }) {
                 source.stats.over_output_limit += 1;
                 replica.close(TOO_SLOW, source.tables, source.table);
-            } else if replica.withheld().is_some_and(|size| hard > 0 && size > hard) {
+            } else if replica.withheld().is_some_and(|size| size > hard) {
                 replica.refuse(TOO_LARGE, source.tables, source.table);
             }
         }

@@ -99,6 +99,10 @@ impl Replica {
         self.wants_stream() && !self.wants_log()
     }
 
+    pub(super) const fn is_getting_snapshot(&self) -> bool {
+        matches!(self.state, State::Receiving(_))
+    }
+
     pub(super) const fn wants_log(&self) -> bool {
         self.wants_stream() && matches!(self.request, Request::Standby(_))
     }

@@ -55,6 +55,8 @@ type Name = Box<[u8]>;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Trackers {
+    /// Applies besides [`SIZE_MAX`].
+    pub(crate) size_max: Option<usize>,
     clients: BTreeMap<LinkId, Tracker>,
     /// The clients that have read each key. A client that has stopped tracking stays listed until the key changes.
     keys: BTreeMap<Name, SmallVec<[Reader; 1]>>,
@@ -289,7 +291,8 @@ impl Trackers {
                 table,
             );
         }
-        while (self.size > SIZE_MAX || (1..self.keys.len()).contains(&keys_max))
+        let size_max = SIZE_MAX.min(self.size_max.unwrap_or(SIZE_MAX));
+        while (self.size > size_max || (1..self.keys.len()).contains(&keys_max))
             && let Some(key) = self.keys.keys().next().cloned()
         {
             self.invalidate(&key, InvalidationCause::NoRoom, strong, table);

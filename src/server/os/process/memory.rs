@@ -5,13 +5,12 @@ use std::{
     fs,
     hint::black_box,
     io,
-    sync::mpsc::{self, RecvTimeoutError, Sender},
+    sync::mpsc::{self, RecvTimeoutError, SyncSender},
     thread,
     time::{Duration, Instant},
 };
 
 use super::cgroup;
-use base::limits::Limits;
 
 /// How often free memory is returned to the system. It must be well below mimalloc's own delay of one second.
 const PURGE_EVERY: Duration = Duration::from_millis(500);
@@ -24,21 +23,27 @@ const IMPOSSIBLE_SIZE: usize = usize::MAX / 4;
 /// the block was freed, in whichever thread calls it then, and that would be the event loop. This thread does it
 /// earlier, so the event loop finds nothing to return. It also serves an idle node, which does not call the allocator.
 pub(crate) struct Purger {
-    _stop: Sender<()>,
+    wake: SyncSender<()>,
 }
 
 impl Purger {
     pub(crate) fn start() -> io::Result<Self> {
-        let (stop, stopped) = mpsc::channel();
+        let (wake, woken) = mpsc::sync_channel(1);
         thread::Builder::new().name("memory".to_owned()).spawn(move || {
             let mut pause = PURGE_EVERY;
-            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+            while woken.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
                 let began = Instant::now();
                 purge();
                 pause = PURGE_EVERY.saturating_sub(began.elapsed());
             }
         })?;
-        Ok(Self { _stop: stop })
+        Ok(Self { wake })
+    }
+
+    /// Makes the thread return free memory without waiting for its next time.
+    pub(crate) fn hurry(&self) {
+        // If the channel is full, the thread has been told already.
+        let _ = self.wake.try_send(());
     }
 }
 
@@ -96,20 +101,6 @@ pub(crate) fn limits() -> (Option<u64>, Option<u64>) {
     (machine, cgroup::memory_limit().into_iter().chain(machine).min())
 }
 
-/// The default limit on the buffers of all clients: half of the memory that this process may use, within bounds.
-pub(crate) fn client_buffers_limit(allowed: Option<u64>) -> usize {
-    const LIMIT_MIN: usize = 512 * 1024 * 1024;
-    let half = allowed.and_then(|bytes| usize::try_from(bytes / 2).ok());
-    half.unwrap_or(usize::MAX).clamp(LIMIT_MIN, Limits::DEFAULT.buffers_total)
-}
-
-/// The limit on the entries that a leader keeps for a follower that gets a snapshot: an eighth of the memory that this
-/// process may use, within bounds. With more, copying a node under load could get a small container killed.
-pub(crate) fn snapshot_entries_limit(allowed: Option<u64>) -> u64 {
-    let Limits { entries_kept, entries_kept_for_snapshot, .. } = Limits::DEFAULT;
-    (allowed.unwrap_or(u64::MAX) / 8).clamp(entries_kept, entries_kept_for_snapshot)
-}
-
 /// Finds a line like `Name:   123 kB`, and returns its value in bytes.
 fn parse_kib_field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -143,20 +134,6 @@ mod tests {
         assert!(bytes <= peak && Some(peak) < allowed && allowed <= machine, "{peak} {allowed:?}");
         assert!(processor_us().is_some());
         assert!((100_000..100_000_000_000).contains(&bytes), "{bytes}");
-    }
-
-    #[test]
-    fn clients_get_half_of_a_small_machine() {
-        let gib = [Some(0), Some(2), Some(64), None]
-            .map(|gib: Option<u64>| client_buffers_limit(gib.map(|gib| gib << 30)));
-        assert_eq!(gib, [512 << 20, 1 << 30, 3 << 30, 3 << 30]);
-    }
-
-    #[test]
-    fn a_small_machine_keeps_fewer_entries_for_a_snapshot() {
-        let gib = [Some(0), Some(2), Some(64), None]
-            .map(|gib: Option<u64>| snapshot_entries_limit(gib.map(|gib| gib << 30)));
-        assert_eq!(gib, [64 << 20, 256 << 20, 1 << 30, 1 << 30]);
     }
 
     #[test]

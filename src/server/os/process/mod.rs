@@ -5,5 +5,6 @@ pub(crate) mod clock;
 pub(crate) mod freeze;
 pub(crate) mod memory;
 pub(crate) mod open_files;
+pub(crate) mod resident;
 pub(crate) mod service;
 pub(crate) mod stop;

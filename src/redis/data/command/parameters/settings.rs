@@ -34,6 +34,11 @@ const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
 const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
 /// See [`Settings::memory_excess`].
 const MEMORY_EXCESS: u64 = 32 << 20;
+/// The lowest `max-process-memory`. An empty node takes half as much.
+const PROCESS_MIN: u64 = 64 << 20;
+/// The limit of the process divided by this is for each table that clients fill besides the data, and for the data
+/// that exceed their limit for a moment.
+const PROCESS_PART: u64 = 32;
 /// The longest `script-timeout` in milliseconds: a day.
 const SCRIPT_TIMEOUT_MAX: u64 = 24 * 3_600_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -87,6 +92,10 @@ macro_rules! settings {
             /// Bytes by which a write may exceed `max-memory`, and by which eviction may always fall behind. Only tests
             /// change it.
             pub memory_excess: u64,
+            /// The bytes that the process may use, by `max-process-memory` or by the system, or 0 if neither limits it.
+            pub process_limit: u64,
+            /// The bytes of data that fit the process of every member, or 0 without a `process_limit`.
+            pub process_data_max: u64,
             /// The highest value allowed for `maxclients`: its default, or less if the limit on open files at startup
             /// was too low.
             pub clients_ceiling: usize,
@@ -110,6 +119,8 @@ macro_rules! settings {
                     },
                     clients_ceiling: $limits.clients_max,
                     memory_excess: MEMORY_EXCESS,
+                    process_limit: 0,
+                    process_data_max: 0,
                     has_file: false,
                     has_password: false,
                     synced,
@@ -137,8 +148,15 @@ settings! {
     memory_max: u64 = 0,
         config "maxmemory", flag "max-memory" "SIZE",
         help "Limit the memory for data, like 2gb",
-        details "Beyond it, keys are evicted or writes are refused. 0 means no limit.",
+        details "Beyond it, keys are evicted or writes are refused. With 0, only max-process-memory applies.",
         parse memory_limit(text);
+
+    process_max: u64 = 0,
+        config "max-process-memory", flag "max-process-memory" "SIZE",
+        help "Limit the memory of the process",
+        details "The data get most of it, and buffers the rest. With 0, or a higher value than the system allows, the \
+                 limit is that of the container or else of the machine. The least is 64mb.",
+        parse process_limit(text);
 
     policy: Policy = Policy::NONE,
         config "maxmemory-policy", flag "max-memory-policy" "POLICY",
@@ -181,7 +199,7 @@ settings! {
         config "maxmemory-clients", flag "max-memory-clients" "SIZE",
         help "Limit all client buffers together",
         details "Beyond it, the client with the largest buffers is closed. Give a size like 1gb, or a share of \
-                 max-memory like 10%. With 0, the node chooses a limit of up to 3gb.",
+                 max-memory like 10%. With 0, the limit is 3gb, or what max-process-memory leaves.",
         parse ClientMemory::parse(text);
 
     output_limits: OutputLimits = OutputLimits::new(limits),
@@ -326,6 +344,41 @@ impl SettingSpec {
 }
 
 impl Settings {
+    /// Returns the bytes of data at which keys are evicted or writes are refused, or 0 if there is no limit.
+    #[inline]
+    #[must_use]
+    pub const fn data_limit(&self) -> u64 {
+        let is_lower = self.process_data_max > 0 && self.process_data_max < self.memory_max;
+        if is_lower || self.memory_max == 0 { self.process_data_max } else { self.memory_max }
+    }
+
+    /// Returns the bytes by which one write may exceed [`Settings::data_limit`].
+    #[inline]
+    #[must_use]
+    pub fn data_excess(&self) -> u64 {
+        self.memory_excess.min(self.data_excess_max())
+    }
+
+    /// Returns the bytes above [`Settings::data_limit`] that the process can bear.
+    #[inline]
+    #[must_use]
+    pub const fn data_excess_max(&self) -> u64 {
+        match self.process_data_max {
+            0 => u64::MAX,
+            data_max => data_max - self.data_limit() + data_max / PROCESS_PART,
+        }
+    }
+
+    /// Returns the bytes that the process leaves for the scripts, for the subscriptions, and for the tracked keys.
+    #[must_use]
+    pub const fn table_size_max(&self) -> usize {
+        if self.process_limit == 0 {
+            usize::MAX
+        } else {
+            (self.process_limit / PROCESS_PART) as usize
+        }
+    }
+
     /// Returns the connection limits that result from applying these settings to `initial`, the limits that the node
     /// was started with.
     #[must_use]
@@ -350,6 +403,13 @@ fn memory_limit(text: &[u8]) -> Result<u64, Reason> {
     let is_decimal = text.iter().any(|byte| matches!(byte, b'.' | b','));
     let reason = if is_decimal { NOT_A_SIZE } else { NO_MEMORY_VALUE };
     Ok(values::bytes(text).ok_or(reason)? as u64)
+}
+
+fn process_limit(text: &[u8]) -> Result<u64, Reason> {
+    match memory_limit(text)? {
+        1..PROCESS_MIN => Err("it must be 0, or at least 64mb".into()),
+        limit => Ok(limit),
+    }
 }
 
 fn script_timeout(text: &[u8]) -> Result<Millis, Reason> {

@@ -510,8 +510,18 @@ impl Tables {
     /// Returns the number of bytes that undo and snapshots hold.
     #[must_use]
     pub fn overhead(&self) -> usize {
-        self.undo.size()
-            + self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).sum::<usize>()
+        self.undo.size() + self.saved_size()
+    }
+
+    /// Returns the number of bytes that snapshots hold.
+    #[must_use]
+    pub fn saved_size(&self) -> usize {
+        self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).sum()
+    }
+
+    #[must_use]
+    pub fn has_snapshots(&self) -> bool {
+        !self.snapshots.is_empty()
     }
 
     /// Returns the number of keys in a slot, and the layout (size and rehash count) of its table.

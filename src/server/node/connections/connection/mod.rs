@@ -324,6 +324,20 @@ impl Connection {
         self.tail.len()
     }
 
+    /// Returns the size that the unfinished request or transaction is known to have, or 0 while none is being read.
+    #[inline]
+    pub(crate) fn incoming(&self) -> usize {
+        if (self.tail.is_empty() && !self.multi.is_open()) || !self.wants_read() {
+            return 0;
+        }
+        self.need.max(self.tail.len()) + self.multi.size()
+    }
+
+    /// Returns the bytes that the unfinished request has announced, and that have not arrived.
+    pub(crate) const fn missing(&self) -> usize {
+        self.need.saturating_sub(self.tail.len())
+    }
+
     /// Returns how many more bytes fit into the input buffer without an allocation.
     pub fn unparsed_room(&self) -> usize {
         self.tail.capacity().saturating_sub(self.tail.len())

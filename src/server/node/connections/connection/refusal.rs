@@ -9,7 +9,7 @@ use memchr::memchr;
 use super::Connection;
 use base::{
     limits::Limits,
-    proto::{RequestError, Skip, Skipped, Style},
+    proto::{Progress, RequestError, Skip, Skipped, Style},
     record::{Db, VALUE_SIZE_MAX},
 };
 use data::{acl::Login, command::CommandError};
@@ -96,6 +96,23 @@ impl Connection {
             Some(hint) => reply.error_with_hint(error, hint),
             None => reply.error(error),
         });
+    }
+
+    /// Refuses the request that has arrived in part, and skips its rest once the connection is resumed. If that is not
+    /// an array, or the transaction before it is the larger part, the connection is closed after the error.
+    pub(crate) fn refuse_unfinished(&mut self, error: RequestError, limits: &Limits) {
+        let rest = self.progress.skip_rest(limits).filter(|_| self.need > self.multi.size());
+        self.refuse(error, self.spoken(Style::Resp));
+        let Some((consumed, skip)) = rest else {
+            self.multi.clear();
+            return self.shut();
+        };
+        // The buffer was allocated for the whole request.
+        let announced = std::mem::take(&mut self.tail);
+        self.tail.extend(announced.pending().split_at(consumed).1);
+        (self.dropping, self.progress) = (Some(Dropping::Array(skip)), Progress::default());
+        self.defer();
+        self.has_yielded = true;
     }
 
     /// Returns the limits for the parser, if they are lower than those of the node.

@@ -49,6 +49,8 @@ const FORBIDDEN: &str = "NOPERM the user may no longer have a subscription";
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Subscribers {
+    /// Applies besides [`SIZE_MAX`].
+    pub(super) size_max: Option<usize>,
     /// The subscriptions that each client has requested, confirmed or not.
     clients: BTreeMap<LinkId, Subscriber>,
     /// The clients that get the messages of each channel and pattern.
@@ -353,7 +355,7 @@ impl Subscribers {
     fn has_room<'a>(&self, link: LinkId, names: impl Iterator<Item = &'a [u8]>) -> bool {
         let size: usize = names.map(|name| name.len() + NAME_COST).sum();
         self.clients.get(&link).map_or(0, |client| client.size) + size <= CLIENT_SIZE_MAX
-            && self.size + size <= SIZE_MAX
+            && self.size + size <= SIZE_MAX.min(self.size_max.unwrap_or(SIZE_MAX))
     }
 
     /// Applies a request, updates `counts` and writes the reply. Returns the names whose subscription has changed.

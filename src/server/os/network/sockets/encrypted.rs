@@ -87,7 +87,7 @@ impl Sockets {
         if !was_open && socket.state == State::Open && !encryption.handshakes.take_step() {
             return Read::Nothing;
         }
-        let size = if was_open { self.scratch.len() } else { HANDSHAKE_READ };
+        let size = if was_open { self.read_size } else { HANDSHAKE_READ };
         // Deliver any data that arrived with the end of the handshake before reading more.
         let outcome =
             if has_rest { ReadOutcome::Nothing } else { socket.read(&mut self.scratch[..size]) };

@@ -76,6 +76,8 @@ pub(crate) struct Sockets {
     /// When this turn began.
     now: Instant,
     scratch: Box<[u8]>,
+    /// The part of `scratch` that the read in progress may fill.
+    read_size: usize,
 }
 
 /// What an event means to the node.
@@ -132,6 +134,7 @@ impl Sockets {
             ignores_certificate_names: false,
             now: Instant::ZERO,
             scratch: vec![0; SCRATCH_SIZE].into_boxed_slice(),
+            read_size: SCRATCH_SIZE,
         }
     }
 
@@ -233,6 +236,11 @@ impl Sockets {
 
     /// Reads once from an open link.
     pub(crate) fn read(&mut self, link: LinkId) -> Read<'_> {
+        self.read_at_most(link, SCRATCH_SIZE)
+    }
+
+    pub(crate) fn read_at_most(&mut self, link: LinkId, size_max: usize) -> Read<'_> {
+        self.read_size = size_max.min(SCRATCH_SIZE);
         let socket = &mut self.slab[key(link)];
         // A TLS reload or a handshake timeout has ended the link in this turn, but it is still in the ready list.
         if socket.state == State::Dead {
@@ -249,7 +257,7 @@ impl Sockets {
 
     fn read_plain(&mut self, link: LinkId) -> Read<'_> {
         let socket = &mut self.slab[key(link)];
-        match socket.read(&mut self.scratch) {
+        match socket.read(&mut self.scratch[..self.read_size]) {
             ReadOutcome::Bytes(count) => Read::Bytes(&self.scratch[..count]),
             ReadOutcome::End => Read::End,
             ReadOutcome::Failed(error) => {

@@ -1,0 +1,68 @@
+//! A crowd of clients whose requests and replies need several times the memory of a node's process. The oracle is in
+//! `World::bounds`: after every turn it compares the bytes that the node holds with that limit.
+
+use node::Measured;
+
+use super::{
+    World,
+    net::{Owner, Segment},
+};
+use crate::{
+    case::{LargeWrite, Oversized},
+    dialect::bursts,
+    oracle::Failure,
+};
+
+/// Number of round trips for which the crowd is watched.
+const ROUND_TRIPS: u64 = 20;
+
+impl World<'_> {
+    /// Limits the memory of every process, and lets the crowd in.
+    pub(super) fn crowd_processes(&mut self, oversized: &Oversized) -> Result<(), Failure> {
+        let nodes = (0..self.hosts.len()).filter_map(|id| self.node(id));
+        let held = nodes.map(|node| node.memory_held()).max().unwrap_or(0);
+        let allowed_bytes = Some(oversized.room + 3 * held);
+        for id in 0..self.hosts.len() {
+            let (now, host) = (self.now(id), &mut self.hosts[id]);
+            let is_still = host.is_still();
+            if let Some(node) = host.node.as_mut().filter(|_| !is_still) {
+                node.handle_measured(now, Measured { allowed_bytes, ..Measured::default() });
+                self.turn(id);
+            }
+        }
+        let step_ms = 2 * self.case.config.slowest_ms() + 5;
+        let (mut rests, mut readers) = (Vec::new(), Vec::new());
+        for (tag, burst) in oversized.bursts.iter().enumerate() {
+            let Some((_, end, _)) = self.call_any(burst.node, Owner::Nobody) else { continue };
+            // Every client is in the middle of its first large request when the others begin.
+            let mut bytes = bursts::encode(burst, tag);
+            rests.push((end, bytes.split_off(bytes.len().min(burst.size as usize))));
+            self.net.transmit(end, Segment::Bytes(bytes));
+            readers.extend((burst.write != LargeWrite::Read).then_some(end));
+        }
+        self.advance(step_ms)?;
+        for (end, rest) in rests.into_iter().filter(|(_, rest)| !rest.is_empty()) {
+            self.net.transmit(end, Segment::Bytes(rest));
+        }
+        for round in 0..ROUND_TRIPS {
+            if round == 2 && oversized.failover_after_ms.is_some() {
+                self.kill_leaders();
+            }
+            if round % 4 == 1 {
+                let nodes = self.hosts.iter_mut().flat_map(|host| &mut host.node);
+                nodes.for_each(|node| node.suggest_checkpoint());
+            }
+            self.advance(step_ms)?;
+            readers.iter().for_each(|end| _ = self.net.read(*end, usize::MAX));
+        }
+        Ok(())
+    }
+
+    pub(super) fn kill_leaders(&mut self) {
+        for id in 0..self.hosts.len() {
+            if self.node(id).is_some_and(|node| node.raft().leads().is_some()) {
+                self.end_incarnation(id, true);
+            }
+        }
+    }
+}

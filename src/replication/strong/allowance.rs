@@ -1,0 +1,31 @@
+//! The memory that the node allows the strong databases at the moment.
+
+/// Sizes are in bytes, and apply where they are below the fixed limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Allowance {
+    /// Entries that are uncommitted or not on this node's disk, at which a leader runs no more writes. Also the
+    /// replies and changes of one turn.
+    pub unsettled: u64,
+    /// Entries that stay in memory for a member that lacks them, and for one that was sent a snapshot.
+    pub kept: u64,
+    pub kept_for_snapshot: u64,
+    /// The forwarded requests of which a leader has received only a part.
+    pub received: u64,
+    /// Whether no key may change, because snapshots hold too many old values.
+    pub holds_writes: bool,
+    /// Whether this node's clients start no attempt, because too many replies wait for a majority.
+    pub holds_attempts: bool,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self {
+            unsettled: u64::MAX,
+            kept: u64::MAX,
+            kept_for_snapshot: u64::MAX,
+            received: u64::MAX,
+            holds_writes: false,
+            holds_attempts: false,
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! The memory of the process: what it is used for, and how much each use may take (`docs/internals/memory.md`).
+//!
+//! The [`Ledger`] lists what the node can count. The driver's measurements add the rest: the program, the allocator's
+//! waste and small tables. The data may take the limit less a reserve. What the data leave is the *room*, of which
+//! queues and buffers get shares. This file only computes; `handlers/memory` applies the results.
+
+use std::collections::BTreeMap;
+
+use base::{
+    members::Votes,
+    probe::{Mutant, planted},
+    record::NodeId,
+    time::{Instant, Millis},
+};
+
+/// What the process is assumed to need besides its ledger, unless it is measured to need more. Under a limit of less
+/// than four times as much, a quarter of the limit is assumed.
+const UNLISTED_MIN: u64 = 48 << 20;
+/// The limit divided by this is reserved for buffers: the data never get it.
+const RESERVE_PART: u64 = 8;
+/// The limit divided by this is left to the kernel, which charges socket buffers and unwritten pages to the process.
+const MARGIN_PART: u64 = 32;
+/// The limit divided by this is room even if the data exceed theirs, so that they can be read and deleted.
+const ROOM_MIN_PART: u64 = 64;
+/// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
+const SETTLING: Millis = Millis(2000);
+
+/// The bytes that a node holds.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Ledger {
+    /// Keys, values, tombstones and indexes.
+    pub(crate) data: u64,
+    /// Old values, for undo and snapshots.
+    pub(crate) old_values: u64,
+    /// Requests that have been read, and are not answered yet.
+    pub(crate) requests: u64,
+    /// Replies that wait for a commit or a confirmation.
+    pub(crate) replies: u64,
+    /// The buffers of clients.
+    pub(crate) clients: u64,
+    /// Entries and records on their way to the disk or to other members.
+    pub(crate) replication: u64,
+}
+
+impl Ledger {
+    pub(crate) const fn total(&self) -> u64 {
+        self.data + self.old_values + self.requests + self.replies + self.clients + self.replication
+    }
+}
+
+/// The memory of a member, in bytes. Each tells the others, because every member must hold what any of them accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MemoryReport {
+    pub(crate) limit: u64,
+    /// What the process has lately needed besides its ledger.
+    pub(crate) unlisted: u64,
+    /// A limit for the data that results from `unlisted`, or `u64::MAX`.
+    pub(crate) ceiling: u64,
+}
+
+impl MemoryReport {
+    fn unmeasured(limit: u64) -> Self {
+        Self { limit, unlisted: UNLISTED_MIN.min(limit / 4), ceiling: u64::MAX }
+    }
+
+    fn data_max(self) -> u64 {
+        let planned =
+            self.limit - self.limit / RESERVE_PART - Self::unmeasured(self.limit).unlisted;
+        planned.min(self.ceiling).max(1)
+    }
+
+    fn room_beside(self, data: u64) -> u64 {
+        let usable = self.limit - self.limit / MARGIN_PART;
+        usable.saturating_sub(data).saturating_sub(self.unlisted).max(self.limit / ROOM_MIN_PART)
+    }
+}
+
+/// The shares of the room that the node applies itself, and what waits for them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shares {
+    /// Whether the shares are computed again at the end of the turn.
+    pub(crate) is_watched: bool,
+    /// When to compute them again, while something waits for memory.
+    pub(crate) due_at: Option<Instant>,
+    /// Since when no key may change, because of the old values that snapshots hold.
+    pub(crate) held_since: Option<Instant>,
+    /// Bytes of a queue of writes, and of what one request may allocate.
+    pub(crate) queue_max: usize,
+    pub(crate) work_max: usize,
+}
+
+impl Default for Shares {
+    fn default() -> Self {
+        let (queue_max, work_max) = (usize::MAX, usize::MAX);
+        Self { is_watched: false, due_at: None, held_since: None, queue_max, work_max }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Budget {
+    /// The limit of the process, or 0 for none.
+    limit: u64,
+    pub(crate) ledger: Ledger,
+    /// `None` if the driver measures nothing.
+    unlisted: Option<Unlisted>,
+    /// The limit of the data while the process needs more than [`UNLISTED_MIN`] besides them, and reaches the reserve.
+    ceiling: Option<u64>,
+    peers: BTreeMap<NodeId, MemoryReport>,
+}
+
+/// The resident memory that the ledger does not explain.
+#[derive(Clone, Copy, Debug)]
+struct Unlisted {
+    latest: u64,
+    /// The lowest value in the previous period of [`SETTLING`], and in the one that began at `since`.
+    lows: [u64; 2],
+    since: Instant,
+}
+
+impl Budget {
+    pub(crate) const fn limit(&self) -> u64 {
+        self.limit
+    }
+
+    pub(crate) const fn set_limit(&mut self, limit: u64) {
+        if limit != self.limit {
+            (self.limit, self.ceiling) = (limit, None);
+        }
+    }
+
+    /// Handles a measurement of the process. The ledger must be current. `counted` is the size of the data as it is
+    /// compared with their limit.
+    pub(crate) fn on_resident(&mut self, now: Instant, resident: u64, counted: u64) {
+        let latest = resident.saturating_sub(self.ledger.total());
+        let unlisted = self.unlisted.get_or_insert(Unlisted { latest, lows: [0; 2], since: now });
+        let is_new_period = unlisted.since + SETTLING <= now;
+        if is_new_period {
+            (unlisted.lows, unlisted.since) = ([unlisted.lows[1], latest], now);
+        }
+        (unlisted.latest, unlisted.lows[1]) = (latest, unlisted.lows[1].min(latest));
+
+        let (at_rest, reserve) = (self.ledger.data + self.settled(), self.limit / RESERVE_PART);
+        if self.ledger.data + latest + reserve <= self.limit || latest <= self.unlisted_min() {
+            self.ceiling = None;
+        } else if at_rest + reserve <= self.limit || self.settled() == self.unlisted_min() {
+            // This may be a passing peak.
+        } else if at_rest + reserve / 2 > self.limit && is_new_period {
+            // Deleted keys may free no whole page, so the ceiling falls slowly: a cache is not emptied in vain.
+            let lower = counted - counted / ROOM_MIN_PART;
+            self.ceiling = Some(self.ceiling.map_or(lower, |ceiling| ceiling.min(lower)));
+        } else {
+            self.ceiling.get_or_insert(counted);
+        }
+    }
+
+    pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport) {
+        if !planted(Mutant::IgnoresSmallestMember) {
+            self.peers.insert(from, report);
+        }
+    }
+
+    /// Forgets the former members. Of a member that is out of reach only the limit still counts.
+    pub(crate) fn follow_peers(&mut self, members: impl Fn(NodeId) -> bool, in_reach: Votes) {
+        self.peers.retain(|peer, _| members(*peer));
+        for (_, report) in self.peers.iter_mut().filter(|(peer, _)| !in_reach.contains(**peer)) {
+            *report = MemoryReport::unmeasured(report.limit);
+        }
+    }
+
+    pub(crate) fn report(&self) -> MemoryReport {
+        let ceiling = self.ceiling.unwrap_or(u64::MAX);
+        MemoryReport { limit: self.limit, unlisted: self.settled(), ceiling }
+    }
+
+    /// Returns the data that fit the smallest member, or 0 if this node has no limit.
+    pub(crate) fn data_max(&self) -> u64 {
+        let of_peers = self.peers.values().map(|peer| peer.data_max());
+        if self.limit == 0 { 0 } else { of_peers.fold(self.report().data_max(), u64::min) }
+    }
+
+    /// Returns the bytes that this node has for everything but the data.
+    pub(crate) fn room(&self) -> u64 {
+        self.report().room_beside(self.ledger.data)
+    }
+
+    /// Like [`Budget::room`], for the member that has least.
+    pub(crate) fn smallest_room(&self) -> u64 {
+        self.peers.values().map(|it| it.room_beside(self.ledger.data)).fold(self.room(), u64::min)
+    }
+
+    /// Returns the part of the room that the ledger leaves.
+    pub(crate) fn unused(&self) -> u64 {
+        self.room().saturating_sub(self.ledger.total() - self.ledger.data)
+    }
+
+    /// Like [`Budget::unused`], less the memory that has become resident recently. Most of that is free, and about to
+    /// be returned to the system, but some may not be.
+    pub(crate) fn free(&self) -> u64 {
+        let latest = self.unlisted.map_or(0, |unlisted| unlisted.latest);
+        self.unused().saturating_sub(latest.saturating_sub(self.settled()))
+    }
+
+    /// Whether so much is free that the next measurement comes in time to notice a shortage.
+    pub(crate) fn is_ample(&self) -> bool {
+        self.unlisted.is_some() && self.free() > self.limit / 2
+    }
+
+    fn settled(&self) -> u64 {
+        let low = self.unlisted.map_or(0, |Unlisted { lows, .. }| lows[0].min(lows[1]));
+        low.max(self.unlisted_min())
+    }
+
+    fn unlisted_min(&self) -> u64 {
+        MemoryReport::unmeasured(self.limit).unlisted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn budget(limit: u64, data: u64) -> Budget {
+        let ledger = Ledger { data: data * MIB, ..Ledger::default() };
+        Budget { limit: limit * MIB, ledger, ..Budget::default() }
+    }
+
+    /// Reports `resident` MiB twice a second, for these seconds.
+    fn measure(budget: &mut Budget, seconds: std::ops::Range<u64>, resident: u64) {
+        for half in 2 * seconds.start..2 * seconds.end {
+            let now = Instant::from_micros(half * 500_000);
+            budget.on_resident(now, resident * MIB, budget.ledger.data);
+        }
+    }
+
+    #[test]
+    fn the_data_get_most_of_the_limit() {
+        let shares = [64, 512, 1024, 5120].map(|mib| budget(mib, 0).data_max() / MIB);
+        assert_eq!(shares, [40, 400, 848, 4432]);
+    }
+
+    #[test]
+    fn a_passing_peak_leaves_less_free_but_does_not_limit_the_data() {
+        let budget = &mut budget(1024, 600);
+        measure(budget, 0..10, 630);
+        let (report, free) = (budget.report(), budget.free());
+        measure(budget, 10..11, 980);
+        assert_eq!((budget.report(), free / MIB, budget.free() / MIB), (report, 344, 12));
+    }
+
+    #[test]
+    fn lasting_waste_stops_the_growth_of_the_data_and_deletions_make_room() {
+        let budget = &mut budget(1024, 600);
+        measure(budget, 0..10, 920);
+        assert_eq!(budget.data_max(), 600 * MIB);
+        budget.ledger.data = 500 * MIB;
+        measure(budget, 10..60, 920);
+        assert_eq!(budget.data_max(), 600 * MIB, "although no page was freed");
+        measure(budget, 60..70, 980);
+        assert!((480 * MIB..500 * MIB).contains(&budget.data_max()));
+        measure(budget, 70..71, 700);
+        assert_eq!(budget.data_max(), 848 * MIB);
+    }
+
+    #[test]
+    fn the_smallest_member_counts_while_it_is_one() {
+        let (mut large, small) = (budget(4096, 100), budget(512, 100));
+        large.on_reported(NodeId(1), small.report());
+        assert_eq!((large.data_max(), large.smallest_room()), (small.data_max(), small.room()));
+        large.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() });
+        assert_eq!(large.data_max(), 5);
+        large.follow_peers(|_| true, Votes::default());
+        assert_eq!(large.data_max(), small.data_max(), "its limit counts while it is down");
+        large.follow_peers(|_| false, Votes::default());
+        assert_eq!(large.data_max(), 3536 * MIB);
+    }
+}

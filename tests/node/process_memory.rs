@@ -1,0 +1,238 @@
+//! Loads that need more memory than the process has (`docs/internals/memory.md`). The limit is scaled down to 4 MB.
+
+use std::cell::Cell;
+
+use base::probe::{Mutant, plant};
+use data::command::parameters::Settings;
+use node::Measured;
+
+use crate::stage::Stage;
+
+const LIMIT: u64 = 4_000_000;
+/// The limit without the quarter that is assumed for the program itself.
+const HELD_MAX: u64 = LIMIT / 4 * 3;
+
+fn with_limits(limits: &[u64]) -> Stage {
+    let mut stage = Stage::new(1, limits.len());
+    for (id, limit) in limits.iter().enumerate() {
+        let (node, now) = stage.cluster.drive(id).expect("the node is up");
+        node.handle_measured(now, Measured { allowed_bytes: Some(*limit), ..Measured::default() });
+        stage.cluster.wake(id);
+    }
+    stage.run(200);
+    stage
+}
+
+fn set(key: impl std::fmt::Display, size: usize) -> Vec<u8> {
+    let (key, value) = (key.to_string(), "v".repeat(size));
+    format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${size}\r\n{value}\r\n", key.len()).into_bytes()
+}
+
+fn send(stage: &mut Stage, node: usize, bytes: &[u8]) -> usize {
+    let client = stage.cluster.connect(node);
+    stage.cluster.send(client, bytes);
+    client
+}
+
+/// Runs for `ms`, and returns the most that one of these nodes has held.
+fn peak(stage: &mut Stage, nodes: &[usize], ms: u64) -> u64 {
+    let most = Cell::new(0);
+    stage.run_until(ms, |stage| {
+        let nodes = nodes.iter().filter_map(|id| stage.cluster.node(*id));
+        most.set(nodes.map(|node| node.memory_held()).fold(most.get(), u64::max));
+        false
+    });
+    most.get()
+}
+
+fn received(stage: &mut Stage, client: usize) -> String {
+    String::from_utf8(stage.cluster.take_received(client)).expect("the replies are text")
+}
+
+/// Writes 20 kB to each of `count` keys, and returns how many writes were acknowledged.
+fn fill(stage: &mut Stage, node: usize, count: usize) -> usize {
+    let client = send(stage, node, &Vec::from_iter((0..count).flat_map(|key| set(key, 20_000))));
+    stage.run(500);
+    received(stage, client).matches("+OK").count()
+}
+
+/// Returns the results of `run` without the bug and with it.
+fn without_and_with<T>(bug: Mutant, run: impl Fn() -> T) -> (T, T) {
+    let right = run();
+    plant(Some(bug));
+    let wrong = run();
+    plant(None);
+    (right, wrong)
+}
+
+#[test]
+fn data_fill_most_of_the_process_and_can_then_be_read_and_deleted() {
+    let stage = &mut with_limits(&[LIMIT; 3]);
+    let count = fill(stage, 1, 200) as u64;
+    assert!((LIMIT * 6 / 10..LIMIT * 7 / 10).contains(&(count * 20_000)), "{count}");
+    for node in 0..3 {
+        let client = stage.send(node, "SET more x");
+        let error = stage.heard_in_full(client);
+        assert!(error.starts_with("-OOM") && error.contains("max-process-memory"), "{error}");
+        assert_eq!(stage.ask(node, "STRLEN 7;PING"), ":20000 +PONG");
+    }
+    assert_eq!(stage.ask(2, "DEL 1 2 3 4 5 6 7 8"), ":8");
+    assert_eq!(stage.ask(2, "SET more x"), "+OK");
+}
+
+#[test]
+fn a_cache_without_max_memory_evicts_at_the_limit_of_its_process() {
+    let stage = &mut with_limits(&[LIMIT; 3]);
+    for node in 0..3 {
+        let request = "CONFIG SET maxmemory-policy allkeys-lru maxmemory-databases 0";
+        assert_eq!(stage.ask(node, request), "+OK");
+    }
+    assert_eq!(fill(stage, 1, 300), 300);
+    assert!(peak(stage, &[0, 1, 2], 100) < HELD_MAX);
+}
+
+#[test]
+fn the_setting_can_only_lower_what_the_system_allows() {
+    let stage = &mut with_limits(&[100 << 20]);
+    let limit_after = |stage: &mut Stage, value: &str| {
+        let reply = stage.ask(0, &format!("CONFIG SET max-process-memory {value}"));
+        let Settings { process_limit, .. } = stage.cluster.node(0).expect("it is up").settings();
+        (reply, process_limit >> 20)
+    };
+    for (value, reply, mib) in
+        [("80mb", "+OK", 80), ("1mb", "-ERR", 80), ("1gb", "+OK", 100), ("0", "+OK", 100)]
+    {
+        assert_eq!(limit_after(stage, value), (reply.to_owned(), mib), "{value}");
+    }
+}
+
+#[test]
+fn the_smallest_member_limits_the_data() {
+    let (right, wrong) = without_and_with(Mutant::IgnoresSmallestMember, || {
+        let stage = &mut with_limits(&[10 * LIMIT; 3]);
+        let [small, other] = stage.followers(0);
+        let (node, now) = stage.cluster.drive(small).expect("the node is up");
+        node.handle_measured(now, Measured { allowed_bytes: Some(LIMIT), ..Measured::default() });
+        stage.run(200);
+        assert!(fill(stage, other, 250) > 100);
+        peak(stage, &[small], 100)
+    });
+    assert!(right < HELD_MAX && wrong > LIMIT, "{right} {wrong}");
+}
+
+#[test]
+fn many_large_requests_are_read_a_few_at_a_time() {
+    let (right, wrong) = without_and_with(Mutant::AdmitsEveryRequest, || {
+        let (stage, request) = (&mut with_limits(&[LIMIT; 3]), set("key", 200_000));
+        let (most, rest) = request.split_at(190_000);
+        let clients = Vec::from_iter((0..75).map(|number| send(stage, number % 3, most)));
+        let reading = peak(stage, &[0, 1, 2], 100);
+        clients.iter().for_each(|client| stage.cluster.send(*client, rest));
+        let running = peak(stage, &[0, 1, 2], 3000);
+        let replies = clients.iter().map(|client| received(stage, *client));
+        (reading.max(running), replies.filter(|reply| reply == "+OK\r\n").count())
+    });
+    assert!(right.0 < HELD_MAX && right.1 == 75 && wrong.0 > LIMIT, "{right:?} {wrong:?}");
+}
+
+#[test]
+fn requests_whose_size_shows_late_do_not_block_each_other() {
+    let stage = &mut with_limits(&[LIMIT]);
+    let pair = format!("$1\r\nk\r\n$1000\r\n{}\r\n", "v".repeat(1000));
+    let request = format!("*401\r\n$4\r\nMSET\r\n{}", pair.repeat(200));
+    let clients = Vec::from_iter((0..30).map(|_| send(stage, 0, request.as_bytes())));
+    assert!(peak(stage, &[0], 2000) < HELD_MAX);
+    clients.into_iter().for_each(|client| assert_eq!(received(stage, client), "+OK\r\n"));
+}
+
+#[test]
+fn a_request_that_can_never_fit_is_skipped() {
+    let stage = &mut with_limits(&[LIMIT; 3]);
+    let client = send(stage, 1, &[set("key", 1_000_000), b"EXISTS key\r\n".to_vec()].concat());
+    assert!(peak(stage, &[0, 1, 2], 100) < 500_000);
+    let replies = received(stage, client);
+    assert!(replies.starts_with("-OOM") && replies.ends_with("\r\n:0\r\n"), "{replies}");
+    assert!(replies.contains("max-process-memory"));
+}
+
+#[test]
+fn a_transaction_that_can_never_fit_ends_its_connection() {
+    let stage = &mut with_limits(&[LIMIT]);
+    let writes = Vec::from_iter((0..100).flat_map(|key| set(key, 10_000)));
+    let client = send(stage, 0, &[b"MULTI\r\n", &writes[..], b"EXEC\r\n"].concat());
+    assert!(peak(stage, &[0], 100) < HELD_MAX);
+    let replies = received(stage, client);
+    assert!(replies.lines().last().is_some_and(|line| line.starts_with("-OOM")), "{replies}");
+    assert!(stage.cluster.is_closed(client));
+    assert_eq!(stage.ask(0, "EXISTS 0"), ":0");
+}
+
+#[test]
+fn a_wait_for_memory_ends_in_an_error_unless_the_client_ahead_falls_silent() {
+    for (keeps_sending, expected) in [(true, "-OOM"), (false, "+OK\r")] {
+        let (stage, request) = (&mut with_limits(&[LIMIT]), set("key", 400_000));
+        let slow = send(stage, 0, &request[..1000]);
+        stage.run(10);
+        let waiting = send(stage, 0, &request);
+        for _ in 0..11 {
+            stage.cluster.send(slow, if keeps_sending { b"v" } else { b"" });
+            assert_eq!(stage.ask(0, "SET small x"), "+OK");
+            stage.run(1000);
+        }
+        assert_eq!(&received(stage, waiting)[..4], expected);
+    }
+}
+
+#[test]
+fn clients_that_do_not_read_are_closed_and_others_are_served() {
+    let (right, wrong) = without_and_with(Mutant::KeepsSlowReaders, || {
+        let stage = &mut with_limits(&[LIMIT]);
+        assert_eq!(stage.ask(0, "SETRANGE key 30000 x"), ":30001");
+        let mut most = 0;
+        for _ in 0..60 {
+            let client = stage.cluster.connect(0);
+            stage.cluster.set_room(client, 0);
+            stage.send_more(client, &["GETRANGE key 1 -1"; 3].join(";"));
+            most = most.max(peak(stage, &[0], 5));
+        }
+        assert_eq!(stage.ask(0, "STRLEN key"), ":30001");
+        most
+    });
+    assert!(right < HELD_MAX && wrong > LIMIT, "{right} {wrong}");
+}
+
+#[test]
+fn writes_wait_for_a_checkpoint_that_holds_many_old_values() {
+    for is_at_leader in [true, false] {
+        let (right, wrong) = without_and_with(Mutant::KeepsEveryOldValue, || {
+            let stage = &mut with_limits(&[LIMIT; 3]);
+            let leader = stage.leader(0);
+            let slow = if is_at_leader { leader } else { stage.followers(0)[0] };
+            assert_eq!(fill(stage, leader, 110), 110);
+            stage.cluster.block_checkpoints(slow, true);
+            stage.send(slow, "BGSAVE");
+            stage.run(10);
+            let writes = Vec::from_iter((0..110).flat_map(|key| set(key, 20_001)));
+            let client = send(stage, leader, &writes);
+            let most = peak(stage, &[slow], 300);
+            stage.cluster.block_checkpoints(slow, false);
+            let most = most.max(peak(stage, &[slow], 2000));
+            assert_eq!(received(stage, client), "+OK\r\n".repeat(110));
+            assert_eq!(stage.ask(slow, "STRLEN 109"), ":20001");
+            most
+        });
+        assert!(right < HELD_MAX && wrong > LIMIT, "{right} {wrong}");
+    }
+}
+
+#[test]
+fn a_backup_that_has_stalled_is_closed_and_writes_go_on() {
+    let stage = &mut with_limits(&[LIMIT]);
+    assert_eq!(fill(stage, 0, 110), 110);
+    let backup = stage.send(0, "SNAPSHOT");
+    stage.run(10);
+    let client = send(stage, 0, &Vec::from_iter((0..110).flat_map(|key| set(key, 20_001))));
+    assert!(peak(stage, &[0], 3000) < HELD_MAX);
+    assert_eq!(received(stage, client), "+OK\r\n".repeat(110));
+    assert!(stage.cluster.is_closed(backup));
+}
