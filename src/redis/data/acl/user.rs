@@ -335,6 +335,12 @@ impl User {
     }
 }
 
+fn allow_prefixes(selectors: &[&Selector], prefixes: &[Vec<u8>], access: Access) -> bool {
+    prefixes
+        .iter()
+        .all(|prefix| selectors.iter().any(|one| one.may_access_all_with(prefix, access)))
+}
+
 fn show_selector(selector: &Selector, reply: &mut ReplyWriter<'_>) {
     reply.bulk(b"commands");
     reply.bulk(selector.commands.rules().as_bytes());
@@ -354,17 +360,12 @@ impl Rights for User {
         Box::new(move |key| selectors.iter().any(|one| one.may_access(key, Access::Read)))
     }
 
-    fn allows_prefixes(
-        &self,
-        db: StrongDb,
-        request: Args<'_>,
-        prefixes: &[Vec<u8>],
-        access: Access,
-    ) -> bool {
-        let selectors = self.selectors_for(db, request);
-        prefixes
-            .iter()
-            .all(|prefix| selectors.iter().any(|one| one.may_access_all_with(prefix, access)))
+    fn reads_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool {
+        allow_prefixes(&self.selectors_for(db, request), prefixes, Access::Read)
+    }
+
+    fn updates_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool {
+        allow_prefixes(&self.selectors_for(db, request), prefixes, Access::Update)
     }
 
     fn fingerprint(&self) -> u64 {

@@ -3,7 +3,6 @@
 //! Invariant: the reply is the one that an index of only these documents would give. So planning and scoring take
 //! every count from here. Even an estimate matters, because it orders the operands, and their order changes scores.
 
-use super::evaluate::Match;
 use crate::{
     contents::{Contents, numbers::Numbers},
     document::Keyspace,
@@ -43,10 +42,10 @@ impl Corpus {
         self.readable.is_none()
     }
 
-    /// Returns the documents to which the evaluation must be limited, unless that is all of them.
-    pub(crate) fn within(&self) -> Option<Vec<Match>> {
+    /// Iterates over the documents in the order of their numbers. Returns `None` if they are the whole index.
+    pub(crate) fn subset(&self) -> Option<impl Iterator<Item = u32>> {
         let numbers = 0..64 * self.readable.as_ref()?.len() as u32;
-        Some(numbers.filter(|doc| self.has(*doc)).map(|doc| Match::new(doc, 0.0)).collect())
+        Some(numbers.filter(|doc| self.has(*doc)))
     }
 
     #[inline]

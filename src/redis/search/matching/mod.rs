@@ -78,7 +78,7 @@ impl<'a> Found<'a> {
                 let docs = sorted_set(docs.filter(|doc| corpus.has(*doc)).collect());
                 Some(docs.into_iter().map(|doc| Match::new(doc, 0.0)).collect())
             }
-            None => corpus.within(),
+            None => corpus.subset().map(|docs| docs.map(|doc| Match::new(doc, 0.0)).collect()),
         };
         for filter in &query.filters {
             within = Some(evaluator.evaluate(&planner.plan(filter)?, within.as_deref())?);

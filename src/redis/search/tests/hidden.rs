@@ -1,5 +1,6 @@
 //! No reply or error depends on the documents that a user can't read.
 
+use base::{limits::RequestLimits, meter::Meter};
 use quorate_search::limits::EXPANSIONS_MAX;
 
 use crate::{
@@ -32,38 +33,45 @@ fn replies(server: &mut Server, request: &str) -> [String; 2] {
     [request, "FT.CURSOR READ i 7 COUNT 999"].map(|line| server.call(&words(line)))
 }
 
+/// Returns servers with the same readable documents, and with no, few and many hidden ones. Each comes with the number
+/// of hidden documents to change before each request.
+fn servers(seed: u64, generator: &mut Generator) -> [(Server, u64); 3] {
+    let create = words(generator.create());
+    let mut servers = [0, 1, 4].map(|changes| (Server::new(&create).unwrap(), changes));
+    for id in (0..KEYS).step_by(2) {
+        let write = words(generator.write(id));
+        for (server, changes) in &mut servers {
+            change_hidden(server, generator, *changes);
+            server.call(&write);
+        }
+    }
+    for (server, _) in &mut servers {
+        server.shards = 1 + (seed % 3) as u8;
+        server.readable = Some(&is_readable);
+    }
+    servers
+}
+
+fn query(generator: &mut Generator) -> String {
+    let request = match generator.below(6) {
+        0 => generator.unscored(),
+        1 => generator.unordered(),
+        2 => generator.scored(),
+        _ => generator.revealing(),
+    };
+    // A limited user is refused this command before it reaches an index.
+    if request.starts_with("FT.TAGVALS") { generator.revealing() } else { request }
+}
+
 #[test]
 fn replies_are_those_of_an_index_without_the_hidden_documents() {
     let (mut errors, mut cursors) = (0, 0);
     for seed in 0..24 {
         let mut generator = Generator::new(seed);
-        let create = words(generator.create());
-        // The first has no hidden documents and no limited user. The others have few and many hidden documents.
-        let mut servers = [0, 1, 4].map(|changes| (Server::new(&create).unwrap(), changes));
-        for id in (0..KEYS).step_by(2) {
-            let write = words(generator.write(id));
-            for (server, changes) in &mut servers {
-                change_hidden(server, &mut generator, *changes);
-                server.call(&write);
-            }
-        }
-        for (server, changes) in &mut servers {
-            server.shards = 1 + (seed % 3) as u8;
-            if *changes > 0 {
-                server.readable = Some(&is_readable);
-            }
-        }
+        let mut servers = servers(seed, &mut generator);
+        servers[0].0.readable = None;
         for _ in 0..100 {
-            let request = match generator.below(6) {
-                0 => generator.unscored(),
-                1 => generator.unordered(),
-                2 => generator.scored(),
-                _ => generator.revealing(),
-            };
-            // A limited user is refused this command before it reaches an index.
-            if request.starts_with("FT.TAGVALS") {
-                continue;
-            }
+            let request = query(&mut generator);
             let [alone, few, many] = servers.each_mut().map(|(server, changes)| {
                 change_hidden(server, &mut generator, *changes);
                 replies(server, &request)
@@ -75,6 +83,29 @@ fn replies_are_those_of_an_index_without_the_hidden_documents() {
         }
     }
     assert!((20..400).contains(&errors) && cursors > 20, "{errors} errors, {cursors} cursors");
+}
+
+#[test]
+fn hidden_documents_do_not_count_toward_the_memory_of_a_request() {
+    let mut refused = 0;
+    for seed in 0..12 {
+        let mut generator = Generator::new(seed);
+        let mut servers = servers(seed, &mut generator);
+        for _ in 0..100 {
+            let request = query(&mut generator);
+            let work_size_max = (1000 + generator.below(1000) as usize) << generator.below(7);
+            let limits = RequestLimits { work_size_max, ..RequestLimits::DEFAULT };
+            let [none, few, many] = servers.each_mut().map(|(server, changes)| {
+                change_hidden(server, &mut generator, *changes);
+                server.meter = Meter::new(&limits, None, None);
+                (replies(server, &request), server.meter.size())
+            });
+            assert_eq!(few, none, "seed {seed}: {request}");
+            assert_eq!(many, none, "seed {seed}: {request}");
+            refused += usize::from(servers[0].0.meter.result().is_err());
+        }
+    }
+    assert!((100..1100).contains(&refused), "{refused}");
 }
 
 #[test]

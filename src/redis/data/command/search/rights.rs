@@ -8,11 +8,7 @@
 //! Each command asks while it runs, about the definition that it then uses.
 
 use crate::{
-    command::{
-        error::CommandError::Fixed,
-        parse::Checked,
-        spec::{Access, Spec},
-    },
+    command::{error::CommandError::Fixed, parse::Checked, spec::Spec},
     tx::{KeyFilter, Tx},
 };
 use base::{
@@ -32,14 +28,16 @@ pub(super) fn check_change(
     request: Args<'_>,
     index: &Definition,
 ) -> Checked<'static, ()> {
-    if !allows(tx, request, index, Access::Update) && !planted(Mutant::ChangesAnyIndex) {
+    let is_allowed =
+        tx.rights().is_none_or(|it| it.updates_prefixes(tx.db, request, index.prefixes()));
+    if !is_allowed && !planted(Mutant::ChangesAnyIndex) {
         return Err(Fixed(MAY_NOT_CHANGE));
     }
     Ok(())
 }
 
 pub(super) fn may_inspect(tx: &Tx<'_>, request: Args<'_>, index: &Definition) -> bool {
-    allows(tx, request, index, Access::Read)
+    tx.rights().is_none_or(|it| it.reads_prefixes(tx.db, request, index.prefixes()))
 }
 
 /// Checks a request that reads an index. Returns a filter if the index may have documents that the user can't read.
@@ -57,9 +55,4 @@ pub(super) fn check_read<'t>(
     }
     let rights = tx.rights().filter(|_| !planted(Mutant::SearchesHiddenDocuments));
     Ok(rights.map(|rights| rights.readable_keys(tx.db, request)))
-}
-
-fn allows(tx: &Tx<'_>, request: Args<'_>, index: &Definition, access: Access) -> bool {
-    tx.rights()
-        .is_none_or(|rights| rights.allows_prefixes(tx.db, request, index.prefixes(), access))
 }

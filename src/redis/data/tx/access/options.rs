@@ -1,7 +1,7 @@
 //! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
 
 use crate::{
-    command::{spec::Access, usage::KeyUsage},
+    command::usage::KeyUsage,
     messages::{Audience, Events},
     store::strong::{StrongDb, Tables},
     tx::{
@@ -141,14 +141,10 @@ pub type KeyFilter<'a> = Box<dyn Fn(&[u8]) -> bool + 'a>;
 pub trait Rights {
     /// Returns a filter for the keys that a request may read, although it names none.
     fn readable_keys(&self, db: StrongDb, request: Args<'_>) -> KeyFilter<'_>;
-    /// Whether this request may access every possible key that begins with one of `prefixes`.
-    fn allows_prefixes(
-        &self,
-        db: StrongDb,
-        request: Args<'_>,
-        prefixes: &[Vec<u8>],
-        access: Access,
-    ) -> bool;
+    /// Whether this request may read every possible key that begins with one of `prefixes`.
+    fn reads_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
+    /// Whether this request may both read and write all those keys.
+    fn updates_prefixes(&self, db: StrongDb, request: Args<'_>, prefixes: &[Vec<u8>]) -> bool;
     /// Returns a hash of the user's name and permissions.
     fn fingerprint(&self) -> u64;
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
