@@ -151,8 +151,8 @@ impl Node {
                 && !planted(Mutant::KeepsEveryOldValue),
             holds_attempts: budget.ledger.replies > 2 * queue_max,
         };
-        // A reply is copied once, and changes are stored by every member.
-        let work = (budget.unused().min(budget.smallest_room()) / 2).min(free);
+        // Every member stores the changes. Memory that was freed recently can mostly be used again.
+        let work = budget.unused().min(budget.smallest_room()).min(free + budget.unused() / 4);
         let work = work.max(WORK_MIN.min(limit / WORK_MIN_PART)) as usize;
         let is_waiting = allowance.holds_writes
             || allowance.holds_attempts
