@@ -8,7 +8,7 @@ use super::{
     net::{Owner, Segment},
 };
 use crate::{
-    case::{LargeWrite, Oversized},
+    case::{Burst, LargeWrite, Oversized},
     dialect::bursts,
     oracle::Failure,
 };
@@ -21,7 +21,8 @@ impl World<'_> {
     pub(super) fn crowd_processes(&mut self, oversized: &Oversized) -> Result<(), Failure> {
         let nodes = (0..self.hosts.len()).filter_map(|id| self.node(id));
         let held = nodes.map(|node| node.memory_held()).max().unwrap_or(0);
-        let allowed_bytes = Some(oversized.room + 3 * held);
+        let limit = oversized.room + 2 * held;
+        let allowed_bytes = Some(limit);
         for id in 0..self.hosts.len() {
             let (now, host) = (self.now(id), &mut self.hosts[id]);
             let is_still = host.is_still();
@@ -34,6 +35,7 @@ impl World<'_> {
         let (mut rests, mut readers) = (Vec::new(), Vec::new());
         for (tag, burst) in oversized.bursts.iter().enumerate() {
             let Some((_, end, _)) = self.call_any(burst.node, Owner::Nobody) else { continue };
+            let burst = &Burst { size: burst.size * limit / oversized.room, ..*burst };
             // Every client is in the middle of its first large request when the others begin.
             let mut bytes = bursts::encode(burst, tag);
             rests.push((end, bytes.split_off(bytes.len().min(burst.size as usize))));
