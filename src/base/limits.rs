@@ -185,7 +185,7 @@ impl Limits {
         self.output_pause.div_ceil(8)
     }
 
-    /// Returns the bytes of documents that a new search index takes in at a time.
+    /// Returns about the bytes of text that a search index takes in at a time: a few milliseconds of work.
     pub const fn index_slice(&self) -> usize {
         self.output_pause.div_ceil(64)
     }

@@ -84,6 +84,13 @@ impl Meter {
         }
     }
 
+    /// Returns this meter with a limit on bytes.
+    #[inline]
+    #[must_use]
+    pub const fn with_size_max(self, size_max: usize) -> Self {
+        Self { size_max, ..self }
+    }
+
     #[inline]
     #[must_use]
     pub const fn unlimited() -> Self {

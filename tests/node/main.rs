@@ -19,6 +19,7 @@ mod full_log;
 mod full_shards;
 mod health;
 mod hot_keys;
+mod index_limits;
 mod json;
 mod large_requests;
 mod large_values;

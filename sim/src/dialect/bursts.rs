@@ -20,6 +20,11 @@ pub fn encode(burst: &Burst, tag: usize) -> Vec<u8> {
             requests.push("EXEC".to_owned());
         }
     }
+    encode_requests(&requests)
+}
+
+/// Returns requests in RESP. Spaces separate their words.
+pub fn encode_requests(requests: &[String]) -> Vec<u8> {
     let mut bytes = String::new();
     for request in requests {
         bytes += &format!("*{}\r\n", request.split(' ').count());

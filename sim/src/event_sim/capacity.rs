@@ -35,20 +35,25 @@ const SMALL_WRITES: u64 = 256;
 impl World<'_> {
     /// Sets `max-memory` at all members of the cluster of `node`, or removes the limit if `room` is `None`.
     pub(super) fn limit_memory(&mut self, node: usize, room: Option<Room>) {
-        let members = self.case.cluster_of(node);
-        let used =
-            members.clone().filter_map(|id| Some(self.node(id)?.databases().memory().0)).max();
-        let used = used.unwrap_or(0);
+        let used = self.used_in_cluster_of(node);
         let limit = match room {
             None => MemoryLimit::default(),
             Some(Room::None) => MemoryLimit { bytes: 1, evicts: false },
             Some(Room::Little) => MemoryLimit { bytes: used + LITTLE_BYTES, evicts: false },
             Some(Room::ByEviction) => MemoryLimit { bytes: used.max(LITTLE_BYTES), evicts: true },
         };
-        for id in members {
-            self.hosts[id].memory_limit = limit;
-            self.on_capacity_changed(id);
-        }
+        self.case.cluster_of(node).for_each(|id| self.set_memory_limit(id, limit));
+    }
+
+    pub(super) fn set_memory_limit(&mut self, id: usize, limit: MemoryLimit) {
+        self.hosts[id].memory_limit = limit;
+        self.on_capacity_changed(id);
+    }
+
+    /// Returns the most bytes of data that a member of the cluster of `node` has.
+    pub(super) fn used_in_cluster_of(&self, node: usize) -> u64 {
+        let members = self.case.cluster_of(node).filter_map(|member| self.node(member));
+        members.map(|node| node.databases().memory().0).max().unwrap_or(0)
     }
 
     /// Fills or frees the disk of `node`, or with `whole_shard` those of all members of its cluster.
@@ -127,8 +132,7 @@ impl World<'_> {
     /// Leaves a node little memory or disk space. Returns how many bytes of data it may hold from then on.
     fn leave_room(&mut self, id: usize, oversized: &Oversized) -> u64 {
         let &Oversized { resource, room, .. } = oversized;
-        let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
-        let used = members.map(|node| node.databases().memory().0).max().unwrap_or(0);
+        let used = self.used_in_cluster_of(id);
         let (now, host) = (self.now(id), &mut self.hosts[id]);
         let Some(node) = host.node.as_mut() else { return u64::MAX };
         node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });

@@ -59,6 +59,7 @@ mod fatal_state;
 mod hangs;
 mod host;
 mod impostor;
+mod indexes;
 mod long_turns;
 mod members;
 mod nemesis;
@@ -290,6 +291,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
+                .and_then(|()| self.create_oversized_index())
                 .and_then(|()| self.write_oversized())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.

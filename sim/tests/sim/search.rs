@@ -51,3 +51,20 @@ fn a_user_who_exceeds_its_key_patterns_is_found() {
         assert_eq!(failing_oracle(&case, None), None);
     }
 }
+
+#[test]
+fn bugs_in_the_states_of_an_index_are_found() {
+    let options =
+        Options { without: Features::of(Feature::ALL), ..Options::with(&[Feature::Search]) };
+    for (mutant, oracle) in [
+        (Mutant::FailedIndexStays, "indexes"),
+        (Mutant::IndexIgnoresLimit, "indexes"),
+        (Mutant::SearchesLaggingIndex, "search"),
+    ] {
+        let case = (0..100)
+            .map(|seed| Case::draw_with(seed, options))
+            .find(|case| failing_oracle(case, Some(mutant)) == Some(oracle))
+            .unwrap_or_else(|| panic!("{mutant:?} is not found"));
+        assert_eq!(failing_oracle(&case, None), None);
+    }
+}

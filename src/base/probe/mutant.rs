@@ -376,6 +376,14 @@ named! {
         SearchesHiddenDocuments => "searches_hidden_documents",
         /// A user may change an index without the rights to its prefixes.
         ChangesAnyIndex => "changes_any_index",
+        /// A search is answered from an index that has not taken in all changed keys.
+        SearchesLaggingIndex => "searches_lagging_index",
+        /// An index grows beyond the limit on memory.
+        IndexIgnoresLimit => "index_ignores_limit",
+        /// A failed index is not built again when there is room for it.
+        FailedIndexStays => "failed_index_stays",
+        /// A restarted node counts as ready, and as a reason to stop another, before it has built its indexes.
+        ReadyBeforeIndexes => "ready_before_indexes",
     }
 }
 

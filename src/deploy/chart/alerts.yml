@@ -159,6 +159,13 @@ groups:
           summary: "The ACL file of {{ $labels.instance }} is not the one in force"
           runbook: docs/operate/security.md#keep-users-in-a-file
 
+      - alert: QuorateIndexFailed
+        expr: quorate_problem{problem="index_failed"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "A search index does not fit into the memory of {{ $labels.instance }}, and its searches fail"
+          runbook: docs/reference/search.md#the-state-of-an-index
+
       - alert: QuorateDiskFull
         expr: quorate_problem{problem="disk_full"} == 1
         labels: { severity: critical }

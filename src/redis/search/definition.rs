@@ -13,17 +13,25 @@ use base::{
 
 use crate::{
     aggregate::expression::Expression,
-    document::Source,
+    contents::extract::{self, Stop},
+    document::{Document, Source},
     error::{Result, at_most, fault, shown},
     field::Field,
-    limits::{DEFINITION_SIZE_MAX, FIELDS_MAX, TEXT_FIELDS_MAX},
+    limits::{DEFINITION_SIZE_MAX, FIELDS_MAX, REGEXES_MAX, TEXT_FIELDS_MAX},
     text::{Language, is_default_stop_word, lowercase},
     words::{Words, keyword},
+    work::Work,
 };
 
 const FORMAT: u8 = 1;
 /// Options with which Redis saves memory by giving up features. They are kept, and have no effect here.
 const HINTS: [&str; 5] = ["MAXTEXTFIELDS", "NOFIELDS", "NOFREQS", "NOHL", "NOOFFSETS"];
+/// The bytes of an index without documents, of each of its fields, and of each prefix or stop word.
+const INDEX_SIZE: usize = 1536;
+const FIELD_SIZE: usize = 512;
+const WORD_SIZE: usize = 48;
+/// The bytes of the syntax tree for each byte of an expression.
+const TREE_SIZE_PER_BYTE: usize = 32;
 
 #[derive(Clone, Debug)]
 pub struct Definition {
@@ -48,12 +56,14 @@ impl Definition {
     /// Parses a whole FT.CREATE request.
     pub fn parse(args: Args<'_>) -> Result<Self> {
         check_size(args.iter().map(<[u8]>::len).sum())?;
+        check_regexes(args.iter())?;
         Self::parse_words(args)?.checked()
     }
 
     /// Returns the definition after a whole FT.ALTER request. FT._ALTERIFNX skips the fields that exist.
     pub fn alter(&self, args: Args<'_>) -> Result<Self> {
         check_size(args.iter().map(<[u8]>::len).sum())?;
+        check_regexes(args.iter().chain(self.sources().map(|source| &source.identifier[..])))?;
         let mut words = Words(args.from(2));
         if !words.eat("SCHEMA") {
             return Err(
@@ -84,6 +94,32 @@ impl Definition {
     /// Whether the key has one of the prefixes.
     pub fn covers(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Returns an estimate of the bytes that an index with this definition takes without documents.
+    #[must_use]
+    pub fn memory(&self) -> usize {
+        let words = self.prefixes.iter().chain(self.stop_words.iter().flatten());
+        let paths = self.sources().filter_map(|source| source.path.as_ref());
+        let filter_size =
+            self.filter.as_ref().map_or(0, |(text, _)| text.len() * TREE_SIZE_PER_BYTE);
+        let field_size =
+            |field: &Field| FIELD_SIZE + field.name.len() + field.source.identifier.len();
+        INDEX_SIZE
+            + self.fields.iter().map(field_size).sum::<usize>()
+            + words.map(|word| WORD_SIZE + word.len()).sum::<usize>()
+            + paths.map(json::Path::memory).sum::<usize>()
+            + filter_size
+    }
+
+    /// Whether an index with this definition has a document of a key that it covers. The fields are checked only until
+    /// `work` is spent, and the others count as well-formed. Returns `None` if the FILTER runs out of memory.
+    pub fn includes(&self, key: &[u8], document: Document<'_>, work: &mut Work) -> Option<bool> {
+        match extract::is_wanted(self, key, document, work) {
+            Ok(is_wanted) => Some(is_wanted && !extract::is_malformed(self, document, work)),
+            Err(Stop::Malformed(_) | Stop::Paused) => Some(false),
+            Err(Stop::OutOfMemory) => None,
+        }
     }
 
     /// Whether the definitions are equal but for their aliases.
@@ -175,6 +211,11 @@ impl Definition {
         self.stop_words
             .as_ref()
             .map_or_else(|| is_default_stop_word(word), |list| list.contains(word))
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &Source> {
+        let options = [&self.language_field, &self.score_field, &self.payload_field];
+        self.fields.iter().map(|field| &field.source).chain(options.into_iter().flatten())
     }
 
     fn parse_words(args: Args<'_>) -> Result<Self> {
@@ -276,6 +317,15 @@ impl PartialEq for Definition {
 }
 
 impl Eq for Definition {}
+
+/// Counts the operators `=~` without parsing, because parsing compiles their patterns.
+fn count_regexes(word: &[u8]) -> usize {
+    word.windows(2).filter(|pair| pair == b"=~").count()
+}
+
+fn check_regexes<'a>(words: impl Iterator<Item = &'a [u8]>) -> Result<()> {
+    at_most(words.map(count_regexes).sum(), REGEXES_MAX, "regular expressions in a definition")
+}
 
 fn check_size(size: usize) -> Result<()> {
     at_most(size, DEFINITION_SIZE_MAX, "bytes in a definition")

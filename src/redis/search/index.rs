@@ -1,6 +1,7 @@
 //! An index: its contents, the documents that it excludes, and the times at which documents must be looked at again.
 //!
-//! The caller puts each document that the definition covers whenever it changes, and removes it when it goes.
+//! The caller updates each key that the definition covers whenever it changes. An update may take several slices, and
+//! meanwhile the index answers only FT.INFO.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,9 @@ use base::proto::Args;
 use crate::{
     contents::{
         Contents, Structure,
-        extract::{Failure, extract},
+        extract::{self, Failure, Stop},
+        insertion::{Insertion, Slice},
+        removal::Removal,
     },
     definition::Definition,
     document::{Document, Keyspace},
@@ -23,12 +26,35 @@ use crate::{
     tables::dictionary::Dictionary,
     value::Value,
     words::Words,
+    work::Work,
 };
 
 /// The bytes of an element of [`Index::by_time`], in a B-tree that is two thirds full.
 const TIME_ENTRY_SIZE: usize = 24;
 /// The most bytes that the tree of a query takes for each byte of its text.
 const MEMORY_PER_QUERY_BYTE: usize = 64;
+/// The steps of an update, besides those for the fields of its document.
+const UPDATE_STEPS: usize = 128;
+/// The bytes that a path or a FILTER may use even if the index has no room to grow.
+const SCRATCH_MIN: u64 = 4 << 20;
+
+/// The state to which a key must be brought.
+#[derive(Clone, Copy, Debug)]
+pub struct Update<'a> {
+    pub key: &'a [u8],
+    /// `None` if the key has no document any more.
+    pub document: Option<Document<'a>>,
+    /// When the document changes by itself, because it or one of its fields expires.
+    pub due_ms: Option<u64>,
+}
+
+/// How a slice of an update has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    Done,
+    OutOfMemory,
+    Paused,
+}
 
 #[derive(Clone, Debug)]
 pub struct Index {
@@ -40,7 +66,13 @@ pub struct Index {
     due_ms: Dictionary<u64>,
     /// The same times in order, with their ids in `due_ms`.
     by_time: BTreeSet<(u64, u32)>,
+    /// The document that is partly added. There is no `removal` meanwhile.
+    insertion: Option<Insertion>,
+    removal: Option<Removal>,
+    /// Whether the update ends with that removal, because its document has turned out to be malformed.
+    is_excluding: bool,
     memory: u64,
+    has_failed: bool,
 }
 
 impl Index {
@@ -52,42 +84,58 @@ impl Index {
             failures: Dictionary::new(seed),
             due_ms: Dictionary::new(seed),
             by_time: BTreeSet::new(),
+            insertion: None,
+            removal: None,
+            is_excluding: false,
             memory: 0,
+            has_failed: false,
         }
+    }
+
+    /// Returns an empty index whose FT.INFO says that it has failed for lack of memory.
+    pub fn failed(definition: Definition) -> Self {
+        Self { has_failed: true, ..Self::new(definition, 0) }
     }
 
     pub const fn definition(&self) -> &Definition {
         &self.definition
     }
 
-    /// Adds or replaces a document. `due_ms` is when it changes by itself, because it or one of its fields expires.
-    pub fn put(&mut self, key: &[u8], document: Document<'_>, due_ms: Option<u64>) {
-        self.forget(key);
-        match extract(&self.definition, key, document) {
-            Ok(Some(extract)) => self.contents.insert(&self.definition, key, &extract),
-            Ok(None) => {}
-            Err(failure) => {
-                let id = self.failures.insert(key);
+    /// Runs a slice of an update, in which [`Index::memory`] may grow to about `memory_max`. Unless it is done, the
+    /// next call must be with the same update, or follow [`Index::abandon`].
+    pub fn update(&mut self, update: Update<'_>, work: &mut Work, memory_max: u64) -> Progress {
+        let before = self.memory;
+        work.spend(UPDATE_STEPS + self.contents.fields.len());
+        work.set_scratch_max(memory_max.saturating_sub(before).max(SCRATCH_MIN) as usize);
+        let progress = match self.run_update(update, work, memory_max) {
+            Ok(()) => Progress::Done,
+            Err(Stop::Malformed(failure)) => {
+                self.abandon();
+                let id = self.failures.insert(update.key);
                 *self.failures.value_mut(id) = failure;
+                self.is_excluding = self.run_removal(work).is_err();
+                if self.is_excluding { Progress::Paused } else { Progress::Done }
             }
-        }
-        if let Some(due_ms) = due_ms {
-            let id = self.due_ms.insert(key);
-            *self.due_ms.value_mut(id) = due_ms;
-            self.by_time.insert((due_ms, id));
-        }
+            Err(Stop::OutOfMemory) => Progress::OutOfMemory,
+            Err(Stop::Paused) => Progress::Paused,
+        };
         self.count_memory();
+        if self.memory > before.max(memory_max) { Progress::OutOfMemory } else { progress }
     }
 
-    pub fn remove(&mut self, key: &[u8]) {
-        self.forget(key);
-        self.count_memory();
+    /// Gives up the update in progress. Its key must be updated again before the index is used.
+    pub fn abandon(&mut self) {
+        self.is_excluding = false;
+        if let Some(insertion) = self.insertion.take() {
+            let doc = insertion.end(&mut self.contents);
+            self.removal = Some(Removal::begin(&mut self.contents, doc));
+        }
     }
 
-    /// Returns the keys whose due time has come, also those of excluded documents. The caller puts or removes them.
-    pub fn due(&self, now_ms: u64) -> Vec<Box<[u8]>> {
-        let due = self.by_time.iter().take_while(|(due_ms, _)| *due_ms <= now_ms);
-        due.map(|(_, id)| self.due_ms.name(*id).into()).collect()
+    /// Returns a key whose due time has come, also that of an excluded document. The caller updates it.
+    pub fn first_due(&self, now_ms: u64) -> Option<&[u8]> {
+        let (_, id) = self.by_time.first().filter(|(due_ms, _)| *due_ms <= now_ms)?;
+        Some(self.due_ms.name(*id))
     }
 
     /// Returns the keys of the documents that are not excluded. Their order depends on the history.
@@ -98,6 +146,11 @@ impl Index {
     /// Returns an estimate of the bytes in use. It is 0 without documents.
     pub const fn memory(&self) -> u64 {
         self.memory
+    }
+
+    /// Returns the bytes that are allocated but not in use. Only a new index gets rid of them.
+    pub fn spare(&self) -> u64 {
+        (self.contents.spare() + self.failures.spare() + self.due_ms.spare()) as u64
     }
 
     /// Runs a whole FT.SEARCH, FT.AGGREGATE, FT.TAGVALS or FT.INFO request. FT.INFO reports `progress`.
@@ -125,8 +178,58 @@ impl Index {
         }))
     }
 
+    fn run_update(
+        &mut self,
+        Update { key, document, due_ms }: Update<'_>,
+        work: &mut Work,
+        memory_max: u64,
+    ) -> std::result::Result<(), Stop> {
+        if self.insertion.is_none() {
+            self.run_removal(work)?;
+            if std::mem::take(&mut self.is_excluding) {
+                return Ok(());
+            }
+            self.forget(key);
+            self.run_removal(work)?;
+            let Some(document) = document else { return Ok(()) };
+            if let Some(due_ms) = due_ms {
+                let id = self.due_ms.insert(key);
+                *self.due_ms.value_mut(id) = due_ms;
+                self.by_time.insert((due_ms, id));
+            }
+            if extract::is_wanted(&self.definition, key, document, work)? {
+                let header = extract::header(&self.definition, document, work)?;
+                self.insertion = Some(Insertion::begin(&mut self.contents, key, header));
+            }
+        }
+        let memory_max = (memory_max as usize).saturating_sub(self.memory_of_keys());
+        let Self { definition, contents, insertion, .. } = self;
+        if let Some((insertion, document)) = insertion.as_mut().zip(document) {
+            insertion.run(
+                document,
+                &mut Slice { definition, contents, work, memory_max, unchecked: 0 },
+            )?;
+        }
+        if let Some(insertion) = insertion.take() {
+            insertion.end(contents);
+        }
+        Ok(())
+    }
+
+    /// Continues the removal, if there is one.
+    fn run_removal(&mut self, work: &mut Work) -> std::result::Result<(), Stop> {
+        if self.removal.as_mut().is_some_and(|removal| !removal.run(&mut self.contents, work)) {
+            return Err(Stop::Paused);
+        }
+        self.removal = None;
+        Ok(())
+    }
+
+    /// Begins to remove all that the index has of a key.
     fn forget(&mut self, key: &[u8]) {
-        self.contents.remove(key);
+        if let Some(doc) = self.contents.docs.find(key) {
+            self.removal = Some(Removal::begin(&mut self.contents, doc));
+        }
         if let Some(id) = self.failures.find(key) {
             self.failures.remove(id);
         }
@@ -136,8 +239,13 @@ impl Index {
     }
 
     fn count_memory(&mut self) {
-        let times = self.due_ms.memory() + self.by_time.len() * TIME_ENTRY_SIZE;
-        self.memory = (self.contents.memory() + self.failures.memory() + times) as u64;
+        let unfinished = self.insertion.as_ref().map_or(0, Insertion::memory);
+        self.memory = (self.contents.memory() + unfinished + self.memory_of_keys()) as u64;
+    }
+
+    /// Returns the bytes for the excluded documents and the due times.
+    fn memory_of_keys(&self) -> usize {
+        self.failures.memory() + self.due_ms.memory() + self.by_time.len() * TIME_ENTRY_SIZE
     }
 
     fn context<'a>(
@@ -168,8 +276,12 @@ impl Index {
             definition: self.definition.clone(),
             progress,
             counts: info::counts(&self.contents, docs, failures().count()),
-            failure: first
-                .map(|id| (self.failures.name(id).to_vec(), Vec::from(*self.failures.value(id)))),
+            failure: match first {
+                Some(id) => {
+                    Some((self.failures.name(id).into(), Vec::from(*self.failures.value(id))))
+                }
+                None => self.has_failed.then(|| (Vec::new(), info::FAILED.into())),
+            },
         }
     }
 

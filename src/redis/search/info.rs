@@ -26,6 +26,9 @@ const GC_STATS: [&str; 7] = [
     "gc_blocks_denied",
 ];
 
+/// The reason in [`Info::failure`] if the whole index has failed. Its key is empty, so it is the least of all shards.
+pub(crate) const FAILED: &[u8] = b"The index does not fit into max-memory";
+
 /// The open cursors of the node that replies.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CursorCounts {
@@ -61,8 +64,8 @@ pub(crate) fn counts(contents: &Contents, docs: usize, failures: usize) -> Count
         *sum += field.structure.memory();
     }
     let (terms, words, table) =
-        (terms.dictionary.len(), contents.length as usize, contents.docs.memory());
-    let (forward, sortable) = (contents.forward_size, contents.sortable_size);
+        (terms.dictionary.len(), contents.length as usize, contents.table_size());
+    let (forward, sortable) = (contents.forward_size, contents.sortable_size());
     [docs, failures, terms, records, words, inverted, vectors, forward, table, sortable]
         .map(|count| count as u64)
 }
@@ -119,7 +122,7 @@ impl Info {
             ("offsets_per_term_avg", average(words, records)),
             ("offset_bits_per_record_avg", average(8.0 * forward, records)),
             ("hash_indexing_failures", Item::Integer(failures)),
-            ("indexing", Item::Integer(f64::from(self.progress < 1.0))),
+            ("indexing", Item::Integer(f64::from(self.progress < 1.0 && !self.has_failed()))),
             ("percent_indexed", Item::Double(self.progress)),
             ("gc_stats", Item::Map(GC_STATS.map(|name| (name, Item::Double(0.0))).into())),
             ("cursor_stats", describe_cursors(cursors)),
@@ -134,14 +137,21 @@ impl Info {
         Item::Map(entries).write(reply);
     }
 
+    fn has_failed(&self) -> bool {
+        self.failure.as_ref().is_some_and(|(_, reason)| reason == FAILED)
+    }
+
     fn describe_errors(&self, failures: f64) -> Item<'_> {
         let (key, reason): (&[u8], &[u8]) =
             self.failure.as_ref().map_or((b"N/A", b"N/A"), |(key, reason)| (key, reason));
-        let errors = vec![
+        let mut errors = vec![
             ("indexing failures", Item::Integer(failures)),
             ("last indexing error", Item::Text(reason)),
             ("last indexing error key", Item::Text(key)),
         ];
+        if self.has_failed() {
+            errors.push(("background indexing status", Item::word("OOM failure")));
+        }
         Item::Map(errors)
     }
 }

@@ -1,10 +1,12 @@
 //! Search: indexes of hashes and JSON documents, and the `FT.*` requests that read them.
 //!
-//! A [`Definition`] is what FT.CREATE says. The caller keeps an [`Index`] up to date by putting and removing
-//! documents. A request has two halves. [`Index::run`] computes a [`Part`] from the keys of one shard, and [`answer`]
+//! A [`Definition`] is what FT.CREATE says. The caller keeps an [`Index`] up to date with the changes of its
+//! documents, in slices of [`Work`].
+//!
+//! A request has two halves. [`Index::run`] computes a [`Part`] from the keys of one shard, and [`answer`]
 //! merges the parts into the reply. Without shards there is one part.
 //!
-//! Invariant: a reply depends only on the current documents, and not on the order in which they were put or removed.
+//! Invariant: a reply depends only on the current documents, and not on the order in which they were indexed.
 //! So ties are broken by key, sums are exact, and vector search compares all vectors instead of walking a graph.
 //!
 //! This crate has no clock and no threads. It stores no documents: it reads them through a [`Keyspace`].
@@ -14,6 +16,7 @@ pub mod limits;
 mod error;
 mod value;
 mod words;
+mod work;
 
 mod distance;
 mod geo;
@@ -47,6 +50,7 @@ pub use cursors::{Client, Cursors};
 pub use definition::Definition;
 pub use document::{Document, HashFields, Keyspace};
 pub use error::{Error, MISSING_OPTIONS};
-pub use index::{DroppedIndex, Index};
+pub use index::{DroppedIndex, Index, Progress, Update};
 pub use merge::answer;
 pub use part::Part;
+pub use work::Work;

@@ -18,6 +18,10 @@ pub const FIELDS_MAX: usize = 1024;
 pub const TEXT_FIELDS_MAX: usize = 128;
 /// Bytes of a definition.
 pub const DEFINITION_SIZE_MAX: usize = 1 << 20;
+/// Regular expressions in the paths of a new or altered definition. Each is compiled whenever the definition is read.
+pub const REGEXES_MAX: usize = 256;
+/// Steps of the FILTER of an index for one document, a few tenths of a second. More make it an indexing failure.
+pub const FILTER_STEPS_MAX: u64 = 32_000_000;
 /// Numbers in a vector.
 pub const DIMENSIONS_MAX: usize = 32_768;
 /// Steps of an aggregation, and reducers of one GROUPBY.

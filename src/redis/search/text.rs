@@ -109,6 +109,22 @@ pub(crate) fn for_each_word(text: &[u8], visit: &mut dyn FnMut(&[u8])) {
     }
 }
 
+/// Returns the position of the first byte from `size_min` on that separates words, or else the size of the text.
+pub(crate) fn words_size(text: &[u8], size_min: usize) -> usize {
+    if text.len() <= size_min {
+        return text.len();
+    }
+    let mut is_escaped = false;
+    for (at, &byte) in text.iter().enumerate() {
+        let is_in_word = is_word_byte(byte) || byte == b'\\' || (is_escaped && byte != STEM_MARK);
+        if at >= size_min && !is_in_word {
+            return at;
+        }
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+    text.len()
+}
+
 pub(crate) fn lowercase(mut text: Vec<u8>) -> Vec<u8> {
     if !text.is_ascii()
         && let Ok(unicode) = str::from_utf8(&text)

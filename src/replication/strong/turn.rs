@@ -19,6 +19,8 @@ use net::LinkId;
 /// The budget of one turn, in requests and in bytes of replies and changes: a few milliseconds of work.
 const REQUESTS_PER_TURN: usize = 16 * 1024;
 const SIZE_PER_TURN: usize = 8 * 1024 * 1024;
+/// The same while keys wait to be indexed. Their index entries are many times larger, and count only after the turn.
+const INDEXED_SIZE_PER_TURN: usize = 512 * 1024;
 
 /// The time, the tables and the settings for one call of the engine.
 #[derive(Debug)]
@@ -110,6 +112,10 @@ impl Budget {
     /// Counts one step of KEYS.
     pub(crate) const fn add_listing_step(&mut self) {
         self.size += SIZE_PER_TURN / 4;
+    }
+
+    pub(crate) const fn is_spent_for_indexes(self, tables: &Tables) -> bool {
+        self.size >= INDEXED_SIZE_PER_TURN && tables.indexes().has_work()
     }
 
     pub(crate) const fn is_spent(self, lua: &lua::Engine) -> bool {

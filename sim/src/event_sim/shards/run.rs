@@ -244,6 +244,7 @@ impl Run<'_> {
             Some(run.world.compare_archives(&goals).err()?.to_string())
         })?;
         self.world.check_histories()?;
+        self.world.create_oversized_index()?;
         self.world.write_oversized()?;
         Ok(settled_ms)
     }

@@ -1,5 +1,5 @@
-//! Tells before a request runs whether it needs a search index that is still being built. A running transaction or
-//! script can't wait, and would hold up other clients while it finishes the index.
+//! Tells before a request runs whether it needs a search index that is behind the keys. It then waits at the node of
+//! its client. The leader could not make it wait, because a later write of that client might overtake it.
 
 use super::requests::Requests;
 use crate::command::{Eval, Script, Spec, script, search, spec::Run};

@@ -35,6 +35,8 @@ const UNTIMED_COMMANDS: usize = 16;
 /// Maximum size of a likely key that is prefetched. A longer argument is rarely a key, and takes longer to hash than to
 /// look up.
 const PREFETCHED_SIZE_MAX: usize = 256;
+const LEADER_BUILDS_INDEX: &str =
+    "LOADING the leader is still building the search index; nothing written. Try again";
 
 /// Why the next request was not executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,10 +230,14 @@ impl Requests {
             Failure::Meter(exceeded) => exceeded.to_string(),
             Failure::Stop(stop) => {
                 (tx.lookups, tx.needs_leader, tx.wait) = (lookups, false, None);
-                if std::mem::take(&mut tx.awaits_index) {
+                if !std::mem::take(&mut tx.awaits_index) {
+                    return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
+                }
+                // A follower that has got some replies sends the other requests again, after its own wait.
+                if !tx.is_forwarded || !replies.is_empty() {
                     return Err(Stop::Indexing);
                 }
-                return Err(if tx.leads() { stop } else { Stop::NeedsLeader });
+                LEADER_BUILDS_INDEX.to_owned()
             }
         };
         // A follower that repeated the request would have no clock to stop it.
@@ -372,7 +378,8 @@ impl Requests {
         let (changes, size) = (tx.changes.len(), reply.size());
         let may_block = std::mem::take(&mut tx.may_block);
         let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
-        let index_slice = std::mem::replace(&mut tx.index_slice, usize::MAX);
+        tx.follow_definitions();
+        tx.first_own_index = Some(tx.peek_tables().indexes().next_number());
 
         tx.may_share = false;
         lua.begin_request(tx.limits, tx.meter.deadline());
@@ -396,7 +403,7 @@ impl Requests {
         }
         (tx.db, tx.may_block) = (self.context.db, may_block);
         (tx.whole_size_max, tx.subscribed) = (whole_size_max, None);
-        tx.index_slice = index_slice;
+        tx.first_own_index = None;
         outcome
     }
 

@@ -1,7 +1,10 @@
-//! Takes from a document what its index needs, and checks it before anything changes.
+//! Takes from a document what its index needs.
 //!
 //! As in Redis, one malformed field excludes the whole document, and null in JSON is neither a value nor missing.
 
+use std::borrow::Cow;
+
+use base::meter::{Exceeded, Meter};
 use json::Value as Json;
 
 use crate::{
@@ -10,128 +13,220 @@ use crate::{
     document::{Document, Source},
     field::{Field, Kind},
     geo::Point,
+    limits::FILTER_STEPS_MAX,
     text::Language,
     value::{Row, Value, parse_number},
+    work::Work,
 };
-use base::meter::Meter;
+
+/// The steps of looking up a field, besides those of its path.
+const FIELD_STEPS: usize = 16;
+const TOO_MANY: Failure = "The path selects too many values";
+const TOO_COSTLY: Failure = "The FILTER takes more than 32000000 steps";
+const WRONG_TYPE: Failure = "Invalid JSON type for the field";
 
 /// Why a document is malformed.
 pub(crate) type Failure = &'static str;
 
-#[derive(Debug)]
-pub(crate) struct Extract<'a> {
+/// Why work on a document has stopped before its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    Malformed(Failure),
+    OutOfMemory,
+    Paused,
+}
+
+/// What holds for a document as a whole.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Header {
     pub(crate) language: Language,
     pub(crate) score: f32,
-    /// In the order of the schema.
-    pub(crate) fields: Vec<Values<'a>>,
 }
 
+/// One of the values of a field.
 #[derive(Debug)]
-pub(crate) enum Values<'a> {
-    Missing,
-    Numbers(Vec<f64>),
-    Strings(Vec<&'a [u8]>),
-    /// Concatenated.
-    Vectors(Vec<u8>),
+pub(crate) enum Item<'a> {
+    Null,
+    Number(f64),
+    String(&'a [u8]),
+    Vector(Cow<'a, [u8]>),
 }
 
-/// Returns `None` if the document does not belong in the index, because of its type or the FILTER.
-pub(crate) fn extract<'a>(
+/// What the path of a field has selected.
+#[derive(Debug)]
+pub(crate) struct Selected<'a> {
+    values: Vec<Json<'a>>,
+    is_of_hash: bool,
+}
+
+impl<'a> Selected<'a> {
+    /// Evaluates the path, in at most `steps_max` steps.
+    pub(crate) fn of(
+        field: &Field,
+        document: Document<'a>,
+        work: &mut Work,
+        steps_max: u64,
+    ) -> Result<Self, Stop> {
+        work.spend(FIELD_STEPS);
+        let values = work.metered(steps_max, |meter| {
+            let values = field.source.select(document, meter);
+            check(meter, Stop::Paused)?;
+            values.map_err(|_| Stop::Malformed(TOO_MANY))
+        })?;
+        Ok(Self { values, is_of_hash: matches!(document, Document::Hash(_)) })
+    }
+
+    pub(crate) const fn is_missing(&self) -> bool {
+        self.values.is_empty()
+    }
+
+    /// Returns the items from the position `first` on. A single array stands for its elements, unless it is a vector.
+    pub(crate) fn items(
+        &self,
+        field: &Field,
+        first: usize,
+    ) -> impl Iterator<Item = Result<Item<'a>, Failure>> {
+        let (array, others) = match (&field.kind, &self.values[..]) {
+            (Kind::Vector(_), all) => (None, all),
+            (_, [Json::Array(array)]) => (Some(*array), &[][..]),
+            (_, all) => (None, all),
+        };
+        let values = array.into_iter().flat_map(|array| array.iter()).chain(others.iter().copied());
+        values.skip(first).map(|value| item(&field.kind, value, self.is_of_hash))
+    }
+}
+
+impl Item<'_> {
+    /// Returns about the bytes that were read to check the item.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Null | Self::Number(_) | Self::String(_) => size_of::<f64>(),
+            Self::Vector(blob) => blob.len(),
+        }
+    }
+}
+
+/// Whether a document has the type of the index, and passes its FILTER.
+pub(crate) fn is_wanted(
     definition: &Definition,
     key: &[u8],
-    document: Document<'a>,
-) -> Result<Option<Extract<'a>>, Failure> {
-    if matches!(document, Document::Json(_)) != definition.is_on_json()
-        || !passes_filter(definition, key, document)
-    {
-        return Ok(None);
+    document: Document<'_>,
+    work: &mut Work,
+) -> Result<bool, Stop> {
+    if matches!(document, Document::Json(_)) != definition.is_on_json() {
+        return Ok(false);
     }
-    let read =
-        |source: &Option<Source>| source.as_ref()?.first(document, &Meter::unlimited()).ok()?;
+    let Some((_, filter)) = &definition.filter else { return Ok(true) };
+    work.metered(FILTER_STEPS_MAX, |meter| {
+        let mut row = Row::default();
+        for name in &filter.properties {
+            // Each property is looked up among the fields and in the row.
+            let is_allowed =
+                meter.spend(FIELD_STEPS + definition.fields.len() + row.properties.len());
+            let value = match definition.field(name) {
+                _ if is_allowed.is_err() => break,
+                Some((_, field)) => field.source.first(document, meter),
+                None if **name == *b"__key" => Ok(Some(Value::Text(key.to_vec()))),
+                None => Source::new(name, definition.is_on_json()).first(document, meter),
+            };
+            if let Ok(Some(value)) = value
+                && meter.allocate(value.size()).is_ok()
+            {
+                row.set(name, value);
+            }
+        }
+        let passes = filter.evaluate(&row, meter).is_ok_and(|value| value.is_true());
+        check(meter, Stop::Malformed(TOO_COSTLY))?;
+        Ok(passes)
+    })
+}
+
+pub(crate) fn header(
+    definition: &Definition,
+    document: Document<'_>,
+    work: &mut Work,
+) -> Result<Header, Stop> {
+    let mut read = |source: &Option<Source>| {
+        let Some(source) = source else { return Ok(None) };
+        work.metered(u64::MAX, |meter| {
+            let value = source.first(document, meter);
+            check(meter, Stop::Paused).map(|()| value.ok().flatten())
+        })
+    };
     let language =
-        read(&definition.language_field).and_then(|name| Language::parse(&name.to_text()?).ok());
-    let score = read(&definition.score_field).and_then(|score| score.to_number());
-    Ok(Some(Extract {
+        read(&definition.language_field)?.and_then(|name| Language::parse(&name.to_text()?).ok());
+    let score = read(&definition.score_field)?.and_then(|score| score.to_number());
+    Ok(Header {
         language: language.unwrap_or(definition.language),
         score: score.unwrap_or(definition.score).clamp(0.0, f32::MAX.into()) as f32,
-        fields: definition
-            .fields
-            .iter()
-            .map(|field| values(field, document))
-            .collect::<Result<_, _>>()?,
-    }))
+    })
 }
 
-fn passes_filter(definition: &Definition, key: &[u8], document: Document<'_>) -> bool {
-    let Some((_, filter)) = &definition.filter else { return true };
-    let mut row = Row::default();
-    for name in &filter.properties {
-        let value = match definition.field(name) {
-            Some((_, field)) => field.source.first(document, &Meter::unlimited()),
-            None if **name == *b"__key" => Ok(Some(Value::Text(key.to_vec()))),
-            None => Source::new(name, definition.is_on_json()).first(document, &Meter::unlimited()),
+/// Whether a malformed field is found before `work` is spent.
+pub(crate) fn is_malformed(
+    definition: &Definition,
+    document: Document<'_>,
+    work: &mut Work,
+) -> bool {
+    for field in &definition.fields {
+        let selected = match Selected::of(field, document, work, work.left() as u64) {
+            Ok(selected) => selected,
+            Err(stop) => return matches!(stop, Stop::Malformed(_)),
         };
-        if let Ok(Some(value)) = value {
-            row.set(name, value);
+        for item in selected.items(field, 0) {
+            let Ok(item) = item else { return true };
+            work.spend(item.size());
+            if work.is_spent() {
+                return false;
+            }
         }
     }
-    filter.evaluate(&row, &Meter::unlimited()).is_ok_and(|value| value.is_true())
+    false
 }
 
-fn values<'a>(field: &Field, document: Document<'a>) -> Result<Values<'a>, Failure> {
-    let is_hash = matches!(document, Document::Hash(_));
-    let selected = field
-        .source
-        .select(document, &Meter::unlimited())
-        .map_err(|_| "The path selects too many values")?;
-    if selected.is_empty() {
-        return Ok(Values::Missing);
+/// Fails if a meter is exceeded. `of_steps` is the outcome if its steps are.
+const fn check(meter: &Meter, of_steps: Stop) -> Result<(), Stop> {
+    match meter.result() {
+        Ok(()) => Ok(()),
+        Err(Exceeded::Size(_)) => Err(Stop::OutOfMemory),
+        Err(_) => Err(of_steps),
     }
-    if let Kind::Vector(vector) = &field.kind {
-        return vectors(vector.space, &selected, is_hash).map(Values::Vectors);
-    }
-    let items =
-        if let [Json::Array(array)] = selected[..] { array.iter().collect() } else { selected };
-    let (mut numbers, mut strings) = (Vec::new(), Vec::<&[u8]>::new());
-    for item in items {
-        match (&field.kind, item) {
-            (_, Json::Null) => {}
-            (Kind::Geo, Json::String(text)) => {
-                numbers.push(Point::parse(text).ok_or("Invalid geo string")?.cell())
-            }
-            (Kind::Numeric, Json::Number(number)) => numbers.push(number.to_f64()),
-            (Kind::Numeric, Json::String(text)) if is_hash => {
-                numbers.push(parse_number(text).ok_or("Invalid numeric value")?)
-            }
-            (Kind::Tag { .. }, Json::Bool(is_true)) => {
-                strings.push(if is_true { b"true" } else { b"false" })
-            }
-            (Kind::Tag { .. } | Kind::Text { .. }, Json::String(text)) => strings.push(text),
-            _ => return Err("Invalid JSON type for the field"),
-        }
-    }
-    Ok(if numbers.is_empty() { Values::Strings(strings) } else { Values::Numbers(numbers) })
 }
 
-fn vectors(space: Space, selected: &[Json<'_>], is_hash: bool) -> Result<Vec<u8>, Failure> {
-    let mut blobs = Vec::with_capacity(space.size());
-    for value in selected {
-        let start = blobs.len();
-        match value {
-            Json::Null => continue,
-            Json::String(blob) if is_hash => blobs.extend_from_slice(blob),
-            Json::Array(array) => {
-                for item in array.iter() {
-                    space
-                        .element
-                        .append(item.as_f64().ok_or("Invalid vector element")?, &mut blobs);
-                }
+fn item<'a>(kind: &Kind, value: Json<'a>, is_of_hash: bool) -> Result<Item<'a>, Failure> {
+    Ok(match (kind, value) {
+        (_, Json::Null) => Item::Null,
+        (Kind::Geo, Json::String(text)) => {
+            Item::Number(Point::parse(text).ok_or("Invalid geo string")?.cell())
+        }
+        (Kind::Numeric, Json::Number(number)) => Item::Number(number.to_f64()),
+        (Kind::Numeric, Json::String(text)) if is_of_hash => {
+            Item::Number(parse_number(text).ok_or("Invalid numeric value")?)
+        }
+        (Kind::Tag { .. }, Json::Bool(is_true)) => {
+            Item::String(if is_true { b"true" } else { b"false" })
+        }
+        (Kind::Tag { .. } | Kind::Text { .. }, Json::String(text)) => Item::String(text),
+        (Kind::Vector(of), _) => Item::Vector(vector(of.space, value, is_of_hash)?),
+        _ => return Err(WRONG_TYPE),
+    })
+}
+
+fn vector(space: Space, value: Json<'_>, is_of_hash: bool) -> Result<Cow<'_, [u8]>, Failure> {
+    let blob = match value {
+        Json::String(blob) if is_of_hash => Cow::Borrowed(blob),
+        Json::Array(array) => {
+            let mut blob = Vec::with_capacity(space.size());
+            // One number too many is enough to know that the length is wrong.
+            for number in array.iter().take(space.dimensions + 1) {
+                space.element.append(number.as_f64().ok_or("Invalid vector element")?, &mut blob);
             }
-            _ => return Err("Invalid JSON type for the field"),
+            Cow::Owned(blob)
         }
-        if blobs.len() - start != space.size() {
-            return Err("Invalid vector length");
-        }
+        _ => return Err(WRONG_TYPE),
+    };
+    if blob.len() != space.size() {
+        return Err("Invalid vector length");
     }
-    Ok(blobs)
+    Ok(blob)
 }

@@ -27,7 +27,7 @@ pub(crate) enum Item {
     Token(Token),
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Writer(pub(crate) Vec<u8>);
 
 impl Writer {
@@ -51,28 +51,46 @@ impl Writer {
     }
 }
 
-pub(crate) fn items(mut bytes: &[u8]) -> impl Iterator<Item = Item> {
-    let (mut field, mut position) = (0, 0_u32);
-    std::iter::from_fn(move || {
+/// Reads the items of a forward index.
+pub(crate) struct Items<'a> {
+    bytes: &'a [u8],
+    field: u8,
+    position: u32,
+}
+
+pub(crate) const fn items(bytes: &[u8]) -> Items<'_> {
+    Items { bytes, field: 0, position: 0 }
+}
+
+impl Items<'_> {
+    /// Returns the number of bytes that are left.
+    pub(crate) const fn unread(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+impl Iterator for Items<'_> {
+    type Item = Item;
+
+    #[inline]
+    fn next(&mut self) -> Option<Item> {
+        let Self { bytes, field, position } = self;
         loop {
-            match varint::read(&mut bytes)? {
+            match varint::read(bytes)? {
                 TAG => {
-                    let field = varint::read(&mut bytes)? as usize;
-                    return Some(Item::Tag { field, tag: varint::read(&mut bytes)? as u32 });
+                    let field = varint::read(bytes)? as usize;
+                    return Some(Item::Tag { field, tag: varint::read(bytes)? as u32 });
                 }
-                FIELD => field = varint::read(&mut bytes)? as u8,
-                GAP..TERMS => position = position.saturating_add(GAP_POSITIONS - 1),
+                FIELD => *field = varint::read(bytes)? as u8,
+                GAP..TERMS => *position = position.saturating_add(GAP_POSITIONS - 1),
                 number => {
-                    position = position.saturating_add(u32::from(number & 1 == 0));
-                    return Some(Item::Token(Token {
-                        term: ((number - TERMS) / 2) as u32,
-                        position,
-                        field,
-                    }));
+                    *position = position.saturating_add(u32::from(number & 1 == 0));
+                    let term = ((number - TERMS) / 2) as u32;
+                    return Some(Item::Token(Token { term, position: *position, field: *field }));
                 }
             }
         }
-    })
+    }
 }
 
 /// Whether the word `second` may directly follow the word `first`. Only a false answer is certain: to save decoding,

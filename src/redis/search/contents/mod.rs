@@ -1,32 +1,27 @@
 //! The contents of an index: its documents, and a structure for each field.
 //!
 //! Each document has a small number, called `doc`. The numbers depend on the history, so no result may depend on them.
-//! A removal leaves nothing behind but free slots, which later documents use. They do not count as memory.
+//! A removal leaves nothing behind but free slots, which later documents use. They count as
+//! [spare](Contents::spare), and not as memory.
 
 pub(crate) mod extract;
 pub(crate) mod forward;
 pub(crate) mod full_text;
+pub(crate) mod insertion;
 pub(crate) mod numbers;
+pub(crate) mod removal;
 pub(crate) mod terms;
 pub(crate) mod vectors;
 
-use self::{
-    extract::{Extract, Values},
-    forward::{Item, Writer},
-    full_text::{Draft, FullText},
-    numbers::Numbers,
-    terms::Terms,
-    vectors::Vectors,
-};
+use self::{full_text::FullText, numbers::Numbers, terms::Terms, vectors::Vectors};
 use crate::{
     definition::Definition,
-    field::{Field, Flag, Kind},
+    field::{Field, Kind},
     tables::{
         dictionary::{Bytes, Dictionary},
         paged::Paged,
         postings::Postings,
     },
-    text::lowercase,
 };
 
 #[derive(Clone, Debug)]
@@ -38,7 +33,8 @@ pub(crate) struct Contents {
     /// The sum of the lengths of all documents.
     pub(crate) length: u64,
     pub(crate) forward_size: usize,
-    pub(crate) sortable_size: usize,
+    /// The bytes of the sortable strings that are not inline.
+    sortable_size: usize,
     missing_size: usize,
 }
 
@@ -79,6 +75,29 @@ impl Structure {
             Self::Vectors(vectors) => vectors.memory(),
         }
     }
+
+    /// Returns the bytes of the array that has a place for each document.
+    const fn array_size(&self) -> usize {
+        match self {
+            Self::Numbers(numbers) => numbers.column.array_size(),
+            Self::Tags(_) | Self::Text => 0,
+            Self::Vectors(vectors) => vectors.positions.array_size(),
+        }
+    }
+
+    /// Removes the last number or vector of a document. Returns false if it has none.
+    fn pop(&mut self, doc: u32) -> bool {
+        match self {
+            Self::Numbers(numbers) => numbers.pop(doc),
+            Self::Tags(_) | Self::Text => false,
+            Self::Vectors(vectors) => vectors.pop(doc),
+        }
+    }
+
+    /// Returns the bytes of such a number or vector.
+    fn item_size(&self) -> usize {
+        if let Self::Vectors(vectors) = self { vectors.space.size() } else { size_of::<f64>() }
+    }
 }
 
 impl Contents {
@@ -104,73 +123,42 @@ impl Contents {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        let fields: usize = self.fields.iter().map(|field| field.structure.memory()).sum();
+        let (mut structures, mut arrays) = (0, 0);
+        for field in &self.fields {
+            structures += field.structure.memory();
+            arrays += field.array_size();
+        }
         self.docs.memory()
             + self.text.terms.memory()
-            + fields
+            + structures
+            + self.docs.used_part_of(arrays)
             + self.forward_size
             + self.sortable_size
             + self.missing_size
     }
 
-    /// Adds a document whose key is not in the index.
-    pub(crate) fn insert(&mut self, definition: &Definition, key: &[u8], extract: &Extract<'_>) {
-        let doc = self.docs.insert(key);
-        let mut draft = Draft {
-            definition,
-            language: extract.language,
-            forward: Writer::default(),
-            length: 0,
-            text_field: 0,
-        };
-        let mut vector_fields = 0;
-        for (at, (field, values)) in definition.fields.iter().zip(&extract.fields).enumerate() {
-            let contents = &mut self.fields[at];
-            if let Values::Strings(strings) = values
-                && let Some(first) = strings.first()
-                && field.has(Flag::Sortable)
-            {
-                let is_kept = field.has(Flag::Unnormalized);
-                let string = if is_kept {
-                    Bytes::new(first)
-                } else {
-                    Bytes::new(&lowercase(first.to_vec()))
-                };
-                self.sortable_size += size_of::<Bytes>() + string.heap_size();
-                *contents.sortable.at_mut(doc) = Some(string);
+    /// Returns the bytes that removed documents have left free, and that only this index can use again.
+    pub(crate) fn spare(&self) -> usize {
+        let (mut entries, mut arrays) = (self.docs.spare() + self.text.terms.dictionary.spare(), 0);
+        for field in &self.fields {
+            if let Structure::Tags(tags) = &field.structure {
+                entries += tags.dictionary.spare();
             }
-            match (values, &mut contents.structure) {
-                (Values::Missing, _) if field.has(Flag::IndexMissing) => {
-                    contents.missing.set(doc, Some(&[]), &mut self.missing_size)
-                }
-                (Values::Numbers(values), Structure::Numbers(numbers)) => {
-                    numbers.insert(doc, values)
-                }
-                (Values::Strings(_), _) if field.has(Flag::NoIndex) => {}
-                (Values::Strings(strings), Structure::Tags(tags)) => {
-                    for tag in intern_tags(field, strings, tags) {
-                        tags.add(tag, doc, &[]);
-                        draft.forward.tag(at, tag);
-                    }
-                }
-                (Values::Strings(strings), Structure::Text) => {
-                    self.text.collect(field, strings, &mut draft)
-                }
-                (Values::Vectors(blobs), Structure::Vectors(vectors)) => {
-                    vectors.insert(doc, blobs);
-                    vector_fields += u32::from(!blobs.is_empty());
-                }
-                _ => {}
-            }
-            draft.text_field += u8::from(field.is_text());
+            arrays += field.array_size();
         }
-        let forward: Box<[u8]> = draft.forward.0[..].into();
-        // The scores of Redis count each vector field toward the highest frequency.
-        let frequency_max = self.text.insert(doc, &forward).saturating_add(vector_fields);
-        self.length += u64::from(draft.length);
-        self.forward_size += forward.len().next_multiple_of(16);
-        *self.docs.value_mut(doc) =
-            Doc { forward, score: extract.score, length: draft.length, frequency_max };
+        entries + arrays - self.docs.used_part_of(arrays)
+    }
+
+    /// Returns the bytes of the table of documents, with their numbers and the positions of their vectors.
+    pub(crate) fn table_size(&self) -> usize {
+        let arrays = self.fields.iter().map(|field| field.structure.array_size());
+        self.docs.memory() + self.docs.used_part_of(arrays.sum())
+    }
+
+    /// Returns the bytes of the strings that documents are sorted by.
+    pub(crate) fn sortable_size(&self) -> usize {
+        let arrays = self.fields.iter().map(|field| field.sortable.allocated());
+        self.sortable_size + self.docs.used_part_of(arrays.sum())
     }
 
     /// Frees a page of each container that has many allocations, and returns whether any page is left.
@@ -187,52 +175,11 @@ impl Contents {
         }
         has_more
     }
-
-    pub(crate) fn remove(&mut self, key: &[u8]) {
-        let Some(doc) = self.docs.find(key) else { return };
-        let Doc { forward, length, .. } = self.docs.remove(doc);
-        self.length -= u64::from(length);
-        self.forward_size -= forward.len().next_multiple_of(16);
-        self.text.remove(doc, &forward);
-        for item in forward::items(&forward) {
-            if let Item::Tag { field, tag } = item
-                && let Structure::Tags(tags) = &mut self.fields[field].structure
-            {
-                tags.remove(tag, doc);
-            }
-        }
-        for field in &mut self.fields {
-            if field.missing.len() > 0 {
-                field.missing.set(doc, None, &mut self.missing_size);
-            }
-            if let Some(string) = field.sortable.take(doc) {
-                self.sortable_size -= size_of::<Bytes>() + string.heap_size();
-            }
-            match &mut field.structure {
-                Structure::Numbers(numbers) => numbers.remove(doc),
-                Structure::Tags(_) | Structure::Text => {}
-                Structure::Vectors(vectors) => vectors.remove(doc),
-            }
-        }
-    }
 }
 
-/// Splits strings into tags, and returns their distinct ids.
-fn intern_tags(field: &Field, strings: &[&[u8]], tags: &mut Terms) -> Vec<u32> {
-    let separator = if let Kind::Tag { separator } = field.kind { separator } else { None };
-    let mut ids = Vec::new();
-    for tag in strings.iter().flat_map(|string| string.split(|byte| Some(*byte) == separator)) {
-        let tag = if separator.is_some() { tag.trim_ascii() } else { tag };
-        if tag.is_empty() && !field.has(Flag::IndexEmpty) {
-            continue;
-        }
-        ids.push(if field.has(Flag::CaseSensitive) {
-            tags.intern(tag)
-        } else {
-            tags.intern(&lowercase(tag.to_vec()))
-        });
+impl FieldContents {
+    /// Returns the bytes of the arrays that have a place for each document, even if few documents have the field.
+    const fn array_size(&self) -> usize {
+        self.structure.array_size() + self.sortable.allocated()
     }
-    ids.sort_unstable();
-    ids.dedup();
-    ids
 }

@@ -11,7 +11,7 @@ type Entry = [u32; 3];
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Numbers {
-    column: Column,
+    pub(super) column: Column,
     sorted: Sorted<Entry>,
     len: usize,
 }
@@ -19,24 +19,23 @@ pub(crate) struct Numbers {
 impl Numbers {
     pub(crate) fn memory(&self) -> usize {
         // A quarter more for the unused capacity of the blocks.
-        self.len * (size_of::<u64>() + size_of::<Entry>() * 5 / 4) + self.column.overhead()
+        self.len * size_of::<Entry>() * 5 / 4 + self.column.lists_size()
     }
 
-    pub(crate) fn insert(&mut self, doc: u32, numbers: &[f64]) {
-        let values: Vec<u64> = numbers.iter().copied().map(to_ordered).collect();
-        for value in &values {
-            let entry = entry(*value, doc);
-            self.sorted.insert(entry, &|other| *other < entry);
-        }
-        self.len += values.len();
-        self.column.insert(doc, values);
+    pub(crate) fn push(&mut self, doc: u32, number: f64) {
+        let value = to_ordered(number);
+        let entry = entry(value, doc);
+        self.sorted.insert(entry, &|other| *other < entry);
+        self.len += 1;
+        self.column.push(doc, value);
     }
 
-    pub(crate) fn remove(&mut self, doc: u32) {
-        for value in self.column.take(doc) {
-            self.sorted.remove(&|other| *other < entry(value, doc));
-            self.len -= 1;
-        }
+    /// Removes the last number of a document. Returns false if it has none.
+    pub(crate) fn pop(&mut self, doc: u32) -> bool {
+        let Some(value) = self.column.pop(doc) else { return false };
+        self.sorted.remove(&|other| *other < entry(value, doc));
+        self.len -= 1;
+        true
     }
 
     #[inline]

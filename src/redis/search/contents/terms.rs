@@ -37,14 +37,20 @@ impl Terms {
         id
     }
 
-    pub(crate) fn add(&mut self, term: u32, doc: u32, payload: &[u8]) {
-        self.dictionary.value_mut(term).set(doc, Some(payload), &mut self.postings_size);
-        self.postings += 1;
+    /// Sets the payload of a document in the list of a term. Returns whether the list lacked the document.
+    pub(crate) fn add(&mut self, term: u32, doc: u32, payload: &[u8]) -> bool {
+        let postings = self.dictionary.value_mut(term);
+        let is_new = !postings.set(doc, Some(payload), &mut self.postings_size);
+        self.postings += usize::from(is_new);
+        is_new
     }
 
+    /// Removes a document from the list of a term. If that has happened before, the id of the term may be free.
     pub(crate) fn remove(&mut self, term: u32, doc: u32) {
         let postings = self.dictionary.value_mut(term);
-        postings.set(doc, None, &mut self.postings_size);
+        if !postings.set(doc, None, &mut self.postings_size) {
+            return;
+        }
         self.postings -= 1;
         if postings.len() == 0 {
             let name = self.dictionary.name(term);

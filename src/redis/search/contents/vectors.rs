@@ -18,7 +18,7 @@ pub(crate) struct Vectors {
     upper_size: usize,
     pages: Vec<Page>,
     /// The positions of each document's vectors, counted from 1.
-    positions: Column,
+    pub(super) positions: Column,
     len: usize,
 }
 
@@ -51,67 +51,58 @@ impl Vectors {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.len * (self.space.size() + size_of::<Owner>() + size_of::<u64>())
-            + self.positions.overhead()
+        self.len * (self.space.size() + size_of::<Owner>()) + self.positions.lists_size()
     }
 
-    /// Adds the vectors of a document, which are concatenated in `blobs`.
-    pub(crate) fn insert(&mut self, doc: u32, blobs: &[u8]) {
-        let mut positions = Vec::new();
-        for (ordinal, blob) in (0..).zip(blobs.chunks_exact(self.space.size())) {
-            let (upper, lower) = self.space.split(blob);
-            let (page, _) = self.locate(self.len as u64 + 1);
-            if page == self.pages.len() {
-                // The first page grows by doubling, so that a small index stays small.
-                let room = |size: usize| {
-                    Vec::with_capacity(if page == 0 { 0 } else { size << self.page_bits })
-                };
-                self.pages.push(Page {
-                    upper: room(upper.len()),
-                    lower: room(lower.len()),
-                    owners: Vec::new(),
-                });
-            }
-            let page = &mut self.pages[page];
-            page.owners.push(Owner {
-                doc,
-                ordinal,
-                square: Origin::new(self.space, &upper, &lower).square,
+    pub(crate) fn push(&mut self, doc: u32, blob: &[u8]) {
+        let (upper, lower) = self.space.split(blob);
+        let (page, _) = self.locate(self.len as u64 + 1);
+        if page == self.pages.len() {
+            // The first page grows by doubling, so that a small index stays small.
+            let room = |size: usize| {
+                Vec::with_capacity(if page == 0 { 0 } else { size << self.page_bits })
+            };
+            self.pages.push(Page {
+                upper: room(upper.len()),
+                lower: room(lower.len()),
+                owners: Vec::new(),
             });
-            page.upper.extend_from_slice(&upper);
-            page.lower.extend_from_slice(&lower);
-            self.upper_size = upper.len();
-            self.len += 1;
-            positions.push(self.len as u64);
         }
-        self.positions.insert(doc, positions);
+        let page = &mut self.pages[page];
+        page.owners.push(Owner {
+            doc,
+            ordinal: self.positions.get(doc).len() as u32,
+            square: Origin::new(self.space, &upper, &lower).square,
+        });
+        page.upper.extend_from_slice(&upper);
+        page.lower.extend_from_slice(&lower);
+        self.upper_size = upper.len();
+        self.len += 1;
+        self.positions.push(doc, self.len as u64);
     }
 
-    pub(crate) fn remove(&mut self, doc: u32) {
-        let mut positions = self.positions.take(doc);
-        // From the back, so that no vector of this document is moved.
-        positions.sort_unstable();
-        for position in positions.into_iter().rev() {
-            let (last, at) = self.locate(self.len as u64);
-            let page = &mut self.pages[last];
-            let owner = page.owners.remove(at);
-            let upper = page.upper.split_off(at * self.upper_size);
-            let lower = page.lower.split_off(at * (self.space.size() - self.upper_size));
-            if at == 0 {
-                self.pages.pop();
-            }
-            self.len -= 1;
-            if owner.doc != doc {
-                let (page, at) = self.locate(position);
-                let page = &mut self.pages[page];
-                page.owners[at] = owner;
-                page.upper[at * upper.len()..][..upper.len()].copy_from_slice(&upper);
-                page.lower[at * lower.len()..][..lower.len()].copy_from_slice(&lower);
-                let mut moved = self.positions.take(owner.doc);
-                moved[owner.ordinal as usize] = position;
-                self.positions.insert(owner.doc, moved);
-            }
+    /// Removes the last vector of a document. Returns false if it has none.
+    pub(crate) fn pop(&mut self, doc: u32) -> bool {
+        let Some(position) = self.positions.pop(doc) else { return false };
+        let is_last = position == self.len as u64;
+        let (last, at) = self.locate(self.len as u64);
+        let page = &mut self.pages[last];
+        let owner = page.owners.remove(at);
+        let upper = page.upper.split_off(at * self.upper_size);
+        let lower = page.lower.split_off(at * (self.space.size() - self.upper_size));
+        if at == 0 {
+            self.pages.pop();
         }
+        self.len -= 1;
+        if !is_last {
+            let (page, at) = self.locate(position);
+            let page = &mut self.pages[page];
+            page.owners[at] = owner;
+            page.upper[at * upper.len()..][..upper.len()].copy_from_slice(&upper);
+            page.lower[at * lower.len()..][..lower.len()].copy_from_slice(&lower);
+            self.positions.get_mut(owner.doc)[owner.ordinal as usize] = position;
+        }
+        true
     }
 
     /// Returns the distance of a document's nearest vector, unless it has none or that distance is above `limit`.

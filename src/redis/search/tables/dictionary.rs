@@ -48,6 +48,19 @@ impl<V: Default> Dictionary<V> {
         self.len * (size_of::<Entry<V>>() + size_of::<u32>()) + self.heap_size
     }
 
+    /// Returns the bytes of the free entries.
+    pub(crate) const fn spare(&self) -> usize {
+        (self.ids as usize - self.len) * (size_of::<Entry<V>>() + size_of::<u32>())
+    }
+
+    /// Returns the part of `size` that belongs to the ids in use, if each id that was ever used has an equal part.
+    pub(crate) const fn used_part_of(&self, size: usize) -> usize {
+        if self.len == self.ids as usize {
+            return size;
+        }
+        (size as u128 * self.len as u128 / self.ids as u128) as usize
+    }
+
     pub(crate) fn ids(&self) -> impl Iterator<Item = u32> {
         (0..self.ids).filter(|id| self.entries.at(*id).name.is_some())
     }

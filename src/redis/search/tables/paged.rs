@@ -7,6 +7,8 @@ const PAGE_LEN: usize = 512;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Paged<T> {
     pages: Vec<Vec<T>>,
+    /// The number of elements for which the pages have room.
+    capacity: usize,
 }
 
 impl<T: Default> Paged<T> {
@@ -29,10 +31,17 @@ impl<T: Default> Paged<T> {
         }
         let page = &mut self.pages[page];
         if at >= page.len() {
+            self.capacity -= page.capacity();
             page.reserve_exact((at + 1).next_power_of_two() - page.len());
+            self.capacity += page.capacity();
             page.resize_with(at + 1, T::default);
         }
         &mut page[at]
+    }
+
+    /// Returns the allocated bytes, which never decrease.
+    pub(crate) const fn allocated(&self) -> usize {
+        self.capacity * size_of::<T>() + self.pages.capacity() * size_of::<Vec<T>>()
     }
 
     /// Frees the last page, and returns whether any is left.

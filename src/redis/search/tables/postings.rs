@@ -51,7 +51,8 @@ impl Postings {
     }
 
     /// Sets the payload of a document, or removes the document. Adds the change of allocated bytes to `memory`.
-    pub(crate) fn set(&mut self, doc: u32, payload: Option<&[u8]>, memory: &mut usize) {
+    /// Returns whether the list had the document before.
+    pub(crate) fn set(&mut self, doc: u32, payload: Option<&[u8]>, memory: &mut usize) -> bool {
         let mut len = self.len() as u32;
         let mut blocks = match std::mem::take(self) {
             Self::Blocks { blocks, .. } => blocks,
@@ -65,7 +66,8 @@ impl Postings {
         let block = &mut blocks[at];
         *memory -= block.memory();
         len += u32::from(payload.is_some());
-        len -= u32::from(block.set(doc, payload));
+        let was_present = block.set(doc, payload);
+        len -= u32::from(was_present);
         if block.bytes.is_empty() {
             blocks.remove(at);
         } else {
@@ -86,6 +88,7 @@ impl Postings {
             }
             _ => *self = Self::Blocks { blocks, len },
         }
+        was_present
     }
 }
 

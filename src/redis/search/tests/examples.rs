@@ -2,7 +2,7 @@
 
 use quorate_search::{Definition, MISSING_OPTIONS, limits};
 
-use crate::server::{Server, words, workspace};
+use crate::server::{Server, Whole, words, workspace};
 use base::meter::Meter;
 
 /// Runs FT.CREATE and then the other lines. A line may end with ` -> ` and its reply.
@@ -169,13 +169,11 @@ fn excluded_documents_are_due_too() {
     for ((key, stored), due_ms) in server.documents.iter().zip([20, 10]) {
         server.index.put(key, stored.document(), Some(due_ms));
     }
-    assert_eq!(
-        [9, 10, 20].map(|now_ms| server.index.due(now_ms).concat()),
-        [&b""[..], b"b", b"ba"]
-    );
+    let due = [9, 10, 20].map(|now_ms| server.index.first_due(now_ms));
+    assert_eq!(due, [None, Some(&b"b"[..]), Some(b"b")]);
     assert!(server.call(&words("FT.INFO i")).contains("hash_indexing_failures 1"));
     server.call(&words("HSET b n 2"));
-    assert_eq!(server.index.due(20).concat(), b"a");
+    assert_eq!(server.index.first_due(20), Some(&b"a"[..]));
     assert!(server.call(&words("FT.INFO i")).contains("hash_indexing_failures 0"));
 }
 

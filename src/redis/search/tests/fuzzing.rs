@@ -5,7 +5,7 @@
 
 use quorate_search::{Definition, Part};
 
-use crate::server::{Server, words, workspace};
+use crate::server::{Server, Whole, words, workspace};
 
 pub(crate) fn check(data: &[u8]) {
     let mut halves = data.splitn(2, |byte| *byte == 0xff);

@@ -7,3 +7,4 @@ mod generate;
 mod hidden;
 mod properties;
 mod server;
+mod slices;

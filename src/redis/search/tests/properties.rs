@@ -7,7 +7,7 @@ use quorate_search::{DroppedIndex, Index, Part};
 use crate::{
     fuzzing,
     generate::Generator,
-    server::{Server, words},
+    server::{Server, Whole, words},
 };
 
 /// Returns a server after many writes and removals. Seeds 0 and 1 have enough keys to split blocks and pages.

@@ -8,7 +8,8 @@ use base::{
     proto::{Style, Workspace, reply::ReplyWriter},
 };
 use quorate_search::{
-    Client, Cursors, Definition, Document, Error, HashFields, Index, Keyspace, Part, answer,
+    Client, Cursors, Definition, Document, Error, HashFields, Index, Keyspace, Part, Progress,
+    Update, Work, answer,
 };
 
 pub(crate) type Request = Vec<Vec<u8>>;
@@ -91,6 +92,26 @@ impl Server {
             })
         };
         (0..self.shards).map(part).collect()
+    }
+}
+
+/// Updates without a limit on their steps or their memory.
+pub(crate) trait Whole {
+    fn apply(&mut self, update: Update<'_>);
+
+    fn put(&mut self, key: &[u8], document: Document<'_>, due_ms: Option<u64>) {
+        self.apply(Update { key, document: Some(document), due_ms });
+    }
+
+    fn remove(&mut self, key: &[u8]) {
+        self.apply(Update { key, document: None, due_ms: None });
+    }
+}
+
+impl Whole for Index {
+    fn apply(&mut self, update: Update<'_>) {
+        let work = &mut Work::new(usize::MAX, usize::MAX);
+        assert_eq!(self.update(update, work, u64::MAX), Progress::Done);
     }
 }
 

@@ -57,7 +57,7 @@ pub use following::{
     Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX,
     STREAMS_MAX,
 };
-pub use indexes::{Indexes, LocalIndex};
+pub use indexes::{ChangedKeys, IndexLimits, IndexState, Indexes, LocalIndex, Pace, Scan};
 pub use large::LargeChange;
 pub use libraries::{
     LIBRARIES_SIZE_MAX, LIBRARY_SIZE_MAX, Libraries, Library, LibraryFunction, ScriptFlags,

@@ -61,7 +61,8 @@ pub(crate) fn read<'s>(
     };
     match stop {
         _ if !session.replies.is_empty() => {}
-        Stop::Done | Stop::Indexing => {}
+        Stop::Done => {}
+        Stop::Indexing => session.on_stopped_by_index(turn.tables),
         Stop::Elsewhere => session.is_routed = true,
         Stop::NeedsLeader | Stop::Ready | Stop::Waits => {
             (batch.class, batch.likely_reads) = (Class::Write, 0)

@@ -194,6 +194,8 @@ pub(crate) struct Session {
     /// Whether the next attempt goes to the shard router: this shard has refused the first batch, or the router has
     /// started on it.
     pub(crate) is_routed: bool,
+    /// Set if the first batch has stopped at an index that is behind: how many had stopped being behind by then.
+    index_endings: Option<u64>,
     /// The weakest replication guarantee among this client's writes at other shards.
     pub(crate) spread: Option<Replication>,
     /// Whether the first batch has timed out waiting for a majority, and may be answered from this node's local data.
@@ -301,11 +303,6 @@ impl Batch {
     /// Whether any of the unanswered requests can change a key.
     pub(crate) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
-    }
-
-    /// Whether a request needs a search index that this node is still building.
-    pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
-        (self.first..self.requests.len()).any(|at| awaits_index(&self.requests, at, tables))
     }
 
     /// Whether some requests may write, but probably none does.
@@ -421,6 +418,19 @@ impl Session {
             self.block.get_or_insert_with(|| BlockState::new(now)).is_expired |= self.has_left;
         }
         Some(batch.class)
+    }
+
+    /// Whether the first batch needs a search index that is behind the keys of this node.
+    pub(crate) fn awaits_index(&self, tables: &Tables) -> bool {
+        let Some(Batch { requests, first, .. }) = self.batches.front() else { return false };
+        self.index_endings == Some(tables.indexes().endings())
+            || (*first..requests.len()).any(|at| awaits_index(requests, at, tables))
+    }
+
+    /// Keeps a script that has computed the name of such an index from running again in each turn.
+    #[cold]
+    pub(crate) fn on_stopped_by_index(&mut self, tables: &Tables) {
+        self.index_endings = Some(tables.indexes().endings());
     }
 
     /// Whether the first batch can be tried on a follower's tables, after a read index (L5).

@@ -238,7 +238,7 @@ impl Engine {
         let existed = tx.evict(key);
         drop(tx);
         // The memory of the search indexes must fall now, or more keys than necessary would be evicted.
-        search::run_turn(turn.tables, turn.now.wall_ms, 0);
+        search::index_changes(turn.tables, turn.now.wall_ms, self.log.limits.index_slice());
         existed
     }
 
@@ -286,7 +286,7 @@ impl Engine {
                 && !Shard::is_unverified(&self.log, turn.tables);
             if own == 0 && !runs_remote {
                 break;
-            } else if budget.is_spent(&self.lua) {
+            } else if budget.is_spent(&self.lua) || budget.is_spent_for_indexes(turn.tables) {
                 self.wants_turn = true;
                 break;
             }
@@ -331,7 +331,7 @@ impl Engine {
     fn begin_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
         let Some(session) = self.sessions.get_mut(client) else { return };
         let Some(class) = session.begin_attempt(turn.now.mono) else { return };
-        if turn.tables.indexes().has_work() && session.batches[0].awaits_index(turn.tables) {
+        if turn.tables.indexes().has_work() && session.awaits_index(turn.tables) {
             session.progress_at = turn.now.mono;
             return;
         }
@@ -500,6 +500,10 @@ impl Engine {
 
         // A follower learns from notes without a reply that this shard does not serve its first request.
         let is_refused = stop == Stop::Elsewhere || (stop == Stop::Indexing && is_relayed);
+        if let (Stop::Indexing, ReplyPath::Client(client), true) = (stop, &path, replies.is_empty())
+        {
+            self.sessions.open(*client).on_stopped_by_index(turn.tables);
+        }
         if replies.is_empty() && !(is_refused && matches!(path, ReplyPath::Follower { .. })) {
             self.log.entry.drain(begin);
             self.return_nothing(&path, replies, is_refused);

@@ -79,6 +79,8 @@ pub struct Engine {
     pub(super) connected: Votes,
     /// Whether work is left over that can continue at once, in another turn.
     pub(super) wants_turn: bool,
+    /// When the search indexes need their next turn.
+    indexing_due: Option<Instant>,
     /// See [`Engine::poll_handed_over`].
     pub(super) has_handed_over: bool,
     /// What this node has expired as the leader.
@@ -129,6 +131,7 @@ impl Engine {
             is_new: false,
             connected: Votes::default(),
             wants_turn: false,
+            indexing_due: None,
             has_handed_over: false,
             expired: Expired::default(),
             elections: Count::default(),
@@ -245,8 +248,7 @@ impl Engine {
         self.sessions.advance(turn, &self.log, &mut self.lua);
         self.sessions.follow_leader(&self.log, &mut self.post);
         self.send_messages(turn);
-        self.wants_turn |=
-            search::run_turn(turn.tables, turn.now.wall_ms, self.log.limits.index_slice());
+        self.indexing_due = search::run_turn(turn.tables, turn.now, self.log.limits.index_slice());
 
         // Everything that reads the committed entries must do so before Raft drops them from memory.
         let committed = self.log.committed().index;
@@ -271,6 +273,7 @@ impl Engine {
     pub fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
         due.now_if(self.wants_turn);
+        due.maybe(self.indexing_due);
         due.maybe(self.sessions.next_timer());
         due.maybe(self.log.holds_local_reads());
         if let Some(leader) = &self.leader {

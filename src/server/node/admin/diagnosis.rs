@@ -1,6 +1,6 @@
 //! Finds what is wrong with a node, and says what to do about it.
 
-use super::shards::shard_problems;
+use super::{indexes, shards::shard_problems};
 use crate::{
     Busy, Node,
     capacity::{self, disk::checkpoint_estimate, stall::STALL},
@@ -38,6 +38,7 @@ pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
         clock,
         disaster,
         behind,
+        indexes::building_problem(node),
         digest_problem(node),
         node.clients.accounts.file_problem.clone().map(|text| (Kind::FileRefused, text)),
     ];
@@ -55,6 +56,7 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
     let keeps_away = |problem: &&Problem| match problem.kind {
         Kind::DiskFull => node.capacity.disk.is_cut_off && node.members.len() > 1,
         Kind::CatchingUp => true,
+        Kind::IndexBuilding => node.trails_in_indexes(),
         Kind::ShardBehind => node.strong.is_forgotten(),
         Kind::ShardDown => false,
         kind => kind.is_critical() && kind != Kind::MemoryFull,
@@ -84,7 +86,7 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
         .chain([node.standby_problem(now), acl_file_problem(node, now)])
         .chain(stall_problems(node))
         .chain(certificate_problems(node, now))
-        .chain([foreign_archive_problem(node)])
+        .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
         .flatten()
 }
 

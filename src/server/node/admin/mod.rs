@@ -2,6 +2,7 @@
 
 mod can_stop;
 pub(crate) mod diagnosis;
+mod indexes;
 pub(crate) mod info;
 mod keyspace;
 pub(crate) mod latency_doctor;

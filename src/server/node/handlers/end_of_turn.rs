@@ -6,7 +6,7 @@ use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, counted, disk::Fullness},
+    capacity::{Cache, Candidate, counted, disk::Fullness, memory::index_limits},
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,
@@ -126,8 +126,9 @@ impl Node {
 
     /// Notes whether there is a leader, whether the replica is complete, and whether values will expire.
     fn watch_state(&mut self, now: Now) {
-        let Self { monitoring, cluster, peers, replica, strong, .. } = self;
+        let Self { monitoring, cluster, peers, replica, strong, tables, .. } = self;
         monitoring.watch_leader(now.mono, strong, peers);
+        monitoring.watch_indexes(strong, tables);
         monitoring.watch_replica(cluster.is_lost(), cluster.votes(), peers, replica, strong);
         self.gc.sweeper.expect_expiry(now.mono, &self.replica.store);
     }
@@ -425,6 +426,7 @@ impl Node {
         if self.strong.serves_standbys() {
             self.strong.set_standby_limits(standby_limits(self.settings()));
         }
+        self.tables.limit_indexes(index_limits(self.databases(), self.settings()));
         self.run_strong(now);
         if self.clients.replicas.is_on() {
             self.run_replicas(now);
@@ -527,6 +529,7 @@ impl Node {
             && !planted(Mutant::StopsWithoutTransfer))
             || !self.cluster.votes()
             || self.replica.wall_clock.is_wrong()
+            || self.trails_in_indexes()
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
@@ -559,6 +562,21 @@ impl Node {
             headroom: None,
         };
         work(&mut self.strong, turn)
+    }
+
+    /// Whether this node still builds the search indexes that it had before its start or a snapshot.
+    #[inline]
+    pub(crate) fn rebuilds_indexes(&self) -> bool {
+        self.monitoring.observer.has_reloaded
+            && self.tables.indexes().is_behind()
+            && !planted(Mutant::ReadyBeforeIndexes)
+    }
+
+    /// Whether it does so while another member is ready, which should serve the clients meanwhile.
+    #[inline]
+    pub(crate) fn trails_in_indexes(&self) -> bool {
+        self.rebuilds_indexes()
+            && self.peers.iter().any(|peer| peer.votes_in_reach() && peer.health.is_healthy())
     }
 
     /// Whether this node and the members that have dialed it form a quorum. Followers send their requests on links that

@@ -428,6 +428,7 @@ impl Node {
 
     fn health(&self) -> Health {
         let is_behind = self.monitoring.observer.is_catching_up
+            || self.rebuilds_indexes()
             || self.capacity.stalls.is_behind()
             || !self.strong.has_recovered();
         let condition = if self.stopping.draining.is_some() {

@@ -3,6 +3,7 @@
 
 use crate::peers::Peers;
 use base::{limits::Timing, time::Instant};
+use data::store::strong::Tables;
 use lag::Lag;
 use load::Measured;
 use strong::Engine;
@@ -71,6 +72,16 @@ impl Monitoring {
     pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
         let was_in_time = |since: &&mut Instant| self.observer.turn_at() < **since + timing.request;
         self.stats.leaderless_since.iter_mut().filter(was_in_time).for_each(|since| *since = now);
+    }
+
+    /// Tells the indexes that this node builds again from those that a client has just created, which all members build
+    /// at the same time.
+    #[inline]
+    pub(crate) fn watch_indexes(&mut self, strong: &Engine, tables: &Tables) {
+        let observer = &mut self.observer;
+        observer.has_reloaded = observer.is_catching_up
+            || !strong.is_whole()
+            || (observer.has_reloaded && tables.indexes().is_behind());
     }
 
     /// Tracks whether this node has received everything that was written while it was away. From then on the streams of

@@ -52,6 +52,8 @@ pub(crate) struct Observer {
     pub(crate) reach: ReachLog,
     /// Whether this node has been away, and its replica may still lack what was written meanwhile.
     pub(crate) is_catching_up: bool,
+    /// Whether the keys were loaded from the disk or from a peer, and the search indexes have not caught up since.
+    pub(crate) has_reloaded: bool,
     /// Statistics for each command, indexed by [`Spec::number`].
     calls: Vec<Calls>,
     /// Number of error replies for each error code.
@@ -86,6 +88,7 @@ impl Observer {
             hot_keys: HotKeys::default(),
             reach: ReachLog::default(),
             is_catching_up: false,
+            has_reloaded: true,
             calls: vec![Calls::default(); Spec::COUNT],
             errors: BTreeMap::new(),
             turn_at: Instant::ZERO,

@@ -36,11 +36,13 @@ pub(crate) enum Kind {
     StandbyBehind,
     FileRefused,
     AclFileDiffers,
+    IndexBuilding,
+    IndexFailed,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 29] = [
+    pub(crate) const NAMES: [&str; 31] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -70,6 +72,8 @@ impl Kind {
         "standby_behind",
         "file_refused",
         "acl_file_differs",
+        "index_building",
+        "index_failed",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -92,6 +96,7 @@ impl Kind {
             Self::LeaderBusy => Some("busy"),
             Self::StandbyBehind => Some("standby"),
             Self::FileRefused | Self::AclFileDiffers => Some("files"),
+            Self::IndexBuilding | Self::IndexFailed => Some("indexes"),
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
                 Some("disk")

@@ -1,6 +1,6 @@
 //! The commands that create, change, drop and list the definitions of indexes.
 
-use super::{indexing, rights};
+use super::{members, rights};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -65,23 +65,10 @@ pub(super) fn drop_index<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         return already_done(args, UNKNOWN, reply);
     };
     rights::check_change(tx, args, &definition)?;
-    let keys = if deletes { documents_to_delete(tx, &definition) } else { Vec::new() };
+    let keys = if deletes { members::keys_of(tx, &definition)? } else { Vec::new() };
     tx.drop_index(definition.name(), &keys);
     reply.ok();
     Ok(())
-}
-
-fn documents_to_delete(tx: &mut Tx<'_>, definition: &Definition) -> Vec<Vec<u8>> {
-    let (wall_ms, slots, mut keys) = (tx.wall_ms, tx.shown_slots(), Vec::new());
-    tx.update_index(definition.name(), |index, tables| {
-        indexing::prepare(index, tables, wall_ms, usize::MAX);
-        let is_shown =
-            |key: &&[u8]| slots.as_ref().is_none_or(|slots| slots.contains(tables.key(key).slot.0));
-        // Until an expiry is logged, a node with a slower clock still has the document.
-        let documents = index.contents.keys().chain(indexing::expired_documents(index, tables));
-        keys.extend(documents.filter(is_shown).map(<[u8]>::to_vec));
-    });
-    keys
 }
 
 pub(super) fn add_alias<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -185,7 +172,10 @@ fn store_parsed(
         Ok(definition) => {
             rights::check_change(tx, request, &definition)?;
             let library = checked_library(tx, &definition)?;
-            tx.put_library(&library);
+            // A parsed definition is far larger than its text.
+            if tx.may_allocate(definition.memory(), 0) {
+                tx.put_library(&library);
+            }
             reply.ok();
         }
         Err(error) => reply.error(error),

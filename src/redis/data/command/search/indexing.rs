@@ -1,151 +1,329 @@
-//! Brings the search indexes up to date with the keys of database 0.
+//! Brings the search indexes up to date with the keys of database 0, in slices of a limited number of steps.
+//!
+//! The end of each turn works on all indexes, and a query on its own. Only the end of a turn lets an index fail.
 
-use std::num::NonZeroU64;
+use std::sync::Arc;
 
-use crate::command::types::{hashes, json::with_document};
-use base::record::Record;
-use search::{Definition, Document, HashFields};
+use super::documents::{kind_of, read};
+use base::{
+    probe::{Mutant, planted},
+    time::{Earliest, Instant, Now},
+};
+use search::{Definition, Progress, Update, Work};
 use store::{
     PageCursor,
-    strong::{Collection, Kind, LocalIndex, StrongDb, Tables, deadline_of, stored_size},
+    strong::{
+        ChangedKeys, IndexState, Indexes, Kind, LocalIndex, Pace, Scan, StrongDb, Tables,
+        deadline_of, stored_size,
+    },
 };
 
-/// The cost of passing a key in a scan, in bytes of documents that could be indexed in that time.
-const KEY_COST: usize = 8;
-/// The cost of indexing a document besides its size, in the same unit.
-const DOCUMENT_COST: usize = 128;
+/// The steps of passing a key, besides one for each prefix.
+const KEY_STEPS: usize = 4;
+/// The further steps for a document that a scan has found, which is in no cache of the processor.
+const FOUND_STEPS: usize = 1024;
+/// Reading a JSON document copies this many bytes in a step.
+const COPIED_PER_STEP: usize = 16;
+/// A scan finds at most this many keys before they are indexed.
+const FOUND_MAX: usize = 64;
 
-/// Indexes all changed keys, so that the indexes keep up with any rate of writes, and about `slice` bytes of the
-/// documents that new indexes have yet to scan. Returns whether the next turn should follow at once.
+/// Runs the indexing of one turn. `slice` is `Limits::index_slice`. Returns when the next turn should follow.
 #[inline]
-pub fn run_turn(tables: &mut Tables, wall_ms: u64, slice: usize) -> bool {
+pub fn run_turn(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
     if !tables.cursors.is_empty() {
-        tables.cursors.expire(wall_ms);
+        tables.cursors.expire(now.wall_ms);
     }
-    tables.indexes().has_work() && update_all(tables, wall_ms, slice)
+    if tables.indexes().has_work() { update_all(tables, now, slice) } else { None }
 }
 
-fn update_all(tables: &mut Tables, wall_ms: u64, mut budget: usize) -> bool {
-    let mut wants_turn = false;
-    tables.update_indexes(|tables, indexes| {
-        wants_turn = indexes.free_some();
-        for index in indexes.iter_mut() {
-            wants_turn |= index.scan.is_some();
-            update(index, tables, wall_ms, &mut budget);
-        }
-    });
-    wants_turn
-}
-
-/// Makes an index show the keys as they are at `wall_ms`, unless its scan needs more than `budget`.
-pub(super) fn prepare(index: &mut LocalIndex, tables: &Tables, wall_ms: u64, mut budget: usize) {
-    index.changed.extend(index.contents.due(wall_ms));
-    update(index, tables, wall_ms, &mut budget);
-}
-
-/// Returns the documents that had expired at the last update of an index, but are still stored.
-pub(super) fn expired_documents<'a>(index: &'a LocalIndex, tables: &Tables) -> Vec<&'a [u8]> {
-    let kind = kind_of(index.contents.definition());
-    let mut keys = Vec::new();
-    for key in &index.expired {
-        let Some(record) = tables.get(StrongDb::FIRST, key) else { continue };
-        let mut is_visible = false;
-        read(tables, record, kind, index.updated_ms, &mut |_| is_visible = true);
-        if Kind::of(&record) == Some(kind) && !is_visible {
-            keys.push(&key[..]);
-        }
-    }
-    keys
-}
-
-fn update(index: &mut LocalIndex, tables: &Tables, wall_ms: u64, budget: &mut usize) {
-    // A clock that was set back makes expired keys visible again.
-    if wall_ms < index.updated_ms {
-        index.changed.append(&mut index.expired);
-    }
-    index.updated_ms = wall_ms;
-    scan(index, tables, budget);
-    for key in std::mem::take(&mut index.changed) {
-        let record = tables.get(StrongDb::FIRST, &key);
-        let due_ms =
-            record.and_then(|it| it.expires_at_ms.into_iter().chain(deadline_of(&it)).min());
-        let mut is_indexed = false;
-        if let Some(record) = record {
-            read(tables, record, kind_of(index.contents.definition()), wall_ms, &mut |document| {
-                index.contents.put(&key, document, due_ms.map(|due| due.max(wall_ms + 1)));
-                is_indexed = true;
-            });
-        }
-        if !is_indexed {
-            index.contents.remove(&key);
-        }
-        if due_ms.is_some_and(|due| due <= wall_ms) {
-            index.expired.insert(key);
-        } else {
-            index.expired.remove(&key);
-        }
-    }
-}
-
-/// Marks the next existing documents as changed.
-fn scan(index: &mut LocalIndex, tables: &Tables, budget: &mut usize) {
-    let definition = index.contents.definition();
-    while *budget > 0
-        && let Some((slot, cursor)) = index.scan
-    {
-        let rest = tables.page(StrongDb::FIRST, slot, cursor, |record| {
-            let mut cost = KEY_COST;
-            if Kind::of(&record) == Some(kind_of(definition)) && definition.covers(record.key) {
-                index.changed.insert(record.key.into());
-                cost += DOCUMENT_COST + stored_size(&record) as usize;
-            }
-            *budget = budget.saturating_sub(cost);
-            *budget > 0
-        });
-        index.scan = match rest {
-            Some(cursor) => Some((slot, cursor)),
-            None => tables
-                .occupied_slot(StrongDb::FIRST, slot + 1)
-                .map(|next| (next, PageCursor::default())),
-        };
-    }
-}
-
-pub(super) fn kind_of(definition: &Definition) -> Kind {
-    if definition.is_on_json() { Kind::Json } else { Kind::Hash }
-}
-
-/// Passes a record to `visit` if it is a document of this kind at `wall_ms`. Expired fields are left out.
-pub(super) fn read(
-    tables: &Tables,
-    record: Record<'_>,
-    kind: Kind,
-    wall_ms: u64,
-    visit: &mut dyn FnMut(Document<'_>),
-) {
-    let Some(mut collection) = tables.whole(StrongDb::FIRST, record).collection else { return };
-    if collection.head.kind != kind || record.visible(wall_ms).is_none() {
+/// Indexes the changed keys with the steps that they have earned, in all but the costly indexes.
+pub fn index_changes(tables: &mut Tables, wall_ms: u64, slice: usize) {
+    if !tables.indexes().has_work() {
         return;
     }
-    if kind == Kind::Json {
-        return with_document(collection, |root| visit(Document::Json(root)));
+    tables.update_indexes(|tables, indexes| {
+        let work = budget(tables, indexes, slice, 0);
+        let mut indexer = Indexer { tables, indexes, wall_ms, work, scans: false };
+        for at in 0..indexer.indexes.all.len() {
+            indexer.update(at, true);
+        }
+        indexer.indexes.pace.on_spent(&indexer.work);
+    });
+}
+
+/// Works on one index for a query, with `slices` slices beyond what the changed keys have earned. Returns how that has
+/// ended, and its steps.
+pub(super) fn prepare(
+    tables: &Tables,
+    indexes: &mut Indexes,
+    at: usize,
+    Preparation { wall_ms, slice, slices, skips_rest }: Preparation,
+) -> (Progress, usize) {
+    let (work, scans) = (budget(tables, indexes, slice, slices), !indexes.free_some());
+    let mut indexer = Indexer { tables, indexes, wall_ms, work, scans };
+    let progress = indexer.update(at, !skips_rest && indexer.indexes.pace.rests());
+    indexer.indexes.pace.on_spent(&indexer.work);
+    (progress, indexer.work.total())
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Preparation {
+    pub(super) wall_ms: u64,
+    /// `Limits::index_slice`.
+    pub(super) slice: usize,
+    pub(super) slices: usize,
+    /// Whether even a costly index is worked on while the node rests from those.
+    pub(super) skips_rest: bool,
+}
+
+fn update_all(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
+    let mut due = Earliest::NONE;
+    tables.update_indexes(|tables, indexes| {
+        indexes.pace.update_rest(now.mono);
+        let work = budget(tables, indexes, slice, 1);
+        let mut indexer = Indexer { tables, indexes, wall_ms: now.wall_ms, work, scans: false };
+        indexer.indexes.pace.next_for_changes =
+            indexer.update_each(indexer.indexes.pace.next_for_changes);
+        indexer.indexes.pace.on_spent(&indexer.work);
+
+        // What was dropped must be freed before more is built, because it no longer counts as memory.
+        let is_freeing = indexer.indexes.free_some();
+        let needs_eviction =
+            tables.memory() + indexer.indexes.memory() > indexer.indexes.limits.evicted_above;
+        let waits_until = indexer.indexes.pace.wait_for_eviction(now.mono, needs_eviction);
+        if !is_freeing
+            && waits_until.is_none()
+            && indexer.indexes.all.iter().any(LocalIndex::is_building)
+        {
+            (indexer.work, indexer.scans) = (Pace::slice(slice), true);
+            indexer.indexes.pace.next_for_scans =
+                indexer.update_each(indexer.indexes.pace.next_for_scans);
+        }
+
+        let rests_until = indexes.pace.update_rest(now.mono);
+        due.maybe(rests_until);
+        // Requests may be waiting for an index that has ended.
+        if indexes.take_new_ending() || is_freeing {
+            due.maybe(Some(now.mono));
+        }
+        for index in indexes.all.iter().filter(|index| index.is_behind()) {
+            let rest = rests_until.filter(|_| index.is_costly);
+            let wait = waits_until.filter(|_| index.is_building());
+            due.maybe(rest.max(wait).or(Some(now.mono)));
+        }
+    });
+    due.get()
+}
+
+/// Returns the budget for the changed keys, after adding what the latest have earned.
+fn budget(tables: &Tables, indexes: &mut Indexes, slice: usize, slices: usize) -> Work {
+    let prefixes = indexes.prefix_count();
+    let Indexes { changed, pace, .. } = indexes;
+    for (_, key) in changed.since(pace.earned_until) {
+        let size = tables.get(StrongDb::FIRST, key).map_or(0, |record| stored_size(&record));
+        pace.on_changed(size as usize, prefixes);
     }
-    if collection.head.deadline.is_some_and(|deadline| deadline.get() <= wall_ms) {
-        collection.head.deadline = NonZeroU64::new(wall_ms + 1);
+    pace.earned_until = changed.end();
+    pace.budget(slice, slices)
+}
+
+/// Spends one budget on indexes.
+struct Indexer<'a> {
+    tables: &'a Tables,
+    indexes: &'a mut Indexes,
+    wall_ms: u64,
+    work: Work,
+    /// Whether the existing keys are scanned too, after the changed ones.
+    scans: bool,
+}
+
+impl Indexer<'_> {
+    /// Updates all indexes, from `first` on, and lets some fail if the memory runs out. Returns the index after the one
+    /// that has used up the budget, so that the next turn can begin there.
+    fn update_each(&mut self, first: usize) -> usize {
+        let (count, mut next) = (self.indexes.all.len(), first);
+        for at in (first..first + count).map(|at| at % count) {
+            let was_spent = self.work.is_spent();
+            if self.update(at, self.indexes.pace.rests()) == Progress::OutOfMemory {
+                self.indexes.fail_one(at, self.tables.memory());
+            }
+            if self.work.is_spent() && !was_spent {
+                next = at + 1;
+            }
+        }
+        next
     }
-    if !hashes::is_empty(collection) {
-        visit(Document::Hash(&Hash(collection)));
+
+    /// Makes an index show the keys as they are at `wall_ms`, as far as the budget and the memory allow. A costly index
+    /// gets no work if the node `rests`.
+    fn update(&mut self, at: usize, rests: bool) -> Progress {
+        if self.indexes.all[at].has_failed() {
+            return Progress::Done;
+        }
+        let room = self.indexes.room_for(at, self.tables.memory());
+        let Indexes { all, changed, pace, .. } = self.indexes;
+        let index = &mut all[at];
+        let size = index.contents.memory();
+        // A clock that was set back makes expired keys visible again.
+        if self.wall_ms < index.updated_ms {
+            std::mem::take(&mut index.expired).iter().for_each(|key| changed.add(key));
+        }
+        index.updated_ms = self.wall_ms;
+        let keys = Keys { tables: self.tables, changed, wall_ms: self.wall_ms, scans: self.scans };
+        let works = !((rests && index.is_costly) || self.work.is_spent());
+        let no_work = &mut Work::new(0, 0);
+        let progress = keys.update(index, if works { &mut self.work } else { no_work }, room);
+        if works {
+            index.is_costly = pace.on_overrun(self.work.overrun());
+        }
+        let has_ended = progress == Progress::Done && index.is_behind();
+        if progress == Progress::Done {
+            index.state = IndexState::Ready;
+        } else if !index.is_building() && !planted(Mutant::SearchesLaggingIndex) {
+            index.state = IndexState::CatchingUp;
+        }
+        self.indexes.on_resized(at, size);
+        if has_ended {
+            self.indexes.on_ending();
+        }
+        progress
     }
 }
 
-struct Hash<'a>(Collection<'a>);
+/// The keys that an index follows.
+struct Keys<'a> {
+    tables: &'a Tables,
+    changed: &'a ChangedKeys,
+    wall_ms: u64,
+    scans: bool,
+}
 
-impl HashFields for Hash<'_> {
-    fn get(&self, name: &[u8]) -> Option<&[u8]> {
-        hashes::field(self.0, name)
+impl Keys<'_> {
+    /// Indexes keys until none is left. The contents may grow to `room` bytes.
+    fn update(&self, index: &mut LocalIndex, work: &mut Work, room: u64) -> Progress {
+        if index
+            .unfinished
+            .take_if(|(key, _)| self.changed.has_since(index.position, key))
+            .is_some()
+        {
+            index.contents.abandon();
+        }
+        loop {
+            if work.is_spent() {
+                return if self.has_more(index) { Progress::Paused } else { Progress::Done };
+            }
+            let is_resumed = index.unfinished.is_some();
+            let next = index.unfinished.take();
+            let Some((key, wall_ms)) =
+                next.or_else(|| Some((self.next(index, work)?, self.wall_ms)))
+            else {
+                return if self.has_more(index) { Progress::Paused } else { Progress::Done };
+            };
+            let progress =
+                Key { key: &key, wall_ms, is_resumed }.index(self.tables, index, work, room);
+            if progress != Progress::Done {
+                index.unfinished = Some((key, wall_ms));
+                return progress;
+            }
+        }
     }
 
-    fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8])) {
-        hashes::fields(self.0).for_each(|field| visit(field.name, field.value));
+    fn has_more(&self, index: &LocalIndex) -> bool {
+        let is_scanning = |scan: &Scan| scan.next.is_some() || !scan.found.is_empty();
+        index.unfinished.is_some()
+            || index.position < self.changed.end()
+            || index.contents.first_due(self.wall_ms).is_some()
+            || matches!(&index.state, IndexState::Building(scan) if is_scanning(scan))
+    }
+
+    /// Returns the next key that has changed, is due, or is found by the scan, unless `work` is spent on the search.
+    fn next(&self, index: &mut LocalIndex, work: &mut Work) -> Option<Arc<[u8]>> {
+        let LocalIndex { contents, position, state, .. } = index;
+        let definition = contents.definition();
+        for (at, key) in self.changed.since(*position) {
+            *position = at + 1;
+            work.spend(definition.prefixes().len());
+            if definition.covers(key) {
+                return Some(Arc::clone(key));
+            } else if work.is_spent() {
+                return None;
+            }
+        }
+        *position = self.changed.end();
+        if let Some(key) = contents.first_due(self.wall_ms) {
+            return Some(key.into());
+        }
+        let IndexState::Building(scan) = state else { return None };
+        while self.scans && scan.found.is_empty() && scan.next.is_some() && !work.is_spent() {
+            scan_page(self.tables, definition, scan, work);
+        }
+        if self.scans { scan.found.pop() } else { None }
+    }
+}
+
+/// Finds the next keys that may be documents of an index.
+pub(super) fn scan_page(
+    tables: &Tables,
+    definition: &Definition,
+    scan: &mut Scan,
+    work: &mut Work,
+) {
+    let Some((slot, cursor)) = scan.next else { return };
+    let rest = tables.page(StrongDb::FIRST, slot, cursor, |record| {
+        work.spend(KEY_STEPS + definition.prefixes().len());
+        if Kind::of(&record) == Some(kind_of(definition)) && definition.covers(record.key) {
+            scan.found.push(record.key.into());
+            work.spend(FOUND_STEPS);
+        }
+        !work.is_spent() && scan.found.len() < FOUND_MAX
+    });
+    scan.next = match rest {
+        Some(cursor) => Some((slot, cursor)),
+        None => tables
+            .occupied_slot(StrongDb::FIRST, slot + 1)
+            .map(|next| (next, PageCursor::default())),
+    };
+}
+
+/// A key to index, as it is at `wall_ms`.
+struct Key<'a> {
+    key: &'a Arc<[u8]>,
+    wall_ms: u64,
+    /// Whether an earlier slice has begun with it.
+    is_resumed: bool,
+}
+
+impl Key<'_> {
+    fn index(
+        self,
+        tables: &Tables,
+        index: &mut LocalIndex,
+        work: &mut Work,
+        room: u64,
+    ) -> Progress {
+        let Self { key, wall_ms, is_resumed } = self;
+        let (record, kind) = (tables.get(StrongDb::FIRST, key), kind_of(index.definition()));
+        let due_ms =
+            record.and_then(|it| it.expires_at_ms.into_iter().chain(deadline_of(&it)).min());
+        if due_ms.is_some_and(|due| due <= wall_ms) {
+            index.expired.insert(Arc::clone(key));
+        } else {
+            index.expired.remove(key);
+        }
+        let update = Update { key, document: None, due_ms: due_ms.map(|due| due.max(wall_ms + 1)) };
+        let mut progress = None;
+        if let Some(record) = record {
+            read(tables, record, kind, wall_ms, &mut |document| {
+                let copied = if kind == Kind::Json { stored_size(&record) as usize } else { 0 };
+                if is_resumed {
+                    work.spend_on_resuming(copied / COPIED_PER_STEP);
+                } else {
+                    work.spend(copied / COPIED_PER_STEP);
+                }
+                let update = Update { document: Some(document), ..update };
+                progress = Some(index.contents.update(update, work, room));
+            });
+        }
+        progress.unwrap_or_else(|| index.contents.update(update, work, room))
     }
 }

@@ -2,14 +2,17 @@
 //! keys, the log and the users. See `docs/internals/search.md`.
 
 mod definitions;
+mod documents;
 mod indexing;
+mod members;
 mod queries;
 mod rights;
+mod waiting;
 
 pub use definitions::deletes_documents;
-pub use indexing::run_turn;
+pub use indexing::{index_changes, run_turn};
 pub use queries::client;
-pub(crate) use queries::must_wait;
+pub(crate) use waiting::must_wait;
 
 use super::spec::{Spec, rows};
 

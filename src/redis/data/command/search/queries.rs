@@ -1,6 +1,6 @@
 //! The commands that read the contents of an index.
 
-use super::{indexing, rights};
+use super::{documents, rights, waiting};
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
@@ -61,7 +61,7 @@ impl Keyspace for View<'_> {
         // The chunks of a JSON document are joined before it is read.
         let copied = if self.kind == Kind::Json { stored_size(&record) as usize } else { 0 };
         if self.meter.check_size(copied).and_then(|()| self.meter.spend_on_bytes(copied)).is_ok() {
-            indexing::read(self.tables, record, self.kind, self.wall_ms, visit);
+            documents::read(self.tables, record, self.kind, self.wall_ms, visit);
         }
     }
 
@@ -72,14 +72,6 @@ impl Keyspace for View<'_> {
     fn size_max(&self) -> usize {
         self.size_max
     }
-}
-
-/// Whether a request needs an index that this node is still building.
-pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
-    (called.reads_index() || super::definitions::deletes_documents(called, args))
-        && called.name != "ft.info"
-        && !planted(Mutant::SearchesPartialIndex)
-        && tables.indexes().get(word(args, 1)).is_some_and(|index| index.scan.is_some())
 }
 
 /// Returns a client as cursors see it. A cursor is valid only for the user and the ACL rules that it was opened with.
@@ -104,9 +96,10 @@ fn client_of(tx: &mut Tx<'_>) -> Client {
 /// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS and FT.INFO. A shard that is asked for some slots replies with its encoded part.
 pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let (called, name) = (Spec::of(args)?, word(args, 1));
-    // A follower's request can't be put off, so it builds the whole index.
-    let (wall_ms, budget) = (tx.wall_ms, if tx.is_forwarded { usize::MAX } else { tx.index_slice });
-    tx.update_index(name, |index, tables| indexing::prepare(index, tables, wall_ms, budget));
+    if tx.db == StrongDb::FIRST && !waiting::catch_up(tx, called, args)? {
+        return Ok(());
+    }
+    let wall_ms = tx.wall_ms;
     let tables = tx.peek_tables();
     let Some(index) = tables.indexes().get(name).filter(|_| tx.db == StrongDb::FIRST) else {
         return Err(if called.name == "ft.info" {
@@ -117,21 +110,17 @@ pub(super) fn query<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter
             CommandError::Word("", name, ": no such index")
         });
     };
-    if must_wait(tables, called, args) {
-        tx.await_index();
-        return Ok(());
-    }
     let readable = rights::check_read(tx, called, args, index.contents.definition())?;
     let view = View {
         tables,
-        kind: indexing::kind_of(index.contents.definition()),
+        kind: documents::kind_of(index.contents.definition()),
         wall_ms,
         slots: tx.shown_slots().filter(|_| !planted(Mutant::SearchesAllSlots)),
         readable: readable.as_deref(),
         meter: &tx.meter,
         size_max: tx.limits.reply_size_max,
     };
-    let progress = index.scan.map_or(1.0, |(slot, _)| f64::from(slot) / f64::from(tables.slots()));
+    let progress = index.progress(tables.slots());
     let base = tx.meter.size();
     let part = tx.meter.killable(|| index.contents.run(args, &view, progress));
     tx.meter.release_to(base);

@@ -8,10 +8,11 @@ use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
     PageCursor,
-    strong::{Change, Following, Libraries, Library, LocalIndex, StrongDb, Tables},
+    strong::{Change, Following, Indexes, Libraries, Library, StrongDb, Tables},
 };
 use crate::tx::removal::IndexDrop;
 use base::{
+    meter::Exceeded,
     meter::Meter,
     probe::{Mutant, planted},
     record::Version,
@@ -283,24 +284,30 @@ impl Tx<'_> {
 
 /// Methods for search indexes.
 impl Tx<'_> {
-    /// Lets `update` change the contents of an index, if it exists. The reply then depends on every change so far (L3).
-    pub(crate) fn update_index(
-        &mut self,
-        name: &[u8],
-        update: impl FnOnce(&mut LocalIndex, &Tables),
-    ) {
+    /// Lets `update` change the contents of the indexes. The reply then depends on every change so far (L3).
+    pub(crate) fn update_indexes(&mut self, update: impl FnOnce(&Tables, &mut Indexes)) {
         if !planted(Mutant::SearchesUncommitted) {
             self.tables();
         }
         self.is_unrepeatable = true;
-        self.tables.update_indexes(|tables, indexes| {
-            if let Some(index) = indexes.get_mut(name) {
-                update(index, tables);
-            }
-        });
+        self.tables.update_indexes(update);
     }
 
-    /// Returns the tables after [`Tx::update_index`] or [`Tx::tables`], without borrowing the `Tx` mutably.
+    /// Begins and drops indexes, so that they match their definitions.
+    #[inline]
+    pub(crate) fn follow_definitions(&mut self) {
+        if self.tables.indexes().is_outdated() {
+            self.tables.update_indexes(|_, _| {});
+        }
+    }
+
+    /// Makes the running request fail with `error`, and undoes it.
+    pub(crate) fn refuse(&mut self, error: &'static str) -> Exceeded {
+        self.lack_of_room = Some(error);
+        self.meter.exceed(self.meter.too_large())
+    }
+
+    /// Returns the tables after [`Tx::update_indexes`] or [`Tx::tables`], without borrowing the `Tx` mutably.
     pub(crate) const fn peek_tables(&self) -> &Tables {
         self.tables
     }

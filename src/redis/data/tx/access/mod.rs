@@ -113,6 +113,8 @@ pub struct Tx<'a> {
     pub(super) needs_leader: bool,
     /// Whether `needs_leader` was set only to stop a search whose index is still being built.
     pub(super) awaits_index: bool,
+    /// In a transaction or script: the lowest number that an index has if the request itself has begun it.
+    pub(crate) first_own_index: Option<u64>,
     /// See [`Tx::take_is_unrepeatable`].
     pub(super) is_unrepeatable: bool,
     /// What the running transaction has added to the subscriber counts.
@@ -183,6 +185,7 @@ impl<'a> Tx<'a> {
 
             needs_leader: false,
             awaits_index: false,
+            first_own_index: None,
             is_unrepeatable: false,
             subscribed: None,
             expiries: Vec::new(),

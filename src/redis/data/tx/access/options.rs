@@ -52,7 +52,7 @@ pub struct Options<'a> {
     pub shares_values: bool,
     /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
     pub whole_size_max: usize,
-    /// The bytes of documents that a search may scan for an index that is being built, before it stops and waits.
+    /// See `Limits::index_slice`.
     pub index_slice: usize,
     /// Whether a follower has forwarded the requests of its client.
     pub is_forwarded: bool,

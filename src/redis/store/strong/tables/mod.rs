@@ -13,7 +13,7 @@ use super::{
     deletions::Deletions,
     estimates::Estimates,
     following::Following,
-    indexes::Indexes,
+    indexes::{IndexLimits, Indexes},
     large::PendingLargeChanges,
     libraries::Libraries,
     quiet::QuietEdits,
@@ -277,13 +277,20 @@ impl Tables {
         &self.indexes
     }
 
-    /// Lets `update` change the contents of the search indexes, which match their definitions by then.
+    /// Lets `update` change the contents of the search indexes, which match their definitions by then. The
+    /// tables that it gets have no indexes.
     pub fn update_indexes(&mut self, update: impl FnOnce(&Self, &mut Indexes)) {
         let mut indexes = std::mem::take(&mut self.indexes);
         indexes.follow(&self.libraries, self.seed);
         update(self, &mut indexes);
-        indexes.on_updated();
+        indexes.on_updated(self.counts(StrongDb::FIRST).keys as usize, self.memory());
         self.indexes = indexes;
+    }
+
+    /// Sets how far the search indexes may let [`Tables::memory`] grow.
+    #[inline]
+    pub fn limit_indexes(&mut self, limits: IndexLimits) {
+        self.indexes.set_limits(limits, self.memory() - self.indexes.memory());
     }
 
     /// Whether a library has been stored or deleted since these tables were created.

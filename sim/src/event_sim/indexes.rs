@@ -1,0 +1,103 @@
+//! The oracle `indexes`: a client creates an index that needs more memory than the nodes have.
+//!
+//! No node may exceed its limit by more than one step of indexing. When the limit is lifted, every node must build the
+//! index by itself. This runs after the other checks, which don't know the index.
+
+use data::{command::parameters::Settings, store::strong::LocalIndex};
+
+use super::{
+    World,
+    ending::COMPARE_MS,
+    host::MemoryLimit,
+    net::{Owner, Segment},
+};
+use crate::{
+    chance::Chance,
+    dialect::bursts::encode_requests,
+    oracle::{Failure, Kind},
+};
+
+const ORACLE: &str = "indexes";
+const NAME: &str = "wide";
+/// The index has this many fields, and each has all tags of one document. That takes about 200 KB.
+const FIELDS: usize = 30;
+const TAGS: usize = 100;
+/// The bytes that are left for it, of which its definition takes half.
+const ROOM: u64 = 36_000;
+/// The [`Settings::memory_excess`] meanwhile.
+const EXCESS: u64 = 1024;
+/// The bytes that indexing may add between two checks of the memory.
+const OVERSHOOT: u64 = 24_000;
+/// Number of round trips for which the nodes are watched.
+const ROUND_TRIPS: u64 = 10;
+
+impl World<'_> {
+    /// Does nothing in a case without searches.
+    pub(super) fn create_oversized_index(&mut self) -> Result<(), Failure> {
+        if self.case.search_ops().next().is_none() {
+            return Ok(());
+        }
+        let mut chance = Chance::new(self.case.seed, "oversized index", 0);
+        let (count, evicts) = (self.hosts.len(), chance.percent(30));
+        let limits = Vec::from_iter((0..count).map(|id| self.used_in_cluster_of(id) + ROOM));
+        for (id, &bytes) in limits.iter().enumerate() {
+            if let Some(node) = self.hosts[id].node.as_mut() {
+                node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
+            }
+            self.set_memory_limit(id, MemoryLimit { bytes, evicts });
+        }
+        self.send_unchecked(chance.below(count as u64) as usize, &requests(&mut chance));
+        let step_ms = 2 * self.case.config.slowest_ms() + 5;
+        for _ in 0..ROUND_TRIPS {
+            self.advance(step_ms)?;
+            for (id, limit) in limits.iter().enumerate() {
+                let used = self.node(id).map_or(0, |node| node.databases().memory().0);
+                if used > limit + EXCESS.max(limit / 8) + OVERSHOOT {
+                    let detail =
+                        format!("n{id} has {used} bytes with its indexes, and a limit of {limit}");
+                    return Err(Failure::new(Kind::Safety, ORACLE, &detail));
+                }
+            }
+        }
+        (0..count).for_each(|id| self.set_memory_limit(id, MemoryLimit::default()));
+        self.await_indexes()
+    }
+
+    fn await_indexes(&mut self) -> Result<(), Failure> {
+        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        let is_unready = |index: &LocalIndex| index.is_behind() || index.has_failed();
+        loop {
+            let unready =
+                self.members().find(|(_, node)| node.tables().indexes().all.iter().any(is_unready));
+            let Some(id) = unready.map(|(id, _)| id) else { return Ok(()) };
+            if self.net.now_us > until_us {
+                let detail = format!("n{id} does not build its indexes, although it has room");
+                return Err(Failure::new(Kind::Liveness, ORACLE, &detail));
+            }
+            self.advance(COMPARE_MS)?;
+        }
+    }
+
+    fn send_unchecked(&mut self, node: usize, requests: &[String]) {
+        if let Some((_, end, _)) = self.call_any(node, Owner::Nobody) {
+            self.net.transmit(end, Segment::Bytes(encode_requests(requests)));
+        }
+    }
+}
+
+/// Returns the requests that make the index too large: by its creation, by FT.ALTER, or by the document.
+fn requests(chance: &mut Chance) -> Vec<String> {
+    let tags = Vec::from_iter((0..TAGS).map(|tag| format!("t{tag}"))).join(",");
+    let fields = Vec::from_iter((0..FIELDS).map(|at| format!("tags AS f{at} TAG"))).join(" ");
+    let write = format!("HSET {NAME}:1 tags {tags}");
+    let create = |fields: &str| format!("FT.CREATE {NAME} PREFIX 1 {NAME}: SCHEMA {fields}");
+    let search = format!("FT.SEARCH {NAME} *");
+    match chance.below(4) {
+        0 => vec![write, create(&fields), search],
+        1 => {
+            vec![write, create("n NUMERIC"), format!("FT.ALTER {NAME} SCHEMA ADD {fields}"), search]
+        }
+        2 => vec![create(&fields), write, search],
+        _ => vec![write, "MULTI".to_owned(), create(&fields), search, "EXEC".to_owned()],
+    }
+}

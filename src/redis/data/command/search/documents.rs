@@ -1,0 +1,47 @@
+//! Reads the keys of database 0 as the documents of an index.
+
+use std::num::NonZeroU64;
+
+use crate::command::types::{hashes, json::with_document};
+use base::record::Record;
+use search::{Definition, Document, HashFields};
+use store::strong::{Collection, Kind, StrongDb, Tables};
+
+pub(super) fn kind_of(definition: &Definition) -> Kind {
+    if definition.is_on_json() { Kind::Json } else { Kind::Hash }
+}
+
+/// Passes a record to `visit` if it is a document of this kind at `wall_ms`. Expired fields are left out.
+pub(super) fn read(
+    tables: &Tables,
+    record: Record<'_>,
+    kind: Kind,
+    wall_ms: u64,
+    visit: &mut dyn FnMut(Document<'_>),
+) {
+    let Some(mut collection) = tables.whole(StrongDb::FIRST, record).collection else { return };
+    if collection.head.kind != kind || record.visible(wall_ms).is_none() {
+        return;
+    }
+    if kind == Kind::Json {
+        return with_document(collection, |root| visit(Document::Json(root)));
+    }
+    if collection.head.deadline.is_some_and(|deadline| deadline.get() <= wall_ms) {
+        collection.head.deadline = NonZeroU64::new(wall_ms + 1);
+    }
+    if !hashes::is_empty(collection) {
+        visit(Document::Hash(&Hash(collection)));
+    }
+}
+
+struct Hash<'a>(Collection<'a>);
+
+impl HashFields for Hash<'_> {
+    fn get(&self, name: &[u8]) -> Option<&[u8]> {
+        hashes::field(self.0, name)
+    }
+
+    fn for_each(&self, visit: &mut dyn FnMut(&[u8], &[u8])) {
+        hashes::fields(self.0).for_each(|field| visit(field.name, field.value));
+    }
+}

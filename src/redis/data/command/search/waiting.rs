@@ -1,0 +1,90 @@
+//! What a query does if its index is behind the keys.
+//!
+//! It works on the index for a slice, and then waits while other requests run. A transaction or script is undone for
+//! that, and runs again. It can't wait for an index that it has created or put behind itself, because the undo would
+//! remove the cause. It finishes that work at once, under its meter.
+
+use super::indexing::{Preparation, prepare};
+use crate::{
+    command::{
+        error::CommandError::Fixed,
+        parse::{Checked, word},
+        spec::Spec,
+    },
+    tx::{EXCEEDS_MEMORY, Tx},
+};
+use base::{
+    probe::{Mutant, planted},
+    proto::Args,
+};
+use search::Progress;
+use store::strong::{LocalIndex, Tables};
+
+/// The slices that a follower's request gets at the leader, where it can't wait: less than a tenth of a second.
+const FORWARDED_SLICES: usize = 32;
+const FAILED: &str = "OOM the index does not fit into max-memory or max-process-memory at this node. Raise the limit \
+    or delete keys, and it is built again; or drop it with FT.DROPINDEX";
+
+/// Whether a request needs an index that is behind the keys of this node.
+pub(crate) fn must_wait(tables: &Tables, called: &Spec, args: Args<'_>) -> bool {
+    called.reads_index()
+        && called.name != "ft.info"
+        && !planted(Mutant::SearchesPartialIndex)
+        && tables.indexes().get(word(args, 1)).is_some_and(LocalIndex::is_behind)
+}
+
+/// Brings the index of a query up to date, if there is one. Returns false if the request has to wait.
+pub(super) fn catch_up(tx: &mut Tx<'_>, called: &Spec, args: Args<'_>) -> Checked<'static, bool> {
+    let name = word(args, 1);
+    tx.follow_definitions();
+    let index = tx.peek_tables().indexes().get(name);
+    let state = index.map(|index| (index.number, index.is_behind()));
+    match state.zip(tx.first_own_index) {
+        Some(((number, is_behind), first_own)) if number >= first_own || !is_behind => {
+            finish(tx, name)?
+        }
+        _ => run_slice(tx, name),
+    }
+    let tables = tx.peek_tables();
+    if called.name != "ft.info" && tables.indexes().get(name).is_some_and(LocalIndex::has_failed) {
+        return Err(Fixed(FAILED));
+    }
+    let waits = must_wait(tables, called, args);
+    if waits {
+        tx.await_index();
+    }
+    Ok(!waits)
+}
+
+/// Works on an index for about as long as a turn would.
+pub(super) fn run_slice(tx: &mut Tx<'_>, name: &[u8]) {
+    let slices = if tx.is_forwarded { FORWARDED_SLICES } else { 1 };
+    let (_, steps) = work_on(tx, name, slices, false);
+    tx.charge(0, steps);
+}
+
+fn finish(tx: &mut Tx<'_>, name: &[u8]) -> Checked<'static, ()> {
+    loop {
+        let (progress, steps) = work_on(tx, name, 1, true);
+        tx.charge(0, steps);
+        // A slice may only have freed memory, which takes no steps.
+        tx.meter.spend(steps + 1)?;
+        match progress {
+            Progress::Done => return Ok(()),
+            Progress::OutOfMemory => return Err(tx.refuse(EXCEEDS_MEMORY).into()),
+            Progress::Paused => {}
+        }
+    }
+}
+
+fn work_on(tx: &mut Tx<'_>, name: &[u8], slices: usize, skips_rest: bool) -> (Progress, usize) {
+    let preparation =
+        Preparation { wall_ms: tx.wall_ms, slice: tx.index_slice, slices, skips_rest };
+    let mut outcome = (Progress::Done, 0);
+    tx.update_indexes(|tables, indexes| {
+        if let Some(at) = indexes.position_of(name) {
+            outcome = prepare(tables, indexes, at, preparation);
+        }
+    });
+    outcome
+}

@@ -1,0 +1,112 @@
+//! One search index at this node: its contents, its state, and how far it has followed the keys.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use crate::{cursor::PageCursor, strong::libraries::Library};
+use search::{Definition, Index};
+
+/// Invariant: `contents` is current for each key that the scan has passed, unless the key is `unfinished`, or has
+/// changed at `position` or later.
+#[derive(Clone, Debug)]
+pub struct LocalIndex {
+    pub(super) library: Arc<Library>,
+    pub(super) aliases: BTreeSet<Box<[u8]>>,
+    /// Counts the indexes that this node has begun before.
+    pub number: u64,
+    pub contents: Index,
+    /// The bytes that the index takes without documents.
+    empty_size: u64,
+    /// The spare bytes of the contents, or 0 if they are few.
+    pub(super) spare: u64,
+    pub state: IndexState,
+    /// The position of the next change to index, among the changed keys.
+    pub position: u64,
+    /// The key whose update has paused, and the time at which its document is read.
+    pub unfinished: Option<(Arc<[u8]>, u64)>,
+    /// Whether its last update has overrun its budget by far.
+    pub is_costly: bool,
+    /// The keys that have expired, or have expired fields, by this node's clock, but are still stored.
+    pub expired: BTreeSet<Arc<[u8]>>,
+    /// The time of the last update, in Unix milliseconds.
+    pub updated_ms: u64,
+}
+
+#[derive(Clone, Debug)]
+pub enum IndexState {
+    /// It takes in the keys that existed before it.
+    Building(Scan),
+    /// Its last update could not take in all changed keys.
+    CatchingUp,
+    /// It has run out of memory with `room` bytes to use, and has no contents.
+    Failed { room: u64 },
+    /// Its last update has taken in all changed keys.
+    Ready,
+}
+
+#[derive(Clone, Debug)]
+pub struct Scan {
+    /// The slot and the cursor at which the scan continues. `None` after the last slot.
+    pub next: Option<(u32, PageCursor)>,
+    /// The keys that it has found, and that are not indexed yet.
+    pub found: Vec<Arc<[u8]>>,
+}
+
+impl LocalIndex {
+    /// Returns an index that is about to be built. `position` is the end of the changed keys.
+    pub(super) fn new(library: Arc<Library>, contents: Index, position: u64) -> Self {
+        let scan = Scan { next: Some((0, PageCursor::default())), found: Vec::new() };
+        Self {
+            library,
+            aliases: contents.definition().aliases.clone(),
+            number: 0,
+            empty_size: contents.definition().memory() as u64,
+            contents,
+            spare: 0,
+            state: IndexState::Building(scan),
+            position,
+            unfinished: None,
+            is_costly: false,
+            expired: BTreeSet::new(),
+            updated_ms: 0,
+        }
+    }
+
+    #[must_use]
+    pub const fn definition(&self) -> &Definition {
+        self.contents.definition()
+    }
+
+    /// Whether a search has to wait for the index.
+    #[must_use]
+    pub const fn is_behind(&self) -> bool {
+        matches!(self.state, IndexState::Building(_) | IndexState::CatchingUp)
+    }
+
+    #[must_use]
+    pub const fn is_building(&self) -> bool {
+        matches!(self.state, IndexState::Building(_))
+    }
+
+    #[must_use]
+    pub const fn has_failed(&self) -> bool {
+        matches!(self.state, IndexState::Failed { .. })
+    }
+
+    /// Returns the fraction of the work that is done, in tables with `slots` slots.
+    #[must_use]
+    pub fn progress(&self, slots: u32) -> f64 {
+        const NEARLY: f64 = 0.99;
+        match &self.state {
+            IndexState::Building(Scan { next: Some((slot, _)), .. }) => {
+                (f64::from(*slot) / f64::from(slots)).min(NEARLY)
+            }
+            IndexState::Building(_) | IndexState::CatchingUp => NEARLY,
+            IndexState::Failed { .. } => 0.0,
+            IndexState::Ready => 1.0,
+        }
+    }
+
+    pub(super) const fn memory(&self) -> u64 {
+        self.empty_size + self.contents.memory()
+    }
+}
