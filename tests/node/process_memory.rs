@@ -202,6 +202,19 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 }
 
 #[test]
+fn a_message_is_not_copied_to_more_subscribers_than_fit() {
+    let stage = &mut with_limits(&[LIMIT]);
+    let subscribers = Vec::from_iter((0..100).map(|_| stage.send(0, "SUBSCRIBE news")));
+    stage.run(10);
+    subscribers.iter().for_each(|client| _ = received(stage, *client));
+    assert_eq!(stage.ask(0, &format!("PUBLISH news {}", "m".repeat(60_000))), ":100");
+    let served = subscribers.iter().filter(|client| stage.cluster.peek_received(**client) > 60_000);
+    let closed = subscribers.iter().filter(|client| stage.cluster.is_closed(**client));
+    let (served, closed) = (served.count(), closed.count());
+    assert!((10..50).contains(&served) && served + closed == 100, "{served} {closed}");
+}
+
+#[test]
 fn writes_wait_for_a_checkpoint_that_holds_many_old_values() {
     for is_at_leader in [true, false] {
         let (right, wrong) = without_and_with(Mutant::KeepsEveryOldValue, || {

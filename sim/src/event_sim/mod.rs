@@ -600,7 +600,8 @@ impl<'c> World<'c> {
             && let held = node.memory_held()
             && held > limit
         {
-            self.broken.get_or_insert(format!("n{id} holds {held} B in a process of {limit} B"));
+            let detail = format!("n{id} holds {held} B in a process of {limit} B");
+            self.broken.get_or_insert(detail);
         }
         // A wrong count stays wrong, so it is enough to check it now and then.
         let all_turns = &mut self.hosts[id].all_turns;

@@ -36,6 +36,9 @@ impl World<'_> {
         for (tag, burst) in oversized.bursts.iter().enumerate() {
             let Some((_, end, _)) = self.call_any(burst.node, Owner::Nobody) else { continue };
             let burst = &Burst { size: burst.size * limit / oversized.room, ..*burst };
+            // These share a key, or the data would fill the process before the buffers can.
+            let shares_key = matches!(burst.write, LargeWrite::Overwrite | LargeWrite::Read);
+            let tag = if shares_key { oversized.bursts.len() } else { tag };
             // Every client is in the middle of its first large request when the others begin.
             let mut bytes = bursts::encode(burst, tag);
             rests.push((end, bytes.split_off(bytes.len().min(burst.size as usize))));

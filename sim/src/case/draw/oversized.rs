@@ -31,7 +31,7 @@ fn crowd(chance: &mut Chance, case: &Case, oversized: Oversized) -> Oversized {
         let write = chance.pick(kinds);
         let node = if is_spread { chance.below(nodes) } else { first_node } as usize;
         let (size, count, grouping) = match write {
-            Read => (room / 100, 8, Grouping::Pipeline),
+            Read => (room / 200, 30, Grouping::Pipeline),
             Copy => (room / 50, 4, chance.pick(&[Grouping::Script, Grouping::Transaction])),
             _ => (room / chance.pick(&[10, 12, 30]), 2, Grouping::Pipeline),
         };

@@ -43,6 +43,8 @@ pub(crate) struct Sessions {
     pub(crate) dropped: Vec<Excerpt>,
     /// Bytes of the requests of all sessions that [count](Session::counts).
     size: usize,
+    /// Like `size`, with those of the sessions that don't count.
+    total_size: usize,
 
     pub(crate) deadlines: Deadlines,
     /// The shortest time after which a request can be overdue.
@@ -79,6 +81,7 @@ impl Sessions {
         let added = session.push(now, request);
         let is_queued = session.is_queued;
         self.size += if session.counts() { added } else { 0 };
+        self.total_size += added;
         if !is_queued {
             self.update(client);
         }
@@ -94,6 +97,7 @@ impl Sessions {
             export.abandon(tables);
         }
         self.size -= if session.counts() { session.size } else { 0 };
+        self.total_size -= session.size;
         self.blocked.remove(&client);
         match session.attempt {
             Attempt::Listing(listing) => tables.end_snapshot(listing.snapshot),
@@ -253,6 +257,11 @@ impl Sessions {
         self.size
     }
 
+    /// Returns the bytes of the requests whose clients are blocked, or must read their replies first.
+    pub(crate) const fn stalled_size(&self) -> usize {
+        self.total_size - self.size
+    }
+
     /// Returns the bytes of the replies of the attempts in progress.
     pub(crate) fn replies_size(&self) -> usize {
         let running = self.running.iter().filter_map(|client| self.get(*client));
@@ -378,6 +387,7 @@ impl Sessions {
         };
         let (freed, was_paused) = (session.on_delivered(end), session.is_paused);
         self.size -= if was_paused { 0 } else { freed };
+        self.total_size -= freed;
         self.set_paused(client, is_paused);
         self.update(client);
         if let Some(since) = self.get(client).and_then(Session::waits_since) {

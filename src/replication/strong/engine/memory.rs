@@ -41,6 +41,11 @@ impl Engine {
         self.sessions.replies_size()
     }
 
+    /// Returns the bytes of the requests that [`Engine::load`] leaves out, because they wait for their clients.
+    pub const fn stalled_size(&self) -> usize {
+        self.sessions.stalled_size()
+    }
+
     /// Whether a client is reading a snapshot with SNAPSHOT.
     pub fn is_exporting(&self, client: LinkId) -> bool {
         self.sessions.get(client).is_some_and(|session| session.export.is_some())

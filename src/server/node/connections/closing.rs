@@ -40,6 +40,11 @@ impl Connections {
         if self.buffers.total() > self.limits.buffers_total {
             self.free_buffers();
         }
+        // One message to many subscribers can use up the memory before the turn ends.
+        while self.buffers.total() > self.unshared_max
+            && self.unshared() > self.unshared_max
+            && self.close_largest_reader()
+        {}
     }
 
     /// Enforces the limit on unread replies for a client whose requests wait, perhaps because it does not read.

@@ -53,8 +53,10 @@ pub(crate) struct Connections {
     table: Table<Client>,
     pub(crate) limits: Limits,
     buffers: Buffers,
-    /// The bytes that the process has free, and the size above which a request needs an admission.
+    /// The bytes that the process had free after the last turn, and what the buffers would hold if they took all of it.
     free: usize,
+    unshared_max: usize,
+    /// The size above which a request needs an admission.
     small_input_max: usize,
     /// The requests that have or need an admission, oldest first.
     large_inputs: Vec<LargeInput>,
@@ -110,7 +112,8 @@ struct Overfull {
 
 impl Connections {
     pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, free: usize::MAX, small_input_max: usize::MAX, ..Self::default() }
+        let (free, unshared_max, small_input_max) = (usize::MAX, usize::MAX, usize::MAX);
+        Self { limits, free, unshared_max, small_input_max, ..Self::default() }
     }
 
     /// Updates the limits from the settings. `initial` holds the limits that the node was started with.
@@ -146,7 +149,8 @@ impl Connections {
         self.buffers.unshared()
     }
 
-    pub(crate) const fn set_room(&mut self, free: usize, small_input_max: usize) {
+    pub(crate) fn set_room(&mut self, free: usize, small_input_max: usize) {
+        self.unshared_max = self.unshared().saturating_add(free);
         (self.free, self.small_input_max) = (free, small_input_max);
     }
 

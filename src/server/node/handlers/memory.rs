@@ -192,12 +192,13 @@ impl Node {
         let outboxes: usize = self.replica.streams().map(|stream| stream.outbox().len()).sum();
         let unwritten = outboxes + self.links.unsent_size() + self.group_commit.gathered();
         let table = &self.clients.table;
+        let buffers = table.unshared().saturating_sub(table.unfilled_input());
         Ledger {
             data: values + tombstones,
             old_values: self.tables.overhead() as u64,
             requests: (self.under_way().1 + self.strong.received_size()) as u64,
             replies: self.strong.replies_size() as u64,
-            clients: table.unshared().saturating_sub(table.unfilled_input()) as u64,
+            clients: (buffers + self.strong.stalled_size()) as u64,
             replication: self.strong.entries_size() + unwritten as u64,
         }
     }
