@@ -43,8 +43,8 @@ pub struct MemoryLog {
     pub stalled: bool,
     /// Whether checkpoints stay unfinished, while batches are written as usual.
     pub stalls_checkpoints: bool,
-    /// Whether the disk takes no part of a checkpoint.
-    pub blocks_checkpoints: bool,
+    /// If set, the disk takes parts of checkpoints only until they add up to this many bytes.
+    pub checkpoint_room: Option<usize>,
 }
 
 /// The entries that replace the first `replaces` bytes of the log.
@@ -71,6 +71,18 @@ impl MemoryLog {
             return true;
         }
         false
+    }
+
+    /// Whether a checkpoint is complete, and waits to be made durable.
+    pub const fn is_saving(&self) -> bool {
+        self.saving
+    }
+
+    /// Returns the bytes that a real disk would hold: the last checkpoint, the log after it, and the next checkpoint.
+    pub fn files_size(&self) -> usize {
+        let (last, replaced) =
+            self.checkpoints.last().map_or((0, 0), |last| (last.entries.len(), last.replaces));
+        last + self.durable.len() - replaced + self.image.entries.len()
     }
 
     pub fn finish(&mut self) -> Option<Batch> {
@@ -244,7 +256,7 @@ impl Storage for MemoryLog {
     }
 
     fn has_checkpoint_room(&self) -> bool {
-        !self.saving && !self.blocks_checkpoints
+        !self.saving && self.checkpoint_room != Some(0)
     }
 
     fn write_checkpoint(&mut self, part: CheckpointPart<'_>) {
@@ -252,7 +264,11 @@ impl Storage for MemoryLog {
             CheckpointPart::Begin { .. } => {
                 self.image = Checkpoint { entries: Vec::new(), replaces: self.segment }
             }
-            CheckpointPart::Entries(entries) => self.image.entries.extend(entries),
+            CheckpointPart::Entries(entries) => {
+                self.image.entries.extend(entries);
+                self.checkpoint_room =
+                    self.checkpoint_room.map(|room| room.saturating_sub(entries.len()));
+            }
             CheckpointPart::End => self.saving = true,
         }
     }

@@ -91,9 +91,13 @@ pub struct Limits {
     /// fraction of a second. With more data, the log must grow by the size of the last checkpoint, so that checkpoints
     /// write no more than the log does.
     pub checkpoint_log_min: u64,
-    /// For this long after a checkpoint, the log may grow four times as much before the next one. Otherwise a node
-    /// under full write load would spend a third of its time on checkpoints.
+    /// For this long after a checkpoint, the log may grow four times as much before the next one, but to no more than
+    /// eight times `checkpoint_log_min`. Otherwise a node with little data would spend a third of its time on
+    /// checkpoints under full write load.
     pub checkpoint_rest: Millis,
+    /// Bytes that the log may take per heartbeat, or per 100 ms if that is shorter, however far a checkpoint is behind.
+    /// That is 5 MiB per second, far less than the slowest disks write.
+    pub checkpoint_pace_min: u64,
     /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,
     /// Bytes of one piece of a large request in the log. Changes of up to four times this size are one entry.
@@ -164,6 +168,7 @@ impl Limits {
         batch_keys_bits: 1 << 16,
         checkpoint_log_min: 64 * 1024 * 1024,
         checkpoint_rest: Millis(30_000),
+        checkpoint_pace_min: 512 * 1024,
         checkpoint_slice: 128 * 1024,
         entry_piece: 1024 * 1024,
         whole_value_max: VALUE_SIZE_MAX,

@@ -6,6 +6,7 @@ mod audit;
 mod bounded;
 mod busy_deadlines;
 mod busy_members;
+mod checkpoint_pace;
 mod client_kill;
 mod client_pause;
 mod cluster_port;

@@ -195,8 +195,19 @@ impl Cluster {
     /// Like [`Cluster::stall_checkpoints`], but a checkpoint stalls at its next part, and not at its end.
     pub fn block_checkpoints(&mut self, node: usize, blocked: bool) {
         self.stall_checkpoints(node, blocked);
-        self.hosts[node].disk.blocks_checkpoints = blocked;
+        self.hosts[node].disk.checkpoint_room = blocked.then_some(0);
         self.turn(node);
+    }
+
+    /// Lets a node's disk take about `size` bytes of checkpoints, and then none until the next call.
+    pub fn allow_checkpoint(&mut self, node: usize, size: usize) {
+        self.hosts[node].disk.checkpoint_room = Some(size);
+        self.turn(node);
+    }
+
+    /// See [`MemoryLog::files_size`].
+    pub fn files_size(&self, node: usize) -> usize {
+        self.hosts[node].disk.files_size()
     }
 
     /// Remembers the current end of the durable data on a node's disk, for `lose_tail` and `roll_disk_back`.

@@ -59,7 +59,7 @@ impl Cluster {
         }
         for (number, host) in self.hosts.iter().enumerate() {
             let Some(node) = &host.node else { continue };
-            let can_save = !host.disk.has_checkpoint_room() && !host.disk.stalls_checkpoints;
+            let can_save = host.disk.is_saving() && !host.disk.stalls_checkpoints;
             if !host.disk.stalled && (!host.disk.is_idle() || can_save) {
                 steps.push(Step::Disk(number));
             }

@@ -65,6 +65,7 @@ pub(super) struct LimitsShape {
     checkpoint_log_min: u64,
     #[serde(skip)]
     checkpoint_rest: Millis,
+    checkpoint_pace_min: u64,
     checkpoint_slice: usize,
     entry_piece: usize,
     whole_value_max: usize,

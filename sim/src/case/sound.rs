@@ -74,6 +74,7 @@ impl Config {
             && (output_pause >= 4096 && link_output >= 1000 && offer_size >= PAGE_MIN)
             && (outbox_size_max >= 1 << 20 && log_gathered_max >= 64 << 20)
             && self.limits.requests_max == Limits::DEFAULT.requests_max
+            && self.limits.checkpoint_pace_min == Limits::DEFAULT.checkpoint_pace_min
             && self.limits.entries_kept == Limits::DEFAULT.entries_kept
             && request.min(progress).0 >= self.outlast_ms()
     }

@@ -19,6 +19,8 @@ named! {
         CaughtUp => "caught_up",
         /// A checkpoint begins with a new segment.
         CheckpointBegun => "checkpoint_begun",
+        /// A batch of the log waits for a checkpoint that is behind.
+        CheckpointBehind => "checkpoint_behind",
         /// The requests of a client are paused because it does not read its replies.
         ClientPaused => "client_paused",
         /// A majority has accepted a leader's write.

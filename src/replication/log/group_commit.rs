@@ -313,6 +313,11 @@ impl GroupCommit {
         self.durable < self.handed.batch
     }
 
+    /// Whether the open batch must be synced, even with `--fsync everysec`.
+    pub const fn must_sync(&self) -> bool {
+        self.sync
+    }
+
     /// Returns the size of the open batch in bytes.
     pub const fn gathered(&self) -> usize {
         self.bytes.len()

@@ -3,8 +3,9 @@
 //! A checkpoint starts with a new log segment, once all earlier entries are applied. Each record is written in the
 //! state that it has at some later moment. Replaying the log from the new segment supplies the rest, because records
 //! are merged by version. So no copy or pause is needed: a slice takes a fraction of a millisecond, and waits until the
-//! disk can accept it.
+//! disk can accept it. If writes outrun the checkpoint, [`crate::pace`] slows them down.
 
+use crate::pace::Pace;
 use base::{
     record::Db,
     slot::Slot,
@@ -22,6 +23,12 @@ const AGE_MAX: Millis = Millis(20 * 60 * 60 * 1000);
 
 /// See [`base::limits::Limits::checkpoint_rest`].
 const GROWTH_AT_REST: u64 = 4;
+/// A log of up to this many times `checkpoint_log_min` is not worth slowing writers down for, however little data there
+/// is.
+const SMALL_LOG_FACTOR: u64 = 8;
+/// During a checkpoint, the log may exceed the size at which that was due by this part of it. So the files stay below
+/// 3.2 times the size of a checkpoint.
+const OVERRUN_PART: u64 = 6;
 
 /// Minimum number of deleted bytes that triggers a checkpoint.
 const FREED_MIN: u64 = 8 * 1024 * 1024;
@@ -56,6 +63,11 @@ pub(crate) struct Checkpoint {
     is_delayed: bool,
     /// Whether checkpoints are suspended because one would not fit on the disk.
     pub(crate) has_no_room: bool,
+    /// Bytes of the log that the checkpoint in progress replaces.
+    log_replaced: u64,
+    pace: Pace,
+    /// Whether a batch of the log is waiting for this checkpoint.
+    holds_log: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -152,16 +164,66 @@ impl Checkpoint {
     }
 
     /// Called when a checkpoint has started. `size` is the current size of the data.
-    pub(crate) const fn on_begun(&mut self, size: u64, is_urgent: bool) {
+    pub(crate) fn on_begun(&mut self, size: u64, is_urgent: bool, log_min: u64) {
         (self.peak_size, self.is_urgent) = (size, is_urgent);
+        let usual = self.last_size.max(size).max(log_min.saturating_mul(SMALL_LOG_FACTOR));
+        let budget = usual.saturating_sub(self.log_replaced) + usual / OVERRUN_PART;
+        self.pace =
+            if is_urgent { Pace::default() } else { Pace::new(self.logged_at, budget, size) };
     }
 
     /// Whether the log has grown enough for another checkpoint.
     pub(crate) fn is_due(&self, logged: u64, log_min: u64) -> bool {
-        let growth = if self.rests { GROWTH_AT_REST } else { 1 };
-        self.is_idle()
-            && self.log_size(logged) / growth >= self.last_size.max(log_min)
-            && !self.is_delayed
+        let (log, usual) = (self.log_size(logged), self.last_size.max(log_min));
+        let is_put_off =
+            || self.rests && log / GROWTH_AT_REST < usual && log / SMALL_LOG_FACTOR < log_min;
+        self.is_idle() && log >= usual && !is_put_off() && !self.is_delayed
+    }
+
+    /// Whether the log must keep pace with the checkpoint.
+    #[inline]
+    pub(crate) const fn paces_log(&self) -> bool {
+        self.pace.is_on() && !matches!(self.stage, Stage::Idle | Stage::Wanted)
+    }
+
+    /// Whether the checkpoint can't go on until a batch of the log is durable.
+    pub(crate) const fn awaits_log(&self) -> bool {
+        matches!(self.stage, Stage::Waiting(_))
+    }
+
+    /// Called in each turn while the checkpoint paces the log. See [`Pace::maybe_begin_period`].
+    pub(crate) fn advance_pace(&mut self, now: Instant, period: Millis, floor: u64) {
+        if self.stage == Stage::Ending {
+            self.pace.maybe_end(now, period);
+        } else {
+            self.pace.maybe_begin_period(now, period, floor);
+        }
+    }
+
+    /// Returns the bytes that the log may take now.
+    #[inline]
+    pub(crate) fn log_room(&self, logged: u64) -> u64 {
+        if self.paces_log() { self.pace.room(logged, self.size) } else { u64::MAX }
+    }
+
+    /// Records whether a batch of the log is waiting for lack of [room](Checkpoint::log_room).
+    pub(crate) const fn set_holds_log(&mut self, holds_log: bool) {
+        self.holds_log = holds_log;
+    }
+
+    /// Returns when the batch that is waiting may be written.
+    #[inline]
+    pub(crate) fn next_timer(&self, logged: u64) -> Option<Instant> {
+        if !self.holds_log {
+            return None;
+        }
+        let may_go_on = self.log_room(logged) > 0 || self.awaits_log();
+        Some(if may_go_on { Instant::ZERO } else { self.pace.period_end() })
+    }
+
+    /// Whether the disk should write the checkpoint at full speed, because writers would soon have to wait.
+    pub(crate) fn is_behind(&self, logged: u64) -> bool {
+        self.paces_log() && self.pace.is_behind(logged, self.size)
     }
 
     /// Bytes that a restart would replay after the checkpoint.
@@ -208,6 +270,7 @@ impl Checkpoint {
         let rotates = self.stage == Stage::Wanted;
         if rotates {
             self.stage = Stage::Rotating(batch);
+            self.log_replaced = self.log_size(logged_before);
             (self.log_before, self.logged_at, self.size) = (0, logged_before, 0);
             (self.shrunk, self.is_delayed) = (None, false);
         }
@@ -351,9 +414,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn soon_after_a_checkpoint_the_log_may_grow_more_but_not_without_end() {
-        let mut checkpoint = Checkpoint { completed: 1, last_size: 100, ..Checkpoint::default() };
-        for (wall_ms, due_at) in [(999, 400), (1000, 100)] {
+    fn soon_after_a_checkpoint_a_small_log_may_grow_more() {
+        for (last_size, wall_ms, due_at) in
+            [(5, 999, 40), (15, 999, 60), (50, 999, 80), (100, 999, 100), (15, 1000, 15)]
+        {
+            let mut checkpoint = Checkpoint { completed: 1, last_size, ..Checkpoint::default() };
             checkpoint.keep_fresh(Now { mono: Instant::ZERO, wall_ms }, Millis(1000));
             assert!(!checkpoint.is_due(due_at - 1, 10) && checkpoint.is_due(due_at, 10));
         }

@@ -81,6 +81,7 @@ mod membership;
 mod monitoring;
 mod node;
 mod numbering;
+mod pace;
 mod peers;
 mod ports;
 mod pubsub;

@@ -519,9 +519,15 @@ impl Node {
         self.group_commit.gathered() > self.setup.limits.log_gathered_max
     }
 
-    /// Whether the node reads no requests, because the log is full or has used up its share of the memory.
-    pub(crate) const fn is_log_backed_up(&self) -> bool {
-        self.is_log_full() || self.group_commit.gathered() > self.capacity.shares.queue_max
+    /// Whether the node reads no requests, because the log is full, has used up its share of the memory, or has more
+    /// waiting than a checkpoint lets it take.
+    #[inline]
+    pub(crate) fn is_log_backed_up(&self) -> bool {
+        let (log, least) = (&self.group_commit, self.setup.limits.checkpoint_pace_min);
+        self.is_log_full()
+            || log.gathered() > self.capacity.shares.queue_max
+            || (self.checkpoint.paces_log()
+                && log.gathered() as u64 > self.checkpoint.log_room(log.logged()).max(least))
     }
 }
 

@@ -82,6 +82,9 @@ pub trait Storage {
     /// [`Node::handle_not_saved`].
     fn write_checkpoint(&mut self, part: CheckpointPart<'_>);
 
+    /// Sets whether the next parts of the checkpoint are written at full speed, because writers would have to wait.
+    fn set_checkpoint_behind(&mut self, _is_behind: bool) {}
+
     /// Begins to read a part of the log, and returns whether [`Node::handle_log_read`] will follow. With a disk that
     /// can't do that, followers that are far behind get a snapshot.
     fn read_log(&mut self, _: LogRead) -> bool {
@@ -148,6 +151,7 @@ where
     }
     if let Some(part) = node.poll_checkpoint(storage.has_checkpoint_room()) {
         storage.write_checkpoint(part);
+        storage.set_checkpoint_behind(node.is_checkpoint_behind());
     }
     if node.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
         node.handle_log_read(Ok(log::Chunk::default()));

@@ -255,7 +255,7 @@ const fn narrow_limits(limits: Limits) -> Limits {
 
 fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
     let mut chance = Chance::new(seed, "limits", 0);
-    let many = Limits::DEFAULT.requests_max;
+    let (many, usual_pace) = (Limits::DEFAULT.requests_max, Limits::DEFAULT.checkpoint_pace_min);
     let requests_max = Chance::new(seed, "requests", 0).pick(&[many, many, many, many, 3, 1]);
     // Usually there is room for all requests, and otherwise for only a few large values.
     let room = Limits::DEFAULT.requests_size_max;
@@ -276,6 +276,7 @@ fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
         repair_span: chance.pick(&[1, 4, 256]),
         log_gathered_max: chance.pick(&[1, 1000, 64 << 20, 64 << 20]),
         checkpoint_log_min: chance.pick(&[1000, 10_000, 64 << 10, 64 << 20]),
+        checkpoint_pace_min: Chance::new(seed, "pace", 0).pick(&[1, 1000, usual_pace, usual_pace]),
         checkpoint_slice: chance.pick(&[1, 300, 32 << 10]),
         entries_window: chance.pick(&[2000, 64 << 10, Limits::DEFAULT.entries_window]),
         entries_kept: chance.pick(&[0, 2000, 20_000, Limits::DEFAULT.entries_kept]),

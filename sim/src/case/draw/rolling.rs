@@ -74,6 +74,7 @@ pub(super) fn make_sound(config: &mut Config, chance: &mut Chance) {
         offer_size: offer_size.max(PAGE_MIN),
         log_gathered_max: log_gathered_max.max(64 << 20),
         requests_max: Limits::DEFAULT.requests_max,
+        checkpoint_pace_min: Limits::DEFAULT.checkpoint_pace_min,
         entries_window: Limits::DEFAULT.entries_window,
         entries_kept: Limits::DEFAULT.entries_kept,
         ..config.limits

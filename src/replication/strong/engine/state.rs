@@ -509,14 +509,15 @@ impl Engine {
         self.disk.has_unwritten(&self.log, self.all_are_strong)
     }
 
-    /// Appends the unwritten log records to `out`, with at most `room` bytes of entries. Returns whether the write must
-    /// be synced. [`Engine::handle_written`] must be called before the next call.
-    pub fn poll_write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
+    /// Appends the unwritten log records to `out`, with at most `room` bytes of entries. Only a single entry may exceed
+    /// `wanted`. Returns whether the write must be synced. [`Engine::handle_written`] must be called before the next
+    /// call.
+    pub fn poll_write(&mut self, room: usize, wanted: u64, out: &mut Vec<u8>) -> bool {
         self.disk.write_adoption(out);
         self.write_numbering(out);
         let cluster =
             self.shard.committed_shard_state().map(|shard_state| shard_state.assignment.cluster);
-        self.disk.write_records(&mut self.log, cluster, room, out)
+        self.disk.write_records(&mut self.log, cluster, room, wanted, out)
     }
 
     /// Appends the record that says whether the numbers 1 and 2 name strong databases, if that has changed.

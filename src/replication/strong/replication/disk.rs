@@ -153,18 +153,19 @@ impl Disk {
         }
     }
 
-    /// Appends Raft's unwritten records, with at most `room` bytes of entries. Returns whether the write must be
-    /// synced. `cluster` is the id of the sharded cluster, if there is one.
+    /// Appends Raft's unwritten records, with at most `room` bytes of entries. Only a single entry may exceed `wanted`.
+    /// Returns whether the write must be synced. `cluster` is the id of the sharded cluster, if there is one.
     pub(crate) fn write_records(
         &mut self,
         log: &mut RaftLog,
         cluster: Option<u64>,
         room: usize,
+        wanted: u64,
         out: &mut Vec<u8>,
     ) -> bool {
         let mut has_shard_state = false;
         let first = log.raft.entry(log.raft.durable().next()).map_or(0, raft::Entry::size);
-        let room = (room as u64).min(first.max(WRITE_SIZE_MAX));
+        let room = (room as u64).min(first.max(wanted.min(WRITE_SIZE_MAX)));
         let must_sync = log.raft.poll_write(room, |record| {
             self.is_writing = true;
             // A cluster without shards skips this search. Its first shard state moves no slot, and so needs no sync.

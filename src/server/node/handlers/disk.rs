@@ -190,11 +190,18 @@ impl Node {
         if self.checkpoint.is_due(logged, self.setup.limits.checkpoint_log_min) {
             self.checkpoint.want();
         }
+        let wanted = self.checkpoint.log_room(logged);
+        let is_held = wanted == 0 && self.has_batch_that_can_wait();
+        self.checkpoint.set_holds_log(is_held);
+        if is_held {
+            reached(Hook::CheckpointBehind);
+            return None;
+        }
         let may_rotate = self.strong.may_begin_checkpoint()
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.has_unwritten() {
             self.supersede();
-            self.group_commit.log_with(|room, out| self.strong.poll_write(room, out));
+            self.group_commit.log_with(|room, out| self.strong.poll_write(room, wanted, out));
         }
         if self.group_commit.gathered() == 0 && !(may_rotate && self.checkpoint.wants_segment()) {
             return None;
@@ -207,7 +214,8 @@ impl Node {
         if rotate {
             self.supersede();
             let size = entries_size(self.databases());
-            self.checkpoint.on_begun(size, self.strong.needs_checkpoint());
+            let log_min = self.setup.limits.checkpoint_log_min;
+            self.checkpoint.on_begun(size, self.strong.needs_checkpoint(), log_min);
             self.strong.begin_checkpoint(&mut self.tables);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");
@@ -215,6 +223,25 @@ impl Node {
         let (batch, entries, sync) = self.group_commit.take();
         self.monitoring.observer.on_handed();
         Some(Append { batch, entries, sync, rotate })
+    }
+
+    /// Whether there is something to log, and it may wait for a checkpoint. Elections, the links to peers and a shutdown
+    /// must not wait.
+    #[cold]
+    fn has_batch_that_can_wait(&self) -> bool {
+        (self.group_commit.gathered() > 0 || self.strong.has_unwritten())
+            && !self.checkpoint.awaits_log()
+            && !self.group_commit.must_sync()
+            && !self.raft().holds_messages()
+            && self.stopping.draining.is_none()
+    }
+
+    /// Whether the checkpoint in progress should be written at full speed, because writers wait for it or soon
+    /// would. They also wait for the memory that it holds.
+    #[must_use]
+    pub fn is_checkpoint_behind(&self) -> bool {
+        self.checkpoint.is_behind(self.group_commit.logged())
+            || self.capacity.shares.due_at.is_some()
     }
 
     /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.

@@ -78,6 +78,10 @@ impl Node {
     fn update_status(&mut self, now: Now) {
         self.monitoring.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
+        if self.checkpoint.paces_log() {
+            let floor = self.group_commit.logged() + self.setup.limits.checkpoint_pace_min;
+            self.checkpoint.advance_pace(now.mono, self.setup.timing.heartbeat, floor);
+        }
         let databases = Databases::of(&self.replica.store, &self.tables);
         self.capacity.disk.watch(
             now,
@@ -210,6 +214,7 @@ impl Node {
         due.maybe(self.membership.due_at);
         due.maybe(self.failover.next_timer());
         due.maybe(self.gc.next_timer());
+        due.maybe(self.checkpoint.next_timer(self.group_commit.logged()));
         self.clients.note_timers(&mut due);
         due.maybe(self.clients.idle_check.next_timer(self.settings().idle_seconds));
         due.maybe(self.stopping.draining.filter(|_| !self.stopping.overdue));
@@ -273,7 +278,9 @@ impl Node {
 
     fn can_run_background(&self) -> bool {
         let is_durable = |batch| self.group_commit.is_durable(batch);
-        self.clients.background.is_ready(is_durable) && !self.is_log_full() && !self.is_crowded()
+        self.clients.background.is_ready(is_durable)
+            && !self.is_log_backed_up()
+            && !self.is_crowded()
     }
 
     pub(crate) fn run_background(&mut self, now: Now) {

@@ -31,7 +31,10 @@ pub(super) enum CheckpointJob {
         start: Seq,
         is_urgent: bool,
     },
-    Entries(Vec<u8>),
+    Entries {
+        entries: Vec<u8>,
+        is_behind: bool,
+    },
     End,
     /// Records that the node has recovered. This and the following jobs are not part of a checkpoint, but run on this
     /// thread because nothing waits for them either.
@@ -121,7 +124,8 @@ impl CheckpointThread {
             CheckpointJob::Begin { start, is_urgent } => {
                 self.begin(start, is_urgent).or_else(|error| self.abandon_if_full(error))?;
             }
-            CheckpointJob::Entries(entries) => {
+            CheckpointJob::Entries { entries, is_behind } => {
+                self.pacer.set_behind(is_behind);
                 self.write(&entries).or_else(|error| self.abandon_if_full(error))?;
             }
             CheckpointJob::End => return self.finish(),

@@ -83,6 +83,8 @@ pub(super) struct DiskThreads {
     segment: Option<Seq>,
     /// Number of jobs, mostly checkpoint parts, that the checkpoint thread has not finished.
     parts: usize,
+    /// See [`Storage::set_checkpoint_behind`].
+    is_behind: bool,
     waiting_jobs: Arc<AtomicUsize>,
     syncs: Arc<SyncTimes>,
     pub(super) free_space: Arc<FreeSpace>,
@@ -146,6 +148,7 @@ impl DiskThreads {
             spare: Vec::new(),
             segment: None,
             parts: 0,
+            is_behind: false,
             waiting_jobs,
             syncs,
             free_space,
@@ -300,10 +303,15 @@ impl Storage for DiskThreads {
                 self.send_checkpoint_job(CheckpointJob::Begin { start, is_urgent });
             }
             CheckpointPart::Entries(entries) => {
-                self.send_checkpoint_job(CheckpointJob::Entries(entries.to_vec()))
+                let (entries, is_behind) = (entries.to_vec(), self.is_behind);
+                self.send_checkpoint_job(CheckpointJob::Entries { entries, is_behind });
             }
             CheckpointPart::End => self.send_checkpoint_job(CheckpointJob::End),
         }
+    }
+
+    fn set_checkpoint_behind(&mut self, is_behind: bool) {
+        self.is_behind = is_behind;
     }
 
     fn save_format(&mut self, format: log::Format) {

@@ -15,6 +15,8 @@ const LEAD_MIN: u64 = 4;
 /// The minimum and maximum number of bytes between two syncs.
 const SYNC_SIZE_MIN: u64 = 1024 * 1024;
 const SYNC_SIZE_MAX: u64 = 32 * 1024 * 1024;
+/// The minimum for a checkpoint that is behind. With smaller syncs a disk reaches only about half of its throughput.
+const SYNC_SIZE_BEHIND: u64 = 8 * 1024 * 1024;
 /// Bytes per millisecond that even a small cloud disk writes.
 const THROUGHPUT: u64 = 64 * 1024;
 
@@ -29,6 +31,8 @@ pub(super) struct LogActivity {
 pub(super) struct Pacer {
     /// Whether the checkpoint stores a snapshot. The node then does not count towards a majority until it is complete.
     is_urgent: bool,
+    /// Whether the log grows so fast that the node would have to slow its writers down.
+    is_behind: bool,
     /// The duration of this checkpoint's fastest sync. The first sync has only the header to write.
     latency: Option<Duration>,
     /// The bytes that have been written or freed.
@@ -39,7 +43,11 @@ pub(super) struct Pacer {
 
 impl Pacer {
     pub(super) const fn new(is_urgent: bool, logged_before: u64) -> Self {
-        Self { is_urgent, latency: None, done: 0, logged_before }
+        Self { is_urgent, is_behind: false, latency: None, done: 0, logged_before }
+    }
+
+    pub(super) const fn set_behind(&mut self, is_behind: bool) {
+        self.is_behind = is_behind;
     }
 
     pub(super) const fn on_progress(&mut self, size: usize) {
@@ -51,8 +59,8 @@ impl Pacer {
     pub(super) fn wants_sync(&self, unsynced: u64) -> bool {
         let Some(latency) = self.latency else { return true };
         let size = (latency.as_millis() as u64).saturating_mul(THROUGHPUT);
-        unsynced
-            >= if self.is_urgent { SYNC_SIZE_MAX } else { size.clamp(SYNC_SIZE_MIN, SYNC_SIZE_MAX) }
+        let least = if self.is_behind { SYNC_SIZE_BEHIND } else { SYNC_SIZE_MIN };
+        unsynced >= if self.is_urgent { SYNC_SIZE_MAX } else { size.clamp(least, SYNC_SIZE_MAX) }
     }
 
     pub(super) fn on_synced(&mut self, took: Duration) {
@@ -62,7 +70,7 @@ impl Pacer {
     /// Returns how long to sleep, leaving the disk and the processor to the log, after a part that took `took` to
     /// write.
     pub(super) fn sleep_after(&self, took: Duration, log: LogActivity) -> Duration {
-        if self.is_urgent {
+        if self.is_urgent || self.is_behind {
             Duration::ZERO
         } else if self.gives_way(took, log) {
             took * SLEEP_FACTOR + (took * BUSY_SLEEP_FACTOR).min(BUSY_SLEEP_MAX)
@@ -119,6 +127,15 @@ mod tests {
             pacer.sleep_after(Duration::from_millis(1), log).as_millis()
         };
         assert_eq!([sleep_ms(5100, 1), sleep_ms(5100, 50), sleep_ms(5300, 1)], [8, 2, 2]);
+    }
+
+    #[test]
+    fn a_checkpoint_that_is_behind_does_not_sleep_and_syncs_less_often() {
+        let (mut pacer, took) = (Pacer::new(false, 0), Duration::from_millis(1));
+        pacer.on_synced(took);
+        pacer.set_behind(true);
+        assert_eq!(pacer.sleep_after(took, LogActivity::default()), Duration::ZERO);
+        assert!(pacer.wants_sync(SYNC_SIZE_BEHIND) && !pacer.wants_sync(SYNC_SIZE_BEHIND - 1));
     }
 
     #[test]

@@ -285,7 +285,7 @@ impl Cluster {
         self.with(at, Engine::end_turn);
         let Member { engine, disk, written_at, .. } = &mut self.members[at];
         if is_idle && engine.has_unwritten() {
-            engine.poll_write(usize::MAX, disk);
+            engine.poll_write(usize::MAX, u64::MAX, disk);
             *written_at = self.now.mono + Millis(1 + self.sync_time);
         }
         while let Some((client, _, replies, outcome)) = engine.poll_finished() {
