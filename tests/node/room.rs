@@ -212,8 +212,80 @@ fn a_pipeline_in_a_weaker_database_stops_before_the_disk_is_full() {
         (0..3).for_each(|id| leave_disk(stage, id, 100_000));
         let replies = stage.ask_in(db, 0, &numbered(20, &format!("SET k# {}", "v".repeat(10_000))));
         assert!(replies.starts_with("+OK") && replies.ends_with("-MISCONF"), "{replies}");
-        assert_eq!(stage.ask_in(db, 0, "DBSIZE"), ":4");
+        assert_eq!(stage.ask_in(db, 0, "DBSIZE"), ":1");
     }
+}
+
+/// Returns the bytes of the records of a database at the node that has most.
+fn most_bytes(stage: &Stage, db: Db) -> u64 {
+    let bytes = |id| stage.cluster.node(id).expect("it is up").databases().bytes(db);
+    (0..stage.cluster.len()).map(bytes).max().unwrap_or(0)
+}
+
+/// The bytes of new data that a log and a checkpoint have room for in 100 kB.
+const FIT_INTO_100_KB: u64 = 44_100;
+
+#[test]
+fn simultaneous_writes_at_all_nodes_fit_on_each_disk() {
+    let value = |size| "v".repeat(size);
+    for db in [Db::QUORUM, Db::EVENTUAL] {
+        for (requests, are_some_written) in [
+            (format!("SET @ {}", value(40_000)), false),
+            (format!("SET @ {}", value(14_000)), true),
+            (numbered(20, &format!("SET @# {}", value(2000))), true),
+            (format!("MULTI;{};EXEC", numbered(20, &format!("SET @# {}", value(2000)))), false),
+        ] {
+            let stage = &mut with_memory(Stage::new(1, 3), 0);
+            (0..3).for_each(|id| leave_disk(stage, id, 100_000));
+            let clients = [0, 1, 2].map(|node| stage.send_in(db.number(), node, "PING"));
+            for (client, name) in clients.into_iter().zip(["a", "b", "c"]) {
+                stage.send_more(client, &requests.replace('@', name));
+            }
+            stage.run(100);
+            let bytes = most_bytes(stage, db);
+            assert!(bytes <= FIT_INTO_100_KB, "{bytes} bytes in {db:?}");
+            assert_eq!(bytes > 0, are_some_written, "{db:?}");
+        }
+    }
+}
+
+/// Writes values of 1 kB to database 2 at a node, one after the other, until one is refused.
+fn fill_eventual(stage: &mut Stage, node: usize) {
+    let mut sets = (0..100).map(|at| format!("SET {node}-{at} {}", "v".repeat(1000)));
+    assert!(
+        sets.any(|set| stage.ask_in(2, node, &set) == "-MISCONF"),
+        "node {node} takes everything"
+    );
+}
+
+#[test]
+fn the_sides_of_a_partition_share_the_free_disk_space() {
+    for cut in [&[(0, 1), (0, 2)][..], &[(0, 1), (0, 2), (1, 2)]] {
+        let stage = &mut with_memory(Stage::new(1, 3), 0);
+        (0..3).for_each(|id| leave_disk(stage, id, 100_000));
+        for &(a, b) in cut {
+            stage.cluster.stall(a, b);
+            stage.cluster.stall(b, a);
+        }
+        stage.run(1000);
+        (0..3).for_each(|node| fill_eventual(stage, node));
+        stage.cluster.heal();
+        stage.run(3000);
+        let bytes = most_bytes(stage, Db::EVENTUAL);
+        assert!((35_000..=FIT_INTO_100_KB).contains(&bytes), "{bytes} bytes with {cut:?} cut");
+    }
+}
+
+#[test]
+fn one_writer_gets_nearly_all_free_space_of_a_majority() {
+    let stage = &mut with_memory(Stage::new(1, 3), 0);
+    for (id, room) in [10 << 20, 100_000, 100_000].into_iter().enumerate() {
+        leave_disk(stage, id, room);
+    }
+    fill_eventual(stage, 0);
+    let bytes = most_bytes(stage, Db::EVENTUAL);
+    assert!((40_000..=FIT_INTO_100_KB).contains(&bytes), "{bytes} bytes");
+    assert_eq!(stage.ask_in(2, 0, "DEL 0-0"), ":1");
 }
 
 #[test]

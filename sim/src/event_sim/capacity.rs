@@ -1,12 +1,9 @@
 //! Faults that leave nodes short of memory or disk space, as their driver would report it, and the oracle for
 //! writes that are larger than the room.
 
-use data::{
-    command::{
-        eviction::{Order, Policy},
-        parameters::Settings,
-    },
-    tx::checkpoint_room,
+use data::command::{
+    eviction::{Order, Policy},
+    parameters::Settings,
 };
 use node::{Fullness, Measured, Space};
 
@@ -16,7 +13,7 @@ use super::{
     net::{Owner, Segment},
 };
 use crate::{
-    case::{Burst, Feature, Oversized, Resource, Room},
+    case::{Feature, Oversized, Resource, Room},
     dialect::bursts,
     oracle::{Failure, Kind},
 };
@@ -142,7 +139,7 @@ impl World<'_> {
                 let free = Space::reserve(DISK_SIZE) + node.disk_room_wanted() + room;
                 let space = Space { fullness: Fullness::Fine, bytes: Some((free, DISK_SIZE)) };
                 node.handle_measured(now, Measured { space, ..Measured::default() });
-                used / 4 + leaderless_bytes_that_fit(&oversized.bursts, room + used / 4)
+                used / 4
             }
             Resource::Memory | Resource::Process => {
                 host.memory_limit = MemoryLimit { bytes: used + room, evicts: false };
@@ -152,15 +149,4 @@ impl World<'_> {
         self.on_capacity_changed(id);
         used + room + slack + SMALL_WRITES
     }
-}
-
-/// Returns the bytes of the bursts in databases 1 and 2 that each fit into `room` bytes of a disk. The client's node
-/// accepts such a burst without knowing what the leader or another node accepts at the same time.
-fn leaderless_bytes_that_fit(bursts: &[Burst], room: u64) -> u64 {
-    bursts
-        .iter()
-        .filter(|burst| matches!(burst.db, 1 | 2))
-        .map(|burst| burst.size * burst.count)
-        .filter(|&size| size + checkpoint_room(size as i64) as u64 <= room)
-        .sum()
 }

@@ -351,6 +351,7 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::ReadOnlyStays, "counter"),
         (Mutant::NamesFirstMember, "sentinel"),
         (Mutant::KeepsOversizedWrite, "room"),
+        (Mutant::IgnoresOtherWriters, "room"),
         (Mutant::StallUnnoticed, "health"),
         (Mutant::HidesFieldAlone, "linear"),
         (Mutant::OverlooksDeadlines, "expired fields"),

@@ -290,6 +290,8 @@ named! {
         HostsWhenFull => "hosts_when_full",
         /// A write that is far larger than the free memory or disk space is kept.
         KeepsOversizedWrite => "keeps_oversized_write",
+        /// A node lets a write to database 1 or 2 use all free disk space, as if no other member were writing.
+        IgnoresOtherWriters => "ignores_other_writers",
         /// M1: a node accepts what fits its own memory, although another member has less.
         IgnoresSmallestMember => "ignores_smallest_member",
         /// M2: a large request is read although there is no memory for it.

@@ -10,10 +10,14 @@ pub(super) fn add(case: &mut Case) {
     let mut chance = Chance::new(case.seed, "oversized", 0);
     let (resource, room) =
         (chance.pick(&[Resource::Disk, Resource::Memory]), chance.between(4000, 16_000));
-    let bursts =
+    let mut bursts: Vec<Burst> =
         (0..chance.between(1, 4)).map(|_| burst(&mut chance, case.config.nodes, room)).collect();
     let failover_after_ms =
         chance.percent(25).then(|| chance.below(4 * case.config.latency_ms.1 + 2));
+    if resource == Resource::Disk && chance.percent(50) {
+        bursts.truncate(chance.pick(&[0, 0, usize::MAX]));
+        bursts.extend(bursts_that_fit_alone(&mut chance, case.config.nodes, room));
+    }
     let oversized = Oversized { resource, room, bursts, failover_after_ms };
     let mut chance = Chance::new(case.seed, "crowd", 0);
     let is_crowd = chance.percent(25);
@@ -45,11 +49,21 @@ fn crowd(chance: &mut Chance, case: &Case, oversized: Oversized) -> Oversized {
     }
 }
 
+/// Returns writes to databases 1 and 2 at every node. A disk has room for those of one node, but not for all.
+fn bursts_that_fit_alone(chance: &mut Chance, nodes: usize, room: u64) -> Vec<Burst> {
+    let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Transaction]);
+    let count = chance.pick(&[1, 1, 1, 4, 20]);
+    let (write, size) = (LargeWrite::Set, room * 5 / 12 / count);
+    (0..nodes)
+        .map(|node| Burst { node, db: chance.pick(&[1, 2, 2]), write, grouping, size, count })
+        .collect()
+}
+
 fn burst(chance: &mut Chance, nodes: usize, room: u64) -> Burst {
     use LargeWrite::{BitOp, Copy, Set, SetBit, SetRange, UnionStore};
     let (node, db) = (chance.below(nodes as u64) as usize, chance.pick(&[1, 2, 9, 9, 9, 9, 9, 9]));
     if db <= 2 {
-        // Each node decides alone in these databases, so writes that fit one by one can exceed a limit together.
+        // Each node decides alone in these databases, so writes that fit one by one can exceed `max-memory` together.
         let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Transaction]);
         return Burst { node, db, write: Set, grouping, size: 3 * room, count: 1 };
     }

@@ -9,7 +9,10 @@
 
 use std::collections::BTreeMap;
 
-use super::gauge::Gauge;
+use super::{
+    gauge::Gauge,
+    share::{Baseline, Spread},
+};
 use crate::{checkpoint::Checkpoint, peers::Peers};
 use base::{
     record::{Db, NodeId},
@@ -27,7 +30,8 @@ const GROWTH_MAX: usize = 64 * 1024;
 const SAVE_PAUSE: Millis = Millis(10_000);
 /// Upper bound on the bytes of a checkpoint besides its records.
 const CHECKPOINT_MIN: u64 = 64 * 1024;
-/// More bytes than the largest request needs, or than clients can write between two measurements of the disk.
+/// More bytes than the largest request needs, or than a member's clients can write between two measurements of
+/// the disk.
 const AMPLE: i64 = 5 << 29;
 /// The reserve is 1/`RESERVE_PART` of the disk, up to `RESERVE_MAX`. It fits the largest batch, unless the disk is
 /// small.
@@ -78,6 +82,11 @@ pub(crate) struct Disk {
     logged: u64,
     /// Whether the disk is full, or may become full before the next measurement.
     pub(super) is_tight: bool,
+    baseline: Baseline,
+    /// The bytes kept free for members that are out of sync, and the number of all other members, at the last
+    /// measurement.
+    kept_for_others: i64,
+    others: i64,
 }
 
 impl Disk {
@@ -118,6 +127,18 @@ impl Disk {
         let gauge_of = |member| (self.peers.get(&member).copied().unwrap_or(self.own), member);
         let members = in_reach.iter(peers.ids).chain([me]).map(gauge_of).collect();
         self.majority = Gauge::of_majority(members, &peers.quorums).unwrap_or(self.own);
+    }
+
+    /// See [`Baseline::room_for_others`].
+    pub(super) fn room_for_others(&self, databases: Databases<'_>, spread: Spread) -> i64 {
+        self.baseline.room_for_others(databases, spread)
+    }
+
+    /// Notes which members are in sync. Called before each [`Disk::measure`].
+    pub(crate) fn on_spread(&mut self, databases: Databases<'_>, spread: Spread) {
+        self.baseline.update(databases, spread);
+        self.kept_for_others = self.room_for_others(databases, spread);
+        self.others = spread.members() as i64 - 1;
     }
 
     /// Updates the number of bytes that are in the log or on their way to it.
@@ -163,8 +184,9 @@ impl Disk {
             Some(_) => {}
             None => self.own = Gauge::default(),
         }
+        let ample = room_kept(databases) + self.kept_for_others + (1 + self.others) * AMPLE;
         self.is_tight = self.space.fullness >= Fullness::Full
-            || self.usable().min(self.usable_at_majority()) < room_kept(databases) + AMPLE;
+            || self.usable().min(self.usable_at_majority()) < ample;
         self.plan_checkpoint(now, databases, log, checkpoint);
         let delay = if self.is_low(databases) { Millis(0) } else { delay };
         checkpoint.follow_size(now.mono, entries_size(databases), log.logged(), delay);
@@ -215,8 +237,8 @@ impl Disk {
         // A checkpoint would soon not fit any more.
         let is_last_chance = free < 2 * size && files > size + size / 4;
         // Writes are being refused, and the files contain much deleted data.
-        let is_needed =
-            usable < room_kept(databases) && files > entries + entries / 32 + CHECKPOINT_MIN;
+        let is_needed = usable < room_kept(databases) + self.kept_for_others
+            && files > entries + entries / 32 + CHECKPOINT_MIN;
         let pays = is_last_chance || is_needed || files > free.max(2 * size);
         if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
             checkpoint.want();

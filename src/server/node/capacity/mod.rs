@@ -9,7 +9,7 @@ use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
     store::{Databases, RECORD_COST},
-    tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom, checkpoint_room},
+    tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom},
 };
 
 pub(crate) mod budget;
@@ -18,6 +18,7 @@ pub(crate) mod eviction;
 mod gauge;
 mod lowest;
 pub(crate) mod memory;
+pub(crate) mod share;
 pub(crate) mod stall;
 mod timeline;
 pub(crate) mod usage;
@@ -25,12 +26,15 @@ pub(crate) mod usage;
 pub(crate) use eviction::{Cache, Candidate};
 pub(crate) use memory::counted;
 
+use crate::peers::Peers;
 use base::record::Db;
 use budget::{Budget, Shares};
 use disk::{Disk, room_kept};
 use eviction::Eviction;
+use leaderless::Replica;
 use lowest::Lowest;
 use memory::{charged, excess, has_too_many_tombstones};
+use share::Spread;
 use usage::{Usage, UsageView};
 
 const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -42,6 +46,8 @@ const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'm
     Tombstones of deleted keys fill it, and wait for members that are down: see STATUS";
 pub(crate) const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
+const EXCEEDS_SHARE: &str = "MISCONF the write exceeds this node's share of the free disk space, which in databases \
+    1 and 2 it shares with the other members, even those that are down; not written. Free some space";
 const NO_DISKS: &str =
     "MISCONF no majority of the members has disk space left; not written. Free some space";
 
@@ -195,19 +201,26 @@ impl Capacity {
     }
 
     /// Like `shortage_for`, in database 1 or 2. Nothing is undone there, so all bytes count as new data, and so do the
-    /// `pending` bytes of the operations that have not stored their records yet.
+    /// `pending` bytes of the operations that have not stored their records yet. See [`share`].
     pub(crate) fn shortage_for_records(
         &self,
         databases: Databases<'_>,
         settings: &Settings,
+        (peers, replica): (&Peers, &Replica),
         size: usize,
         pending: usize,
     ) -> Option<&'static str> {
-        let all = (size + pending) as i64;
-        let left = self.disk.usable().min(self.disk.usable_at_majority()) - room_kept(databases);
-        let is_small = Headroom::is_small(all, settings.memory_excess as i64);
-        if !is_small && all + checkpoint_room(all) > left {
-            return Some(EXCEEDS_DISK);
+        if self.disk.is_tight && size > 0 {
+            let spread = Spread::of(peers, replica, self.eviction.current);
+            let in_flight = spread.in_flight(size, pending);
+            let is_small = Headroom::is_small(in_flight, settings.memory_excess as i64);
+            let needed = if is_small { 0 } else { spread.room_for_all(in_flight) };
+            let left =
+                self.disk.usable().min(self.disk.usable_at_majority()) - room_kept(databases);
+            if needed + self.disk.room_for_others(databases, spread) > left {
+                let fits_alone = share::room_for(size as i64) <= left;
+                return Some(if fits_alone { EXCEEDS_SHARE } else { EXCEEDS_DISK });
+            }
         }
         self.shortage_for(databases, settings, size)
     }

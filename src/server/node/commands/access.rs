@@ -199,7 +199,15 @@ fn shortage_for(node: &mut Node, size: usize) -> Option<&'static str> {
         return node.capacity.shortage_for(databases, settings, size);
     }
     node.capacity.disk.count_logged(&node.group_commit, node.strong.raft());
-    node.capacity.shortage_for_records(databases, settings, size, node.quorum.load().1)
+    let pending =
+        node.quorum.load().1 + node.peers.relays.load().1 + node.clients.background.load().1;
+    node.capacity.shortage_for_records(
+        databases,
+        settings,
+        (&node.peers, &node.replica),
+        size,
+        pending,
+    )
 }
 
 /// Returns whether the client's user may make a request. If not, answers it with the reason.

@@ -6,7 +6,7 @@ use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, is_local},
     admin::{diagnosis, overview::own_bulletin},
-    capacity,
+    capacity::{self, share::Spread},
     client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
     connections::{Ticket, Wait, state::Caller},
@@ -140,9 +140,12 @@ impl Node {
         }
         let files = self.checkpoint.files_size(self.group_commit.logged());
         let delay = measured.history.map(|history| history.delay(files)).unwrap_or_default();
+        let databases = Databases::of(&self.replica.store, &self.tables);
+        let spread = Spread::of(&self.peers, &self.replica, self.capacity.eviction.current);
+        self.capacity.disk.on_spread(databases, spread);
         self.capacity.disk.measure(
             now,
-            Databases::of(&self.replica.store, &self.tables),
+            databases,
             &self.group_commit,
             self.strong.raft(),
             &mut self.checkpoint,

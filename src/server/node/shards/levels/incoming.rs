@@ -55,7 +55,9 @@ impl IncomingMove {
             Databases::of(&context.replica.store, context.tables),
             context.settings,
         );
-        let of_size = || capacity.shortage_for_records(databases, settings, values.len(), 0);
+        let members = (context.peers, &*context.replica);
+        let of_size =
+            || capacity.shortage_for_records(databases, settings, members, values.len(), 0);
         if !matches!(self.state, ReceiveState::Writing) {
             return;
         } else if capacity.shortage(databases, settings).or_else(of_size).is_some() {

@@ -177,13 +177,15 @@ impl ServedPart {
             capacity,
             settings,
             quorum,
+            peers,
             ..
         } = context;
         let databases = Databases::of(&replica.store, tables);
         if self.requester != Requester::Own {
             let pending = quorum.load().1 + log.gathered();
+            let (members, size) = ((*peers, &**replica), op.key.len() + op.value.len());
             let of_size =
-                || capacity.shortage_for_records(databases, settings, op.value.len(), pending);
+                || capacity.shortage_for_records(databases, settings, members, size, pending);
             if matches!(op.action, Action::Set { .. })
                 && let Some(shortage) = capacity.shortage(databases, settings).or_else(of_size)
             {
