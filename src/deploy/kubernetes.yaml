@@ -133,8 +133,6 @@ spec:
               value: $(QUORATE_PEERS)
             - name: QUORATE_ADVERTISE
               value: "$(POD).quorate-nodes.$(NAMESPACE).svc"
-            - name: QUORATE_CLIENT_QUERY_BUFFER_LIMIT
-              value: "128mb"
             - name: QUORATE_CONFIG
               value: "/config/quorate.toml"
             - name: QUORATE_DATA
@@ -143,18 +141,10 @@ spec:
               value: "0.0.0.0:9121"
             - name: QUORATE_LISTEN
               value: "0.0.0.0"
-            - name: QUORATE_MAX_MEMORY
-              value: "512mb"
-            - name: QUORATE_MAX_MEMORY_CLIENTS
-              value: "512mb"
-            - name: QUORATE_MAX_REPLY_SIZE
-              value: "128mb"
             - name: QUORATE_PASSWORD_FILE
               value: "/secrets/client.password"
             - name: QUORATE_PORT
               value: "9000"
-            - name: QUORATE_PROTO_MAX_BULK_LEN
-              value: "64mb"
             - name: QUORATE_SECRET_FILE
               value: "/secrets/cluster.secret"
             - name: QUORATE_SENTINEL_NAME

@@ -193,7 +193,7 @@ groups:
         expr: quorate_problem{problem="memory_full"} == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} is beyond max-memory, and refuses writes"
+          summary: "{{ $labels.instance }} has reached its limit for data, and refuses writes"
           runbook: docs/operate/failures.md#memory-full
 
       - alert: QuorateClockWrong

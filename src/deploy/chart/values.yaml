@@ -71,13 +71,14 @@ config: {}
 
 # Any pod can be the leader, so these apply to all pods.
 master:
-  # max-memory is a quarter of the memory limit, and the limits of buffers follow from it too.
+  # A node stays within the memory limit, or within the request if the limit is null. The data can use about 85 % of it.
   resources:
     requests: { cpu: 250m }
     limits: { memory: 2Gi }
   persistence:
     # Without persistence, a pod's data is deleted with the pod.
     enabled: true
+    # At least 3.5 times the data, plus 1Gi. An upgrade can't change it.
     size: 10Gi
     # "-" means no class.
     storageClass: ""

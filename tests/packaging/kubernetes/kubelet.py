@@ -229,10 +229,15 @@ class Pod(threading.Thread):
 
     def cgroup(self) -> Mount:
         """A folder from which the node learns its memory limit. Nothing enforces that limit."""
-        folder, limit = self.kubelet.engine.place / self.uid / "cgroup", self.declared["resources"]["limits"]["memory"]
+        folder = self.kubelet.engine.place / self.uid / "cgroup"
         folder.mkdir(exist_ok=True)
-        (folder / "memory.max").write_text(str(int(limit[:-2]) << {"Mi": 20, "Gi": 30}[limit[-2:]]))
+        (folder / "memory.max").write_text(self.memory("limits") or "max")
         return Mount(folder, "/sys/fs/cgroup", True)
+
+    def memory(self, kind: str) -> str:
+        """Returns the bytes of memory in the container's `limits` or `requests`, or nothing."""
+        size = self.declared["resources"].get(kind, {}).get("memory", "")
+        return size and str(int(size[:-2]) << {"Mi": 20, "Gi": 30}[size[-2:]])
 
     def variables(self) -> dict[str, str]:
         fields, known = {"metadata.name": self.name, "metadata.namespace": self.namespace}, {}
@@ -245,6 +250,8 @@ class Pod(threading.Thread):
             elif wanted := one["valueFrom"].get("configMapKeyRef"):
                 if value := self.kubelet.read(self.namespace, {"configMap": wanted}).get(wanted["key"]):
                     known[one["name"]] = value.decode()
+            elif wanted := one["valueFrom"].get("resourceFieldRef"):
+                known[one["name"]] = self.memory(wanted["resource"].removesuffix(".memory"))
             else:
                 known[one["name"]] = fields[one["valueFrom"]["fieldRef"]["fieldPath"]]
         return known

@@ -1,4 +1,4 @@
-"""Loads pods up to the limits that the chart derives, and compares their peak memory with the pod's limit.
+"""Loads pods up to the limits that their nodes derive, and compares their peak memory with the pod's limit.
 
 MEMORY_LIMIT_MIB sets that limit. The default is the lowest that the chart allows, where fixed costs weigh most.
 """
@@ -21,14 +21,15 @@ from support.resp import ErrorReply, encode
 LIMIT_MIB = int(os.environ.get("MEMORY_LIMIT_MIB", 1024))
 PHASE_S = 10
 BATCH_SIZE = 256 << 10
+LARGE_SIZE = (LIMIT_MIB << 20) // 64
 IDLE_CLIENTS = 100
 
 
 @contextmanager
 def load(release: Release, value_size: int, clients: int) -> Iterator[None]:
-    """Each pod's clients write random keys as fast as they can. All keys would take twice max-memory."""
+    """Each pod's clients write random keys as fast as they can. All keys would take more than the pod's memory."""
     is_done, password, value = threading.Event(), release.secret(), os.urandom(value_size // 2).hex()
-    keys, written = (LIMIT_MIB << 19) // value_size, []
+    keys, written = (LIMIT_MIB << 20) // value_size, []
 
     def write(pod: Pod) -> None:
         while not is_done.wait(0.1):
@@ -43,7 +44,7 @@ def load(release: Release, value_size: int, clients: int) -> Iterator[None]:
     for pod in release.pods() * clients:
         threading.Thread(target=write, args=[pod], daemon=True).start()
     try:
-        eventually("half of the limit is written", lambda: sum(written) > LIMIT_MIB << 19)
+        eventually("the size of the limit is written", lambda: sum(written) > LIMIT_MIB << 20)
         yield
     finally:
         is_done.set()
@@ -65,7 +66,6 @@ def memory(release: Release) -> None:
     """Peak memory under heavy load; runs only if it is named, and needs a release build"""
     resources = {"limits": {"memory": f"{LIMIT_MIB}Mi"}}
     release.install(master={"resources": resources}, config={"max-memory-policy": "allkeys-lru", "keep-history": "0"})
-    largest = int(release.quorate("cli", "CONFIG", "GET", "proto-max-bulk-len").split()[-1])
     peaks = []
     with load(release, 1000, clients=4):
         time.sleep(PHASE_S)
@@ -80,10 +80,10 @@ def memory(release: Release) -> None:
         time.sleep(2 * PHASE_S)
     release.await_members(3)
     peaks.append(report_peak(release, "a pod is copied"))
-    with load(release, largest, clients=8):
+    with load(release, LARGE_SIZE, clients=8):
         time.sleep(PHASE_S)
-    peaks.append(report_peak(release, "the largest values"))
-    unfinished = encode("SET", "key", "x" * largest)[:-10]
+    peaks.append(report_peak(release, "large values"))
+    unfinished = encode("SET", "key", "x" * LARGE_SIZE)[:-10]
     with load(release, 1000, clients=1), ExitStack() as connections:
         for pod in release.pods() * IDLE_CLIENTS:
             with suppress(OSError):

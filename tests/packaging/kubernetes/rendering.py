@@ -1,9 +1,10 @@
-"""Checks of the chart that need no cluster: wrong values, derived settings, monitoring, and generated files.
+"""Checks of the chart that need no cluster: wrong values, settings, sizes, monitoring, and generated files.
 
     python3 -B tests/packaging/kubernetes/rendering.py
 """
 
 import json
+import os
 import re
 import subprocess
 import tomllib
@@ -30,7 +31,9 @@ WRONG = """
     master.resources.limits.memory=128Mi
     master.resources.limits.memory=null
     master.resources.requests.memory=3Gi
+    master.resources.requests.memory=512Mi,master.resources.limits=null
     master.persistence.size=10
+    master.persistence.size=2Gi
     master.extraEnvVars[0].name=REDIS_PASSWORD
     auth.sentinel=true
     auth.password=x,auth.enabled=false
@@ -41,7 +44,7 @@ WRONG = """
     clusterSecret.value=sesame
     tls.authClients=true
     config.maxmemory=1gb
-    config.max-memory=2gb
+    config.max-process-memory=3gb
     config.max-memory-policy=lru
     config.sentinel-replicas=true
     pdb.maxUnavailable=2
@@ -53,9 +56,9 @@ WRONG = """
 """.split()
 
 
-def template(*values: str) -> subprocess.CompletedProcess[str]:
+def template(*values: str, is_upgrade: bool = False) -> subprocess.CompletedProcess[str]:
     command = ["helm", "template", "shop", CHART, "--namespace=web", "--kube-version=1.30.0", "--set", ",".join(values)]
-    return subprocess.run(command, capture_output=True, text=True)
+    return subprocess.run([*command, f"--is-upgrade={is_upgrade}"], capture_output=True, text=True)
 
 
 def render(*values: str) -> dict[str, Any]:
@@ -73,18 +76,58 @@ def check_wrong_values() -> None:
         assert done.returncode and all(part in done.stderr for part in named), f"{values}: {done.stderr}"
 
 
+def memory_variables(values: str) -> dict[str, Any]:
+    assert "max-process-memory =" not in template(values).stdout, "older nodes refuse unknown keys in their file"
+    (container,) = render(values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    found = (one for one in container["env"] if re.search("MEMORY|BUFFER|BULK|REPLY", one["name"]))
+    return {one["name"].removeprefix("QUORATE_"): one.get("value") or one["valueFrom"] for one in found}
+
+
 def check_settings() -> None:
-    for values, size in {
-        "master.resources.limits.memory=1.5Gi": "384mb",
-        "master.resources.limits.memory=4G": "953mb",
-        "master.resources.limits.memory=1073741824": "256mb",
-        "config.max-memory=1073741824": "1073741824",
+    no_limit = "master.resources.limits.memory=null,master.resources.requests.memory=2Gi"
+    for values, variables in {
+        "": {},
+        "master.resources.limits.memory=4G,master.resources.requests.memory=1Gi": {},
+        "config.max-memory=1073741824": {"MAX_MEMORY": "1073741824"},
+        "config.max-memory=0": {"MAX_MEMORY": "0"},
+        "config.max-memory-clients=1gb": {"MAX_MEMORY_CLIENTS": "1gb"},
+        "config.proto-max-bulk-len=8mb": {"PROTO_MAX_BULK_LEN": "8mb"},
+        "config.max-process-memory=1gb": {"MAX_PROCESS_MEMORY": "1gb"},
+        no_limit: {"MAX_PROCESS_MEMORY": {"resourceFieldRef": {"resource": "requests.memory"}}},
+        f"{no_limit},config.max-process-memory=3gb": {"MAX_PROCESS_MEMORY": "3gb"},
     }.items():
-        (container,) = render(values)["StatefulSet"]["spec"]["template"]["spec"]["containers"]
-        assert {"name": "QUORATE_MAX_MEMORY", "value": size} in container["env"], values
+        assert memory_variables(values) == variables, values
     reference = (ROOT / "docs/reference/settings.md").read_text()
     for name in json.loads((CHART / "values.schema.json").read_text())["properties"]["config"]["properties"]:
         assert re.search(rf"\| `{name}[ `]", reference), f"{name} is no setting"
+
+
+def install(values: str) -> str:
+    """Returns the error of an installation, or else the warnings in its notes."""
+    command = ["helm", "install", "shop", CHART, "--dry-run=client", "--set", values]
+    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | {"KUBECONFIG": os.devnull})
+    return done.stderr if done.returncode else "".join(done.stdout.partition("\nNOTES:")[2].partition("WARNING")[1:])
+
+
+def check_sizes() -> None:
+    large = "master.resources.limits.memory=64Gi"
+    for values, expected in {
+        "": "^$",
+        large: "^Error.*needs 197Gi for the 57296 MiB.*config.max-memory=2633mb",
+        f"{large},master.persistence.size=197Gi": "^$",
+        f"{large},config.max-memory=2633mb": "^$",
+        f"{large},config.max-process-memory=3gb": "^$",
+        f"{large},master.persistence.enabled=false": "^$",
+        f"{large},config.max-memory=16gb": "^WARNING.*needs 57Gi for the 16384 MiB",
+        "master.resources.limits=null,master.resources.requests.memory=64Gi": "^Error.*needs 197Gi",
+        "master.resources.limits.memory=4Gi": "^WARNING.*needs 14Gi",
+        "master.persistence.size=1Gi,config.max-memory=146mb": "^$",
+        "image.tag=0.2.0": "^WARNING: before version 0.3.0",
+        "image.tag=0.2.0,config.max-memory=512mb": "^$",
+    }.items():
+        assert re.search(expected, said := install(values), re.DOTALL), f"{values}: {said}"
+    for values, is_refused in {"": False, large: False, f"{large},config.max-memory-policy=allkeys-lru": True}.items():
+        assert bool(template(values, is_upgrade=True).returncode) == is_refused, f"an upgrade with {values}"
 
 
 def selects(selector: dict[str, Any], one: dict[str, Any]) -> bool:
@@ -128,4 +171,5 @@ check_wrong_values()
 check_monitoring()
 check_network_policy()
 check_settings()
-print(f"ok  chart: kubernetes.yaml, {len(WRONG)} wrong values, monitoring, network policy, settings")
+check_sizes()
+print(f"ok  chart: kubernetes.yaml, {len(WRONG)} wrong values, monitoring, network policy, settings, sizes")

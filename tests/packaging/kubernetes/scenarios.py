@@ -41,7 +41,7 @@ def install(release: Release) -> None:
             release.upgrade(config={"notify-keyspace-events": "Ex"}, master=smaller)
         assert not set(old_pods) & set(release.pods())
         assert release.says("xE", "cli", "CONFIG", "GET", "notify-keyspace-events")
-        assert release.says(str(256 << 20), "cli", "CONFIG", "GET", "maxmemory")
+        assert f"data_limit:{848 << 20}" in release.quorate("cli", "INFO", "memory")
         expect_failure("containerPorts.redis", lambda: release.upgrade(master={"containerPorts": {"redis": 7000}}))
         release.helm("uninstall", "quorate")
         eventually("the pods are gone", lambda: not release.pods())
@@ -251,8 +251,10 @@ def recovery(release: Release) -> None:
 
 
 def cache(release: Release) -> None:
-    """Without a password and without volumes, the data still survives a rolling update"""
-    release.install(auth={"enabled": False}, master={"persistence": {"enabled": False}}, sentinel={"enabled": True})
+    """Without a password, volumes and a memory limit, the data still survives a rolling update"""
+    master = {"persistence": {"enabled": False}, "resources": {"limits": None, "requests": {"memory": "1Gi"}}}
+    release.install(auth={"enabled": False}, master=master, sentinel={"enabled": True})
+    assert f"data_limit:{848 << 20}" in release.quorate("cli", "INFO", "memory")
     assert not release.get("persistentvolumeclaims")["items"]
     with PodConnection(release.pods()[0]) as connection:
         connection.call("SET", "name", "john")

@@ -14,20 +14,20 @@ during an update keeps the ones that fit it. The rest of `config` is in the conf
 {{- end }}
 {{- end }}
 
-{{/* The limits that follow from the pod's memory. The `memory` scenario of tests/packaging/kubernetes/run measures them. */}}
-{{- define "quorate.memoryLimits" -}}
-{{- $mib := div (include "quorate.bytes" .Values.master.resources.limits.memory) 1048576 -}}
-max-memory: {{ div $mib 4 }}mb
-max-memory-clients: {{ div $mib 8 | min 3072 }}mb
-proto-max-bulk-len: {{ div $mib 64 | min 512 }}mb
-client-query-buffer-limit: {{ div $mib 32 | min 1024 }}mb
-max-reply-size: {{ div $mib 32 | min 1088 }}mb
+{{/* The settings in `config` that must fit the pod's memory. Nodes derive those that are not given. */}}
+{{- define "quorate.memorySettings" -}}
+{{- $buffers := list "max-memory-clients" "proto-max-bulk-len" "client-query-buffer-limit" "max-reply-size" }}
+{{- range $name := concat (list "max-process-memory" "max-memory") $buffers }}
+{{- if hasKey $.Values.config $name }}
+{{ $name }}: {{ get $.Values.config $name | toJson }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "quorate.configFile" -}}
 {{- /* As in Redis, an eviction policy applies to all databases. */}}
 {{- $config := mergeOverwrite (dict "max-memory-databases" "0,1,2") (omit .Values.config "strong-databases") }}
-{{- $variables := include "quorate.memoryLimits" . | fromYaml }}
+{{- $variables := include "quorate.memorySettings" . | fromYaml }}
 {{- range $name, $value := $config }}
 {{- /* YAML reads yes and no as booleans, but these settings need the words. */}}
 {{- if and (kindIs "bool" $value) (has $name (list "extended-redis-compatibility" "latency-tracking")) }}
@@ -68,9 +68,7 @@ listen: "{{ $any }}"
 http: "{{ $any }}:9121"
 advertise: $(POD).{{ include "quorate.domain" . }}
 strong-databases: {{ get .Values.config "strong-databases" | default "auto" }}
-{{- range $setting, $size := include "quorate.memoryLimits" . | fromYaml }}
-{{ $setting }}: {{ dig $setting $size $.Values.config | toJson }}
-{{- end }}
+{{- include "quorate.memorySettings" . }}
 {{- if not (or .Values.auth.enabled .Values.tls.authClients) }}
 trust-network: true
 {{- end }}

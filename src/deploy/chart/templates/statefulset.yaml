@@ -69,6 +69,11 @@ spec:
               value: $(QUORATE_PEERS)
             {{- end }}
             {{- include "quorate.nodeSettings" . | include "quorate.variables" | trim | nindent 12 }}
+            {{- if not (or ($master.resources.limits).memory (hasKey .Values.config "max-process-memory")) }}
+            # Without a limit, the node would count on all the memory of the machine.
+            - name: QUORATE_MAX_PROCESS_MEMORY
+              valueFrom: { resourceFieldRef: { resource: requests.memory } }
+            {{- end }}
             {{- with .Values.archive.region }}
             - { name: AWS_REGION, value: {{ quote . }} }
             {{- end }}
