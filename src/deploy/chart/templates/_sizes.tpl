@@ -25,7 +25,8 @@ The advice follows the rule in docs/operate/sizing.md.
 {{- if and $persistence.enabled (lt $volume (add (div (mul $data .percent) 100) .extra)) }}
 {{- $needed := add1 (divf (mulf $data 3.5) 1024 | ceil | int64) }}
 {{- $fits := div (mul (sub $volume (min 1024 (div $volume 2))) 2) 7 -}}
-master.persistence.size is {{ $persistence.size }}, but each volume needs {{ $needed }}Gi for the {{ $data }} MiB of data
-  that a pod can hold. Set config.max-memory={{ $fits }}mb, or install with larger volumes; an upgrade can't enlarge them.
+master.persistence.size is {{ $persistence.size }}, but each volume needs {{ $needed }}Gi for the {{ $data }} MiB
+  of data that a pod can hold. Set config.max-memory={{ $fits }}mb, or install with larger volumes;
+  an upgrade can't enlarge them.
 {{- end }}
 {{- end }}

@@ -225,8 +225,8 @@ impl Node {
         Some(Append { batch, entries, sync, rotate })
     }
 
-    /// Whether there is something to log, and it may wait for a checkpoint. Elections, the links to peers and a shutdown
-    /// must not wait.
+    /// Whether there is something to log, and it may wait for a checkpoint. Elections, the links to peers and a
+    /// shutdown must not wait.
     #[cold]
     fn has_batch_that_can_wait(&self) -> bool {
         (self.group_commit.gathered() > 0 || self.strong.has_unwritten())
