@@ -20,7 +20,7 @@ pub const TEXT_FIELDS_MAX: usize = 128;
 pub const DEFINITION_SIZE_MAX: usize = 1 << 20;
 /// Regular expressions in the paths of a new or altered definition. Each is compiled whenever the definition is read.
 pub const REGEXES_MAX: usize = 256;
-/// Steps of the FILTER of an index for one document, a few tenths of a second. More make it an indexing failure.
+/// Steps of the FILTER of an index for one document, at most about a second. More make it an indexing failure.
 pub const FILTER_STEPS_MAX: u64 = 32_000_000;
 /// Numbers in a vector.
 pub const DIMENSIONS_MAX: usize = 32_768;

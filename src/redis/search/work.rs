@@ -1,4 +1,4 @@
-//! The budget of one slice of indexing, in steps. A step takes about 10 ns.
+//! The budget of one slice of indexing, in steps. A step takes 10 to 30 ns.
 //!
 //! A budget decides only when indexing pauses, and never what an index contains. It is checked between small pieces of
 //! work. A JSON path and a FILTER are evaluated in one piece, so they can overrun it, up to their own limits.

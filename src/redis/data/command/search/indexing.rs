@@ -79,7 +79,7 @@ pub(super) struct Preparation {
 fn update_all(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
     let mut due = Earliest::NONE;
     tables.update_indexes(|tables, indexes| {
-        indexes.pace.update_rest(now.mono);
+        let rests_until = indexes.pace.update_rest(now.mono);
         let work = budget(tables, indexes, slice, 1);
         let mut indexer = Indexer { tables, indexes, wall_ms: now.wall_ms, work, scans: false };
         indexer.indexes.pace.next_for_changes =
@@ -100,8 +100,8 @@ fn update_all(tables: &mut Tables, now: Now, slice: usize) -> Option<Instant> {
                 indexer.update_each(indexer.indexes.pace.next_for_scans);
         }
 
-        let rests_until = indexes.pace.update_rest(now.mono);
-        due.maybe(rests_until);
+        // The rest after an overrun begins with the next turn, whose time includes the overrun.
+        due.maybe(rests_until.or_else(|| indexes.pace.rests().then_some(now.mono)));
         // Requests may be waiting for an index that has ended.
         if indexes.take_new_ending() || is_freeing {
             due.maybe(Some(now.mono));

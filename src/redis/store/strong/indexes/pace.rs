@@ -16,8 +16,8 @@ const EARNED_PER_KEY: usize = 4096;
 const EARNED_PER_BYTE: usize = 32;
 /// An index that overruns its budget by this many steps is costly.
 const OVERRUN_MIN: usize = 1_000_000;
-/// An overrun of this many steps delays the next one by a millisecond, which is four times as long as they take.
-const STEPS_PER_REST_MS: usize = 25_000;
+/// An overrun of this many steps delays the next one by a millisecond, about three times as long as they take.
+const STEPS_PER_REST_MS: usize = 10_000;
 const REST_MAX: Millis = Millis(5000);
 /// How long building waits for evictions to make room.
 const EVICTION_WAIT_MAX: Millis = Millis(5000);
@@ -27,7 +27,7 @@ pub struct Pace {
     /// The position in the changed keys up to which they have earned their steps.
     pub earned_until: u64,
     earned: usize,
-    /// The steps of the overruns since the last end of a turn.
+    /// The steps of the overruns whose rest has not begun.
     overrun: usize,
     rests_until: Option<Instant>,
     waits_until: Option<Instant>,
