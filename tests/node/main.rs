@@ -32,6 +32,7 @@ mod long_reads;
 mod long_work;
 mod lua;
 mod messages;
+mod meter;
 mod moving_levels;
 mod old_peers;
 mod pipelines;

@@ -13,7 +13,7 @@ pub use following::{Following, Side, Standby, Tool, ToolFault, ToolFaultKind};
 pub use members::Command;
 pub use messages::{Channel, ClientKind, Form, Mode, PUBSUB_DB, PubSubConnection, PubSubOp, Topic};
 pub use ops::{Abort, Condition, Op, Part};
-pub use oversized::{Burst, Grouping, LargeWrite, Oversized, Resource};
+pub use oversized::{Burst, Costly, Excess, Grouping, LargeWrite, Oversized, Resource};
 pub use queues::{Leaving, QUEUE_DB, Queue, QueueConnection, QueueOp};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};

@@ -11,6 +11,31 @@ pub struct Oversized {
     pub bursts: Vec<Burst>,
     /// If set, the leaders are killed this long after the bursts were sent.
     pub failover_after_ms: Option<u64>,
+    /// Sent before the bursts, while every node gives a request little memory and time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub costly: Vec<Costly>,
+}
+
+/// A transaction or a script that sets a key, and then exceeds its meter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Costly {
+    /// Taken modulo the number of nodes.
+    pub node: usize,
+    pub excess: Excess,
+    pub is_script: bool,
+}
+
+/// How a request exceeds its meter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Excess {
+    /// SRANDMEMBER with a large negative count.
+    Draws,
+    /// SETRANGE far beyond the end of a string.
+    Padding,
+    /// SSCAN with a pattern that backtracks.
+    Pattern,
+    /// MGET of one key many times.
+    Repeats,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,19 +1,24 @@
 //! Faults that leave nodes short of memory or disk space, as their driver would report it, and the oracle for
 //! writes that are larger than the room.
 
-use data::command::{
-    eviction::{Order, Policy},
-    parameters::Settings,
+use base::{limits::RequestLimits, time::Millis};
+use data::{
+    command::{
+        eviction::{Order, Policy},
+        parameters::Settings,
+    },
+    store::strong::StrongDb,
 };
 use node::{Fullness, Measured, Space};
 
 use super::{
     World,
+    costly::{bytes_of, first_key},
     host::MemoryLimit,
     net::{Owner, Segment},
 };
 use crate::{
-    case::{Feature, Oversized, Resource, Room},
+    case::{Costly, Feature, Oversized, Resource, Room},
     dialect::bursts,
     oracle::{Failure, Kind},
 };
@@ -28,6 +33,11 @@ const DISK_SIZE: u64 = 64 << 20;
 const ROUND_TRIPS: u64 = 20;
 /// Bytes of the small writes that nodes make by themselves, or that were on their way when the room was set.
 const SMALL_WRITES: u64 = 256;
+/// The memory and the time of a costly request. Without a clock, that time is a million steps.
+const WORK_SIZE_MAX: usize = 64 * 1024;
+const TIME_MAX: Millis = Millis(1);
+/// Number of round trips for which the nodes are watched after costly requests.
+const COSTLY_ROUND_TRIPS: u64 = 6;
 
 impl World<'_> {
     /// Sets `max-memory` at all members of the cluster of `node`, or removes the limit if `room` is `None`.
@@ -87,6 +97,60 @@ impl World<'_> {
     }
 }
 
+/// Requests that exceed their meter.
+impl World<'_> {
+    /// Sends the requests while all nodes have low limits, and checks that they are undone.
+    fn exceed_meters(&mut self, requests: &[Costly]) -> Result<(), Failure> {
+        if requests.is_empty() {
+            return Ok(());
+        }
+        let hosts = 0..self.hosts.len();
+        let usual =
+            Vec::from_iter(hosts.clone().map(|id| Some(self.node(id)?.settings().requests)));
+        let low = RequestLimits {
+            work_size_max: WORK_SIZE_MAX,
+            time_max: TIME_MAX,
+            ..RequestLimits::DEFAULT
+        };
+        hosts.clone().for_each(|id| self.set_request_limits(id, low));
+        for (tag, request) in requests.iter().enumerate() {
+            if let Some((_, end, _)) = self.call_any(request.node, Owner::Nobody) {
+                self.net.transmit(end, Segment::Bytes(bytes_of(request, tag)));
+            }
+        }
+        for _ in 0..COSTLY_ROUND_TRIPS {
+            self.advance(2 * self.case.config.slowest_ms() + 5)?;
+            for id in hosts.clone() {
+                // A node that has just started gets the limits before it can be elected.
+                self.set_request_limits(id, low);
+                let has_key = |tag: &usize| {
+                    let key = first_key(*tag);
+                    self.node(id).is_some_and(|node| {
+                        node.tables().get(StrongDb::FIRST, key.as_bytes()).is_some()
+                    })
+                };
+                if let Some(tag) = (0..requests.len()).find(has_key) {
+                    let detail = format!(
+                        "n{id} has the write of {:?}, which has exceeded its meter",
+                        requests[tag]
+                    );
+                    return Err(Failure::new(Kind::Safety, "meter", &detail));
+                }
+            }
+        }
+        for (id, limits) in usual.into_iter().enumerate() {
+            self.set_request_limits(id, limits.unwrap_or(RequestLimits::DEFAULT));
+        }
+        Ok(())
+    }
+
+    fn set_request_limits(&mut self, id: usize, requests: RequestLimits) {
+        if let Some(node) = self.hosts[id].node.as_mut() {
+            node.set_settings(Settings { requests, ..*node.settings() });
+        }
+    }
+}
+
 /// Oversized writes.
 impl World<'_> {
     /// Sends the oversized writes of the case, and checks that no node gets more data than it has room for. This is the
@@ -94,6 +158,7 @@ impl World<'_> {
     pub(super) fn write_oversized(&mut self) -> Result<(), Failure> {
         let Some(oversized) = &self.case.oversized else { return Ok(()) };
         self.features.add(Feature::Oversized);
+        self.exceed_meters(&oversized.costly)?;
         if oversized.resource == Resource::Process {
             return self.crowd_processes(oversized);
         }

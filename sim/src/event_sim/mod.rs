@@ -50,6 +50,7 @@ mod busy;
 mod capacity;
 mod claims;
 mod client;
+mod costly;
 mod damage;
 mod disk;
 mod disk_view;

@@ -5,6 +5,7 @@ mod determinism;
 mod docs;
 mod following;
 mod kills;
+mod meter;
 mod page;
 mod search;
 mod shards;

@@ -300,6 +300,8 @@ named! {
         KeepsEveryOldValue => "keeps_every_old_value",
         /// M4: clients that don't read stay connected although the process is short of memory.
         KeepsSlowReaders => "keeps_slow_readers",
+        /// A request that has exceeded its meter is not undone.
+        KeepsExceededRequest => "keeps_exceeded_request",
         /// S7: a node outside the first shard fetches scripts only on a new link.
         IgnoresRounds => "ignores_rounds",
         /// S5: a shard's versions stay below those of the previous owner of its slots.

@@ -98,8 +98,8 @@ impl ResultLimit<'_> {
         Ok(self.meter.check_size(size.saturating_mul(MEMORY_PER_RESULT_BYTE))?)
     }
 
-    /// Like `check`, for values that stay while others are computed. They replace all that was allocated after the meter
-    /// showed `base` bytes.
+    /// Like `check`, for values that stay while others are computed. They replace all that was allocated after the
+    /// meter showed `base` bytes.
     #[inline]
     pub(crate) fn hold(self, base: usize, size: usize) -> Result<()> {
         self.meter.release_to(base);

@@ -42,11 +42,12 @@ impl<'a> Property<'a> {
             (_, Some((_, field))) => Self::Returned(Cow::Borrowed(&field.source)),
             (Some(property), None) => property,
             (None, None) => {
-                let source = Source::new(identifier, is_on_json && identifier.starts_with(b"$"));
-                let memory = identifier.len() + source.path.as_ref().map_or(0, json::Path::memory);
+                let is_path = is_on_json && identifier.starts_with(b"$");
+                let memory =
+                    identifier.len() + if is_path { json::Path::memory_for(identifier) } else { 0 };
                 context.meter.allocate(memory)?;
                 context.meter.spend_on_bytes(memory)?;
-                Self::Returned(Cow::Owned(source))
+                Self::Returned(Cow::Owned(Source::new(identifier, is_path)))
             }
         })
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use base::{
     buffer::OutBuf,
+    meter::{Exceeded, Meter},
     probe::claims::Found,
     proto::{Style, reply::ReplyWriter},
     record::{Db, Record},
@@ -18,8 +19,13 @@ use data::{
     store::{PageCursor, ScanCursor, ScanSource, Store},
 };
 
-/// A SCAN ends before COUNT once its pattern may have needed this many comparisons of bytes, which take seconds.
-const COMPARED_MAX: u64 = 1 << 32;
+/// A SCAN ends before COUNT, and KEYS ends its turn, once its pattern has taken this many steps, or some ten
+/// milliseconds.
+const PATTERN_STEPS_MAX: u64 = 4 << 20;
+/// The bytes that a key of a SCAN takes besides its name.
+const MEMORY_PER_KEY: usize = 32;
+/// The keys that are found are copied to the reply, and both buffers double their capacity.
+const COPIES: usize = 4;
 /// Maximum number of records that KEYS or RANDOMKEY visits per turn. This many take less than a millisecond.
 const SEARCHED_PER_TURN: usize = 4096;
 /// Number of random records that RANDOMKEY tries before it searches.
@@ -43,27 +49,45 @@ pub struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    pub fn run(&self, store: &Store, db: Db, wall_ms: u64, reply: &mut ReplyWriter<'_>) {
-        let (next, found) = self.page(store, (db, store.slots()), wall_ms);
+    pub fn run(
+        &self,
+        store: &Store,
+        db: Db,
+        wall_ms: u64,
+        meter: &Meter,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), Exceeded> {
+        let (next, found) = self.page(store, (db, store.slots()), wall_ms, meter)?;
         Self::write(next, &found, reply);
+        Ok(())
     }
 
     /// Scans one page from the slots before `end`. Returns the next cursor, which is 0 once `end` is reached, and the
     /// keys.
-    pub fn page(&self, store: &Store, (db, end): (Db, u32), wall_ms: u64) -> (u64, Vec<Vec<u8>>) {
-        let (mut found, mut size, mut compared) = (Vec::new(), 0, 0);
+    pub fn page(
+        &self,
+        store: &Store,
+        (db, end): (Db, u32),
+        wall_ms: u64,
+        meter: &Meter,
+    ) -> Result<(u64, Vec<Vec<u8>>), Exceeded> {
+        let (mut found, mut size) = (Vec::new(), 0);
         let (next, _) =
             ScanCursor(self.cursor).advance(&Slots { store, db }, end, self.count, |record| {
-                let fits = self.pattern.is_none_or(|pattern| glob::matches(pattern, record.key));
+                let fits = self
+                    .pattern
+                    .is_none_or(|pattern| glob::matches_metered(pattern, record.key, meter));
                 let fits = fits && self.user.is_none_or(|user| user.sees(db.number(), record.key));
                 if fits && !self.nothing && record.visible(wall_ms).is_some() {
                     found.push(record.key.to_vec());
                     size += record.key.len();
                 }
-                compared += (self.pattern.map_or(0, <[u8]>::len) * record.key.len()) as u64;
-                size < FOUND_SIZE_MAX && compared < COMPARED_MAX
+                let fits = (size + found.len() * MEMORY_PER_KEY) * COPIES < meter.size_left();
+                fits && size < FOUND_SIZE_MAX
+                    && meter.steps() < PATTERN_STEPS_MAX
+                    && meter.result().is_ok()
             });
-        (next.0, found)
+        meter.result().map(|()| (next.0, found))
     }
 
     pub fn write(next: u64, found: &[Vec<u8>], reply: &mut ReplyWriter<'_>) {
@@ -149,7 +173,8 @@ pub struct KeySearch {
     found: OutBuf,
     /// The values of `count` and `found.len()` before the current slot.
     before_slot: (usize, usize),
-    too_much: bool,
+    /// The error that has ended the search.
+    error: Option<String>,
     claims: Found,
 }
 
@@ -158,8 +183,8 @@ impl KeySearch {
         let (found, pattern) = (OutBuf::new(), pattern.into());
         let (count, before_slot) = (0, (0, 0));
         let iteration = Iteration::new(db, 0);
-        let (claims, user, too_much) = (Found::default(), None, false);
-        Self { iteration, pattern, user, style, count, found, before_slot, too_much, claims }
+        let (claims, user, error) = (Found::default(), None, None);
+        Self { iteration, pattern, user, style, count, found, before_slot, error, claims }
     }
 
     pub fn only_for(self, user: Option<Arc<User>>) -> Self {
@@ -172,7 +197,7 @@ impl KeySearch {
     }
 
     /// Visits the next records. Returns whether the search is finished.
-    pub fn step(&mut self, store: &Store, wall_ms: u64) -> bool {
+    pub fn step(&mut self, store: &Store, wall_ms: u64, meter: &Meter) -> bool {
         let mut left = SEARCHED_PER_TURN;
         if self.iteration.is_outdated(store) {
             let (count, size) = self.before_slot;
@@ -186,10 +211,18 @@ impl KeySearch {
                 left -= 1;
                 let seen =
                     user.as_ref().is_none_or(|user| user.sees(record.db.number(), record.key));
-                if seen && record.visible(wall_ms).is_some() && glob::matches(pattern, record.key) {
+                if seen
+                    && record.visible(wall_ms).is_some()
+                    && glob::matches_metered(pattern, record.key, meter)
+                {
                     *count += 1;
                     ReplyWriter::new(found, *style).key(record.key);
                     claims.push(db, record.key, record.version.to_bits());
+                }
+                if meter.check_size(found.len() * COPIES).is_err()
+                    || meter.steps() > PATTERN_STEPS_MAX
+                {
+                    left = 0;
                 }
                 left > 0
             });
@@ -197,7 +230,10 @@ impl KeySearch {
                 self.before_slot = (self.count, self.found.len());
             }
             if self.found.len() > FOUND_SIZE_MAX {
-                self.too_much = true;
+                self.error = Some(too_many_keys());
+                return true;
+            } else if let Err(exceeded) = meter.result() {
+                self.error = Some(exceeded.to_string());
                 return true;
             }
         }
@@ -205,8 +241,8 @@ impl KeySearch {
     }
 
     pub fn write(&self, reply: &mut ReplyWriter<'_>) {
-        if self.too_much {
-            return reply.error(too_many_keys());
+        if let Some(error) = &self.error {
+            return reply.error(error);
         }
         self.claims.replied();
         reply.array_of(self.count, self.found.pending());
@@ -335,7 +371,7 @@ mod tests {
         (0..20_000).for_each(|key| put(&mut store, key, Some(b"v")));
         let mut search = KeySearch::new(DB, b"k*", Style::Plain);
         let (mut turns, mut next) = (0, 20_000);
-        while !search.step(&store, 0) {
+        while !search.step(&store, 0, &Meter::unlimited()) {
             turns += 1;
             (0..500).for_each(|more| put(&mut store, next + more, Some(b"v")));
             next += 500;
@@ -362,7 +398,14 @@ mod tests {
             between(store, step);
             let scan = Scan { cursor, pattern: None, count, nothing: false, user: None };
             let mut out = OutBuf::new();
-            scan.run(store, DB, 0, &mut ReplyWriter::new(&mut out, Style::Plain));
+            scan.run(
+                store,
+                DB,
+                0,
+                &Meter::unlimited(),
+                &mut ReplyWriter::new(&mut out, Style::Plain),
+            )
+            .unwrap();
             let text = String::from_utf8_lossy(out.pending()).into_owned();
             let mut lines = text.lines().map(str::to_owned);
             let next: u64 = lines.next().expect("a cursor").parse().expect("a number");

@@ -1,7 +1,7 @@
 //! Clients whose writes are as large as the memory limit or the free disk space.
 
 use crate::{
-    case::{Burst, Case, Grouping, LargeWrite, Oversized, Resource},
+    case::{Burst, Case, Costly, Excess, Grouping, LargeWrite, Oversized, Resource},
     chance::Chance,
 };
 
@@ -18,7 +18,9 @@ pub(super) fn add(case: &mut Case) {
         bursts.truncate(chance.pick(&[0, 0, usize::MAX]));
         bursts.extend(bursts_that_fit_alone(&mut chance, case.config.nodes, room));
     }
-    let oversized = Oversized { resource, room, bursts, failover_after_ms };
+
+    let costly = (0..chance.below(3)).map(|_| costly(&mut chance, case.config.nodes)).collect();
+    let oversized = Oversized { resource, room, bursts, failover_after_ms, costly };
     let mut chance = Chance::new(case.seed, "crowd", 0);
     let is_crowd = chance.percent(25);
     case.oversized = Some(if is_crowd { crowd(&mut chance, case, oversized) } else { oversized });
@@ -57,6 +59,11 @@ fn bursts_that_fit_alone(chance: &mut Chance, nodes: usize, room: u64) -> Vec<Bu
     (0..nodes)
         .map(|node| Burst { node, db: chance.pick(&[1, 2, 2]), write, grouping, size, count })
         .collect()
+}
+
+fn costly(chance: &mut Chance, nodes: usize) -> Costly {
+    let excess = chance.pick(&[Excess::Draws, Excess::Padding, Excess::Pattern, Excess::Repeats]);
+    Costly { node: chance.below(nodes as u64) as usize, excess, is_script: chance.percent(50) }
 }
 
 fn burst(chance: &mut Chance, nodes: usize, room: u64) -> Burst {

@@ -8,6 +8,7 @@ use super::{
     follow_checks::{check_shard, slot_of},
     functions,
     judge::Judge,
+    metering,
     requests::Requests,
     script,
 };
@@ -234,7 +235,7 @@ impl Batch<'_, '_> {
             Run::Function(function) | Run::Inside(function)
                 if called.is_nestable() || called.name == "flushall" =>
             {
-                tx.call_nested((called, function), args, reply)
+                metering::call_nested(tx, (called, function), args, reply)
                     .map_err(|error| error.to_string())?;
             }
             Run::Libraries => functions::run((called, args), tx, self.lua, reply),

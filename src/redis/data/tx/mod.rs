@@ -15,6 +15,7 @@
 //! | `route` | which shard a request is for |
 //! | `judge` | which requests a second shard would refuse |
 //! | `run` | executing requests, each atomically |
+//! | `metering` | what every command is charged for |
 //! | `script` | the commands of a script |
 //! | `functions` | the subcommands of FUNCTION |
 //! | `users` | changes of ACL users, and requests that were checked against older ones |
@@ -37,6 +38,7 @@ mod headroom;
 mod index_wait;
 mod judge;
 mod listing;
+mod metering;
 mod removal;
 mod replies;
 mod requests;

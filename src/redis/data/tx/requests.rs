@@ -168,7 +168,8 @@ impl Requests {
         self.words.size() + self.last_commands.as_deref().map_or(0, Stored::size)
     }
 
-    /// Returns the number and the bytes of all arguments, without those of the commands in transactions that are kept apart.
+    /// Returns the number and the bytes of all arguments, without those of the commands in transactions that are kept
+    /// apart.
     #[inline]
     pub(super) const fn arguments(&self) -> (usize, usize) {
         (self.words.arguments(), self.words.size())

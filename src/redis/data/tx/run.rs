@@ -4,6 +4,7 @@ use super::{
     access::{Before, Lookups, Rights, TURN_KEYS, Tx},
     follow, follow_checks, functions,
     judge::Judge,
+    metering,
     replies::Replies,
     requests::{Extent, Requests},
     route::{
@@ -96,7 +97,7 @@ impl Requests {
         tx.all_are_strong = context.all_are_strong;
         tx.scope.asked = context.extent.asked();
         tx.scope.speaks_cluster = matches!(context.extent, Extent::Shard);
-        tx.scope.is_guarded |= tx.is_large(self.arguments());
+        tx.scope.is_guarded |= metering::is_large(tx, self.arguments());
         tx.lookups = replies.lookups;
 
         let may_share = tx.shares_values && context.style != Style::Plain;
@@ -164,7 +165,7 @@ impl Requests {
                     .unwrap_or_else(|error| error.write(reply));
                 if tx.wait.is_some() && !tx.needs_leader {
                     tx.lookups = lookups;
-                    tx.end_request();
+                    metering::end_request(tx);
                     return Err(Stop::Waits);
                 }
                 if reply.is_cut() {
@@ -188,7 +189,7 @@ impl Requests {
                 outcome
             }
         };
-        tx.end_request();
+        metering::end_request(tx);
         if let Err(failure) = outcome {
             return self.undo(failure, before, lookups, tx, replies);
         }
@@ -304,12 +305,12 @@ impl Requests {
     /// Charges for the arguments of a single command. Returns false if it has answered the request with an error.
     fn admit_arguments(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> bool {
         if matches!(self.called(at).run, Run::Function(_))
-            && let Err(exceeded) = tx.charge_arguments(self.called(at), self.args(at))
+            && let Err(exceeded) = metering::charge_arguments(tx, self.called(at), self.args(at))
         {
             ReplyWriter::new(&mut replies.bytes, self.context.style).error(exceeded);
             replies.end(None);
             tx.is_unrepeatable = true;
-            tx.end_request();
+            metering::end_request(tx);
             return false;
         }
         true
@@ -348,7 +349,9 @@ impl Requests {
         let size = tx.changes.len() - changes + reply_size;
         if tx.needs_leader {
             Err(Failure::Stop(Stop::NeedsLeader))
-        } else if let Err(exceeded) = tx.meter.result() {
+        } else if let Err(exceeded) = tx.meter.result()
+            && !planted(Mutant::KeepsExceededRequest)
+        {
             Err(Failure::Meter(exceeded))
         } else if reply_size > tx.limits.reply_size_max {
             Err(Failure::Reply)
@@ -448,7 +451,7 @@ impl Requests {
                 Ok(called) => self.step((called, args), (changes, judge), tx, lua, reply)?,
                 Err(error) => error.write(reply),
             }
-            tx.charge_reply(reply.size() - start);
+            metering::charge_reply(tx, reply.size() - start);
             if let Some(nanos) = watch.lap() {
                 timing.push_queued(nanos);
             }
@@ -474,7 +477,7 @@ impl Requests {
                 if called.is_compound {
                     judge.on_call((called, args));
                 }
-                tx.call_nested((called, function), args, reply)
+                metering::call_nested(tx, (called, function), args, reply)
                     .unwrap_or_else(|error| error.write(reply));
             }
             Run::Script => {

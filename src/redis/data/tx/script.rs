@@ -7,6 +7,7 @@ use super::{
     access::Tx,
     follow_checks,
     judge::Judge,
+    metering,
     requests::Requests,
     route::{NESTED_SEARCH, Route},
 };
@@ -174,8 +175,7 @@ impl Caller<'_, '_> {
         self.out.clear();
         let style = if is_resp3 { Style::Resp3 } else { Style::Resp };
         let reply = &mut ReplyWriter::new(&mut self.out, style);
-        self.tx
-            .call_nested((called, function), request, reply)
+        metering::call_nested(self.tx, (called, function), request, reply)
             .map_err(|error| error.to_string())?;
         let meter = &self.tx.meter;
         let size = meter.size();

@@ -12,11 +12,14 @@ use crate::{
     document::Document,
     encoding::OBJECT,
     error::Error,
-    limits::PATH_SIZE_MAX,
+    limits::{PATH_SIZE_MAX, REGEX_SIZE_MAX, REGEXES_MAX},
     value::{Array, Encoded, Object, Value},
 };
 use base::meter::Meter;
 use syntax::{Segment, Selector};
+
+/// The most bytes that the syntax tree takes for each byte of a path.
+const MEMORY_PER_BYTE: usize = 128;
 
 #[derive(Clone, Debug)]
 pub struct Path {
@@ -35,13 +38,22 @@ impl Path {
         if matches!(text, b"$" | b".") {
             return Ok(Self { segments: Vec::new(), is_legacy, is_portable: true, memory: 0 });
         }
-        parse::path(text, is_legacy)
+        let (segments, is_portable) = parse::path(text, is_legacy)?;
+        Ok(Self { segments, is_legacy, is_portable, memory: Self::memory_for(text) })
     }
 
     /// Returns an estimate of the bytes that the path takes.
     #[must_use]
     pub const fn memory(&self) -> usize {
         self.memory
+    }
+
+    /// Returns the most bytes that [`Path::parse`] allocates for `text`.
+    #[must_use]
+    pub fn memory_for(text: &[u8]) -> usize {
+        let text = &text[..text.len().min(PATH_SIZE_MAX)];
+        let regexes = text.windows(2).filter(|pair| pair == b"=~").count().min(REGEXES_MAX);
+        text.len() * MEMORY_PER_BYTE + regexes * 2 * REGEX_SIZE_MAX
     }
 
     #[must_use]

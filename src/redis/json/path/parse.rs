@@ -10,19 +10,13 @@
 //!   operand   ( "@" | "$" ) [ name ] { segment }  |  string  |  number  |  "true" | "false" | "null"
 //! ```
 
-use super::{
-    Path,
-    syntax::{Comparison, Filter, Operand, Pattern, Segment, Selector},
-};
+use super::syntax::{Comparison, Filter, Operand, Pattern, Segment, Selector};
 use crate::{
     document::Document,
     error::Error,
-    limits::{FILTER_NESTING_MAX, REGEX_SIZE_MAX, REGEXES_MAX},
+    limits::{FILTER_NESTING_MAX, REGEXES_MAX},
     value::Value,
 };
-
-/// The most bytes that the syntax tree takes for each byte of a path.
-const MEMORY_PER_BYTE: usize = 128;
 
 const COMPARISONS: [(&str, Comparison); 7] = [
     ("==", Comparison::Equal),
@@ -34,7 +28,8 @@ const COMPARISONS: [(&str, Comparison); 7] = [
     (">", Comparison::Greater),
 ];
 
-pub(super) fn path(text: &[u8], is_legacy: bool) -> Result<Path, Error> {
+/// Returns the segments, and whether Redis parses the path alike.
+pub(super) fn path(text: &[u8], is_legacy: bool) -> Result<(Vec<Segment>, bool), Error> {
     let text = str::from_utf8(text)
         .map_err(|error| Error::Path { expected: "UTF-8", position: error.valid_up_to() })?;
     let rest = if is_legacy { text } else { &text[1..] };
@@ -44,8 +39,7 @@ pub(super) fn path(text: &[u8], is_legacy: bool) -> Result<Path, Error> {
     if segments.is_empty() || !parser.rest.is_empty() {
         return Err(parser.expected("'.', '..' or '['"));
     }
-    let memory = text.len() * MEMORY_PER_BYTE + parser.regexes * 2 * REGEX_SIZE_MAX;
-    Ok(Path { segments, is_legacy, is_portable: parser.is_portable, memory })
+    Ok((segments, parser.is_portable))
 }
 
 struct Parser<'a> {

@@ -69,8 +69,8 @@ impl Function {
         }
     }
 
-    /// Returns the most bytes that a call allocates for each byte of its arguments. The format of a time is short, so its
-    /// result does not count.
+    /// Returns the most bytes that a call allocates for each byte of its arguments. The format of a time is short, so
+    /// its result does not count.
     pub(super) fn growth(&self) -> usize {
         // A piece and its separator may have a byte each. The case of a character may triple its size.
         if self.0 == "split" { size_of::<Value>() + 8 } else { 4 }

@@ -107,8 +107,8 @@ impl Evaluator<'_> {
     fn len_max(&self, plan: &Plan<'_>, within: Within<'_>) -> usize {
         let docs = self.corpus.docs;
         let len = plan.estimate.min(within.map_or(docs, <[Match]>::len));
-        // Concatenated lists are merged once they have twice as many matches as there are documents. They also need spare
-        // capacity, and a buffer for the sort.
+        // Concatenated lists are merged once they have twice as many matches as there are documents. They also need
+        // spare capacity, and a buffer for the sort.
         let merged = |lists: usize| 3 * plan.estimate.min(len.saturating_mul(lists)).min(3 * docs);
         match &plan.operation {
             Operation::All => len,

@@ -13,8 +13,8 @@ use crate::{
     connections::{Connections, state::Caller},
     reply_to::ReplyTo,
 };
-use base::record::Db;
-use data::command::op::KeptOp;
+use base::{meter::Meter, record::Db};
+use data::{command::op::KeptOp, store::Store};
 use leaderless::{
     Replica,
     keyspace::{KeySearch, RandomSearch},
@@ -77,18 +77,26 @@ impl Operations {
         Self { db, reads_replica, fan_out, ops: ops.into(), size, index: 0 }
     }
 
-    fn take_slice(&mut self, client: LinkId) -> Slice {
-        let (size_before, mut ops) = (self.size, Vec::new());
+    fn take_slice(&mut self, client: LinkId, store: &Store) -> Slice {
+        let (mut size, mut ops) = (0, Vec::new());
         while ops.len() < OPS_PER_SLICE
-            && size_before - self.size < SLICE_SIZE
+            && size < SLICE_SIZE
             && let Some(op) = self.ops.pop_front()
         {
             self.size -= op.size();
+            size += processed_size(store, self.db, &op);
             ops.push((ReplyTo::Part { fan_out: self.fan_out, index: self.index }, op));
             self.index += 1;
         }
         Slice { client, db: self.db, reads_replica: self.reads_replica, ops }
     }
+}
+
+/// Returns the bytes that an operation processes: its own, and those of the value that BITCOUNT or DIGEST passes over.
+pub(crate) fn processed_size(store: &Store, db: Db, kept: &KeptOp) -> usize {
+    let op = kept.op();
+    let scanned = op.action.scans_value().then(|| store.get(db, op.key)?.value).flatten();
+    kept.size() + scanned.map_or(0, <[u8]>::len)
 }
 
 impl Background {
@@ -104,20 +112,21 @@ impl Background {
         replica: &Replica,
         log: &GroupCommit,
         table: &mut Connections,
+        meter: &Meter,
     ) -> Option<Slice> {
         let at = self.first_ready(|batch| log.is_durable(batch))?;
         self.queue.rotate_left(at);
         let mut running = self.queue.pop_front()?;
         let is_done = match &mut running.job {
             Job::Operations(operations) => {
-                let slice = operations.take_slice(running.caller.0);
+                let slice = operations.take_slice(running.caller.0, &replica.store);
                 if !operations.ops.is_empty() {
                     self.queue.push_back(running);
                 }
                 return Some(slice);
             }
             _ if running.unsynced.is_some() => true,
-            Job::Keys(search) => search.step(&replica.store, wall_ms),
+            Job::Keys(search) => search.step(&replica.store, wall_ms, meter),
             Job::Random(search) => search.step(&replica.store, wall_ms),
         };
         // Each search waits for one batch only, so that a steady flow of writes can't keep it waiting.

@@ -6,11 +6,14 @@ use std::{
 };
 
 use crate::connections::state::Caller;
-use base::{proto::Stored, record::Db, time::Instant};
+use base::{limits::RequestLimits, meter::Exceeded, proto::Stored, record::Db, time::Instant};
 use data::command::{Spec, op::Answer};
 use leaderless::IN_DOUBT;
 
 const IN_PART: &str = "INDOUBT only a part of this write was carried out: ";
+
+/// A value is copied into the answer to its operation, and then into a reply that doubles its capacity.
+const COPIES_OF_VALUE: usize = 3;
 
 /// What waits for the answers.
 #[derive(Clone, Debug)]
@@ -52,6 +55,8 @@ struct FanOut {
     waiting: Waiting,
     answers: Vec<Option<Answer<'static>>>,
     missing: usize,
+    /// Bytes of the values that have arrived.
+    size: usize,
 }
 
 impl FanOuts {
@@ -59,7 +64,7 @@ impl FanOuts {
     pub(crate) fn begin(&mut self, caller: Caller, waiting: Waiting, count: usize) -> u64 {
         self.last += 1;
         let answers = vec![None; count];
-        self.open.insert(self.last, FanOut { caller, waiting, answers, missing: count });
+        self.open.insert(self.last, FanOut { caller, waiting, answers, missing: count, size: 0 });
         self.last
     }
 
@@ -69,13 +74,22 @@ impl FanOuts {
     }
 
     /// Records the answer to one operation. Returns the request if it is complete.
+    ///
+    /// The size of a value in another shard is not known in advance. If it does not fit, an error takes its place.
     pub(crate) fn on_answer(
         &mut self,
         number: u64,
         index: u32,
-        answer: Answer<'static>,
+        mut answer: Answer<'static>,
+        limits: &RequestLimits,
     ) -> Option<Answered> {
         let fan_out = self.open.get_mut(&number)?;
+        if let Answer::Bulk(value) = &answer {
+            fan_out.size += value.len();
+            if let Err(error) = check_values_size(limits, fan_out.size) {
+                answer = Answer::Error(error.into());
+            }
+        }
         if fan_out.answers.get_mut(index as usize)?.replace(answer).is_none() {
             fan_out.missing -= 1;
         }
@@ -84,6 +98,28 @@ impl FanOuts {
         }
         let FanOut { caller, waiting, answers, .. } = self.open.remove(&number)?;
         Some(Answered { caller, waiting, answers: answers.into_iter().flatten().collect() })
+    }
+}
+
+/// Returns the most bytes of values that one reply can have.
+#[inline]
+pub(crate) fn values_size_max(limits: &RequestLimits) -> usize {
+    limits.reply_size_max.min(limits.work_size_max / COPIES_OF_VALUE)
+}
+
+/// Fails with the error for a reply that has values of `size` bytes, if that is too many.
+#[inline]
+pub(crate) fn check_values_size(limits: &RequestLimits, size: usize) -> Result<(), String> {
+    let RequestLimits { reply_size_max, work_size_max, .. } = *limits;
+    if size > reply_size_max {
+        Err(format!(
+            "ERR the reply would have more than {reply_size_max} bytes (max-reply-size); ask for fewer values at a \
+            time; nothing written"
+        ))
+    } else if size > values_size_max(limits) {
+        Err(Exceeded::Size(work_size_max).to_string())
+    } else {
+        Ok(())
     }
 }
 

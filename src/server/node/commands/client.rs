@@ -17,6 +17,7 @@ use data::command::{
     CommandError::{self, Fixed, Syntax},
     args::{NOT_AN_INTEGER, number, too_many, word},
 };
+use std::collections::BTreeSet;
 use strong::Unblock;
 
 /// Maximum size of a connection's name in bytes, which is more than enough for a fully qualified host name.
@@ -129,7 +130,7 @@ pub(super) fn list<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
             reply.lines(&lines(call, |_, connection| ClientType::of(connection) == kind));
         }
         (b"id", 4..) => {
-            let ids: Option<Vec<i64>> = args.from(3).iter().map(integer).collect();
+            let ids: Option<BTreeSet<i64>> = args.from(3).iter().map(integer).collect();
             let ids = ids.ok_or(Fixed("ERR Invalid client ID"))?;
             reply.lines(&lines(call, |_, connection| ids.contains(&(connection.id() as i64))));
         }

@@ -34,8 +34,8 @@ const IN_SWITCHED_DATABASE: &str =
     "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
 
 pub(super) fn get<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
-    parameters(call).show(args.from(2), reply);
-    Ok(())
+    let meter = call.node.meter();
+    Ok(parameters(call).show(args.from(2), &meter, reply)?)
 }
 
 pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {

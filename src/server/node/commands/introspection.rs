@@ -1,14 +1,17 @@
 //! COMMAND, HELP and MODULE LIST, which describe what the server offers.
 
-use super::call::{Outcome, Reply};
+use super::call::{Call, Outcome, Reply};
 use crate::connections::Connection;
 use base::proto::Args;
-use data::command::{
-    CommandError::{Fixed, Syntax},
-    Spec, about,
-    args::{word, wrong_count},
-    glob, help,
-    table::TABLE,
+use data::{
+    command::CommandError,
+    command::{
+        CommandError::{Fixed, Syntax},
+        Spec, about,
+        args::{word, wrong_count},
+        glob, help,
+        table::TABLE,
+    },
 };
 
 pub(super) fn count<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
@@ -16,24 +19,20 @@ pub(super) fn count<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -
     Ok(())
 }
 
-pub(super) fn docs<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+pub(super) fn docs<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let specs = Vec::from_iter(named_or_all(args.from(2)).into_iter().flatten());
+    let start = reply.mark();
     reply.map(specs.len());
-    specs.into_iter().for_each(|spec| about::docs(spec, reply));
-    Ok(())
+    write_each(call, specs.into_iter().map(Some), about::docs, reply)
+        .inspect_err(|_| reply.rewind(start))
 }
 
 /// COMMAND and COMMAND INFO.
-pub(super) fn info<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+pub(super) fn info<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let specs = named_or_all(args.from(2));
+    let start = reply.mark();
     reply.array(specs.len());
-    for spec in specs {
-        match spec {
-            Some(spec) => about::info(spec, reply),
-            None => reply.null(),
-        }
-    }
-    Ok(())
+    write_each(call, specs.into_iter(), about::info, reply).inspect_err(|_| reply.rewind(start))
 }
 
 pub(super) fn keys<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
@@ -50,7 +49,7 @@ pub(super) fn key_flags<'a>(
     Ok(())
 }
 
-pub(super) fn list<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+pub(super) fn list<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     let [keyword, filter, operand] = [2, 3, 4].map(|at| word(args, at).to_ascii_lowercase());
     match (args.len(), &keyword[..], &filter[..]) {
         (2, ..) => about::list(|_| true, reply),
@@ -59,7 +58,12 @@ pub(super) fn list<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>)
             about::list(|spec| about::is_in_module(spec, &operand), reply)
         }
         (5, b"filterby", b"pattern") => {
-            about::list(|spec| glob::matches(&operand, spec.name.as_bytes()), reply);
+            let (meter, start) = (call.node.meter(), reply.mark());
+            about::list(
+                |spec| glob::matches_metered(&operand, spec.name.as_bytes(), &meter),
+                reply,
+            );
+            meter.result().inspect_err(|_| reply.rewind(start))?;
         }
         _ => return Err(Syntax),
     }
@@ -90,6 +94,31 @@ pub(super) fn subcommand_help<'a>(
 
 pub(super) fn modules<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     about::modules(reply);
+    Ok(())
+}
+
+/// Describes commands. A request may name one many times, and its description is much longer than its name.
+fn write_each(
+    call: &Call<'_>,
+    specs: impl Iterator<Item = Option<&'static Spec>>,
+    describe: fn(&Spec, Reply<'_, '_>),
+    reply: Reply<'_, '_>,
+) -> Outcome<'static> {
+    let (meter, limit, start) =
+        (call.node.meter(), call.node.settings().requests.reply_size_max, reply.size());
+    for spec in specs {
+        let before = reply.size();
+        match spec {
+            Some(spec) => describe(spec, reply),
+            None => reply.null(),
+        }
+        if reply.size() - start > limit {
+            return Err(CommandError::ReplySize { limit });
+        }
+        // The reply doubles its capacity.
+        meter.allocate(2 * (reply.size() - before))?;
+        meter.spend(reply.size() - before)?;
+    }
     Ok(())
 }
 

@@ -17,6 +17,7 @@ use crate::{
     wire::{Frame, PEER_BYTE},
 };
 use base::{
+    meter::Meter,
     probe::{Mutant, planted},
     proto::reply::ReplyWriter,
     record::{Db, NodeId, Version},
@@ -252,6 +253,11 @@ impl Node {
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
         self.follow_process_limit();
+    }
+
+    /// Returns a meter for a request that this node runs outside the strong databases.
+    pub(crate) fn meter(&self) -> Meter {
+        Meter::new(&self.request_limits(), self.strong.hooks().clock, None)
     }
 
     /// Calls [`Node::set_password`], and seeds the generator for ACL GENPASS. Must be called before the log is

@@ -288,9 +288,12 @@ impl Node {
             return;
         }
         let mut watch = Stopwatch::start(self.strong.hooks().clock);
+        let meter = &self.meter();
         let Clients { background, table, .. } = &mut self.clients;
         let link = background.next_client(|batch| self.group_commit.is_durable(batch));
-        if let Some(slice) = background.run(now.wall_ms, &self.replica, &self.group_commit, table) {
+        if let Some(slice) =
+            background.run(now.wall_ms, &self.replica, &self.group_commit, table, meter)
+        {
             self.submit_slice(now, slice);
         }
         let observer = &mut self.monitoring.observer;

@@ -147,7 +147,10 @@ impl Node {
                 }
             }
             ReplyTo::Part { fan_out, index } => {
-                if let Some(answered) = self.clients.fan_outs.on_answer(fan_out, index, answer) {
+                let limits = &self.request_limits();
+                if let Some(answered) =
+                    self.clients.fan_outs.on_answer(fan_out, index, answer, limits)
+                {
                     commands::finish_fan_out(self, now, answered);
                 }
             }
@@ -274,11 +277,13 @@ impl Node {
         let ((count, size), limits) = (self.quorum.load(), &self.setup.limits);
         let is_busy =
             self.is_log_full() || count > limits.requests_max || size > self.requests_size_max();
+        let limits = self.request_limits();
         let levels = self.levels.as_deref_mut()?;
         levels.follow(self.strong.committed_shard_state(), is_fit, self.strong.is_held());
         self.replica.set_connectivity(self.peers.connectivity(self.cluster.votes()));
         let context = &mut LevelsContext {
             now,
+            limits,
             replica: &mut self.replica,
             group_commit: &mut self.group_commit,
             tables: &self.tables,

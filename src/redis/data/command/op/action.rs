@@ -70,7 +70,8 @@ pub struct KeptOp {
 
 impl Action {
     /// Whether the action reads the whole value, regardless of the size of its reply.
-    pub(in crate::command) const fn scans_value(self) -> bool {
+    #[must_use]
+    pub const fn scans_value(self) -> bool {
         matches!(self, Self::BitCount { .. } | Self::Digest)
     }
 }

@@ -18,7 +18,10 @@ use super::{
     tuning::{self, IgnoredParameter, Tuning},
 };
 use crate::store::strong::StrongDb;
-use base::proto::{Args, reply::ReplyWriter};
+use base::{
+    meter::{Exceeded, Meter},
+    proto::{Args, reply::ReplyWriter},
+};
 
 const IMMUTABLE: &str = "can't set immutable config";
 /// The placeholder that CONFIG GET shows for a password. Setting the password to this text changes nothing.
@@ -92,22 +95,37 @@ pub struct Parameters<'a> {
 
 impl Parameters<'_> {
     /// Answers CONFIG GET.
-    pub fn show(&self, patterns: Args<'_>, reply: &mut ReplyWriter<'_>) {
-        // An exact name, unlike a pattern's match, is returned as the client wrote it.
-        let wanted = |name: &'static str| {
-            let is_name = |pattern: &&[u8]| pattern.eq_ignore_ascii_case(name.as_bytes());
-            let matches =
-                |pattern: &[u8]| glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes());
-            let asked = patterns.iter().find(is_name);
-            asked.or_else(|| patterns.iter().any(matches).then_some(name.as_bytes()))
-        };
-        let found: Vec<_> =
-            all().filter_map(|(name, parameter)| Some((wanted(name)?, parameter))).collect();
+    pub fn show(
+        &self,
+        patterns: Args<'_>,
+        meter: &Meter,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), Exceeded> {
+        let mut names = Vec::from_iter(all().map(|(name, parameter)| (name, None, parameter)));
+        for pattern in patterns.iter() {
+            meter.check_size(pattern.len())?;
+            let lowercase = pattern.to_ascii_lowercase();
+            for (name, shown, _) in &mut names {
+                // An exact name, unlike a pattern's match, is returned as the client first wrote it.
+                if lowercase == name.as_bytes() && !matches!(shown, Some((_, true))) {
+                    *shown = Some((pattern, true));
+                } else if shown.is_none()
+                    && glob::matches_metered(&lowercase, name.as_bytes(), meter)
+                {
+                    *shown = Some((name.as_bytes(), false));
+                }
+            }
+        }
+        meter.result()?;
+        let found = Vec::from_iter(
+            names.into_iter().filter_map(|(_, shown, parameter)| Some((shown?.0, parameter))),
+        );
         reply.map(found.len());
         for (name, parameter) in found {
             reply.bulk(name);
             reply.bulk(self.value(parameter).as_bytes());
         }
+        Ok(())
     }
 
     /// Executes CONFIG SET, which sets all parameters or none. As in Redis, all names are checked before any value.

@@ -259,7 +259,7 @@ settings! {
     requests.time_max,
         config "script-timeout", flag "script-timeout" "MS",
         help "Roll back scripts that run longer",
-        details "It applies to transactions too, and can be up to 1d.",
+        details "It applies to transactions and costly commands too, and can be up to 1d.",
         parse script_timeout(text), format millis;
 
     slower_than_us: i64 = 10_000,

@@ -83,8 +83,8 @@ impl<'a> Tx<'a> {
         self.of_kind(found, kind)
     }
 
-    /// Like `read_collection` if `is_read`, and otherwise like `collection`. The meter is returned too, so that it can be
-    /// used while the collection is borrowed.
+    /// Like `read_collection` if `is_read`, and otherwise like `collection`. The meter is returned too, so that it can
+    /// be used while the collection is borrowed.
     #[inline(always)]
     pub(crate) fn metered_collection(
         &mut self,

@@ -26,7 +26,7 @@ use base::{
 mod collections;
 mod databases;
 mod keys;
-mod metering;
+
 mod options;
 mod publishing;
 mod records;

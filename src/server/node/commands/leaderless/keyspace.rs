@@ -109,7 +109,7 @@ fn scan<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Starte
             KeyspaceRequest::scan(slots, &scan, reply.style())
         }));
     }
-    scan.run(&call.node.replica.store, db, call.now.wall_ms, reply);
+    scan.run(&call.node.replica.store, db, call.now.wall_ms, &call.node.meter(), reply)?;
     Ok(after_log(call))
 }
 

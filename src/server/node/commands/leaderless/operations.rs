@@ -9,8 +9,8 @@ use super::{
 use crate::{
     Node,
     client::{
-        background::{Job, OPS_PER_SLICE, Operations, SLICE_SIZE},
-        fan_out::{Answered, Waiting, combined_error},
+        background::{Job, OPS_PER_SLICE, Operations, SLICE_SIZE, processed_size},
+        fan_out::{Answered, Waiting, check_values_size, combined_error, values_size_max},
     },
     commands::call::{Call, Reply},
     connections::{Done, Wait},
@@ -72,18 +72,15 @@ fn start_unsampled(call: &mut Call<'_>, work: Work<'_>, reply: Reply<'_, '_>) ->
         return run_on_replica(call, work, reply);
     }
     let ops = collect(call, work, reply);
-    if let Err(size_max) = check_reply_size(call.node, db, &ops) {
-        reply.error(format_args!(
-            "ERR the reply would have more than {size_max} bytes (max-reply-size); ask for fewer values at a \
-             time; nothing written"
-        ));
+    if let Err(error) = check_reply_size(call.node, db, &ops) {
+        reply.error(error);
         return Done::Now(None);
     }
     let count_max = match work {
         Work::Command(..) => OPS_PER_SLICE,
         Work::Transaction(_) => TRANSACTION_AT_ONCE_MAX,
     };
-    let size: usize = ops.iter().map(KeptOp::size).sum();
+    let size: usize = ops.iter().map(|op| processed_size(call.node.store(), db, op)).sum();
     let is_long = ops.len() > count_max || (ops.len() > 1 && size > SLICE_SIZE);
     let are_here = || ops.iter().all(|op| call.node.serves_key(call.link, op.op().key));
     if ops.is_empty() || (is_local && !is_long && are_here()) {
@@ -144,10 +141,10 @@ pub(crate) fn finish(node: &mut Node, now: Now, Answered { caller, waiting, answ
 #[inline]
 fn is_small(node: &Node, work: Work<'_>) -> bool {
     let Work::Command(called, args) = work else { return false };
-    let values_max = node.settings().requests.reply_size_max / VALUE_SIZE_MAX;
+    let values_max = values_size_max(&node.request_limits()) / VALUE_SIZE_MAX;
     let is_short = args.len() <= OPS_PER_SLICE && args.size() <= SLICE_SIZE;
     if is_short {
-        args.len() <= values_max || called.name != "mget"
+        args.len() <= values_max.max(2) || called.name != "mget"
     } else {
         !called.is_split() && called.name != "msetex"
     }
@@ -251,10 +248,10 @@ fn count_deferred(call: &mut Call<'_>, absence: Option<Absence>) {
     client.asked.on_begun(now, client.connection.replies.next(), client.connection.db(), absence);
 }
 
-/// Fails with the limit if the answers to these operations are expected to be too large for one reply. A read returns
+/// Fails if the answers to these operations are expected to be too large for one reply. A read returns
 /// what an earlier operation has written to its key.
-fn check_reply_size(node: &Node, db: Db, ops: &[KeptOp]) -> Result<(), usize> {
-    let size_max = node.settings().requests.reply_size_max;
+fn check_reply_size(node: &Node, db: Db, ops: &[KeptOp]) -> Result<(), String> {
+    let size_max = values_size_max(&node.request_limits());
     if ops.len() <= (size_max / VALUE_SIZE_MAX).max(1) {
         return Ok(());
     }
@@ -267,7 +264,7 @@ fn check_reply_size(node: &Node, db: Db, ops: &[KeptOp]) -> Result<(), usize> {
             size += written.get(op.key).copied().unwrap_or_else(|| expected_size(node, db, &op));
         }
     }
-    if size > size_max { Err(size_max) } else { Ok(()) }
+    check_values_size(&node.request_limits(), size)
 }
 
 /// Returns the expected size of the answer, going by this node's replica.

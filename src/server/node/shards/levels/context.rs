@@ -3,7 +3,7 @@
 use crate::{
     capacity::Capacity, connections::Connections, peers::Peers, reply_to::ReplyTo, shards::Shards,
 };
-use base::{members::Members, rng::Rng, time::Now};
+use base::{limits::RequestLimits, members::Members, rng::Rng, time::Now};
 use data::{command::parameters::Settings, store::strong::Tables};
 use leaderless::{Quorum, Replica};
 use log::GroupCommit;
@@ -23,6 +23,7 @@ pub(crate) struct LevelsContext<'a> {
     pub(crate) capacity: &'a mut Capacity,
     pub(crate) members: &'a Members,
     pub(crate) settings: &'a Settings,
+    pub(crate) limits: RequestLimits,
     /// Whether the node has reached its limit of operations in progress.
     pub(crate) is_busy: bool,
     pub(crate) stops: bool,

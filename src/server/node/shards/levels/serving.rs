@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{capacity, reply_to::ReplyTo};
 use base::{
+    meter::Meter,
     record::{Db, Version},
     shards::SlotSet,
     slot::Slot,
@@ -153,7 +154,13 @@ impl ServedPart {
                 let pattern = pattern.as_deref();
                 let scan =
                     Scan { cursor: *cursor, pattern, count: *count, nothing: false, user: None };
-                let (next, keys) = scan.page(store, (db, end), wall_ms);
+                let meter = &Meter::new(&context.limits, context.strong.hooks().clock, None);
+                let (next, keys) = match scan.page(store, (db, end), wall_ms, meter) {
+                    Ok(page) => page,
+                    Err(exceeded) => {
+                        return Some(Outcome::Answer(Answer::Error(exceeded.to_string().into())));
+                    }
+                };
                 self.size += keys.iter().map(Vec::len).sum::<usize>();
                 Outcome::Page(if next == 0 { ScanCursor::at(end).0 } else { next }, keys)
             }

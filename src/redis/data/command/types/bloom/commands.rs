@@ -148,7 +148,10 @@ pub(super) fn scandump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     let (next, chunk) = if cursor == 0 {
         (HEADER_CURSOR, filter.header.encode())
     } else if let Some(position) = filter.position(cursor - HEADER_CURSOR) {
-        let chunk = position.read(elements(tx, key), CHUNK_SIZE_MAX.min(tx.limits.value_size_max));
+        // The chunk is shorter if memory is short. It is copied to a reply that doubles its capacity.
+        let size_max =
+            CHUNK_SIZE_MAX.min(tx.limits.value_size_max).min(1 + tx.meter.size_left() / 4);
+        let chunk = position.read(elements(tx, key), size_max);
         (cursor + chunk.len(), chunk)
     } else {
         (0, Vec::new())

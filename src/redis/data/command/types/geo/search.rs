@@ -23,8 +23,8 @@ use crate::{
 };
 use base::proto::Args;
 
-/// The fewest bytes that the distance, the score or the point of a member takes in a reply.
-const DETAIL_SIZE: usize = 4;
+/// The memory that the distance, the score or the point of a member takes, in a reply that doubles its capacity.
+const MEMORY_PER_DETAIL: usize = 112;
 
 /// A member that lies in the area.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ pub(super) fn search<'a>(
         return store(tx, target, (len, built), reply);
     }
     let set = SortedSet::again(tx, source);
-    Room::for_reply(tx).check_count(len, query.details() * DETAIL_SIZE)?;
+    tx.meter.allocate_each(len * query.details(), MEMORY_PER_DETAIL)?;
     set.check_reply(Room::for_reply(tx), hits.iter().map(|hit| hit.rank))?;
     reply.array(len);
     for hit in hits {

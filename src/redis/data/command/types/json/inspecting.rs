@@ -48,6 +48,8 @@ pub(super) fn type_name<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_
 
 pub(super) fn resp<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let target = Target::new(tx, args)?;
+    // The room for the reply is what the copy of the document leaves.
+    tx.meter.allocate(target::copied_size(tx, target.key))?;
     let end = reply.size() + Room::for_reply(tx).left();
     let found = describe(tx, &target, reply, &|value, reply| {
         write_resp(value.value(), end, reply);

@@ -35,8 +35,8 @@ const MEMORY_PER_MATCH: usize = 384;
 const MEMORY_PER_SPLICE: usize = 8 * 1024;
 /// Number of those copies of a chunk.
 const COPIES: usize = 5;
-/// A path to a single value is not charged if it has at most this many bytes.
-const SHORT_PATH_MAX: usize = 256;
+/// A path without a regular expression is not charged if it has at most this many bytes.
+const SHORT_PATH_MAX: usize = 64;
 
 /// A function that changes a document. It gets the root and the matches of the path.
 pub(super) type Change<'f, 'a> =
@@ -145,6 +145,12 @@ impl<'a> Target<'a> {
     }
 }
 
+/// Returns the bytes that [`read`] allocates for the document of a key.
+pub(super) fn copied_size(tx: &Tx<'_>, key: Key<'_>) -> usize {
+    let document = tx.peek(key).filter(|collection| collection.head.kind == Kind::Json);
+    document.map_or(0, |document| stored::joined_size(document.elements))
+}
+
 /// Calls `visit` with the document of a key. Returns `None` if the key does not exist.
 pub(super) fn read<'a, T>(
     tx: &mut Tx<'_>,
@@ -185,10 +191,10 @@ pub(super) fn clamp(index: i64, len: usize) -> usize {
 
 /// Parses a path, and charges for it if it is large.
 pub(super) fn parse_path(text: &[u8], meter: &Meter) -> Checked<'static, Path> {
-    let path = Path::parse(text)?;
-    if !path.is_single() || text.len() > SHORT_PATH_MAX {
-        meter.allocate(path.memory())?;
-        meter.spend_on_bytes(path.memory())?;
+    if text.len() > SHORT_PATH_MAX || text.contains(&b'~') {
+        let memory = Path::memory_for(text);
+        meter.allocate(memory)?;
+        meter.spend_on_bytes(memory)?;
     }
-    Ok(path)
+    Ok(Path::parse(text)?)
 }

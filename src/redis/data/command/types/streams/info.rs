@@ -26,7 +26,7 @@ use base::proto::Args;
 const DEFAULT_COUNT: usize = 10;
 /// About the bytes that a pending entry takes in a reply, and a group or a consumer, without their names.
 const PENDING_SIZE: usize = 32;
-const DESCRIPTION_SIZE: usize = 64;
+const DESCRIPTION_SIZE: usize = 96;
 
 pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, mut room) = (key(tx, args, 2)?, Room::for_reply(tx));
@@ -35,7 +35,7 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     if let Some(count_max) = full {
         stream.shapes().take_room(stream.all.range(entries.clone()).take(count_max), &mut room)?;
         // Each pending entry of a group repeats the name of its consumer.
-        for (_, group) in stream.groups() {
+        for (name, group) in stream.groups() {
             let listed = stream.pending_in(group, None, ALL_IDS).take(count_max);
             room.take_all(
                 listed.map(|pending| PENDING_SIZE + stream.owner_name(group, pending).len()),
@@ -43,9 +43,8 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
             let of_consumers = stream
                 .pending_count(group, None)
                 .min(count_max.saturating_mul(stream.consumers(group).len()));
-            room.take(
-                of_consumers * PENDING_SIZE + stream.consumers(group).len() * DESCRIPTION_SIZE,
-            )?;
+            room.take(of_consumers * PENDING_SIZE + DESCRIPTION_SIZE + name.len())?;
+            room.take_all(stream.consumers(group).map(|(name, _)| DESCRIPTION_SIZE + name.len()))?;
         }
     }
     let (summary, shapes, entries) = (stream.summary(), stream.shapes(), stream.all.range(entries));
@@ -85,9 +84,9 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn groups<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let room = Room::for_reply(tx);
+    let mut room = Room::for_reply(tx);
     let stream = existing(tx, key(tx, args, 2)?)?;
-    room.check_count(stream.groups().len(), DESCRIPTION_SIZE)?;
+    room.take_all(stream.groups().map(|(name, _)| DESCRIPTION_SIZE + name.len()))?;
     let summary = stream.summary();
     reply.array(stream.groups().len());
     for (name, group) in stream.groups() {
@@ -101,10 +100,10 @@ pub(super) fn groups<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn consumers<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (key, wall_ms, room) = (key(tx, args, 2)?, tx.wall_ms, Room::for_reply(tx));
+    let (key, wall_ms, mut room) = (key(tx, args, 2)?, tx.wall_ms, Room::for_reply(tx));
     let stream = existing(tx, key)?;
     let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
-    room.check_count(stream.consumers(group).len(), DESCRIPTION_SIZE)?;
+    room.take_all(stream.consumers(group).map(|(name, _)| DESCRIPTION_SIZE + name.len()))?;
     let since = |ms| wall_ms.saturating_sub(ms) as i64;
     reply.array(stream.consumers(group).len());
     for (name, consumer) in stream.consumers(group) {

@@ -1,0 +1,204 @@
+//! Runs requests as a leader does, and measures them from outside.
+
+use std::{cell::Cell, time::Duration};
+
+use nix::time::{ClockId, clock_gettime};
+
+use base::{
+    limits::{Limits, RequestLimits},
+    proto::{Stored, Style},
+    record::Version,
+    rng::Rng,
+    time::Clock,
+};
+use quorate_data::{
+    acl::Credentials,
+    command::{Spec, spec::Run},
+    lua::Engine,
+    messages::Audience,
+    store::strong::{StrongDb, Tables},
+    tx::{Context, Mode, Options, Replies, Requests, Stop, Tx},
+};
+
+/// The most arguments that a script can pass to a command.
+const UNPACKED_MAX: usize = 7000;
+/// A result shows only the start of a longer reply.
+const SHOWN_SIZE_MAX: usize = 200;
+const WALL_MS: u64 = 1_700_000_000_000;
+
+pub(crate) type Words = Vec<Vec<u8>>;
+
+/// How a command is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Grouping {
+    Alone,
+    /// As the only command of a transaction.
+    BareTransaction,
+    /// After a write, by a script that tries to catch its error.
+    Script,
+    /// After a write.
+    Transaction,
+}
+
+#[derive(Debug)]
+pub(crate) struct Ran {
+    #[expect(dead_code, reason = "it is shown when a test fails")]
+    conditions: (Grouping, usize),
+    pub(crate) reply: String,
+    /// The most bytes that were allocated at one time.
+    pub(crate) peak: usize,
+    pub(crate) processor_time: Duration,
+    pub(crate) has_changed: bool,
+}
+
+pub(crate) struct Runner {
+    tables: Tables,
+    rng: Rng,
+}
+
+thread_local!(static NANOS: Cell<u64> = const { Cell::new(0) });
+
+impl Grouping {
+    pub(crate) fn all_for(request: &Words) -> Vec<Self> {
+        let called = spec(request);
+        let mut all = vec![Self::Alone];
+        if called.is_nestable() || matches!(called.run, Run::Libraries | Run::Script) {
+            all.push(Self::Transaction);
+        }
+        if called.is_nestable() && !called.is("noscript") && request.len() <= UNPACKED_MAX {
+            all.push(Self::Script);
+        }
+        all
+    }
+
+    fn requests(self, request: &Words) -> Requests {
+        let mut requests = Requests::new(Context {
+            db: StrongDb::FIRST,
+            style: Style::Resp,
+            all_are_strong: true,
+            user: None,
+            credentials: Credentials::FINAL,
+            shortage: None,
+            reader: None,
+            author: None,
+            extent: Default::default(),
+        });
+        let script = "redis.call('SET','first',1);pcall(redis.pcall,unpack(ARGV));return(1)";
+        let commands = stored(&match self {
+            Self::Alone | Self::BareTransaction => vec![request.clone()],
+            Self::Script => vec![[words(&format!("EVAL {script} 0")), request.clone()].concat()],
+            Self::Transaction => vec![words("SET first 1"), request.clone()],
+        });
+        if matches!(self, Self::Alone | Self::Script) {
+            requests.push(Spec::of(commands.get(0)).expect("a command"), commands.get(0));
+        } else {
+            requests.push_transaction(Spec::named(b"exec").expect("a command"), &[], &commands);
+        }
+        requests
+    }
+}
+
+impl Runner {
+    pub(crate) fn new() -> Self {
+        let mut runner = Self { tables: Tables::new(64, 1), rng: Rng::new(1) };
+        runner.tables.keep_undo(true);
+        runner
+    }
+
+    /// Runs a request that must succeed, keeps its changes, and returns its reply.
+    pub(crate) fn run(&mut self, line: &str) -> Vec<u8> {
+        self.run_words(&words(line))
+    }
+
+    pub(crate) fn run_words(&mut self, request: &Words) -> Vec<u8> {
+        let (replies, _) = self.execute(&Grouping::Alone.requests(request), None);
+        self.tables.forget_undo(self.tables.savepoint());
+        let reply = replies.bytes(0, 1);
+        assert!(!reply.starts_with(b"-"), "{}", reply.escape_ascii());
+        reply.to_vec()
+    }
+
+    /// Runs a request under these limits, and undoes its changes afterwards.
+    pub(crate) fn measure(
+        &mut self,
+        request: &Words,
+        grouping: Grouping,
+        limits: RequestLimits,
+    ) -> Ran {
+        if matches!(spec(request).run, Run::Script) {
+            // A script may reuse the garbage of earlier ones, which the allocator would count as new memory.
+            self.run_words(&vec![
+                "EVAL".into(),
+                "for n = 1, 9 do collectgarbage() end".into(),
+                "0".into(),
+            ]);
+        }
+        let (requests, before) = (grouping.requests(request), self.tables.savepoint());
+        let state =
+            |tables: &Tables| (tables.version(), tables.keys_and_bytes(), tables.savepoint());
+        let (old_state, start, mut outcome) = (state(&self.tables), processor_time(), None);
+        let allocations =
+            allocation_counter::measure(|| outcome = Some(self.execute(&requests, Some(limits))));
+        let (processor_time, (replies, logged)) =
+            (processor_time() - start, outcome.expect("it has run"));
+        let has_changed = logged > 0 || state(&self.tables) != old_state;
+        self.tables.undo_to(before);
+        let reply = replies.bytes(0, 1);
+        Ran {
+            conditions: (grouping, limits.work_size_max),
+            reply: String::from_utf8_lossy(&reply[..reply.len().min(SHOWN_SIZE_MAX)]).into_owned(),
+            peak: allocations.bytes_max as usize,
+            processor_time,
+            has_changed,
+        }
+    }
+
+    /// Returns the replies, and the bytes that were logged. Without `limits`, no reply is streamed.
+    fn execute(&mut self, requests: &Requests, limits: Option<RequestLimits>) -> (Replies, usize) {
+        let (mut changes, mut replies) = (Vec::new(), Replies::default());
+        let audience = Audience::default();
+        let mut options = Options::new(Mode::Leader { floor: Version::NONE }, WALL_MS);
+        options.audience = Some(&audience);
+        if let Some(limits) = limits {
+            let clock: Clock = || NANOS.replace(NANOS.get() + 1_000_000);
+            // Requests that are costly only in memory may take their time.
+            options.clock =
+                Some(clock).filter(|_| limits.time_max < RequestLimits::DEFAULT.time_max);
+            (options.limits, options.shares_values) = (limits, true);
+            options.whole_size_max = Limits::DEFAULT.reply_slice();
+        }
+        let mut tx = Tx::new(&mut self.tables, &mut changes, &mut self.rng, options);
+        let stop = requests.run(
+            0,
+            &mut tx,
+            &mut Engine::new(&Limits::DEFAULT),
+            &mut replies,
+            |_, _, _| true,
+        );
+        assert_eq!(stop, Stop::Done);
+        drop(tx);
+        (replies, changes.len())
+    }
+}
+
+pub(crate) fn words(line: &str) -> Words {
+    line.split(' ').filter(|word| !word.is_empty()).map(Vec::from).collect()
+}
+
+pub(crate) fn spec(request: &Words) -> &'static Spec {
+    let commands = stored(std::slice::from_ref(request));
+    Spec::of(commands.get(0)).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn stored(commands: &[Words]) -> Stored {
+    let mut stored = Stored::default();
+    for command in commands {
+        command.iter().for_each(|word| stored.push_word(word));
+        stored.end_request();
+    }
+    stored
+}
+
+fn processor_time() -> Duration {
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("a clock").into()
+}
