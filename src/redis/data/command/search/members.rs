@@ -15,6 +15,9 @@ use store::{
     strong::{IndexState, Kind, LocalIndex, Pace, Scan, StrongDb, Tables, stored_size},
 };
 
+/// The check of a document may take this many bytes however little memory is left, because it serves a deletion.
+const SCRATCH_MIN: usize = 1 << 20;
+
 /// Returns the keys of the documents. Those that have expired by this node's clock are among them, because a node with
 /// a slower clock still has them until the expiry is logged.
 pub(super) fn keys_of(tx: &mut Tx<'_>, definition: &Definition) -> Checked<'static, Vec<Vec<u8>>> {
@@ -58,7 +61,7 @@ fn scanned(tx: &mut Tx<'_>, definition: &Definition) -> Checked<'static, Vec<Vec
             let Some(record) = tables.get(StrongDb::FIRST, &key) else { continue };
             let steps = Pace::earned_by(stored_size(&record) as usize);
             let (mut work, mut is_member) = (Work::new(steps, steps), Some(true));
-            work.set_scratch_max(tx.meter.size_left());
+            work.set_scratch_max(tx.meter.size_left().max(SCRATCH_MIN));
             read(tables, record, kind_of(definition), tx.wall_ms, &mut |document| {
                 is_member = definition.includes(&key, document, &mut work);
             });
