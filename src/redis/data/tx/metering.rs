@@ -49,7 +49,7 @@ pub(super) fn call_nested<'r>(
     reply: &mut ReplyWriter<'_>,
 ) -> Result<(), CommandError<'r>> {
     let (size, logged) = (tx.meter.size(), tx.changes.len());
-    let (memory, overhead) = (tx.peek_tables().memory() as usize, tx.peek_tables().overhead());
+    let (memory, overhead) = (data_size(tx), tx.peek_tables().overhead());
     charge_arguments(tx, called, args)?;
     reply.limit_memory(tx.meter.size_left());
     let outcome = tx.call((called, function), args, reply);
@@ -57,7 +57,7 @@ pub(super) fn call_nested<'r>(
     if reply.is_cut() {
         tx.meter.exceed(tx.meter.too_large());
     }
-    let new_memory = tx.peek_tables().memory() as usize;
+    let new_memory = data_size(tx);
     if tx.changes.len() > logged && !(new_memory < memory && adds_no_data(called)) {
         let growth = (new_memory + tx.peek_tables().overhead()).saturating_sub(memory + overhead);
         // The log entry doubles its capacity.
@@ -81,6 +81,12 @@ pub(super) fn end_request(tx: &mut Tx<'_>) {
         tx.charge((tx.meter.steps() / STEPS_PER_KEY) as usize, 0);
         tx.meter.reset();
     }
+}
+
+/// Returns the bytes of the data without their indexes, which follow a change later and have a budget of their own.
+#[inline]
+fn data_size(tx: &Tx<'_>) -> usize {
+    (tx.peek_tables().memory() - tx.peek_tables().indexes().memory()) as usize
 }
 
 /// Whether a command is one of the writes that are allowed while memory is short.
