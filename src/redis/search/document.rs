@@ -30,6 +30,9 @@ impl fmt::Debug for Document<'_> {
     }
 }
 
+/// Says whether a user may read a key.
+pub type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
+
 /// The keys as one request sees them.
 pub trait Keyspace {
     /// Whether some keys may belong to other parts. If not, [`Keyspace::is_visible`] is never called.
@@ -37,7 +40,7 @@ pub trait Keyspace {
     fn is_visible(&self, key: &[u8]) -> bool;
     /// Returns a filter if the user may not read all keys. FT.SEARCH and FT.AGGREGATE then run as if the other
     /// documents did not exist. The caller must refuse FT.INFO and FT.TAGVALS, which describe the whole index.
-    fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool>;
+    fn readable_keys(&self) -> Option<KeyTest<'_>>;
     /// Visits the document of a key, if there is one.
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Document<'_>));
     /// The meter of the request. A step is roughly one document or term.

@@ -48,7 +48,7 @@ mod reply;
 
 pub use cursors::{Client, Cursors};
 pub use definition::Definition;
-pub use document::{Document, HashFields, Keyspace};
+pub use document::{Document, HashFields, KeyTest, Keyspace};
 pub use error::{Error, MISSING_OPTIONS};
 pub use index::{DroppedIndex, Index, Progress, Update};
 pub use merge::answer;

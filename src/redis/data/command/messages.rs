@@ -140,7 +140,7 @@ fn channels<'a>(
     for name in all {
         seen += 1;
         if pattern == b"*" || glob::matches_metered(pattern, name, meter) {
-            meter.allocate(2 * size_of_val(&name))?;
+            meter.allocate(2 * size_of::<&[u8]>())?;
             found.push(name);
         }
     }

@@ -37,7 +37,8 @@ fn replies(server: &mut Server, request: &str) -> [String; 2] {
 /// of hidden documents to change before each request.
 fn servers(seed: u64, generator: &mut Generator) -> [(Server, u64); 3] {
     let create = words(generator.create());
-    let mut servers = [0, 1, 4].map(|changes| (Server::new(&create).unwrap(), changes));
+    let mut servers =
+        [0, 1, 4].map(|changes| (Server::new(&create).expect("it is valid"), changes));
     for id in (0..KEYS).step_by(2) {
         let write = words(generator.write(id));
         for (server, changes) in &mut servers {

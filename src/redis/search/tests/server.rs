@@ -8,8 +8,8 @@ use base::{
     proto::{Style, Workspace, reply::ReplyWriter},
 };
 use quorate_search::{
-    Client, Cursors, Definition, Document, Error, HashFields, Index, Keyspace, Part, Progress,
-    Update, Work, answer,
+    Client, Cursors, Definition, Document, Error, HashFields, Index, KeyTest, Keyspace, Part,
+    Progress, Update, Work, answer,
 };
 
 pub(crate) type Request = Vec<Vec<u8>>;
@@ -23,7 +23,7 @@ pub(crate) struct Server {
     /// The number of parts into which a request is split, by the last byte of the keys.
     pub(crate) shards: u8,
     /// The keys that the user may read, unless that is all.
-    pub(crate) readable: Option<&'static dyn Fn(&[u8]) -> bool>,
+    pub(crate) readable: Option<KeyTest<'static>>,
     pub(crate) meter: Meter,
 }
 
@@ -155,7 +155,7 @@ impl Keyspace for View<'_> {
         key.last().unwrap_or(&0) % self.server.shards == self.shard
     }
 
-    fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool> {
+    fn readable_keys(&self) -> Option<KeyTest<'_>> {
         self.server.readable
     }
 

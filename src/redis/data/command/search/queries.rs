@@ -18,7 +18,7 @@ use base::{
     shards::SlotSet,
     slot::Slot,
 };
-use search::{Client, Document, Keyspace};
+use search::{Client, Document, KeyTest, Keyspace};
 use store::{
     strong::stored_size,
     strong::{Kind, StrongDb, Tables},
@@ -34,7 +34,7 @@ struct View<'a> {
     wall_ms: u64,
     slots: Option<SlotSet>,
     /// `None` if the user may read all keys with the prefixes of the index.
-    readable: Option<&'a dyn Fn(&[u8]) -> bool>,
+    readable: Option<KeyTest<'a>>,
     meter: &'a Meter,
     size_max: usize,
 }
@@ -52,7 +52,7 @@ impl Keyspace for View<'_> {
         self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key, self.tables.slots()).0))
     }
 
-    fn readable_keys(&self) -> Option<&dyn Fn(&[u8]) -> bool> {
+    fn readable_keys(&self) -> Option<KeyTest<'_>> {
         self.readable
     }
 

@@ -127,7 +127,7 @@ fn result<'t, const HOW: u8>(
         && has_few_to_subtract(sets.iter().map(|set| (set.len(), set.elements.size())))
     {
         let fits =
-            |member: &&[u8]| meter.allocate(2 * size_of_val(member)).is_ok() && spend(member, 1);
+            |member: &&[u8]| meter.allocate(2 * size_of::<&[u8]>()).is_ok() && spend(member, 1);
         subtracted.extend(std::mem::take(&mut others).iter().flat_map(members).take_while(fits));
         subtracted.sort_unstable();
     }
