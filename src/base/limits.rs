@@ -225,7 +225,7 @@ pub struct RequestLimits {
     /// Bytes of the changes that the request logs.
     pub changes_size_max: usize,
     /// Bytes that the request may allocate while it runs: its working memory, Lua's heap, its reply and its changes.
-    /// The node lowers it to what `max-process-memory` leaves free.
+    /// If the process has a limit, the node replaces it by what that leaves free.
     pub work_size_max: usize,
     /// The setting `max-memory`, or 0. No value is much larger, so it bounds what a script needs.
     pub memory_max: usize,

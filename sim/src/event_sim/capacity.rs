@@ -160,7 +160,7 @@ impl World<'_> {
         self.features.add(Feature::Oversized);
         self.exceed_meters(&oversized.costly)?;
         if oversized.resource == Resource::Process {
-            return self.crowd_processes(oversized);
+            return super::process_memory::crowd_processes(self, oversized);
         }
         let bounds = Vec::from_iter((0..self.hosts.len()).map(|id| self.leave_room(id, oversized)));
         let mut ends = Vec::new();
@@ -189,6 +189,14 @@ impl World<'_> {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn kill_leaders(&mut self) {
+        for id in 0..self.hosts.len() {
+            if self.node(id).is_some_and(|node| node.raft().leads().is_some()) {
+                self.end_incarnation(id, true);
+            }
+        }
     }
 
     /// Leaves a node little memory or disk space. Returns how many bytes of data it may hold from then on.

@@ -31,57 +31,55 @@ const OVERSHOOT: u64 = 24_000;
 /// Number of round trips for which the nodes are watched.
 const ROUND_TRIPS: u64 = 10;
 
-impl World<'_> {
-    /// Does nothing in a case without searches.
-    pub(super) fn create_oversized_index(&mut self) -> Result<(), Failure> {
-        if self.case.search_ops().next().is_none() {
-            return Ok(());
-        }
-        let mut chance = Chance::new(self.case.seed, "oversized index", 0);
-        let (count, evicts) = (self.hosts.len(), chance.percent(30));
-        let limits = Vec::from_iter((0..count).map(|id| self.used_in_cluster_of(id) + ROOM));
-        for (id, &bytes) in limits.iter().enumerate() {
-            if let Some(node) = self.hosts[id].node.as_mut() {
-                node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
-            }
-            self.set_memory_limit(id, MemoryLimit { bytes, evicts });
-        }
-        self.send_unchecked(chance.below(count as u64) as usize, &requests(&mut chance));
-        let step_ms = 2 * self.case.config.slowest_ms() + 5;
-        for _ in 0..ROUND_TRIPS {
-            self.advance(step_ms)?;
-            for (id, limit) in limits.iter().enumerate() {
-                let used = self.node(id).map_or(0, |node| node.databases().memory().0);
-                if used > limit + EXCESS.max(limit / 8) + OVERSHOOT {
-                    let detail =
-                        format!("n{id} has {used} bytes with its indexes, and a limit of {limit}");
-                    return Err(Failure::new(Kind::Safety, ORACLE, &detail));
-                }
-            }
-        }
-        (0..count).for_each(|id| self.set_memory_limit(id, MemoryLimit::default()));
-        self.await_indexes()
+/// Does nothing in a case without searches.
+pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failure> {
+    if world.case.search_ops().next().is_none() {
+        return Ok(());
     }
-
-    fn await_indexes(&mut self) -> Result<(), Failure> {
-        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
-        let is_unready = |index: &LocalIndex| index.is_behind() || index.has_failed();
-        loop {
-            let unready =
-                self.members().find(|(_, node)| node.tables().indexes().all.iter().any(is_unready));
-            let Some(id) = unready.map(|(id, _)| id) else { return Ok(()) };
-            if self.net.now_us > until_us {
-                let detail = format!("n{id} does not build its indexes, although it has room");
-                return Err(Failure::new(Kind::Liveness, ORACLE, &detail));
+    let mut chance = Chance::new(world.case.seed, "oversized index", 0);
+    let (count, evicts) = (world.hosts.len(), chance.percent(30));
+    let limits = Vec::from_iter((0..count).map(|id| world.used_in_cluster_of(id) + ROOM));
+    for (id, &bytes) in limits.iter().enumerate() {
+        if let Some(node) = world.hosts[id].node.as_mut() {
+            node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
+        }
+        world.set_memory_limit(id, MemoryLimit { bytes, evicts });
+    }
+    send_unchecked(world, chance.below(count as u64) as usize, &requests(&mut chance));
+    let step_ms = 2 * world.case.config.slowest_ms() + 5;
+    for _ in 0..ROUND_TRIPS {
+        world.advance(step_ms)?;
+        for (id, limit) in limits.iter().enumerate() {
+            let used = world.node(id).map_or(0, |node| node.databases().memory().0);
+            if used > limit + EXCESS.max(limit / 8) + OVERSHOOT {
+                let detail =
+                    format!("n{id} has {used} bytes with its indexes, and a limit of {limit}");
+                return Err(Failure::new(Kind::Safety, ORACLE, &detail));
             }
-            self.advance(COMPARE_MS)?;
         }
     }
+    (0..count).for_each(|id| world.set_memory_limit(id, MemoryLimit::default()));
+    await_indexes(world)
+}
 
-    fn send_unchecked(&mut self, node: usize, requests: &[String]) {
-        if let Some((_, end, _)) = self.call_any(node, Owner::Nobody) {
-            self.net.transmit(end, Segment::Bytes(encode_requests(requests)));
+fn await_indexes(world: &mut World<'_>) -> Result<(), Failure> {
+    let until_us = world.net.now_us + world.case.settle_ms() * 1000;
+    let is_unready = |index: &LocalIndex| index.is_behind() || index.has_failed();
+    loop {
+        let unready =
+            world.members().find(|(_, node)| node.tables().indexes().all.iter().any(is_unready));
+        let Some(id) = unready.map(|(id, _)| id) else { return Ok(()) };
+        if world.net.now_us > until_us {
+            let detail = format!("n{id} does not build its indexes, although it has room");
+            return Err(Failure::new(Kind::Liveness, ORACLE, &detail));
         }
+        world.advance(COMPARE_MS)?;
+    }
+}
+
+fn send_unchecked(world: &mut World<'_>, node: usize, requests: &[String]) {
+    if let Some((_, end, _)) = world.call_any(node, Owner::Nobody) {
+        world.net.transmit(end, Segment::Bytes(encode_requests(requests)));
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{error::RequestError, skip::Skip};
+use crate::limits::Limits;
 
 /// Number of arguments for which a workspace keeps memory between requests.
 pub(super) const SPANS_KEPT: usize = 1024;
@@ -76,6 +77,14 @@ pub struct Progress {
     pub(super) pos: usize,
     /// Number of array elements from `pos` on. 0 for a line, and while the array's count is not known.
     pub(super) missing: usize,
+}
+
+impl Progress {
+    /// If an array is unfinished, returns the bytes of its complete elements, and what skips the others.
+    #[must_use]
+    pub fn skip_rest(self, limits: &Limits) -> Option<(usize, Skip)> {
+        Skip::new(self.missing, limits).filter(|_| self.missing > 0).map(|skip| (self.pos, skip))
+    }
 }
 
 /// The arguments of a request, of which the first is the command's name. They are borrowed from the

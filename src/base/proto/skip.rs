@@ -1,9 +1,6 @@
 //! Skips arrays that were refused.
 
-use super::{
-    number::{Number, number_line},
-    request::Progress,
-};
+use super::number::{Number, number_line};
 use crate::limits::Limits;
 
 /// The size of the shortest element: `$0\r\n\r\n`.
@@ -29,14 +26,6 @@ pub enum Skipped {
     Done(usize),
     /// This many bytes belong to the array, and more are to come. 0 if a header is incomplete.
     More(usize),
-}
-
-impl Progress {
-    /// If an array is unfinished, returns the bytes of its complete elements, and what skips the others.
-    #[must_use]
-    pub fn skip_rest(self, limits: &Limits) -> Option<(usize, Skip)> {
-        Skip::new(self.missing, limits).filter(|_| self.missing > 0).map(|skip| (self.pos, skip))
-    }
 }
 
 impl Skip {

@@ -13,14 +13,12 @@ use base::{
 
 use crate::{
     aggregate::expression::Expression,
-    contents::extract::{self, Stop},
-    document::{Document, Source},
+    document::Source,
     error::{Result, at_most, fault, shown},
     field::Field,
     limits::{DEFINITION_SIZE_MAX, FIELDS_MAX, REGEXES_MAX, TEXT_FIELDS_MAX},
     text::{Language, is_default_stop_word, lowercase},
     words::{Words, keyword},
-    work::Work,
 };
 
 const FORMAT: u8 = 1;
@@ -110,16 +108,6 @@ impl Definition {
             + words.map(|word| WORD_SIZE + word.len()).sum::<usize>()
             + paths.map(json::Path::memory).sum::<usize>()
             + filter_size
-    }
-
-    /// Whether an index with this definition has a document of a key that it covers. The fields are checked only until
-    /// `work` is spent, and the others count as well-formed. Returns `None` if the FILTER runs out of memory.
-    pub fn includes(&self, key: &[u8], document: Document<'_>, work: &mut Work) -> Option<bool> {
-        match extract::is_wanted(self, key, document, work) {
-            Ok(is_wanted) => Some(is_wanted && !extract::is_malformed(self, document, work)),
-            Err(Stop::Malformed(_) | Stop::Paused) => Some(false),
-            Err(Stop::OutOfMemory) => None,
-        }
     }
 
     /// Whether the definitions are equal but for their aliases.

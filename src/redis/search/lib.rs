@@ -46,6 +46,7 @@ mod cursors;
 mod merge;
 mod reply;
 
+pub use contents::extract::is_in_index;
 pub use cursors::{Client, Cursors};
 pub use definition::Definition;
 pub use document::{Document, HashFields, KeyTest, Keyspace};

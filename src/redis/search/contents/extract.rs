@@ -163,11 +163,7 @@ pub(crate) fn header(
 }
 
 /// Whether a malformed field is found before `work` is spent.
-pub(crate) fn is_malformed(
-    definition: &Definition,
-    document: Document<'_>,
-    work: &mut Work,
-) -> bool {
+fn is_malformed(definition: &Definition, document: Document<'_>, work: &mut Work) -> bool {
     for field in &definition.fields {
         let selected = match Selected::of(field, document, work, work.left() as u64) {
             Ok(selected) => selected,
@@ -229,4 +225,19 @@ fn vector(space: Space, value: Json<'_>, is_of_hash: bool) -> Result<Cow<'_, [u8
         return Err("Invalid vector length");
     }
     Ok(blob)
+}
+
+/// Whether an index has a document of a key that it covers. The fields are checked only until `work` is spent, and the
+/// others count as well-formed. Returns `None` if the FILTER runs out of memory.
+pub fn is_in_index(
+    definition: &Definition,
+    key: &[u8],
+    document: Document<'_>,
+    work: &mut Work,
+) -> Option<bool> {
+    match is_wanted(definition, key, document, work) {
+        Ok(is_wanted) => Some(is_wanted && !is_malformed(definition, document, work)),
+        Err(Stop::Malformed(_) | Stop::Paused) => Some(false),
+        Err(Stop::OutOfMemory) => None,
+    }
 }

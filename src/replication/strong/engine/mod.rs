@@ -3,11 +3,9 @@
 //! | module | methods for |
 //! |---|---|
 //! | `state` | startup, the end of a turn, the disk, and status |
-//! | `requests` | clients, and running batches |
+//! | `requests` | clients, running batches, and the memory for both |
 //! | `messages` | other members, and other shards |
-//! | `memory` | the memory that it holds, and may hold |
 
-mod memory;
 pub(crate) mod messages;
 mod requests;
 pub(crate) mod state;

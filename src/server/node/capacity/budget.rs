@@ -84,14 +84,15 @@ pub(crate) struct Shares {
     pub(crate) due_at: Option<Instant>,
     /// Since when no key may change, because of the old values that snapshots hold.
     pub(crate) held_since: Option<Instant>,
-    /// Bytes of a queue of writes, and of what one request may allocate.
+    /// Bytes of a queue of writes.
     pub(crate) queue_max: usize,
-    pub(crate) work_max: usize,
+    /// Bytes that one request may allocate, in place of the fixed limit.
+    pub(crate) work_max: Option<usize>,
 }
 
 impl Default for Shares {
     fn default() -> Self {
-        let (queue_max, work_max) = (usize::MAX, usize::MAX);
+        let (queue_max, work_max) = (usize::MAX, None);
         Self { is_watched: false, due_at: None, held_since: None, queue_max, work_max }
     }
 }

@@ -1,10 +1,6 @@
 //! What counts against the limit on memory.
 
-use super::{eviction::has_candidates, eviction_lag_max};
-use data::{
-    command::parameters::Settings,
-    store::{Databases, strong::IndexLimits},
-};
+use data::{command::parameters::Settings, store::Databases};
 
 /// This many bytes of tombstones don't count, so that a deletion makes room at once. There are more only when
 /// tombstones must wait for a member that is down, or after very many values have expired.
@@ -26,27 +22,6 @@ pub(super) fn excess(databases: Databases<'_>, settings: &Settings) -> u64 {
 /// evicting further would only empty a cache.
 pub(super) fn charged(databases: Databases<'_>, limit: u64) -> u64 {
     counted(databases).min(databases.memory().0 + limit / 2)
-}
-
-/// Returns the limits for the strong tables with their search indexes. An index may exceed the limit for data as far as
-/// writes may, so that it never fails because they have filled the memory, and fits again after a restart.
-#[inline]
-pub(crate) fn index_limits(databases: Databases<'_>, settings: &Settings) -> IndexLimits {
-    let limit = settings.data_limit();
-    if limit == 0 {
-        return IndexLimits::NONE;
-    }
-    let others = charged(databases, limit) - databases.strong.memory();
-    let above = |excess: u64| limit.saturating_add(excess).saturating_sub(others);
-    let lag_max = eviction_lag_max(settings);
-    IndexLimits {
-        evicted_above: if has_candidates(databases, settings) {
-            above(lag_max / 4)
-        } else {
-            u64::MAX
-        },
-        memory_max: above(lag_max),
-    }
 }
 
 /// Whether the limit is exceeded because tombstones take more than half of it.

@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 use base::{proto::Args, shards::ShardState, slot::Slot, time::Instant};
 use data::{
     command::{Spec, eviction::Order, parameters::Settings},
-    store::{Databases, RECORD_COST},
+    store::{Databases, RECORD_COST, strong::IndexLimits},
     tx::{EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom},
 };
 
@@ -250,6 +250,27 @@ impl Capacity {
                 || excess > eviction_lag_max(settings));
         let fits_no_key = (1..RECORD_COST as u64).contains(&settings.data_limit());
         is_over || fits_no_key || has_too_many_tombstones(databases, settings)
+    }
+}
+
+/// Returns the limits for the strong tables with their search indexes. An index may exceed the limit for data as far as
+/// writes may, so that it never fails because they have filled the memory, and fits again after a restart.
+#[inline]
+pub(crate) fn index_limits(databases: Databases<'_>, settings: &Settings) -> IndexLimits {
+    let limit = settings.data_limit();
+    if limit == 0 {
+        return IndexLimits::NONE;
+    }
+    let others = charged(databases, limit) - databases.strong.memory();
+    let above = |excess: u64| limit.saturating_add(excess).saturating_sub(others);
+    let lag_max = eviction_lag_max(settings);
+    IndexLimits {
+        evicted_above: if eviction::has_candidates(databases, settings) {
+            above(lag_max / 4)
+        } else {
+            u64::MAX
+        },
+        memory_max: above(lag_max),
     }
 }
 

@@ -9,10 +9,10 @@ use crate::{
     Access, Addresses, LinkId, Proof, UnixSocketOptions,
     accounts::{Accounts, admission::Admission, is_local, is_user},
     connections::{
-        Connection, Connections, InputState, Ticket,
+        Connection, Connections, Ticket,
         buffers::Counted,
         list,
-        state::{Caller, Client, ClientInfo, Wrote},
+        state::{Caller, Client, ClientInfo, InputState, Wrote},
     },
     monitoring::{Monitoring, load::Asked, monitor::Monitors, stats::Stats},
     numbering,

@@ -1,7 +1,11 @@
 //! Closes the clients that exceed a limit on unread output: `client-output-buffer-limit` for one client, and
 //! `max-memory-clients` for all together. A warning in the log identifies the client.
 
-use super::{Connections, InputState, counting, state::Client, unread::Output};
+use super::{
+    Connections, counting,
+    state::{Client, InputState},
+    unread::Output,
+};
 use crate::{
     LinkId,
     connections::Connection,
@@ -88,7 +92,7 @@ impl Connections {
         let others = self.iter().filter(|(_, client)| {
             client.input != InputState::Admitted
                 && client.connection.unwritten() + client.connection.unparsed()
-                    > self.small_input_max
+                    > self.large_inputs.small_max
         });
         let sizes = others.map(|(link, client)| (self.buffers.part_of(&client.counted), link));
         let Some((_, link)) = sizes.max() else { return false };

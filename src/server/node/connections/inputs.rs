@@ -4,14 +4,14 @@
 //! their arrival. The size of a request with many arguments shows only as it is read, so its claim grows. Half of the
 //! room is kept for the oldest request, which can therefore be completed however many others are half read.
 
-use super::{Connections, state::Client};
+use super::state::{Client, InputState};
 use crate::LinkId;
 use base::{
     limits::Timing,
     probe::{Mutant, planted},
-    proto::RequestError,
-    time::{Instant, Now},
+    time::Instant,
 };
+use net::Table;
 
 /// A request of up to this many bytes needs no admission, unless memory is short.
 pub(crate) const SMALL_INPUT_MAX: usize = 64 * 1024;
@@ -19,15 +19,6 @@ pub(crate) const SMALL_INPUT_MAX: usize = 64 * 1024;
 /// Returns the most memory that a write of `size` bytes needs: for the input, the request, the entry and the data.
 pub(crate) const fn cost_of_request(size: u64) -> u64 {
     size * 9 / 2
-}
-
-/// Whether the request or transaction that a client is sending needs an admission, and has one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) enum InputState {
-    #[default]
-    Small,
-    Admitted,
-    Waiting,
 }
 
 /// The memory for large requests, in bytes.
@@ -41,9 +32,24 @@ pub(crate) struct InputRoom {
     pub(crate) cost_max: u64,
 }
 
+impl InputRoom {
+    /// Returns the size of the largest request that is ever admitted.
+    pub(super) const fn size_max(self) -> usize {
+        (self.cost_max / 9 * 2) as usize
+    }
+}
+
+/// The requests that have or need an admission, oldest first.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct LargeInputs {
+    queue: Vec<LargeInput>,
+    /// The size above which a request needs an admission.
+    pub(super) small_max: usize,
+}
+
 #[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct LargeInput {
-    pub(super) link: LinkId,
+struct LargeInput {
+    link: LinkId,
     /// The number of the client's commands that had started before this one.
     commands: u64,
     /// The size up to which it is admitted.
@@ -52,67 +58,89 @@ pub(super) struct LargeInput {
 }
 
 impl LargeInput {
-    pub(super) const fn new(link: LinkId, client: &Client) -> Self {
+    const fn new(link: LinkId, client: &Client) -> Self {
         Self { link, commands: client.client_info.commands, admitted: 0, waits_since: None }
     }
 }
 
-impl Connections {
-    pub(crate) const fn has_large_inputs(&self) -> bool {
-        !self.large_inputs.is_empty()
+impl Default for LargeInputs {
+    fn default() -> Self {
+        Self { queue: Vec::new(), small_max: usize::MAX }
+    }
+}
+
+impl LargeInputs {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.queue.is_empty()
     }
 
-    /// Returns the bytes that are allocated for large requests, but have not arrived. They are not resident.
-    pub(crate) fn unfilled_input(&self) -> usize {
-        let clients = self.large_inputs.iter().filter_map(|input| self.get(input.link));
+    /// Queues the request that a client is sending, if it has turned out to be large.
+    #[inline(always)]
+    pub(super) fn on_input(&mut self, link: LinkId, client: &mut Client) {
+        if client.connection.incoming() > self.small_max && client.input == InputState::Small {
+            client.input = InputState::Waiting;
+            self.queue.push(LargeInput::new(link, client));
+        }
+    }
+
+    pub(super) fn forget(&mut self, link: LinkId) {
+        self.queue.retain(|input| input.link != link);
+    }
+
+    /// Returns the bytes that are allocated for the requests, but have not arrived. They are not resident.
+    pub(super) fn unfilled(&self, table: &Table<Client>) -> usize {
+        let clients = self.queue.iter().filter_map(|input| table.get(input.link));
         clients.map(|client| client.connection.unparsed_room()).sum()
     }
 
-    /// Decides which large requests are read in the next turn, and refuses those that can't be. Returns whether the
-    /// oldest one waits.
-    pub(crate) fn admit_inputs(&mut self, now: Now, room: InputRoom, timing: &Timing) -> bool {
-        self.drop_finished_inputs();
-        let mut available = room.available.saturating_sub(self.admitted_claims(now.mono, timing));
-        let (mut kept, mut is_blocked, mut refused) = (0, false, Vec::new());
-        for input in &mut self.large_inputs {
-            let Some(client) = self.table.get_mut(input.link) else { continue };
+    /// Decides which requests are read in the next turn. Returns whether the oldest one waits, and the clients whose
+    /// request must be refused.
+    pub(super) fn admit(
+        &mut self,
+        now: Instant,
+        table: &mut Table<Client>,
+        room: InputRoom,
+        timing: &Timing,
+    ) -> (bool, Vec<LinkId>) {
+        self.drop_finished(table);
+        let mut available = room.available.saturating_sub(self.claims(now, table, timing));
+        let (mut is_oldest, mut is_blocked, mut refused) = (true, false, Vec::new());
+        for input in &mut self.queue {
+            let Some(client) = table.get_mut(input.link) else { continue };
             let size = client.connection.incoming();
-            if is_silent(client, now.mono, timing) {
+            if is_silent(client, now, timing) {
                 continue;
             }
             if input.admitted < size {
-                let (claim, since) = (claim(client), *input.waits_since.get_or_insert(now.mono));
-                let fits = !is_blocked && claim + kept <= available;
-                if fits && cost_of_request(size as u64) <= room.cost_max
-                    || planted(Mutant::AdmitsEveryRequest)
-                {
+                let (claim, since) = (claim(client), *input.waits_since.get_or_insert(now));
+                let kept = if is_oldest { 0 } else { room.kept_for_oldest };
+                let fits = !is_blocked && claim + kept <= available && size <= room.size_max();
+                if fits || planted(Mutant::AdmitsEveryRequest) {
                     available = available.saturating_sub(claim);
                     (input.admitted, input.waits_since) = (size, None);
                     // The client's silence counts from here: it was not read while it waited.
-                    (client.input, client.client_info.heard) = (InputState::Admitted, now.mono);
-                } else if cost_of_request(size as u64) > room.cost_max
-                    || since + timing.progress <= now.mono
-                {
+                    (client.input, client.client_info.heard) = (InputState::Admitted, now);
+                } else if size > room.size_max() || since + timing.progress <= now {
+                    client.input = InputState::Small;
                     refused.push(input.link);
                     continue;
                 } else {
                     (input.admitted, client.input) = (0, InputState::Waiting);
-                    is_blocked |= kept == 0;
+                    is_blocked |= is_oldest;
                 }
             }
-            kept = room.kept_for_oldest.max(1);
+            is_oldest = false;
         }
-        let error = RequestError::NoMemory { max: (room.cost_max * 2 / 9) as usize };
-        refused.into_iter().for_each(|link| self.refuse_input(now, link, error));
-        is_blocked
+        refused.iter().for_each(|link| self.forget(*link));
+        (is_blocked, refused)
     }
 
     /// Removes the requests that are complete. The next large one of the same client goes to the end of the queue.
-    fn drop_finished_inputs(&mut self) {
+    fn drop_finished(&mut self, table: &mut Table<Client>) {
         let mut next = Vec::new();
-        self.large_inputs.retain(|input| {
-            let Some(client) = self.table.get_mut(input.link) else { return false };
-            let is_large = client.connection.incoming() > self.small_input_max;
+        self.queue.retain(|input| {
+            let Some(client) = table.get_mut(input.link) else { return false };
+            let is_large = client.connection.incoming() > self.small_max;
             if is_large && client.client_info.commands == input.commands {
                 return true;
             }
@@ -120,15 +148,15 @@ impl Connections {
             next.extend(is_large.then(|| LargeInput::new(input.link, client)));
             false
         });
-        self.large_inputs.append(&mut next);
+        self.queue.append(&mut next);
     }
 
     /// Returns the claims of the requests that are admitted at their current size. A client that has stopped sending
     /// loses its claim, and needs a new admission after its next bytes.
-    fn admitted_claims(&mut self, now: Instant, timing: &Timing) -> u64 {
+    fn claims(&mut self, now: Instant, table: &Table<Client>, timing: &Timing) -> u64 {
         let mut claims = 0;
-        for input in &mut self.large_inputs {
-            let Some(client) = self.table.get(input.link) else { continue };
+        for input in &mut self.queue {
+            let Some(client) = table.get(input.link) else { continue };
             if is_silent(client, now, timing) {
                 input.admitted = 0;
             } else if input.admitted >= client.connection.incoming() {
@@ -136,15 +164,6 @@ impl Connections {
             }
         }
         claims
-    }
-
-    fn refuse_input(&mut self, now: Now, link: LinkId, error: RequestError) {
-        let limits = self.limits;
-        self.large_inputs.retain(|input| input.link != link);
-        self.run(now, link, |client| {
-            client.input = InputState::Small;
-            client.connection.refuse_unfinished(error, &limits);
-        });
     }
 }
 

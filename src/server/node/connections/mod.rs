@@ -21,9 +21,9 @@ use crate::{
     monitoring::{Monitoring, stats::Stats},
 };
 use base::{
-    limits::Limits,
+    limits::{Limits, Timing},
     probe::{Hook, Mutant, planted, reached},
-    proto::reply::ReplyWriter,
+    proto::{RequestError, reply::ReplyWriter},
     time::{Instant, Millis, Now},
 };
 use buffers::{Buffers, Counted};
@@ -31,15 +31,15 @@ use data::{
     command::{op::Absence, parameters::Settings},
     tx::Excerpt,
 };
-use inputs::LargeInput;
+use inputs::LargeInputs;
 use net::Table;
-use state::{Caller, Client};
+use state::{Caller, Client, InputState};
 
 pub use connection::{After, Connection, Done, Input, Note, Server, Submission, Ticket, Wait};
 pub(crate) use connection::{
     Finishing, NO_TRACKING_HERE, ReplyMode, Role, Tracking, TrackingMode, Transaction, push,
 };
-pub(crate) use inputs::{InputRoom, InputState, SMALL_INPUT_MAX, cost_of_request};
+pub(crate) use inputs::{InputRoom, SMALL_INPUT_MAX, cost_of_request};
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
@@ -56,10 +56,7 @@ pub(crate) struct Connections {
     /// The bytes that the process had free after the last turn, and what the buffers would hold if they took all of it.
     free: usize,
     unshared_max: usize,
-    /// The size above which a request needs an admission.
-    small_input_max: usize,
-    /// The requests that have or need an admission, oldest first.
-    large_inputs: Vec<LargeInput>,
+    large_inputs: LargeInputs,
     /// Connections to the HTTP port. They don't count as clients, because they could otherwise keep clients out.
     for_pages: VecDeque<LinkId>,
     /// Clients that were answered since their finished requests were last counted.
@@ -112,8 +109,7 @@ struct Overfull {
 
 impl Connections {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (free, unshared_max, small_input_max) = (usize::MAX, usize::MAX, usize::MAX);
-        Self { limits, free, unshared_max, small_input_max, ..Self::default() }
+        Self { limits, free: usize::MAX, unshared_max: usize::MAX, ..Self::default() }
     }
 
     /// Updates the limits from the settings. `initial` holds the limits that the node was started with.
@@ -151,20 +147,45 @@ impl Connections {
 
     pub(crate) fn set_room(&mut self, free: usize, small_input_max: usize) {
         self.unshared_max = self.unshared().saturating_add(free);
-        (self.free, self.small_input_max) = (free, small_input_max);
+        (self.free, self.large_inputs.small_max) = (free, small_input_max);
+    }
+
+    pub(crate) const fn has_large_inputs(&self) -> bool {
+        !self.large_inputs.is_empty()
+    }
+
+    /// See [`LargeInputs::unfilled`].
+    pub(crate) fn unfilled_input(&self) -> usize {
+        self.large_inputs.unfilled(&self.table)
+    }
+
+    /// Decides which large requests are read in the next turn, and refuses those that can't be. Returns whether the
+    /// oldest one waits.
+    pub(crate) fn admit_inputs(&mut self, now: Now, room: InputRoom, timing: &Timing) -> bool {
+        let (is_waiting, refused) =
+            self.large_inputs.admit(now.mono, &mut self.table, room, timing);
+        let (error, limits) = (RequestError::NoMemory { max: room.size_max() }, self.limits);
+        for link in refused {
+            self.run(now, link, |client| client.connection.refuse_unfinished(error, &limits));
+        }
+        is_waiting
     }
 
     /// Returns how many bytes to read from a link at a time. If there is little memory for each client, not much more
     /// is read than what is admitted.
     #[inline]
     pub(crate) fn read_size_max(&self, link: LinkId) -> usize {
-        let usual = self.small_input_max.max(SMALL_INPUT_MAX).saturating_mul(2);
-        if self.small_input_max >= SMALL_INPUT_MAX {
+        let usual = self.large_inputs.small_max.max(SMALL_INPUT_MAX).saturating_mul(2);
+        if self.large_inputs.small_max >= SMALL_INPUT_MAX {
             return usual;
         }
         self.get(link).map_or(usual, |client| {
             let is_admitted = client.input == InputState::Admitted;
-            self.small_input_max.max(if is_admitted { client.connection.missing() } else { 0 })
+            self.large_inputs.small_max.max(if is_admitted {
+                client.connection.missing()
+            } else {
+                0
+            })
         })
     }
 
@@ -225,7 +246,7 @@ impl Connections {
         self.for_pages.retain(|open| *open != link);
         self.slow_readers.retain(|watched| watched.link != link);
         self.sliced.retain(|other| *other != link);
-        self.large_inputs.retain(|input| input.link != link);
+        self.large_inputs.forget(link);
         self.unread.forget(link);
         self.dropped.extend(client.connection.into_excerpts());
     }
@@ -342,11 +363,7 @@ impl Connections {
         if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
             self.held.push(link);
         }
-        if client.connection.incoming() > self.small_input_max && client.input == InputState::Small
-        {
-            client.input = InputState::Waiting;
-            self.large_inputs.push(LargeInput::new(link, client));
-        }
+        self.large_inputs.on_input(link, client);
         let (has_grown, stalls) = (self.buffers.total() > before, client.connection.may_stall());
         if stalls && client.connection.take_yielded() {
             self.resumable.push_back(link);

@@ -8,7 +8,7 @@ use std::{
 use super::buffers::Counted;
 use crate::{
     Addresses, LinkId, Proof, UnixSocketOptions,
-    connections::{Connection, InputState, Ticket},
+    connections::{Connection, Ticket},
     driver::Endpoint,
     monitoring::{load::Asked, slow_log::SlowLogClient},
 };
@@ -45,6 +45,15 @@ pub(crate) struct Client {
     pub(crate) client_info: ClientInfo,
     /// Operations that are not answered yet.
     pub(crate) asked: Asked,
+}
+
+/// Whether the request or transaction that a client is sending needs an admission, and has one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum InputState {
+    #[default]
+    Small,
+    Admitted,
+    Waiting,
 }
 
 impl Client {

@@ -6,7 +6,7 @@ use crate::{
     Node,
     accounts::{catalog_writer::CATALOG, logged::RESET_KEY},
     admin::{info::Process, script_info::ScriptInfo},
-    capacity::{Cache, Candidate, counted, disk::Fullness, memory::index_limits},
+    capacity::{Cache, Candidate, counted, disk::Fullness, index_limits},
     client::{self, Clients, Input, strong::Continuation},
     peers::Service,
     refusal::Refusal,

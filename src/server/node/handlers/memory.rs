@@ -100,13 +100,13 @@ impl Node {
         let MemoryReport { limit, unlisted, ceiling } = budget.report();
         for peer in peers.iter_mut() {
             if self.cluster.protocol_of(peer.id) >= Some(REPORTS_MEMORY) {
-                peer.ask(&Frame::Memory { limit, unlisted, ceiling });
+                peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling });
             }
         }
     }
 
-    pub(crate) fn on_memory_reported(&mut self, from: NodeId, report: MemoryReport) {
-        self.capacity.budget.on_reported(from, report);
+    pub(crate) fn on_memory(&mut self, from: NodeId, limit: u64, unlisted: u64, ceiling: u64) {
+        self.capacity.budget.on_reported(from, MemoryReport { limit, unlisted, ceiling });
         self.follow_data_limit();
     }
 
@@ -161,7 +161,7 @@ impl Node {
         shares.is_watched = is_waiting || !budget.is_ample();
         shares.due_at = (is_input_waiting || allowance.holds_writes).then(|| now.mono + RETRY);
         shares.queue_max = queue_max as usize;
-        shares.work_max = work;
+        shares.work_max = Some(work);
         self.strong.set_allowance(allowance);
         let outbox_size_max = self.setup.limits.outbox_size_max.min(room as usize / 8);
         self.replica.set_outbox_size_max(outbox_size_max);
@@ -183,7 +183,7 @@ impl Node {
     #[inline(always)]
     pub(crate) fn request_limits(&self) -> RequestLimits {
         let limits = self.settings().requests;
-        let work_size_max = limits.work_size_max.min(self.capacity.shares.work_max);
+        let work_size_max = self.capacity.shares.work_max.unwrap_or(limits.work_size_max);
         RequestLimits { work_size_max, ..limits }
     }
 

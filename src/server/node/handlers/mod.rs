@@ -7,8 +7,7 @@
 //! | `links` | links between members: their opening, handshake and closing, and peers that restart |
 //! | `frames` | all other frames on those links |
 //! | `voting` | the steps by which this node starts and stops voting |
-//! | `membership` | membership changes |
-//! | `failover` | operator requests to transfer the leadership |
+//! | `membership` | membership changes, and requests to transfer the leadership |
 //! | `numbering` | changes to which databases the numbers 1 and 2 select |
 //! | `shards` | the links to other shards, the requests for their strong databases, and the catalog that they share |
 //! | `leaderless` | the operations on databases 1 and 2 |
@@ -22,7 +21,6 @@ mod busy;
 mod clients;
 mod disk;
 mod end_of_turn;
-mod failover;
 mod frames;
 mod leaderless;
 mod links;

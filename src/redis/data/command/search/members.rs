@@ -63,7 +63,7 @@ fn scanned(tx: &mut Tx<'_>, definition: &Definition) -> Checked<'static, Vec<Vec
             let (mut work, mut is_member) = (Work::new(steps, steps), Some(true));
             work.set_scratch_max(tx.meter.size_left().max(SCRATCH_MIN));
             read(tables, record, kind_of(definition), tx.wall_ms, &mut |document| {
-                is_member = definition.includes(&key, document, &mut work);
+                is_member = search::is_in_index(definition, &key, document, &mut work);
             });
             match is_member {
                 Some(true) => keys.push(key.to_vec()),
