@@ -7,7 +7,6 @@ use data::{command::parameters::Settings, store::strong::LocalIndex};
 
 use super::{
     World,
-    ending::COMPARE_MS,
     host::MemoryLimit,
     net::{Owner, Segment},
 };
@@ -18,6 +17,8 @@ use crate::{
 };
 
 const ORACLE: &str = "indexes";
+/// The time between two looks at the indexes.
+const LOOK_MS: u64 = 100;
 const NAME: &str = "wide";
 /// The index has this many fields, and each has all tags of one document. That takes about 200 KB.
 const FIELDS: usize = 30;
@@ -73,7 +74,7 @@ fn await_indexes(world: &mut World<'_>) -> Result<(), Failure> {
             let detail = format!("n{id} does not build its indexes, although it has room");
             return Err(Failure::new(Kind::Liveness, ORACLE, &detail));
         }
-        world.advance(COMPARE_MS)?;
+        world.advance(LOOK_MS)?;
     }
 }
 

@@ -26,7 +26,7 @@ fn document(seed: usize, last: &str) -> Stored {
     let json = format!(
         r#"{{"text":[null,"{text} x\\ y","w7"],"tags":"{tags},t5,","numbers":[{numbers}],"vectors":[{vectors}]{last}}}"#
     );
-    Stored::Json(json::Document::parse(json.as_bytes()).unwrap())
+    Stored::Json(json::Document::parse(json.as_bytes()).expect("it is valid"))
 }
 
 /// Runs at most `count` slices of an update. Returns whether it is done.

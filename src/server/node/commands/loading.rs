@@ -3,6 +3,7 @@
 
 use super::{
     cluster, connection,
+    introspection::{self, Bounds},
     table::{self, Function},
 };
 use crate::connections::{Connection, Done, Server};
@@ -54,6 +55,9 @@ where
             }
             (_, Some(Function::Connection(function))) => {
                 return function(self.connection, args, reply);
+            }
+            ("command" | "command|docs" | "command|info" | "command|list", _) => {
+                return introspection::describe_within(&Bounds::while_loading(), args, reply);
             }
             ("hello", _) => match connection::Hello::parse(args)? {
                 hello if hello.login.is_none() => {

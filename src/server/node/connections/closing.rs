@@ -47,7 +47,7 @@ impl Connections {
         // One message to many subscribers can use up the memory before the turn ends.
         while self.buffers.total() > self.unshared_max
             && self.unshared() > self.unshared_max
-            && self.close_largest_reader()
+            && self.close_largest_reader(0)
         {}
     }
 
@@ -86,16 +86,19 @@ impl Connections {
         }
     }
 
-    /// Closes the client with the largest buffers, to free memory for the process. Spares the clients whose request is
-    /// admitted, and those that hold only a small one. Returns whether there was any other.
-    pub(crate) fn close_largest_reader(&mut self) -> bool {
-        let others = self.iter().filter(|(_, client)| {
-            client.input != InputState::Admitted
-                && client.connection.unwritten() + client.connection.unparsed()
-                    > self.large_inputs.small_max
-        });
-        let sizes = others.map(|(link, client)| (self.buffers.part_of(&client.counted), link));
-        let Some((_, link)) = sizes.max() else { return false };
+    /// Closes the client with the largest buffers, to free memory for the process, unless all of them together hold at
+    /// most `kept` bytes. Those that are sending a large request, or hold little, don't count. Returns whether it did.
+    pub(crate) fn close_largest_reader(&mut self, kept: usize) -> bool {
+        let (mut total, mut largest) = (0, None);
+        for (link, Client { connection, input, counted, .. }) in self.iter() {
+            let pending = connection.unwritten() + connection.unparsed();
+            if *input == InputState::Small && pending > self.large_inputs.small_max {
+                let size = self.buffers.part_of(counted);
+                total += size;
+                largest = largest.max(Some((size, link)));
+            }
+        }
+        let Some((_, link)) = largest.filter(|_| total > kept) else { return false };
         self.unread.on_evicted();
         self.close_with_warning(
             link,

@@ -22,10 +22,13 @@ use strong::Allowance;
 
 /// How often the shares are computed again while something waits for memory.
 const RETRY: Millis = Millis(10);
-/// The room divided by this limits each queue of writes. A write is in about five of them at a time.
+/// A write is in fewer than this many queues at a time. Each gets that part of the free memory, but between the room
+/// divided by [`QUEUE_MIN_PART`] and by [`QUEUE_PART`].
+const QUEUES: u64 = 8;
+const QUEUE_MIN_PART: u64 = 128;
 const QUEUE_PART: u64 = 16;
 /// Memory is short if less than the room divided by this is free.
-const SHORT_PART: u64 = 8;
+const SHORT_PART: u64 = 5;
 /// A request may always allocate this many bytes, or the limit divided by [`WORK_MIN_PART`] if that is less.
 const WORK_MIN: u64 = 4 << 20;
 const WORK_MIN_PART: u64 = 64;
@@ -139,7 +142,8 @@ impl Node {
 
         let budget = &self.capacity.budget;
         let (limit, room, free) = (budget.limit(), budget.room(), budget.free());
-        let (is_short, queue_max) = (free < room / SHORT_PART, room / QUEUE_PART);
+        let is_short = free < room / SHORT_PART;
+        let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
         let has_many_copies = self.tables.saved_size() as u64 > room / 3;
         let allowance = Allowance {
             unsettled: queue_max,
@@ -149,7 +153,7 @@ impl Node {
             holds_writes: self.tables.has_snapshots()
                 && (has_many_copies || is_short)
                 && !planted(Mutant::KeepsEveryOldValue),
-            holds_attempts: budget.ledger.replies > 2 * queue_max,
+            holds_attempts: budget.ledger.replies > queue_max,
         };
         // Every member stores the changes. Memory that was freed recently can mostly be used again.
         let work = budget.unused().min(budget.smallest_room()).min(free + budget.unused() / 4);
@@ -227,10 +231,11 @@ impl Node {
     /// While memory is short and the clients hold much of it, closes the one that holds most (M4).
     fn close_slow_readers(&mut self) {
         while let budget = &self.capacity.budget
-            && budget.unused() < budget.room() / SHORT_PART
-            && budget.ledger.clients > budget.room() / 4
+            && budget.free() < budget.room() / SHORT_PART
+            && let kept = budget.room() / 8
+            && budget.ledger.clients > kept
             && !planted(Mutant::KeepsSlowReaders)
-            && self.clients.table.close_largest_reader()
+            && self.clients.table.close_largest_reader(kept as usize)
         {
             self.forget_closed();
             self.capacity.budget.ledger = self.ledger();

@@ -291,14 +291,21 @@ pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
     let ask = several::lcs_options(args)?;
     let not_strings = |_| Fixed("ERR The specified keys must contain string values");
     let keys = [key(tx, args, 1)?, key(tx, args, 2)?];
-    for key in keys {
-        tx.read(key).map_err(not_strings)?;
+    let size_left = tx.meter.size_left();
+    let first = tx.read(keys[0]).map_err(not_strings)?.map_or(&[][..], |held| held.value);
+    // Neither the copy nor the table is made unless it fits. The meter then refuses the request.
+    let (first_size, first) =
+        (first.len(), if first.len() <= size_left { first.to_vec() } else { Vec::new() });
+    let second = tx.read(keys[1]).map_err(not_strings)?.map_or(&[][..], |held| held.value);
+    let (memory, cells) = (
+        first_size + lcs::memory(first_size, second.len()),
+        first_size.saturating_mul(second.len()),
+    );
+    if memory <= size_left {
+        lcs::write(ask, &first, second, reply);
     }
-    let [first, second] = keys.map(|key| tx.peek_string(key).unwrap_or_default());
-    tx.meter.allocate(lcs::memory(first.len(), second.len()))?;
-    lcs::write(ask, first, second, reply);
+    tx.meter.allocate(memory)?;
     // A thousand cells take about as long as one key lookup.
-    let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);
-    tx.charge(cells / 1000, 0);
+    tx.charge(cells.min(lcs::CELLS_MAX) / 1000, 0);
     Ok(())
 }

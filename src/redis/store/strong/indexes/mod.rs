@@ -353,7 +353,7 @@ impl Indexes {
 
     fn oldest_position(&self) -> u64 {
         let following = self.all.iter().filter(|index| !index.has_failed());
-        following.map(|index| index.position).min().unwrap_or(self.changed.end())
+        following.map(|index| index.position).min().unwrap_or_else(|| self.changed.end())
     }
 
     fn count_memory(&mut self) {
