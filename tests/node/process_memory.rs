@@ -221,17 +221,20 @@ fn writes_wait_for_a_checkpoint_that_holds_many_old_values() {
             let stage = &mut with_limits(&[LIMIT; 3]);
             let leader = stage.leader(0);
             let slow = if is_at_leader { leader } else { stage.followers(0)[0] };
-            assert_eq!(fill(stage, leader, 110), 110);
+            // Writes of this size need no admission, which would hold them up too.
+            let writes = |size| Vec::from_iter((0..700).flat_map(|key| set(key, size)));
+            let client = send(stage, leader, &writes(3000));
+            stage.run(500);
+            assert_eq!(received(stage, client), "+OK\r\n".repeat(700));
             stage.cluster.block_checkpoints(slow, true);
             stage.send(slow, "BGSAVE");
             stage.run(10);
-            let writes = Vec::from_iter((0..110).flat_map(|key| set(key, 20_001)));
-            let client = send(stage, leader, &writes);
+            let client = send(stage, leader, &writes(3001));
             let most = peak(stage, &[slow], 300);
             stage.cluster.block_checkpoints(slow, false);
             let most = most.max(peak(stage, &[slow], 2000));
-            assert_eq!(received(stage, client), "+OK\r\n".repeat(110));
-            assert_eq!(stage.ask(slow, "STRLEN 109"), ":20001");
+            assert_eq!(received(stage, client), "+OK\r\n".repeat(700));
+            assert_eq!(stage.ask(slow, "STRLEN 699"), ":3001");
             most
         });
         assert!(right < HELD_MAX && wrong > LIMIT, "{right} {wrong}");

@@ -49,11 +49,13 @@ impl World<'_> {
             Some(Room::Little) => MemoryLimit { bytes: used + LITTLE_BYTES, evicts: false },
             Some(Room::ByEviction) => MemoryLimit { bytes: used.max(LITTLE_BYTES), evicts: true },
         };
-        self.case.cluster_of(node).for_each(|id| self.set_memory_limit(id, limit));
+        self.case
+            .cluster_of(node)
+            .for_each(|id| self.set_max_memory(id, limit.bytes, limit.evicts));
     }
 
-    pub(super) fn set_memory_limit(&mut self, id: usize, limit: MemoryLimit) {
-        self.hosts[id].memory_limit = limit;
+    pub(super) fn set_max_memory(&mut self, id: usize, bytes: u64, evicts: bool) {
+        self.hosts[id].memory_limit = MemoryLimit { bytes, evicts };
         self.on_capacity_changed(id);
     }
 

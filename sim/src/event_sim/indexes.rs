@@ -7,7 +7,6 @@ use data::{command::parameters::Settings, store::strong::LocalIndex};
 
 use super::{
     World,
-    host::MemoryLimit,
     net::{Owner, Segment},
 };
 use crate::{
@@ -44,7 +43,7 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
         if let Some(node) = world.hosts[id].node.as_mut() {
             node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
         }
-        world.set_memory_limit(id, MemoryLimit { bytes, evicts });
+        world.set_max_memory(id, bytes, evicts);
     }
     send_unchecked(world, chance.below(count as u64) as usize, &requests(&mut chance));
     let step_ms = 2 * world.case.config.slowest_ms() + 5;
@@ -59,7 +58,7 @@ pub(super) fn create_oversized_index(world: &mut World<'_>) -> Result<(), Failur
             }
         }
     }
-    (0..count).for_each(|id| world.set_memory_limit(id, MemoryLimit::default()));
+    (0..count).for_each(|id| world.set_max_memory(id, 0, false));
     await_indexes(world)
 }
 

@@ -18,10 +18,14 @@ use base::{
 const UNLISTED_MIN: u64 = 48 << 20;
 /// The limit divided by this is reserved for buffers: the data never get it.
 const RESERVE_PART: u64 = 8;
-/// The limit divided by this is left to the kernel, which charges socket buffers and unwritten pages to the process.
+/// The limit divided by this is a margin, for what arrives between two measurements, and for the kernel, which charges
+/// socket buffers and unwritten pages to the process. It is at least [`MARGIN_MIN`], or a twelfth of a smaller limit.
 const MARGIN_PART: u64 = 32;
+const MARGIN_MIN: u64 = 40 << 20;
 /// The limit divided by this is room even if the data exceed theirs, so that they can be read and deleted.
 const ROOM_MIN_PART: u64 = 64;
+/// A change of the free memory by the room divided by this is reported at once.
+const NEWS_PART: u64 = 8;
 /// Memory that is freed stays resident for a while. Only what has been resident for this long counts as needed.
 const SETTLING: Millis = Millis(2000);
 
@@ -69,8 +73,12 @@ impl MemoryReport {
         planned.min(self.ceiling).max(1)
     }
 
+    fn margin(self) -> u64 {
+        (self.limit / MARGIN_PART).max(MARGIN_MIN.min(self.limit / 12))
+    }
+
     fn room_beside(self, data: u64) -> u64 {
-        let usable = self.limit - self.limit / MARGIN_PART;
+        let usable = self.limit - self.margin();
         usable.saturating_sub(data).saturating_sub(self.unlisted).max(self.limit / ROOM_MIN_PART)
     }
 }
@@ -107,6 +115,9 @@ pub(crate) struct Budget {
     /// The limit of the data while the process needs more than [`UNLISTED_MIN`] besides them, and reaches the reserve.
     ceiling: Option<u64>,
     peers: BTreeMap<NodeId, MemoryReport>,
+    /// The bytes that the peers in reach have free, and those that this node has last told them.
+    free_of_peers: BTreeMap<NodeId, u64>,
+    pub(crate) reported_free: u64,
 }
 
 /// The resident memory that the ledger does not explain.
@@ -154,15 +165,17 @@ impl Budget {
         }
     }
 
-    pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport) {
+    pub(crate) fn on_reported(&mut self, from: NodeId, report: MemoryReport, free: u64) {
         if !planted(Mutant::IgnoresSmallestMember) {
             self.peers.insert(from, report);
+            self.free_of_peers.insert(from, free);
         }
     }
 
     /// Forgets the former members. Of a member that is out of reach only the limit still counts.
     pub(crate) fn follow_peers(&mut self, members: impl Fn(NodeId) -> bool, in_reach: Votes) {
         self.peers.retain(|peer, _| members(*peer));
+        self.free_of_peers.retain(|peer, _| in_reach.contains(*peer));
         for (_, report) in self.peers.iter_mut().filter(|(peer, _)| !in_reach.contains(**peer)) {
             *report = MemoryReport::unmeasured(report.limit);
         }
@@ -171,6 +184,16 @@ impl Budget {
     pub(crate) fn report(&self) -> MemoryReport {
         let ceiling = self.ceiling.unwrap_or(u64::MAX);
         MemoryReport { limit: self.limit, unlisted: self.settled(), ceiling }
+    }
+
+    /// Whether the free memory has changed so much that the peers should not wait for the next regular report.
+    pub(crate) fn has_news(&self) -> bool {
+        self.free().abs_diff(self.reported_free) > self.room() / NEWS_PART
+    }
+
+    /// Returns the least that a peer has free. It can't refuse a write that this node admits.
+    pub(crate) fn least_free_of_peers(&self) -> u64 {
+        self.free_of_peers.values().copied().min().unwrap_or(u64::MAX)
     }
 
     /// Returns the data that fit the smallest member, or 0 if this node has no limit.
@@ -199,6 +222,13 @@ impl Budget {
     pub(crate) fn free(&self) -> u64 {
         let latest = self.unlisted.map_or(0, |unlisted| unlisted.latest);
         self.unused().saturating_sub(latest.saturating_sub(self.settled()))
+    }
+
+    /// Returns the bytes that one request may allocate. Every member stores its changes. Memory that was freed recently
+    /// can mostly be used again, so a part of the margin is risked on that.
+    pub(crate) fn work_max(&self) -> u64 {
+        let reusable = (self.unused() / 4).min(self.report().margin() / 4);
+        self.unused().min(self.smallest_room()).min(self.free() + reusable)
     }
 
     /// Whether so much is free that the next measurement comes in time to notice a shortage.
@@ -247,7 +277,7 @@ mod tests {
         measure(budget, 0..10, 630);
         let (report, free) = (budget.report(), budget.free());
         measure(budget, 10..11, 980);
-        assert_eq!((budget.report(), free / MIB, budget.free() / MIB), (report, 344, 12));
+        assert_eq!((budget.report(), free / MIB, budget.free() / MIB), (report, 336, 4));
     }
 
     #[test]
@@ -267,9 +297,10 @@ mod tests {
     #[test]
     fn the_smallest_member_counts_while_it_is_one() {
         let (mut large, small) = (budget(4096, 100), budget(512, 100));
-        large.on_reported(NodeId(1), small.report());
+        large.on_reported(NodeId(1), small.report(), 7);
+        assert_eq!(large.least_free_of_peers(), 7);
         assert_eq!((large.data_max(), large.smallest_room()), (small.data_max(), small.room()));
-        large.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() });
+        large.on_reported(NodeId(1), MemoryReport { ceiling: 5, ..small.report() }, 7);
         assert_eq!(large.data_max(), 5);
         large.follow_peers(|_| true, Votes::default());
         assert_eq!(large.data_max(), small.data_max(), "its limit counts while it is down");

@@ -67,8 +67,8 @@ impl Node {
         self.watch_state(now);
         self.deliver_answers(now);
         self.end_turn_of_clients(now);
-        self.send_frames(now);
         self.maybe_share_memory(now);
+        self.send_frames(now);
         self.count_script_calls(now);
         self.peers.logs.note(now, &mut self.group_commit, false);
     }

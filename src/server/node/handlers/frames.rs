@@ -336,7 +336,7 @@ impl Node {
             }
             Frame::Bulletin { bulletin } => self.on_bulletin(now, from, bulletin)?,
             Frame::DiskSpace { usable } => self.on_disk_space(from, usable),
-            Frame::Memory { limit, rest, ceiling } => self.on_memory(from, limit, rest, ceiling),
+            Frame::Memory { .. } => self.on_memory(from, frame),
             Frame::Delays { turn_us, disk_us } => self.on_delays(now, from, turn_us, disk_us),
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::Kill { id, options } => self.on_kill(now, (from, id), options)?,

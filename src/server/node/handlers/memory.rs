@@ -100,16 +100,18 @@ impl Node {
         if budget.limit() == 0 || self.cluster.own_protocol() < REPORTS_MEMORY {
             return;
         }
-        let MemoryReport { limit, unlisted, ceiling } = budget.report();
+        let (MemoryReport { limit, unlisted, ceiling }, free) = (budget.report(), budget.free());
+        budget.reported_free = free;
         for peer in peers.iter_mut() {
             if self.cluster.protocol_of(peer.id) >= Some(REPORTS_MEMORY) {
-                peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling });
+                peer.ask(&Frame::Memory { limit, rest: unlisted, ceiling, free });
             }
         }
     }
 
-    pub(crate) fn on_memory(&mut self, from: NodeId, limit: u64, unlisted: u64, ceiling: u64) {
-        self.capacity.budget.on_reported(from, MemoryReport { limit, unlisted, ceiling });
+    pub(crate) fn on_memory(&mut self, from: NodeId, frame: Frame<'_>) {
+        let Frame::Memory { limit, rest: unlisted, ceiling, free } = frame else { return };
+        self.capacity.budget.on_reported(from, MemoryReport { limit, unlisted, ceiling }, free);
         self.follow_data_limit();
     }
 
@@ -139,6 +141,9 @@ impl Node {
         self.close_slow_readers();
         self.follow_data_limit();
         let is_input_waiting = self.admit_inputs(now);
+        if self.capacity.budget.has_news() {
+            self.report_memory();
+        }
 
         let budget = &self.capacity.budget;
         let (limit, room, free) = (budget.limit(), budget.room(), budget.free());
@@ -155,9 +160,7 @@ impl Node {
                 && !planted(Mutant::KeepsEveryOldValue),
             holds_attempts: budget.ledger.replies > queue_max,
         };
-        // Every member stores the changes. Memory that was freed recently can mostly be used again.
-        let work = budget.unused().min(budget.smallest_room()).min(free + budget.unused() / 4);
-        let work = work.max(WORK_MIN.min(limit / WORK_MIN_PART)) as usize;
+        let work = budget.work_max().max(WORK_MIN.min(limit / WORK_MIN_PART)) as usize;
         let is_waiting = allowance.holds_writes
             || allowance.holds_attempts
             || self.clients.table.has_large_inputs();
@@ -219,7 +222,9 @@ impl Node {
         }
         let requests = budget.ledger.requests;
         let room = InputRoom {
-            available: free.saturating_sub(cost_of_request(requests) - requests),
+            available: free
+                .saturating_sub(cost_of_request(requests) - requests)
+                .min(budget.least_free_of_peers()),
             kept_for_oldest: room / 2,
             cost_max: budget.smallest_room(),
         };
