@@ -193,6 +193,10 @@ impl World<'_> {
         Ok(())
     }
 
+    pub(super) fn create_oversized_index(&mut self) -> Result<(), Failure> {
+        super::indexes::create_oversized_index(self)
+    }
+
     pub(super) fn kill_leaders(&mut self) {
         for id in 0..self.hosts.len() {
             if self.node(id).is_some_and(|node| node.raft().leads().is_some()) {

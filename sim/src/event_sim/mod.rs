@@ -292,7 +292,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_redis_replicas())
                 .and_then(|()| self.end_archives())
                 .and_then(|()| self.check_histories())
-                .and_then(|()| indexes::create_oversized_index(self))
+                .and_then(|()| self.create_oversized_index())
                 .and_then(|()| self.write_oversized())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.

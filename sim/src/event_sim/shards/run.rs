@@ -244,7 +244,7 @@ impl Run<'_> {
             Some(run.world.compare_archives(&goals).err()?.to_string())
         })?;
         self.world.check_histories()?;
-        crate::event_sim::indexes::create_oversized_index(&mut self.world)?;
+        self.world.create_oversized_index()?;
         self.world.write_oversized()?;
         Ok(settled_ms)
     }

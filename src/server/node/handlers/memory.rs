@@ -221,11 +221,13 @@ impl Node {
             return false;
         }
         let requests = budget.ledger.requests;
+        let unclaimed = free.min(budget.least_free_of_peers());
+        let available = unclaimed.saturating_sub(cost_of_request(requests) - requests);
+        // All members admit requests into the same memory, so each takes only its share beyond the oldest one.
+        let share = available / (self.members.len() as u64 + 1);
         let room = InputRoom {
-            available: free
-                .saturating_sub(cost_of_request(requests) - requests)
-                .min(budget.least_free_of_peers()),
-            kept_for_oldest: room / 2,
+            available,
+            kept_for_oldest: (available - share).max(room / 2),
             cost_max: budget.smallest_room(),
         };
         let is_waiting = table.admit_inputs(now, room, &self.setup.timing);
