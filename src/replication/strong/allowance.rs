@@ -13,7 +13,7 @@ pub struct Allowance {
     pub received: u64,
     /// Whether no key may change, because snapshots hold too many old values.
     pub holds_writes: bool,
-    /// Whether this node's clients start no attempt, because too many replies wait for a majority.
+    /// Whether no request starts, because too many replies wait for a majority or for a link.
     pub holds_attempts: bool,
 }
 

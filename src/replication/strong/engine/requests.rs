@@ -301,7 +301,8 @@ impl Engine {
 
     /// Returns the bytes of the replies that wait for a commit or a confirmation.
     pub fn replies_size(&self) -> usize {
-        self.sessions.replies_size()
+        let for_followers = self.leader.as_ref().map_or(0, |leader| leader.inbox.replies_size());
+        self.sessions.replies_size() + for_followers
     }
 
     /// Returns the bytes of the requests that [`Engine::load`] leaves out, because they wait for their clients.
@@ -342,6 +343,7 @@ impl Engine {
             let runs_remote = self.has_remote_jobs()
                 && self.log.takes_writes()
                 && self.log.has_room_for_requests()
+                && !self.log.allowance.holds_attempts
                 && !Shard::is_unverified(&self.log, turn.tables);
             if own == 0 && !runs_remote {
                 break;

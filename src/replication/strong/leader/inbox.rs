@@ -49,6 +49,10 @@ impl Inbox {
         self.size
     }
 
+    pub(crate) fn replies_size(&self) -> usize {
+        self.replies.iter().map(|(.., message)| message.len()).sum()
+    }
+
     pub(crate) const fn is_full(&self) -> bool {
         self.size > SIZE_MAX
     }

@@ -150,6 +150,11 @@ impl Node {
         let is_short = free < room / SHORT_PART;
         let queue_max = (free / QUEUES).clamp(room / QUEUE_MIN_PART, room / QUEUE_PART);
         let has_many_copies = self.tables.saved_size() as u64 > room / 3;
+        // What the links hold beyond the windows of entries are mostly replies to the reads of followers that lag.
+        let windows = self.setup.limits.entries_window * (self.members.len() as u64 - 1);
+        let unsent =
+            if self.raft().leads().is_some() { self.links.unsent_size() as u64 } else { 0 };
+        let sent_replies = unsent.saturating_sub(windows);
         let allowance = Allowance {
             unsettled: queue_max,
             kept: if is_short || is_input_waiting { 0 } else { room / 8 },
@@ -158,7 +163,7 @@ impl Node {
             holds_writes: self.tables.has_snapshots()
                 && (has_many_copies || is_short)
                 && !planted(Mutant::KeepsEveryOldValue),
-            holds_attempts: budget.ledger.replies > queue_max,
+            holds_attempts: budget.ledger.replies + sent_replies > queue_max,
         };
         let work = budget.work_max().max(WORK_MIN.min(limit / WORK_MIN_PART)) as usize;
         let is_waiting = allowance.holds_writes
