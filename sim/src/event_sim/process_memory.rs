@@ -10,7 +10,7 @@ use super::{
 use crate::{
     case::{Burst, LargeWrite, Oversized},
     dialect::bursts,
-    oracle::Failure,
+    oracle::{Failure, Kind},
 };
 
 /// Number of round trips for which the crowd is watched.
@@ -59,5 +59,6 @@ pub(super) fn crowd_processes(world: &mut World<'_>, oversized: &Oversized) -> R
         world.advance(step_ms)?;
         readers.iter().for_each(|end| _ = world.net.read(*end, usize::MAX));
     }
-    Ok(())
+    let broken = world.broken.as_ref();
+    broken.map_or(Ok(()), |detail| Err(Failure::new(Kind::Safety, "process memory", detail)))
 }

@@ -351,6 +351,8 @@ fn bugs_outside_the_kill_table_fail_their_regression_cases() {
         (Mutant::ReadOnlyStays, "counter"),
         (Mutant::NamesFirstMember, "sentinel"),
         (Mutant::KeepsOversizedWrite, "room"),
+        (Mutant::AdmitsEveryRequest, "process memory"),
+        (Mutant::KeepsSlowReaders, "process memory"),
         (Mutant::IgnoresOtherWriters, "room"),
         (Mutant::StallUnnoticed, "health"),
         (Mutant::HidesFieldAlone, "linear"),

@@ -20,50 +20,7 @@ pub(super) fn add(case: &mut Case) {
     }
 
     let costly = (0..chance.below(3)).map(|_| costly(&mut chance, case.config.nodes)).collect();
-    let oversized = Oversized { resource, room, bursts, failover_after_ms, costly };
-    let mut chance = Chance::new(case.seed, "crowd", 0);
-    let is_crowd = chance.percent(25);
-    case.oversized = Some(if is_crowd { crowd(&mut chance, case, oversized) } else { oversized });
-}
-
-/// Returns many clients that each fit the memory of a process, but not together.
-fn crowd(chance: &mut Chance, case: &Case, oversized: Oversized) -> Oversized {
-    use LargeWrite::{Copy, Overwrite, Read, Set};
-    let (room, nodes) = (chance.between(60_000, 100_000), case.config.nodes as u64);
-    let (first_node, is_spread) = (chance.below(nodes), chance.percent(50));
-    let kinds: &[LargeWrite] =
-        chance.pick(&[&[Overwrite][..], &[Read], &[Copy, Overwrite, Read, Set]]);
-    let burst = |_| {
-        let write = chance.pick(kinds);
-        let node = if is_spread { chance.below(nodes) } else { first_node } as usize;
-        let (size, count, grouping) = match write {
-            Read => (room / 200, 30, Grouping::Pipeline),
-            Copy => (room / 50, 4, chance.pick(&[Grouping::Script, Grouping::Transaction])),
-            _ => (room / chance.pick(&[10, 12, 30]), 2, Grouping::Pipeline),
-        };
-        Burst { node, db: 9, write, grouping, size, count }
-    };
-    Oversized {
-        resource: Resource::Process,
-        room,
-        bursts: (0..24).map(burst).collect(),
-        ..oversized
-    }
-}
-
-/// Returns writes to databases 1 and 2 at every node. A disk has room for those of one node, but not for all.
-fn bursts_that_fit_alone(chance: &mut Chance, nodes: usize, room: u64) -> Vec<Burst> {
-    let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Transaction]);
-    let count = chance.pick(&[1, 1, 1, 4, 20]);
-    let (write, size) = (LargeWrite::Set, room * 5 / 12 / count);
-    (0..nodes)
-        .map(|node| Burst { node, db: chance.pick(&[1, 2, 2]), write, grouping, size, count })
-        .collect()
-}
-
-fn costly(chance: &mut Chance, nodes: usize) -> Costly {
-    let excess = chance.pick(&[Excess::Draws, Excess::Padding, Excess::Pattern, Excess::Repeats]);
-    Costly { node: chance.below(nodes as u64) as usize, excess, is_script: chance.percent(50) }
+    case.oversized = Some(Oversized { resource, room, bursts, failover_after_ms });
 }
 
 fn burst(chance: &mut Chance, nodes: usize, room: u64) -> Burst {

@@ -241,7 +241,13 @@ impl Node {
     }
 
     /// While memory is short and the clients hold much of it, closes the one that holds most (M4).
+    /// Before that, clients give up the buffers that they keep for reuse.
     fn close_slow_readers(&mut self) {
+        let budget = &self.capacity.budget;
+        if budget.free() < budget.room() / 2 && budget.ledger.clients > budget.room() / 8 {
+            self.clients.table.change_all(|_, client| client.connection.free_spare());
+            self.capacity.budget.ledger = self.ledger();
+        }
         while let budget = &self.capacity.budget
             && budget.free() < budget.room() / SHORT_PART
             && let kept = budget.room() / 8

@@ -319,6 +319,15 @@ impl Connection {
         self.tail.capacity() + self.replies.memory() + transaction + self.strong.memory()
     }
 
+    /// Frees the capacity that is kept for later requests and replies.
+    pub(crate) fn free_spare(&mut self) {
+        self.replies.free_spare();
+        if self.tail.capacity() > 2 * self.need.max(self.tail.len()) {
+            let spacious = std::mem::take(&mut self.tail);
+            self.tail.extend(spacious.pending());
+        }
+    }
+
     /// Returns the number of bytes that were received but not executed yet.
     pub fn unparsed(&self) -> usize {
         self.tail.len()

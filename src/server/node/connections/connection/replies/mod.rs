@@ -411,6 +411,15 @@ impl Replies {
         self.output.trim();
     }
 
+    /// Frees the buffers that are empty.
+    pub(super) fn free_spare(&mut self) {
+        for buffer in [&mut self.output, &mut self.fresh] {
+            if buffer.is_empty() {
+                *buffer = OutBuf::new();
+            }
+        }
+    }
+
     /// Returns the memory that the replies hold, in bytes.
     pub(super) fn memory(&self) -> usize {
         let places = self.places.capacity() * size_of::<Place>();
