@@ -221,7 +221,9 @@ impl World<'_> {
                 used / 4
             }
             Resource::Memory | Resource::Process => {
-                host.memory_limit = MemoryLimit { bytes: used + room, evicts: false };
+                // Nodes with the same keys may count different sizes, and the leader decides by its own.
+                let bytes = node.databases().memory().0 + room;
+                host.memory_limit = MemoryLimit { bytes, evicts: false };
                 EXCESS
             }
         };

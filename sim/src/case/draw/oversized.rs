@@ -20,7 +20,22 @@ pub(super) fn add(case: &mut Case) {
     }
 
     let costly = (0..chance.below(3)).map(|_| costly(&mut chance, case.config.nodes)).collect();
-    case.oversized = Some(Oversized { resource, room, bursts, failover_after_ms });
+    case.oversized = Some(Oversized { resource, room, bursts, failover_after_ms, costly });
+}
+
+/// Returns writes to databases 1 and 2 at every node. A disk has room for those of one node, but not for all.
+fn bursts_that_fit_alone(chance: &mut Chance, nodes: usize, room: u64) -> Vec<Burst> {
+    let grouping = chance.pick(&[Grouping::Pipeline, Grouping::Transaction]);
+    let count = chance.pick(&[1, 1, 1, 4, 20]);
+    let (write, size) = (LargeWrite::Set, room * 5 / 12 / count);
+    (0..nodes)
+        .map(|node| Burst { node, db: chance.pick(&[1, 2, 2]), write, grouping, size, count })
+        .collect()
+}
+
+fn costly(chance: &mut Chance, nodes: usize) -> Costly {
+    let excess = chance.pick(&[Excess::Draws, Excess::Padding, Excess::Pattern, Excess::Repeats]);
+    Costly { node: chance.below(nodes as u64) as usize, excess, is_script: chance.percent(50) }
 }
 
 fn burst(chance: &mut Chance, nodes: usize, room: u64) -> Burst {
