@@ -96,7 +96,7 @@ pub struct Limits {
     /// checkpoints under full write load.
     pub checkpoint_rest: Millis,
     /// Bytes that the log may take per heartbeat, or per 100 ms if that is shorter, however far a checkpoint is behind.
-    /// That is 5 MiB per second, far less than the slowest disks write.
+    /// The default is 5 MiB per second, far less than the slowest disks write.
     pub checkpoint_pace_min: u64,
     /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,

@@ -22,8 +22,8 @@ const SIZE_MAX: usize = 32 * 1024 * 1024;
 const SLACK: usize = 96 * 1024;
 /// The clock advances a millisecond with each reading, so this stops a request after some 300,000 steps.
 const TIME_MAX: Millis = Millis(20);
-/// That many steps take a small part of this, even without optimisation. If a request that is costly in time ran to its
-/// end, it would take far longer.
+/// The time allowed for a request. The permitted steps take a small part of it, even without optimisation. A costly
+/// request that ran to its end would take far longer.
 const PROCESSOR_TIME_MAX: Duration = Duration::from_secs(2);
 
 fn with_memory(work_size_max: usize) -> RequestLimits {

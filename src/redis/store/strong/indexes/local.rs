@@ -33,13 +33,13 @@ pub struct LocalIndex {
 
 #[derive(Clone, Debug)]
 pub enum IndexState {
-    /// It takes in the keys that existed before it.
+    /// The index takes in the keys that existed before it.
     Building(Scan),
-    /// Its last update could not take in all changed keys.
+    /// The last update could not take in all changed keys.
     CatchingUp,
-    /// It has run out of memory with `room` bytes to use, and has no contents.
+    /// The index has run out of memory with `room` bytes to use, and has no contents.
     Failed { room: u64 },
-    /// Its last update has taken in all changed keys.
+    /// The last update has taken in all changed keys.
     Ready,
 }
 
