@@ -1,7 +1,7 @@
 //! Faults that leave nodes short of memory or disk space, as their driver would report it, and the oracle for
 //! writes that are larger than the room.
 
-use base::{limits::RequestLimits, time::Millis};
+use base::{limits::RequestLimits, record::Db, time::Millis};
 use data::{
     command::{
         eviction::{Order, Policy},
@@ -9,7 +9,7 @@ use data::{
     },
     store::strong::StrongDb,
 };
-use node::{Fullness, Measured, Space};
+use node::{Fullness, Measured, Node, Space};
 
 use super::{
     World,
@@ -182,7 +182,7 @@ impl World<'_> {
             self.advance(step_ms)?;
             ends.iter().for_each(|end| _ = self.net.read(*end, usize::MAX));
             for (id, bound) in bounds.iter().enumerate() {
-                let used = self.node(id).map_or(0, |node| node.databases().memory().0);
+                let used = self.node(id).map_or(0, |node| size_in(oversized.resource, node));
                 if used > *bound {
                     let detail =
                         format!("n{id} has {used} bytes of data, and had room for {bound}");
@@ -208,7 +208,8 @@ impl World<'_> {
     /// Leaves a node little memory or disk space. Returns how many bytes of data it may hold from then on.
     fn leave_room(&mut self, id: usize, oversized: &Oversized) -> u64 {
         let &Oversized { resource, room, .. } = oversized;
-        let used = self.used_in_cluster_of(id);
+        let members = self.case.cluster_of(id).filter_map(|member| self.node(member));
+        let used = members.map(|node| size_in(resource, node)).max().unwrap_or(0);
         let (now, host) = (self.now(id), &mut self.hosts[id]);
         let Some(node) = host.node.as_mut() else { return u64::MAX };
         node.set_settings(Settings { memory_excess: EXCESS, ..*node.settings() });
@@ -229,5 +230,13 @@ impl World<'_> {
         };
         self.on_capacity_changed(id);
         used + room + slack + SMALL_WRITES
+    }
+}
+
+/// Returns the bytes that a node's data take. Memory has a cost for each key that a disk has not.
+fn size_in(resource: Resource, node: &Node) -> u64 {
+    match resource {
+        Resource::Disk => Db::STORED.into_iter().map(|db| node.databases().bytes(db)).sum(),
+        Resource::Memory | Resource::Process => node.databases().memory().0,
     }
 }
