@@ -123,7 +123,7 @@ fn serve(
     options.archive_reader = archive_reader(&loaded.flags, &options, &members, &access)?;
     let cluster = cluster_lines(&listening, &members);
     let alone = members.len() == 1;
-    let first = connect_hint(port, &access);
+    let first = connect_hint(port, !listening.is_empty(), &access);
     let tls = access.tls.clone();
     let feed = standby::feed(&loaded.flags, tls.as_ref(), port)?;
     let mut reactor = Reactor::new(
@@ -235,11 +235,16 @@ fn data_line(path: &Path, fsync: Fsync, recovered: &Recovered, alone: bool) -> S
 }
 
 /// Returns the last line of the startup output: how to connect.
-fn connect_hint(port: u16, access: &AccessOptions) -> String {
-    let tls = access.tls.as_ref().filter(|tls| tls.refuses_plain());
+fn connect_hint(port: u16, has_tcp: bool, access: &AccessOptions) -> String {
+    let socket = access.unix_socket.as_ref().filter(|_| !has_tcp);
+    let tls = access.tls.as_ref().filter(|tls| tls.refuses_plain() && socket.is_none());
     let Some(tls) = tls else {
         let first = if access.needs_password() { "AUTH and the password, then " } else { "" };
-        return format!("try        nc localhost {port}    then type: {first}SET name john\n");
+        let address = match socket {
+            Some(socket) => format!("-U {}", socket.path.display()),
+            None => format!("localhost {port}"),
+        };
+        return format!("try        nc {address}    then type: {first}SET name john\n");
     };
     let (make, authorities) = match &tls.files {
         TlsFiles::Secret(path) => {
@@ -297,7 +302,7 @@ mod tests {
         let data = data_line(Path::new("./d"), Fsync::Always, &recovered, false);
         assert!(data.contains("./d: recovered 3 entries, 99 B, in 12 ms; a write"), "{data}");
 
-        assert!(connect_hint(7, &AccessOptions::default()).contains("nc localhost 7 "));
+        assert!(connect_hint(7, true, &AccessOptions::default()).contains("nc localhost 7 "));
         let (files, client_auth) = (TlsFiles::Secret("s".into()), ClientAuth::Required);
         let tls = Some(TlsOptions {
             files,
@@ -306,7 +311,7 @@ mod tests {
             names: Vec::new(),
             shard_hosts: Vec::new(),
         });
-        let first = connect_hint(7, &AccessOptions { tls, ..AccessOptions::default() });
+        let first = connect_hint(7, true, &AccessOptions { tls, ..AccessOptions::default() });
         let shown = "--secret-file s > ca.pem && redis-cli -p 7 --tls --cacert ca.pem --cert FILE ";
         assert!(first.contains(shown), "{first}");
 
