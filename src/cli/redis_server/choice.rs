@@ -12,6 +12,7 @@ use tool::Failure;
 use tracing::warn;
 
 use super::{
+    dump_files::placeholder_hash,
     neighbours,
     record::{Kind, KnownFile, Origin, Record, hash_of},
     storage::{has_data, is_of_second_server},
@@ -58,6 +59,14 @@ impl Choice<'_> {
             }
             Some(_) => self.choose_replacement(&found, others.is_empty())?,
         };
+        if let Some(file) = chosen.as_ref().filter(|file| file.hash == placeholder_hash()) {
+            return Err(Failure::Refused(format!(
+                "{} is only a placeholder for data that was in quorate's log, and {} lacks it. Put that directory \
+                 back, or move the append-only files away to start with the last snapshot",
+                file.path.display(),
+                self.data.display()
+            )));
+        }
         self.note(&found, chosen.is_some());
         Ok(chosen)
     }

@@ -1,6 +1,7 @@
 //! Writes the node's dumps as Redis' files: the snapshot, and the append-only file.
 //!
 //! Each appears by a rename, after the record lists it. A file that Redis has written is never deleted, but renamed.
+//! While the append-only file would lack writes, a placeholder stands in for it, with which Redis does not start.
 
 use std::{
     fs::{self, File},
@@ -11,12 +12,15 @@ use std::{
 use migration::RedisFiles;
 use node::{DumpPart, DumpTargets};
 use tool::output::now_ms;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::record::{Kind, KnownFile, Origin, Record};
 
 /// After this many bytes the free space is checked, and the file is synced, so that it does not delay the log.
 const SYNC_SIZE: usize = 8 * 1024 * 1024;
+/// The only command of the placeholder. Redis does not know it, and prints it before it exits.
+const PLACEHOLDER: &str =
+    "The data is in quorate's log. Start quorate here and stop it once, and Redis can load it";
 
 pub(super) struct DumpFiles {
     files: RedisFiles,
@@ -41,6 +45,22 @@ impl DumpFiles {
         let mut this = Self { files, record, temporary, unfinished: None };
         this.discard();
         this
+    }
+
+    /// Puts the placeholder where Redis would find no append-only file, and so would start empty.
+    pub(super) fn write_placeholder(&mut self) {
+        if self.record.is_none() || self.files.find_append_only().is_some() {
+            return;
+        }
+        let (hash, temporary) = (placeholder_hash(), self.temporary.with_extension("aof"));
+        let new = KnownFile { kind: Kind::AppendOnly, hash, origin: Origin::Written, version: 0 };
+        let written = self.replace(new, |this| {
+            write_synced(&temporary, &placeholder())?;
+            this.publish_append_only(&temporary, true)
+        });
+        if let Err(error) = written {
+            tracing::warn!("after a crash, Redis would start empty on these files: {error}");
+        }
     }
 
     fn begin(&mut self, version: u128) -> io::Result<()> {
@@ -83,7 +103,11 @@ impl DumpFiles {
         if targets.append_only {
             let is_own = self.has_own_append_only();
             self.replace(KnownFile { kind: Kind::AppendOnly, hash, origin, version }, |this| {
-                this.publish_append_only(&source, is_own)
+                if source != this.temporary {
+                    fs::copy(&source, &this.temporary)?;
+                    File::open(&this.temporary)?.sync_all()?;
+                }
+                this.publish_append_only(&this.temporary, is_own)
             })?;
         }
         let Some(record) = self.record.as_mut().filter(|_| is_last) else { return Ok(()) };
@@ -147,24 +171,18 @@ impl DumpFiles {
         dir.join(append_dir).join(format!("{append_file}.1.base.rdb"))
     }
 
-    /// `source` is the unfinished file, or the snapshot that it has become.
-    fn publish_append_only(&self, source: &Path, is_own: bool) -> io::Result<()> {
-        if source != self.temporary {
-            fs::copy(source, &self.temporary)?;
-            File::open(&self.temporary)?.sync_all()?;
-        }
+    /// Renames `temporary` to the append-only file, and then uses that name for writing the manifest.
+    fn publish_append_only(&self, temporary: &Path, is_own: bool) -> io::Result<()> {
         self.remove_append_only(is_own)?;
         let (dir, target) = (&self.files.dir, self.append_only_path());
         target.parent().map_or(Ok(()), fs::create_dir_all)?;
-        publish(&self.temporary, &target)?;
+        publish(temporary, &target)?;
         if target.parent() == Some(dir) {
             return Ok(());
         }
         let base = target.file_name().unwrap_or_default().to_string_lossy();
-        let mut manifest = File::create(&self.temporary)?;
-        writeln!(manifest, "file {} seq 1 type b", super::rewrite::line([base]))?;
-        manifest.sync_all()?;
-        publish(&self.temporary, &self.files.manifest())?;
+        write_synced(temporary, &format!("file {} seq 1 type b\n", super::rewrite::line([base])))?;
+        publish(temporary, &self.files.manifest())?;
         os::sync_directory(dir)
     }
 
@@ -214,6 +232,7 @@ impl os::DumpFiles for DumpFiles {
                 let retired = self.remove_append_only(self.has_own_append_only()).and_then(|()| {
                     self.change_record(|files| files.retain(|it| it.kind != Kind::AppendOnly))
                 });
+                self.write_placeholder();
                 let text = "the append-only files are outdated, but can't be removed";
                 return retired.map_err(|error| io::Error::other(format!("{text}: {error}")));
             }
@@ -229,6 +248,20 @@ impl Drop for DumpFiles {
     fn drop(&mut self) {
         self.discard();
     }
+}
+
+pub(super) fn placeholder_hash() -> u64 {
+    xxh3_64(placeholder().as_bytes())
+}
+
+fn placeholder() -> String {
+    format!("*1\r\n${}\r\n{PLACEHOLDER}\r\n", PLACEHOLDER.len())
+}
+
+fn write_synced(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
 }
 
 fn publish(from: &Path, to: &Path) -> io::Result<()> {

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     choice::Choice,
     configuration::RedisConf,
-    dump_files::DumpFiles,
+    dump_files::{DumpFiles, placeholder_hash},
     import,
     input::Input,
     neighbours,
@@ -107,12 +107,22 @@ impl Launch {
         let imported = known.iter_mut().filter(|file| Some(file.kind) == self.imported);
         imported.for_each(|file| file.version = reactor.version().to_bits());
         let version_of = |kind| {
-            known.iter().find(|file| file.kind == kind).map(|file| Version::from_bits(file.version))
+            let file = known.iter().find(|it| it.kind == kind && it.hash != placeholder_hash());
+            file.map(|file| Version::from_bits(file.version))
         };
         let dumped = Dumped {
             snapshot: version_of(Kind::Snapshot).unwrap_or_default(),
             append_only: version_of(Kind::AppendOnly),
         };
+        let is_behind = version_of(Kind::Snapshot).is_some_and(|it| it < reactor.version());
+        if is_behind && self.plan.is_single && !files.is_append_only {
+            warn!(
+                "{} lacks later writes, which Redis would lose, but this server has kept. To go back to that file, \
+                 stop the server and move {} away",
+                files.snapshot,
+                record.directory()
+            );
+        }
         // The server must also start on a full disk.
         if let Err(error) = record.store_renamed() {
             warn!("can't record which of Redis' files this server knows: {error}");
@@ -123,7 +133,12 @@ impl Launch {
             // If `dir` can't be written, no dump will be there either.
             let _ = neighbours::add(&files.dir, path);
         }
-        Ok(reactor.enable_dumps(Box::new(DumpFiles::new(files, Some(record), &owner)), dumped)?)
+        let is_append_only = files.is_append_only;
+        let mut files = DumpFiles::new(files, Some(record), &owner);
+        if is_append_only {
+            files.write_placeholder();
+        }
+        Ok(reactor.enable_dumps(Box::new(files), dumped)?)
     }
 }
 

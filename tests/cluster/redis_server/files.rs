@@ -7,6 +7,8 @@ use crate::common::{
     Client, Process, free_ports, installed, program_in, quorate, run_with_input, wait_until,
 };
 
+const BASE: &str = "appendonlydir/appendonly.aof.1.base.rdb";
+
 impl Place {
     /// Returns the names in a folder that begin with `prefix`.
     fn named(&self, folder: &str, prefix: &str) -> Vec<String> {
@@ -25,6 +27,12 @@ impl Place {
 
     fn wait_for_info(&self, field: &str) {
         wait_until(field, || Client::connect(self.port).info("persistence").contains(field));
+    }
+
+    fn wait_for_placeholder(&self, name: &str) {
+        let has_it =
+            || fs::read_to_string(self.path(name)).is_ok_and(|it| it.contains("quorate's log"));
+        wait_until("the placeholder", has_it);
     }
 
     fn copy_to(&self, to: &Path) {
@@ -188,13 +196,13 @@ fn an_append_only_file_is_there_only_while_it_has_all_data() {
     place.write("appendonly.aof", &imported);
     let server = place.start(flags);
     assert_eq!(place.ask("INCR k"), "2");
-    wait_until("the removal of the imported file", || !file.exists());
+    place.wait_for_placeholder("appendonly.aof");
     let kept = place.path(&place.named(".", "appendonlydir.imported-")[0]);
     assert_eq!(fs::read_to_string(kept.join("appendonly.aof")).unwrap(), imported);
     assert!(place.ask("BGREWRITEAOF").contains("started"));
-    wait_until("a new file", || file.exists());
+    wait_until("a new file", || fs::read(&file).is_ok_and(|it| it.starts_with(b"REDIS")));
     assert_eq!(place.ask("INCR k"), "3");
-    wait_until("its removal", || !file.exists());
+    place.wait_for_placeholder("appendonly.aof");
     drop(server);
 
     let server = place.start(flags);
@@ -204,6 +212,58 @@ fn an_append_only_file_is_there_only_while_it_has_all_data() {
     fs::remove_dir_all(place.path("quorate-data")).unwrap();
     let _server = place.start(flags);
     assert_eq!(place.ask("GET k"), "4");
+}
+
+#[test]
+fn after_a_crash_no_server_starts_empty_on_the_append_only_files() {
+    let (place, flags) = (Place::new(), "--appendonly yes");
+    let server = place.start(flags);
+    assert_eq!(place.ask("SET k 1"), "OK");
+    drop(server);
+    if let Some(redis) = program_in("QUORATE_REDIS_SERVER") {
+        let mut refusing = place.spawn_program(&redis, &format!("{flags} --logfile redis.log"));
+        assert_eq!(refusing.wait().code(), Some(1));
+        let log = fs::read_to_string(place.path("redis.log")).unwrap();
+        assert!(log.contains("Start quorate here and stop it once"), "{log}");
+    }
+    fs::rename(place.path("quorate-data"), place.path("moved")).unwrap();
+    place.expect_refusal(flags, "is only a placeholder");
+    let _ = fs::remove_dir_all(place.path("quorate-data"));
+    fs::rename(place.path("moved"), place.path("quorate-data")).unwrap();
+    stop(place.start(flags));
+    fs::remove_dir_all(place.path("quorate-data")).unwrap();
+    let _server = place.start(flags);
+    assert_eq!(place.ask("GET k"), "1");
+}
+
+#[test]
+fn a_start_says_that_it_keeps_the_writes_after_its_own_snapshot() {
+    let place = Place::new();
+    let server = place.start("");
+    assert_eq!(place.ask("SET k old; SAVE; SET k new"), "OK; OK; OK");
+    shut_down(&place, server, "SHUTDOWN NOSAVE");
+    let server = place.start("");
+    wait_until("a warning", || server.logged().contains("dump.rdb lacks later writes"));
+    assert_eq!(place.ask("GET k"), "new");
+    stop(server);
+    assert!(!place.start("").logged().contains("lacks later writes"));
+}
+
+#[test]
+fn the_data_that_an_import_has_replaced_can_be_put_back() {
+    let (place, other) = (Place::new(), Place::new());
+    for (place, request) in [(&place, "SET k own"), (&other, "SET k other")] {
+        let server = place.start("");
+        assert_eq!(place.ask(request), "OK");
+        stop(server);
+    }
+    fs::copy(other.path("dump.rdb"), place.path("dump.rdb")).unwrap();
+    stop(place.start(""));
+    let replaced = place.path("quorate-data").join(&place.named("quorate-data", "replaced-")[0]);
+    let emptied = Place::new();
+    fs::rename(replaced, emptied.path("quorate-data")).unwrap();
+    let _server = emptied.start("");
+    assert_eq!(emptied.ask("GET k"), "own");
 }
 
 #[test]
@@ -217,13 +277,14 @@ fn with_append_only_files_a_snapshot_counts_only_in_their_place() {
     let server = place.start(flags);
     wait_until("a warning", || server.logged().contains("is not loaded"));
     assert_eq!(place.ask("APPEND k er"), "5");
-    wait_until("the removal of the folder", || !place.path("appendonlydir").exists());
+    place.wait_for_placeholder(BASE);
     drop(server);
     let server = place.start(flags);
     assert_eq!(place.ask("GET k"), "newer", "a crash does not make the snapshot count");
     assert_eq!(place.ask("SAVE; SET k newest"), "OK; OK");
-    wait_until("the removal of the folder", || !place.path("appendonlydir").exists());
+    place.wait_for_placeholder(BASE);
     drop(server);
+    fs::remove_dir_all(place.path("appendonlydir")).unwrap();
     fs::write(place.path("dump.rdb"), &backup).unwrap();
     place.expect_refusal(flags, "may be older than the data");
     fs::remove_file(place.path("dump.rdb")).unwrap();
