@@ -12,15 +12,18 @@ const PROMOTE_NOTES: &str = "\
 Examples:
   quorate promote far1:9000            swap the roles of a standby and its source, losing no write
   quorate promote far1:9000 --force    open the standby even if its source is lost
+  quorate promote far1:9000 --detach   open it for a drill, and leave the source alone
 
-If it is interrupted, run it again. The source gets the same login, unless it has flags of its own.
+If it is interrupted, run it again. The source gets the login in its own flags, or else in the setting
+standby-config, or else the same.
 It waits 20 s for a cluster that makes no progress.";
 
 const DEMOTE_NOTES: &str = "\
 Examples:
   quorate demote db1:9000 --standby-of far1:9000 --yes    replace its data, and keep following
 
-It ends when the copy is complete. The source gets the same login, unless it has flags of its own.
+It ends when the copy is complete. The source gets the login in its own flags, or else in the setting
+standby-config, or else the same.
 It waits 20 s for a cluster that makes no progress.";
 
 #[derive(Debug, Args)]
@@ -30,9 +33,16 @@ pub(super) struct PromoteFlags {
     #[arg(value_name = "HOST:PORT,...", required_unless_present = "at")]
     nodes: Option<String>,
 
-    /// If the source can't hand over, give up its latest writes
+    /// If the source can't hand over, give up its latest writes, and fence it when it returns
     #[arg(long)]
     force: bool,
+
+    /// Open the cluster with the keys that it has, and never contact the other one
+    ///
+    /// This is for a drill, or for when the other cluster is gone for good. It also opens a fenced cluster, and the
+    /// target of `quorate import --follow`. An incomplete copy needs --force too.
+    #[arg(long)]
+    detach: bool,
 
     /// Give up if the standby takes this long for the last writes
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = durations::positive_seconds)]
@@ -44,10 +54,10 @@ pub(super) struct PromoteFlags {
 
 impl PromoteFlags {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let (force, max_pause, json) = (self.force, self.max_pause, self.common.json);
+        let (&Self { force, detach, max_pause, .. }, json) = (&self, self.common.json);
         let (nodes, login) = self.common.login.nodes(self.nodes.as_slice())?;
         let source_login = self.common.source_options_or(&login)?;
-        Promote { nodes, force, max_pause, json, login, source_login }.run()
+        Promote { nodes, force, detach, max_pause, json, login, source_login }.run()
     }
 }
 

@@ -318,6 +318,7 @@ impl World<'_> {
             }
             current.answered += 1;
             self.check_users_known(answered);
+            self.check_refusal(answered);
             self.check_wait(first..answered + 1);
             self.record(host, EventKind::Reply, 0, &reply);
             self.with_recording(|recording, now_us| recording.on_answered(now_us, answered));

@@ -73,6 +73,7 @@ mod pubsub_state;
 mod queue_state;
 mod queues;
 mod redis_replica;
+mod refusals;
 mod restored;
 mod runaway;
 mod sessions;
@@ -133,6 +134,8 @@ struct World<'c> {
     repair_passes: RepairPasses,
     /// The first wrong claim of a node.
     false_claim: Option<Failure>,
+    /// By node.
+    refusals: BTreeMap<usize, refusals::Refusals>,
     acl_files: acl_files::AclFiles,
     users_at_start: Option<users::UsersAtStart>,
     /// The keys that replicas hold while clients list them, for checking SCAN and KEYS.
@@ -227,6 +230,7 @@ impl<'c> World<'c> {
             directory_ids: DirectoryIds::default(),
             repair_passes: RepairPasses::default(),
             false_claim: None,
+            refusals: BTreeMap::new(),
             acl_files: acl_files::AclFiles::new(&case.config),
             users_at_start: None,
             watches: Watches::default(),

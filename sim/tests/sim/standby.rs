@@ -55,8 +55,30 @@ fn the_oracles_find_planted_bugs() {
 }
 
 #[test]
+fn the_oracles_find_a_standing_that_is_not_enforced_or_not_shown() {
+    use base::probe::Mutant;
+
+    for (mutant, oracle) in [
+        (Mutant::HidesProblems, "status"),
+        (Mutant::IgnoresFormerSource, "promotion"),
+        (Mutant::ServesIncompleteCopy, "incomplete-copy"),
+    ] {
+        let failure = |case: &Case| run_case(case, Simulator::Event, false).failure;
+        let mut cases = (0..20).map(there_and_back).map(|mut case| {
+            case.following.as_mut().expect("a standby follows").standby =
+                Some(Standby { loses_source: true, switches_back: false, changes_users: false });
+            case
+        });
+        base::probe::plant(Some(mutant));
+        let found = cases.find(|case| failure(case).is_some_and(|it| it.oracle == oracle));
+        base::probe::plant(None);
+        assert_eq!(found.as_ref().map(failure), Some(None), "{mutant:?}");
+    }
+}
+
+#[test]
 fn a_late_request_of_a_killed_promotion_does_not_undo_the_way_back() {
-    for word in ["START", "STOP"] {
+    for word in ["HANDOVER", "START", "STOP"] {
         let report = run_case(&with_late_request(there_and_back(0), word), Simulator::Event, false);
         assert_eq!(report.failure, None, "{word}");
         assert_eq!(report.coverage.seen["faults of promote and demote"], 1, "{word}");

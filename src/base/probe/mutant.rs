@@ -368,6 +368,12 @@ named! {
         RepeatsStandbyEpoch => "repeats_standby_epoch",
         /// A promotion does not bring over the last changes of users.
         PromotesWithOldUsers => "promotes_with_old_users",
+        /// A cluster without a complete copy of its source serves reads.
+        ServesIncompleteCopy => "serves_incomplete_copy",
+        /// A cluster that was promoted by force does not fence its former source.
+        IgnoresFormerSource => "ignores_former_source",
+        /// The status names no problem.
+        HidesProblems => "hides_problems",
         /// A standby does not raise its versions above those of its source.
         StandbyKeepsVersions => "standby_keeps_versions",
         /// Undo does not mark the keys that it restores as changed for the search indexes.

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{Remote, replies};
-use tool::{Failure, output::print};
+use tool::{
+    Failure,
+    output::{escape_controls, print},
+};
 
 use super::request::fetch_status;
 use crate::cli::login::Login;
@@ -14,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The start of the line that STATUS prints if the node can reach a majority. A second request could contradict
 /// the printed text, and the user may be allowed no other command.
 const REACHED: &str = "majority   reached";
+/// The start of the line with the problems because of which the node refuses requests.
+const CRITICAL: &str = "critical   ";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -23,7 +28,8 @@ Examples:
 
 The default --timeout is 5 seconds for each node.
 
-With exit code 0 the node reaches a majority. With exit code 1 it does not, or it did not answer.";
+With exit code 0 the node serves. With exit code 1 it did not answer, reaches no majority, or has
+another critical problem, such as a full disk or an incomplete copy.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -47,16 +53,24 @@ impl Status {
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
         let (text, node) = (fetch_status(&mut remote, request)?, &remote.address);
         print(format_args!("{}\n", text.trim_end()));
-        let is_reached = if self.json {
-            serde_json::from_str(&text).is_ok_and(|status: replies::Status| status.majority.reached)
+        let (is_reached, critical) = if self.json {
+            let status: replies::Status =
+                serde_json::from_str(&text).map_err(|error| remote.unreadable(error))?;
+            let critical = status.problems.into_iter().filter(|it| it.critical).map(|it| it.name);
+            (status.majority.reached, Vec::from_iter(critical).join(", "))
         } else {
-            text.lines().any(|line| line.starts_with(REACHED))
+            let critical = text.lines().find_map(|line| line.strip_prefix(CRITICAL));
+            let is_reached = text.lines().any(|line| line.starts_with(REACHED));
+            (is_reached, critical.unwrap_or_default().to_owned())
         };
-        if is_reached {
-            return Ok(());
+        if !is_reached {
+            return Err(Failure::Remote(format!(
+                "{node} reaches no majority, so the levels strong and quorum refuse requests there"
+            )));
+        } else if !critical.is_empty() {
+            let critical = escape_controls(critical);
+            return Err(Failure::Remote(format!("{node} refuses requests: {critical}")));
         }
-        Err(Failure::Remote(format!(
-            "{node} reaches no majority, so the levels strong and quorum refuse requests there"
-        )))
+        Ok(())
     }
 }

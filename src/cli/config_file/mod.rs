@@ -12,8 +12,18 @@ use tool::Failure;
 /// The environment variable for the password, which keeps it out of process listings.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 /// The keys that subcommands read for their login, from the file or from variables.
-pub(crate) const LOGIN_KEYS: [&str; 9] =
-    ["user", "password-file", "cacert", "cert", "key", "sni", "secret-file", "tls-ca", "tls-cert"];
+pub(crate) const LOGIN_KEYS: [&str; 10] = [
+    "user",
+    "password-file",
+    "cacert",
+    "cert",
+    "key",
+    "sni",
+    "secret-file",
+    "tls-ca",
+    "tls-cert",
+    "standby-config",
+];
 /// The words that turn a switch on, and those that turn it off.
 pub(crate) const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];

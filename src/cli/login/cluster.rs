@@ -131,6 +131,20 @@ impl Login {
         Ok(options.unwrap_or_default().with_tls(tls).with_timeout(self.wait.timeout))
     }
 
+    /// Returns the setting `standby-config` of the node whose variables or file this command has.
+    pub(super) fn standby_config(&self) -> Result<Option<PathBuf>, Failure> {
+        if let Some(file) = Defaults::from_variables()?.path("standby-config") {
+            return Ok(Some(file));
+        }
+        // A pipe has been read already.
+        let is_pipe = self.config.as_ref().is_some_and(|path| !path.is_file());
+        Ok(if is_pipe {
+            None
+        } else {
+            Defaults::from_file(self.config.as_deref())?.path("standby-config")
+        })
+    }
+
     /// Returns the port of the node whose variables or file this command has.
     pub(crate) fn own_port(&self) -> Result<u16, Failure> {
         address::own_port(self.config.as_deref())

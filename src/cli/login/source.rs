@@ -31,12 +31,19 @@ impl MigrationFlags {
         self.source.add_to(self.login.for_other_server(None))
     }
 
-    /// Like `source_options`, but returns `same` if the source has no flags. A standby has the users of its source.
+    /// Like `source_options`, for a source that may have no flags. It then gets the login that the node whose settings
+    /// this command has would use, or else `same`, because a standby has the users of its source.
     pub(crate) fn source_options_or(
         &self,
         same: &ConnectOptions,
     ) -> Result<ConnectOptions, Failure> {
-        if self.source == SourceLogin::default() { Ok(same.clone()) } else { self.source_options() }
+        if self.source != SourceLogin::default() {
+            return self.source_options();
+        }
+        match self.login.standby_config()? {
+            Some(file) => Ok(SourceLogin::of_file(&file)?.with_timeout(same.timeout())),
+            None => Ok(same.clone()),
+        }
     }
 }
 

@@ -70,6 +70,10 @@ impl Observer for Own {
         tracing::info!("standby: {}", escape_controls(text));
     }
 
+    fn on_success(&self) {
+        self.0.set_failure(None);
+    }
+
     fn on_failure(&self, text: &str) {
         let text = escape_controls(text);
         if !self.0.has_ended() && self.0.set_failure(Some(text.clone())) {

@@ -27,7 +27,7 @@
 //! | `failover` | an operator's pending request to transfer the leadership |
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
-//! | `standby` | whether this node must feed a standby, and why that fails |
+//! | `standby` | the work of the feeder, and the problems that follow from the standing |
 //! | `capacity` | memory and disk limits |
 //! | `ports` | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
 //! | `audit` | the flushes and administrative commands that wait for their line in the audit trail |
@@ -56,7 +56,7 @@ pub use crate::{
     },
     node::Node,
     numbering::StrongDatabases,
-    standby::FeederTask,
+    standby::{FeederTask, FeederWork},
 };
 pub use cluster::discovery;
 pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};

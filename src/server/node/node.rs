@@ -23,13 +23,16 @@ use crate::{
 use base::{
     members::{ClusterIdentity, Configuration, Members, Provenance},
     probe::{Mutant, planted},
-    record::NodeId,
+    record::{Db, NodeId},
     rng::Rng,
     shards::ShardId,
     time::{Instant, Millis, Now},
 };
 use cluster::Cluster;
-use data::store::{Databases, Store, strong::Tables};
+use data::store::{
+    Databases, Store,
+    strong::{Standing, Tables},
+};
 use leaderless::{GarbageCollector, Quorum, Replica};
 use log::GroupCommit;
 use net::{Links, Side, Target};
@@ -569,11 +572,9 @@ impl Node {
     #[must_use]
     pub fn feeder_task(&self) -> Option<FeederTask> {
         let following = self.tables.following();
-        if !self.standby.needs_feeder(following) || !self.is_in_first_shard() {
-            return None;
-        }
+        let work = self.standby.work(following).filter(|_| self.is_in_first_shard())?;
         let term = self.raft().leads().filter(|_| self.strong.is_serving())?.0;
-        Some(FeederTask { term, epoch: following.epoch() })
+        Some(FeederTask { term, epoch: following.epoch(), work })
     }
 
     /// Reports why the feeder does not get on, as one line, or that it does.
@@ -581,8 +582,29 @@ impl Node {
         self.standby.failure = failure;
     }
 
-    pub(crate) fn standby_problem(&self, now: Now) -> Option<(Kind, String)> {
-        self.standby.problem(self.tables.following(), self.is_in_first_shard(), now.wall_ms)
+    /// Returns the standing of the cluster. An empty one that `standby-of` is about to make a standby must not get
+    /// clients meanwhile.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        let following = self.tables.following();
+        let is_about_to_copy = self.standby.is_pending(following)
+            && !following.is_on()
+            && self.tables.sharded().is_none()
+            && self.databases().live(Db::STRONG) == 0;
+        if is_about_to_copy { Standing::Copying } else { following.standing() }
+    }
+
+    pub(crate) fn standby_problems(&self, now: Now) -> [Option<(Kind, String)>; 2] {
+        let (following, own) = (self.tables.following(), self.members.name(self.members.me()));
+        [
+            self.standby.standing_problem(following, self.standing(), own),
+            self.standby.copy_problem(following, self.is_in_first_shard(), now.wall_ms),
+        ]
+    }
+
+    /// Records where the archive is, for STATUS.
+    pub fn name_archive(&mut self, name: &str) {
+        self.monitoring.stats.archive_name = name.escape_debug().to_string();
     }
 
     pub(crate) fn is_in_first_shard(&self) -> bool {

@@ -1,11 +1,15 @@
-//! What a node knows about its cluster's role as a standby (`docs/reference/standby.md`).
+//! What follows at a node from the standing of its cluster: the work of its feeder, and the problems in its status
+//! (`docs/internals/standby-stream.md`).
 //!
-//! The role is part of the replicated following state. The node does not follow the source itself: it tells its driver
-//! when to run a feeder, which is a client of both clusters.
+//! The standing is part of the replicated following state. The node never talks to the other cluster itself: it tells
+//! its driver when to run a feeder, which is a client of both.
 
 use crate::monitoring::problems::Kind;
 use base::time::Millis;
-use data::{acl::Edit, store::strong::Following};
+use data::{
+    acl::Edit,
+    store::strong::{Following, Standing},
+};
 
 /// A copy that is older than this is a problem. A failover at either side takes less.
 const AGE_MAX: Millis = Millis(15_000);
@@ -15,8 +19,18 @@ const AGE_MAX: Millis = Millis(15_000);
 pub struct FeederTask {
     /// The term in which the node leads.
     pub term: u64,
-    /// 0 if the cluster has yet to become the standby that `--standby-of` asks for.
+    /// 0 if the cluster has never been a standby.
     pub epoch: u64,
+    pub work: FeederWork,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FeederWork {
+    /// Finds out whether this cluster could follow its standby.
+    Check,
+    Copy,
+    /// Fences the former source, after a forced promotion.
+    Watch,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -30,9 +44,9 @@ pub(crate) struct Standby {
 }
 
 impl Standby {
-    /// Whether the leader of the first shard must run a feeder.
+    /// Whether the cluster is a standby, or is to become one.
     #[inline]
-    pub(crate) fn needs_feeder(&self, following: &Following) -> bool {
+    pub(crate) fn copies(&self, following: &Following) -> bool {
         following.standby_source().is_some() || self.is_pending(following)
     }
 
@@ -41,7 +55,23 @@ impl Standby {
         self.is_configured && following.epoch() == 0
     }
 
-    pub(crate) fn problem(
+    /// Returns what the leader of the first shard needs a feeder for.
+    #[inline]
+    pub(crate) fn work(&self, following: &Following) -> Option<FeederWork> {
+        if !self.is_configured && !following.has_fields() {
+            None
+        } else if following.standby_source().is_some() {
+            Some(FeederWork::Copy)
+        } else if following.field(Following::CHECK).starts_with(Following::ASKED.as_bytes()) {
+            Some(FeederWork::Check)
+        } else if watched_source(following).is_some() {
+            Some(FeederWork::Watch)
+        } else {
+            self.is_pending(following).then_some(FeederWork::Copy)
+        }
+    }
+
+    pub(crate) fn copy_problem(
         &self,
         following: &Following,
         is_first_shard: bool,
@@ -49,9 +79,11 @@ impl Standby {
     ) -> Option<(Kind, String)> {
         let state = match following.age_ms(wall_ms) {
             Some(ms) if ms > AGE_MAX.0 => format!("the copy is {} s old", ms / 1000),
-            None if following.standby_source().is_some() => {
-                "there is no complete copy of the source yet".to_owned()
-            }
+            None if following.standby_source().is_some() => match following.standing() {
+                Standing::Copying => "there is no complete copy of the source yet".to_owned(),
+                Standing::Standby => "the age of the copy is not known yet".to_owned(),
+                Standing::Fenced | Standing::Open => "it does not follow its source yet".to_owned(),
+            },
             _ if is_first_shard && self.is_pending(following) => {
                 "standby-of is set, but this cluster is no standby".to_owned()
             }
@@ -62,11 +94,73 @@ impl Standby {
             None if self.is_pending(following) => {
                 format!("{state}; it must be unused, and all its nodes need the setting")
             }
-            None if self.needs_feeder(following) => {
+            None if self.copies(following) => {
                 format!("{state}; a failure would show in the leader's status and log")
             }
             None => format!("{state}; check the source and `quorate import --follow`"),
         };
         Some((Kind::StandbyBehind, text))
     }
+
+    /// Returns the problem of a cluster that serves less than it is meant to, or that may not be the only open one.
+    /// `own` is the address of this node.
+    pub(crate) fn standing_problem(
+        &self,
+        following: &Following,
+        standing: Standing,
+        own: &str,
+    ) -> Option<(Kind, String)> {
+        let other = source_address(following).unwrap_or("its source");
+        match standing {
+            Standing::Copying => Some((
+                Kind::CopyIncomplete,
+                format!(
+                    "this cluster has no complete copy of {other}, and refuses reads and backups; wait for it"
+                ),
+            )),
+            Standing::Fenced => Some((
+                Kind::Fenced,
+                format!(
+                    "this cluster keeps its keys, but refuses writes in favour of {other}. If that one takes none \
+                     either, repeat the `quorate promote` or the cut-over that was interrupted. If it was promoted by \
+                     force, run `quorate demote {own} --standby-of {other}`"
+                ),
+            )),
+            Standing::Open => self.former_source_problem(following, own),
+            Standing::Standby => None,
+        }
+    }
+
+    fn former_source_problem(&self, following: &Following, own: &str) -> Option<(Kind, String)> {
+        let former = watched_source(following)?;
+        let demote = format!("`quorate demote {former} --standby-of {own}`");
+        if following.field(Following::WATCH) == Following::IS_FENCED.as_bytes() {
+            let text = format!(
+                "the former source {former} has returned, and is fenced. It may have writes that this cluster lacks; \
+                 back it up if you need them, and then run {demote} there"
+            );
+            return Some((Kind::FormerSourceFenced, text));
+        }
+        let why = self.failure.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+        let text = format!(
+            "this cluster was promoted by force, and has not fenced its former source {former}{why}. If that runs, \
+             both take writes. When it is back, run {demote} there; if it is gone for good, run \
+             `quorate promote {own} --detach`"
+        );
+        Some((Kind::FormerSourceUnfenced, text))
+    }
+}
+
+/// Returns the first address of the server that a cluster follows, or in favour of which it is fenced.
+pub(crate) fn source_address(following: &Following) -> Option<&str> {
+    let source = following.source()?;
+    source.split_once("://").map_or(source, |(_, addresses)| addresses).split(',').next()
+}
+
+/// Returns the first address of the source, if the cluster was opened without fencing it.
+fn watched_source(following: &Following) -> Option<&str> {
+    if following.is_on() || following.field(Following::WATCH).is_empty() {
+        return None;
+    }
+    str::from_utf8(following.field(Following::FORMER)).ok()?.split(',').next()
 }

@@ -176,6 +176,7 @@ impl Reactor {
         };
         let (disk, recovered) =
             open_data(&mut node, (options, &members), early_clients, (clock, &stopper), report)?;
+        options.archive.iter().for_each(|root| node.name_archive(&root.to_string_lossy()));
         sockets.set_members(node.members());
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
         sockets.set_keepalive(keepalive.commands());

@@ -19,6 +19,8 @@ pub struct Page {
     pub term: u64,
     pub log: Log,
     pub strong_databases: &'static str,
+    pub standing: &'static str,
+    pub has_standby: bool,
     pub following: Option<String>,
     pub following_age_ms: Option<u64>,
     pub slots: Slots,

@@ -7,7 +7,9 @@ use super::{
     import_follow::follow,
 };
 use crate::{
-    common::{Client, Nodes, Outcome, Process, private_file, quorate, wait_for, wait_until},
+    common::{
+        Client, Nodes, Outcome, Process, free_ports, private_file, quorate, wait_for, wait_until,
+    },
     shard_backups::sharded,
 };
 
@@ -128,16 +130,22 @@ fn a_lost_source_needs_force_and_returns_as_the_standby() {
 
     // Even without keys, the promoted cluster ignores its old setting.
     send(&standby, "FLUSHALL");
-    source.restart(0);
     standby.kill(0);
     standby.start_all();
+    wait_for_status(&standby, "has not fenced its former source");
     run(&["promote", far, "--force"], 0, "promoted before");
-    run(&["promote", far], 2, "both it and");
+    source.restart(0);
+    wait_for_status(&standby, "has returned, and is fenced");
+    run(&["status", near], 1, "refuses requests: fenced");
+    assert!(source.client(0).ask("SET k lost").starts_with("READONLY"));
+    assert_eq!(source.client(0).ask("GET k"), "old");
     send(&standby, "SET other new");
 
+    run(&["demote", far, "--standby-of", near, "--yes"], 2, "swap the addresses");
     run(&["demote", near, "--standby-of", near, "--yes"], 2, "the same cluster");
-    run(&["demote", near, "--standby-of", far], 2, "--yes");
+    run(&["demote", near, "--standby-of", far], 2, &format!("{far} was promoted"));
     run(&["demote", near, "--standby-of", far, "--yes"], 0, "complete copy");
+    wait_until("the end of the watch", || !text(standby.ports[0], "STATUS").contains("former"));
     run(&["demote", far, "--standby-of", near, "--yes"], 2, "is a standby");
     run(&["promote", near], 0, "none was lost");
     assert_eq!(["GET k", "GET other"].map(|it| source.client(0).ask(it)), ["Not Found", "new"]);
@@ -160,6 +168,153 @@ fn a_source_that_returns_without_its_data_replaces_neither_keys_nor_users() {
 }
 
 #[test]
+fn a_source_that_returns_empty_is_fenced_until_the_watch_ends() {
+    let mut source = Nodes::start(1);
+    let standby = standby_of(&source, 1);
+    let (near, far) = (&address(&source, 0), &address(&standby, 0));
+    source.kill(0);
+    fs::remove_dir_all(source.directory(0)).expect("it exists");
+    run(&["promote", far, "--force"], 0, "It fences");
+    source.start_all();
+    wait_for_status(&source, "in favour of");
+    for cluster in [far, near] {
+        run(&["promote", cluster, "--detach"], 0, "independent");
+    }
+    for cluster in [&source, &standby] {
+        send(cluster, "SET k 1");
+        assert!(!text(cluster.ports[0], "STATUS").contains("fenced"));
+    }
+}
+
+#[test]
+fn the_former_source_follows_without_a_new_copy() {
+    let mut source = Nodes::start(3);
+    assert_eq!(source.client(0).ask("RPUSH list a"), "1");
+    let mut standby = standby_of(&source, 3);
+    for (round, (old, new)) in [(&source, &standby), (&standby, &source)].into_iter().enumerate() {
+        wait_for_status(old, "standby    reads the log");
+        run(&["promote", &address(new, 1)], 0, "none was lost");
+        let length = (round + 2).to_string();
+        assert_eq!(new.client(0).ask("RPUSH list b"), length);
+        old.client(2).wait_for("LLEN list", &length);
+    }
+    let copies = |nodes: &mut Nodes| -> usize {
+        (0..3).map(|node| nodes.process(node).logged().matches("standby: copying").count()).sum()
+    };
+    assert_eq!((copies(&mut source), copies(&mut standby)), (0, 1));
+}
+
+#[test]
+fn a_switch_needs_the_logins_of_both_directions() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |name: &str, text: &str| private_file(folder.path(), name, text);
+    let login = |name: &str| {
+        file(&format!("{name}.toml"), &format!("password-file = {:?}", file(name, name)))
+    };
+    let (to_near, to_far) = (login("near"), login("far"));
+    let back = file("back.toml", "password-file = \"near\"");
+    let ports = free_ports(2);
+    let (near, far) = (&format!("localhost:{}", ports[0]), &format!("localhost:{}", ports[1]));
+    let start = |port: u16, config: &str, more: &[&str]| {
+        let (port, data) = (port.to_string(), folder.path().join(port.to_string()));
+        let args =
+            [&port, "--data", &data.to_string_lossy(), "--config", config].map(str::to_owned);
+        Process::start(&Vec::from_iter(
+            args.into_iter().chain(more.iter().map(|it| (*it).to_owned())),
+        ))
+    };
+    let settings =
+        file("node.toml", &format!("password-file = \"far\"\nstandby-config = {to_near:?}"));
+    let _nodes = [
+        start(ports[0], &to_near, &["--standby-config", &back]),
+        start(ports[1], &settings, &["--standby-of", near]),
+    ];
+    wait_until("a copy", || {
+        quorate(&["status", far, "--config", &to_far]).stdout.contains("at most")
+    });
+
+    run(&["promote", far, "--force", "--config", &to_far], 1, "The source is running");
+    run(&["promote", far, "--config", &settings], 1, "could not follow");
+    run(&["cli", near, "--config", &to_near, "SET", "k", "1"], 0, "OK");
+    file("back.toml", "password-file = \"far\"");
+    run(&["promote", far, "--config", &settings], 0, "none was lost");
+}
+
+#[test]
+fn an_interrupted_switch_is_a_problem_at_both_sides() {
+    let source = Nodes::start(1);
+    let standby = standby_of(&source, 1);
+    let far = &address(&standby, 0);
+    send(&source, &format!("FOLLOW START redis://{far}"));
+    wait_for_status(&source, "repeat the `quorate promote`");
+    wait_for_status(&standby, "the source is fenced");
+    run(&["promote", far], 0, "none was lost");
+}
+
+#[test]
+fn without_a_complete_copy_nothing_is_read() {
+    let mut source = Nodes::start(1);
+    send(&source, "SET k 1");
+    source.kill(0);
+    let standby = Nodes::start_with(1, &["--standby-of", &address(&source, 0)]);
+    wait_for_status(&standby, "following ");
+    for request in
+        ["GET k", "KEYS *", "SCAN 0", "EVAL return(redis.call('get','k')) 0", "PSYNC ? -1"]
+    {
+        assert!(standby.client(0).ask(request).starts_with("LOADING"), "{request}");
+    }
+    let (far, file) = (&address(&standby, 0), standby.data.path().join("backup"));
+    run(
+        &["backup", "--from", far, &file.to_string_lossy(), "--timeout", "1"],
+        1,
+        "no complete copy",
+    );
+    run(&["status", far], 1, "refuses requests: copy_incomplete");
+    run(&["status", far, "--json"], 1, "\"ready\":false");
+    source.start_all();
+    standby.wait_for_value("k", "1");
+}
+
+#[test]
+fn a_standby_takes_what_its_own_settings_would_refuse() {
+    let source = Nodes::start(1);
+    let standby =
+        Nodes::start_with(1, &["--max-memory", "1mb", "--standby-of", &address(&source, 0)]);
+    for round in ["first", "later"] {
+        for key in 0..4 {
+            source.client(0).ask(&format!("SETRANGE {round}{key} 1000000 x"));
+        }
+        send(&source, &format!("SET last {round}"));
+        standby.wait_for_value("last", round);
+    }
+    assert_eq!(standby.client(0).ask("DBSIZE"), "9");
+}
+
+#[test]
+fn sentinels_name_only_the_open_cluster_and_its_clients_move() {
+    let ports = free_ports(2);
+    let source = Nodes::start_with(1, &["--sentinel-port", &ports[0].to_string()]);
+    let flags = ["--sentinel-port", &ports[1].to_string(), "--standby-of", &address(&source, 0)];
+    let standby = Nodes::start_with(1, &flags);
+    wait_for_status(&standby, "copy       at most");
+    for (old, new) in
+        [((&source, ports[0]), (&standby, ports[1])), ((&standby, ports[1]), (&source, ports[0]))]
+    {
+        let ask = |port| Client::connect(port).ask("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+        assert!(ask(new.1).starts_with("IDONTKNOW") && !ask(old.1).starts_with("IDONTKNOW"));
+        assert!(new.0.client(0).info("replication").contains("role:slave"));
+        let (mut listener, mut worker) = (Client::connect(new.1), old.0.client(0));
+        listener.ask("SUBSCRIBE +switch-master");
+        assert_eq!(worker.ask("SET k 1"), "OK");
+        run(&["promote", &address(new.0, 0)], 0, "none was lost");
+        assert_eq!(worker.line().expect("the end of the connection"), None);
+        let event = listener.line().expect("an event").expect("it is connected");
+        assert!(event.ends_with(&format!("{}\"", new.0.ports[0])), "{event}");
+        assert!(new.0.client(0).info("replication").contains("role:master"));
+    }
+}
+
+#[test]
 fn the_setting_leaves_a_cluster_with_keys_alone_and_says_so() {
     let (source, mut used) = (Nodes::start(1), Nodes::start(1));
     send(&used, "SELECT 7; SET own 1");
@@ -173,13 +328,14 @@ fn the_setting_leaves_a_cluster_with_keys_alone_and_says_so() {
 
 #[test]
 fn clusters_with_different_shards_swap_their_roles() {
-    let (source, standby) = (sharded::<3>(&[]), sharded::<2>(&[]));
+    let (mut source, standby) = (sharded::<3>(&[]), sharded::<2>(&[]));
     send(&source[0], "MSET a 1 b 1 c 1 d 1; ACL SETUSER shop on >s");
     let (near, far) = (&address(&source[2], 0), &address(&standby[1], 0));
     run(&["demote", &address(&source[0], 0), "--standby-of", near, "--yes"], 2, "the same cluster");
     run(&["demote", far, "--standby-of", near], 0, "complete copy");
     run(&["promote", far], 0, "none was lost");
     send(&standby[1], "MSET e 1 f 1; AUTH shop s");
+    assert!(!source[0].process(0).logged().contains("copying"));
     run(&["promote", near], 0, "none was lost");
     assert_eq!(source[1].client(0).ask("DBSIZE"), "6");
 }

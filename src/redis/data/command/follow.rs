@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     store::strong::{
-        Following, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME, STREAM_NAME_SIZE_MAX,
-        StrongDb,
+        Following, HANDOVER_STREAM, POSITION_SIZE_MAX, SOURCE_SIZE_MAX, STANDBY_SCHEME,
+        STREAM_NAME_SIZE_MAX, STREAMS_MAX, Standing, StrongDb,
     },
     tx::Tx,
 };
@@ -36,7 +36,7 @@ const SLOTS_MOVE: &str = "ERR shards are being added or removed, or slots have y
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "follow" -2 Server [] "" ""
-        "FOLLOW START|APPLY|STATUS|STOP|SYNCED ..." "Repeat the writes of another server, for quorate import --follow";
+        "FOLLOW START|APPLY|SET|STATUS|STOP|SYNCED ..." "Repeat the writes of another server, for quorate import --follow";
 };
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
@@ -48,8 +48,11 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         "FOLLOW HELP" "Print this help";
     "follow|scripts" -2 Server [] "admin noscript" ""
         "FOLLOW SCRIPTS [sha1]" "List the cached scripts, or show one";
+    "follow|set" 5 Server [] "admin noscript" ""
+        "FOLLOW SET epoch CHECK|WATCH value" "Store what quorate promote asks of the feeder, or what that has found"
+        => Function(set);
     "follow|start" -3 Server [] "admin noscript" ""
-        "FOLLOW START source [epoch|IFEPOCH epoch]"
+        "FOLLOW START source [epoch [HANDOVER [stream position ...]]|IFEPOCH epoch]"
         "Refuse all writes but FOLLOW APPLY, and stop expiring and evicting keys"
         => Function(start);
     "follow|status" 2 Server [] "admin noscript" ""
@@ -74,14 +77,16 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
     if !tx.tables().shard_state().is_none_or(is_settled) {
         return Err(Fixed(SLOTS_MOVE));
     }
-    if check_epoch(tx, args, 3)?.max(4) < args.len() {
+    let hands_over = word(args, 4).eq_ignore_ascii_case(b"handover");
+    if !hands_over && check_epoch(tx, args, 3)?.max(4) < args.len() {
         return Err(arity(Spec::of(args)?));
     }
     match tx.following().source() {
+        _ if hands_over => hand_over(tx, source, args)?,
         _ if args.len() == 4 => become_standby(tx, source, unsigned(word(args, 3))?)?,
         Some(other) if other != source => {
             reply.error(format_args!(
-                "ERR this cluster already follows {other}; FOLLOW STOP ends that"
+                "ERR this cluster already follows {other}; quorate promote --detach ends that"
             ));
             return Ok(());
         }
@@ -90,6 +95,45 @@ fn start<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Do
     }
     reply.ok();
     Ok(())
+}
+
+/// Makes a fenced source the standby of its successor, at positions up to which that has only the keys of this cluster.
+/// The source stays fenced until its feeder has begun. A late request moves no position back, and none once it has.
+fn hand_over<'a>(tx: &mut Tx<'_>, source: &str, args: Args<'a>) -> Done<'a> {
+    let (epoch, pairs) = (unsigned(word(args, 3))?, args.from(5));
+    if !pairs.len().is_multiple_of(2) || pairs.len() / 2 >= STREAMS_MAX {
+        return Err(arity(Spec::of(args)?));
+    }
+    let mut positions = Vec::new();
+    for (stream, position) in pairs.pairs() {
+        let mut parts = position.split(|byte| *byte == b':');
+        let (id, offset) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        if stream.is_empty()
+            || !is_word(stream, STREAM_NAME_SIZE_MAX)
+            || !is_word(position, POSITION_SIZE_MAX)
+        {
+            return Err(CommandError::Syntax);
+        }
+        positions.push((stream, position, id, unsigned(offset)?));
+    }
+    let following = tx.following();
+    if following.standing() != Standing::Fenced && !planted(Mutant::RepeatsStandbyEpoch) {
+        let is_done = following.epoch() == epoch && following.standby_source().is_some();
+        return if is_done { Ok(()) } else { Err(Fixed(OTHER_EPOCH)) };
+    }
+    become_standby(tx, source, epoch)?;
+    tx.set_position(HANDOVER_STREAM.as_bytes(), b"1");
+    for (stream, position, id, offset) in positions {
+        if !tx.following().has_reached(stream, id, offset) {
+            tx.set_position(stream, position);
+        }
+    }
+    Ok(())
+}
+
+/// Whether this can be the name of a stream, or a position.
+pub(crate) fn is_word(word: &[u8], size_max: usize) -> bool {
+    word.len() <= size_max && word.iter().all(u8::is_ascii_graphic)
 }
 
 /// Begins a new epoch as a standby, which keeps the keys and forgets whose copy they are. In the current epoch only the
@@ -108,6 +152,8 @@ fn become_standby(tx: &mut Tx<'_>, source: &str, epoch: u64) -> Done<'static> {
             return Err(Fixed("ERR this cluster is in use; quorate demote makes it a standby"));
         }
         tx.stop_following();
+        tx.set_following_field(Following::CHECK, &[]);
+        tx.set_following_field(Following::WATCH, &[]);
         tx.set_following_field(Following::EPOCH, &epoch.to_le_bytes());
     }
     if tx.following().source() != Some(source) {
@@ -127,6 +173,23 @@ fn is_settled(shard_state: &ShardState) -> bool {
     assignment.shards.iter().all(|shard| shard.phase == Phase::Active)
         && holding.released.is_none()
         && shard_state.served() == assignment.targets.slots_of(*me)
+}
+
+fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    let field = match &word(args, 3).to_ascii_lowercase()[..] {
+        b"check" => Following::CHECK,
+        b"watch" => Following::WATCH,
+        _ => return Err(CommandError::Syntax),
+    };
+    let value = word(args, 4);
+    if value.len() > POSITION_SIZE_MAX {
+        return Err(Fixed("ERR the value has more than 256 bytes"));
+    } else if unsigned(word(args, 2))? != tx.following().epoch() {
+        return Err(Fixed(OTHER_EPOCH));
+    }
+    tx.set_following_field(field, value);
+    reply.ok();
+    Ok(())
 }
 
 fn stop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
@@ -199,7 +262,10 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
     let ends = Vec::from_iter(slots.ranges().iter().flat_map(|run| [run.start, run.end - 1]));
     let following = tables.following();
     reply.array(1);
-    reply.array(if following.epoch() > 0 { 6 } else { 4 });
+    let notes = [Following::WATCH, Following::CHECK].map(|name| following.field(name));
+    let has_notes = notes.iter().any(|value| !value.is_empty());
+    let has_epoch = has_notes || following.epoch() > 0;
+    reply.array(4 + 2 * usize::from(has_epoch) + 2 * usize::from(has_notes));
     reply.integer(tables.shard_state().map_or(ShardId::FIRST, |own| own.me).0.into());
     match following.source() {
         Some(source) => reply.bulk(source.as_bytes()),
@@ -212,9 +278,12 @@ fn status<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done
         reply.bulk(stream);
         reply.bulk(position);
     }
-    if following.epoch() > 0 {
+    if has_epoch {
         reply.integer(following.epoch() as i64);
         reply.bulk(following.field(Following::FORMER));
+    }
+    if has_notes {
+        notes.iter().for_each(|value| reply.bulk(value));
     }
     Ok(())
 }

@@ -78,11 +78,13 @@ fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> D
 fn check_not_following(tx: &mut Tx<'_>) -> Done<'static> {
     if tx.following().standby_source().is_some() {
         return Err(Fixed(
-            "ERR the shards of a standby can't change; send FOLLOW STOP, change them, and run quorate demote",
+            "ERR the shards of a standby can't change; run quorate promote --detach, change them, and run \
+             quorate demote",
         ));
     } else if tx.following().is_on() {
         return Err(Fixed(
-            "ERR shards can't be added or removed while the cluster follows a source; FOLLOW STOP ends that",
+            "ERR shards can't be added or removed while the cluster follows a source; quorate promote --detach ends \
+             that",
         ));
     }
     Ok(())

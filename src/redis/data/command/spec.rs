@@ -311,7 +311,11 @@ impl Spec {
         let changes_state = contains(self.name, "shards|")
             || matches!(
                 self.name.as_bytes(),
-                b"follow|apply" | b"follow|start" | b"follow|stop" | b"follow|synced"
+                b"follow|apply"
+                    | b"follow|set"
+                    | b"follow|start"
+                    | b"follow|stop"
+                    | b"follow|synced"
             );
         let may_write = self.may_write || is_script || publishes || changes_state;
         let names_several = !matches!(self.keys, [] | [Keys { last: 0, step: 1, .. }]);
@@ -500,7 +504,9 @@ impl Spec {
             "cluster|countkeysinslot" | "cluster|getkeysinslot" => Scope::Visible,
             "flushdb" | "records" | "swapdb" => Scope::Database,
             "flushall" | "monitor" | "psync" | "snapshot" | "sync" => Scope::Everything,
-            "follow|apply" | "follow|start" | "follow|stop" | "follow|synced" => Scope::Everything,
+            "follow|apply" | "follow|set" | "follow|start" | "follow|stop" | "follow|synced" => {
+                Scope::Everything
+            }
             "history|files" | "history|read" => Scope::Everything,
             _ if self.group == Group::Search => Scope::Indexed,
             _ => Scope::Named,

@@ -13,11 +13,20 @@ use super::{
     script,
 };
 use crate::{
-    command::{Spec, args::word, follow::NOT_FOLLOWING, run::databases::numbered, spec::Run},
+    command::{
+        Spec,
+        args::word,
+        follow::{NOT_FOLLOWING, is_word},
+        run::databases::numbered,
+        spec::Run,
+    },
     lua::Engine,
     store::{
         PREFETCH_MAX,
-        strong::{Following, POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX, STREAMS_MAX},
+        strong::{
+            Following, PARTIAL_POSITION, POSITION_SIZE_MAX, Prefetched, STREAM_NAME_SIZE_MAX,
+            STREAMS_MAX,
+        },
     },
 };
 use base::{
@@ -30,8 +39,6 @@ use base::{
     record::Version,
 };
 
-/// The start of a position while a snapshot is loaded.
-const COPYING: &[u8] = b"copy:";
 const BAD_SLOT: &str = "ERR Invalid or out of range slot";
 const BAD_VERSION: &str = "ERR a version has 32 hexadecimal digits, and begins with 0 to 7";
 /// Number of bytes of a command's name that an error repeats.
@@ -61,6 +68,7 @@ pub(super) fn apply(
     let settings = tx.begin_batch();
     let mut batch = Batch {
         requests,
+        is_standby: tx.following().standby_source().is_some(),
         tx,
         judge,
         lua,
@@ -76,7 +84,7 @@ pub(super) fn apply(
     (tx.rights, tx.newer_rights) = (rights, newer_rights);
     match outcome {
         Ok(()) => {
-            if !is_staged && new.starts_with(COPYING) {
+            if !is_staged && new.starts_with(PARTIAL_POSITION.as_bytes()) {
                 tx.set_following_field(Following::SYNCED, &[]);
             }
             tx.set_position(stream, new);
@@ -96,8 +104,6 @@ fn check_position(
     [stream, expected, new]: [&[u8]; 3],
     code: &str,
 ) -> Result<(), String> {
-    let is_word =
-        |word: &[u8], size_max| word.len() <= size_max && word.iter().all(u8::is_ascii_graphic);
     let following = tx.following();
     let stored = following.position(stream);
     if stream.is_empty() || !is_word(stream, STREAM_NAME_SIZE_MAX) {
@@ -137,6 +143,7 @@ enum Halt {
 /// The payload of one FOLLOW APPLY while it runs.
 struct Batch<'t, 'a> {
     requests: &'t Requests,
+    is_standby: bool,
     tx: &'t mut Tx<'a>,
     judge: &'t mut Judge,
     lua: &'t mut Engine,
@@ -199,7 +206,9 @@ impl Batch<'_, '_> {
     fn step(&mut self, args: Args<'_>) -> Result<(), Halt> {
         let work = self.tx.work;
         let shortage = self.requests.context.shortage.as_deref().or(self.tx.scope.shortage);
-        let outcome = match (self.lua.disabled.find(args), shortage) {
+        // The commands that are disabled for clients are not for the source of a standby, which has acknowledged them.
+        let found = if self.is_standby { Spec::of(args) } else { self.lua.disabled.find(args) };
+        let outcome = match (found, shortage) {
             (Ok(called), Some(error)) if called.is("denyoom") => {
                 return Err(Halt::Error(error.to_owned()));
             }

@@ -1,26 +1,46 @@
 //! What requests may do while a shard follows a source, and where FOLLOW APPLY runs.
 
 use super::access::Tx;
-use crate::command::{Spec, args::word};
+use crate::{
+    command::{Spec, args::word},
+    store::strong::{Following, Standing},
+};
 use base::{
     proto::{Args, integer},
     shards::ShardId,
     slot::Slot,
 };
 
-/// Returns the error for a write of a client, if the shard follows a source.
-#[cold]
-pub(super) fn refusal(tx: &mut Tx<'_>) -> Option<String> {
-    if let Some(source) = tx.following().standby_source() {
-        return Some(format!(
-            "READONLY this cluster is a standby of {source} and takes no writes; quorate promote ends that"
-        ));
+pub const NO_COPY: &str =
+    "LOADING this cluster has no complete copy of its source yet; quorate status shows why";
+
+/// Returns the error for a command of a client, if the standing of the shard forbids it. DBSIZE shows how far a copy is.
+#[inline]
+pub(super) fn refusal(tx: &mut Tx<'_>, called: &Spec) -> Option<String> {
+    if tx.refuses_writes() && called.is("write") {
+        write_refusal(tx.following())
+    } else if tx.refuses_reads() && called.is("readonly") && called.name != "dbsize" {
+        tx.following().is_on().then(|| NO_COPY.to_owned())
+    } else {
+        None
     }
-    let source = tx.following().source()?;
-    Some(format!(
-        "READONLY this cluster follows {source} and takes no other writes; quorate import --cut-over or FOLLOW STOP \
-         ends that"
-    ))
+}
+
+#[cold]
+fn write_refusal(following: &Following) -> Option<String> {
+    let source = following.source()?;
+    Some(match following.standby_source() {
+        _ if following.standing() == Standing::Fenced => format!(
+            "READONLY this cluster follows {source} and takes no other writes; it is fenced, and quorate status \
+             says what to do"
+        ),
+        Some(source) => format!(
+            "READONLY this cluster is a standby of {source} and takes no writes; quorate promote ends that"
+        ),
+        None => format!(
+            "READONLY this cluster follows {source} and takes no other writes; quorate import --cut-over ends that"
+        ),
+    })
 }
 
 /// Returns the slot by which FOLLOW APPLY is routed, if it is valid.

@@ -20,7 +20,7 @@
 //! | `functions` | the subcommands of FUNCTION |
 //! | `users` | changes of ACL users, and requests that were checked against older ones |
 //! | `follow` | FOLLOW APPLY |
-//! | `follow_checks` | the refusal of other writes while a shard follows |
+//! | `follow_checks` | what clients may not do while a shard follows |
 //! | `follow_wire` | the form in which protocol 20 relays FOLLOW with a condition |
 //! | `waiters` | which clients are blocked on which key |
 //! | `due` | which blocked clients are to be run again |
@@ -56,6 +56,7 @@ pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use executor::RecordExecutor;
+pub use follow_checks::NO_COPY;
 pub use headroom::{Demand, EXCEEDS_DISK, EXCEEDS_MEMORY, Headroom, checkpoint_room};
 pub use index_wait::awaits_index;
 pub use listing::Listing;

@@ -101,7 +101,9 @@ impl Requests {
             "follow|apply" => {
                 follow_checks::slot_of(args, slots).map_or(Route::Anywhere, Route::Slot)
             }
-            "follow|start" | "follow|status" | "follow|stop" | "follow|synced" => Route::Every,
+            "follow|set" | "follow|start" | "follow|status" | "follow|stop" | "follow|synced" => {
+                Route::Every
+            }
             "publish" | "spublish" => Route::Slot(Slot::of(args.get(1).unwrap_or_default(), slots)),
             "scan" => match scan_options(args) {
                 Ok(ScanOptions { cursor, .. })

@@ -279,11 +279,9 @@ impl Requests {
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
-                let is_refused = tx.refuses_writes() && self.has_flag(at, "write");
                 let denial =
                     tx.scope.has_changed_user.then(|| users::denial(self, at, tx)).flatten();
-                let refusal =
-                    denial.or_else(|| is_refused.then(|| follow_checks::refusal(tx)).flatten());
+                let refusal = denial.or_else(|| self.refusal_by_standing(at, tx));
                 let shortage = tx.scope.shortage.filter(|_| self.has_flag(at, "denyoom"));
                 let Some(error) = refusal.as_deref().or(shortage) else {
                     return Ok(self.admit_arguments(at, tx, replies));
@@ -300,6 +298,14 @@ impl Requests {
                 Ok(false)
             }
         }
+    }
+
+    fn refusal_by_standing(&self, at: usize, tx: &mut Tx<'_>) -> Option<String> {
+        if !tx.refuses_writes() {
+            return None;
+        }
+        let commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
+        commands.chain([self.called(at)]).find_map(|called| follow_checks::refusal(tx, called))
     }
 
     /// Charges for the arguments of a single command. Returns false if it has answered the request with an error.

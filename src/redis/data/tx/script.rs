@@ -139,13 +139,13 @@ struct Caller<'t, 'a> {
 }
 
 impl Caller<'_, '_> {
-    /// Refuses a command that needs keys outside the script's slot, or that writes while the shard follows a source.
+    /// Refuses a command that needs keys outside the script's slot, or that the standing of the shard forbids.
     #[inline(never)]
     fn admit(&mut self, called: &'static Spec, request: Args<'_>) -> Result<(), String> {
         if self.tx.scope.is_in_batch {
             return follow_checks::check_shard(self.tx, called, request);
-        } else if self.tx.refuses_writes() && called.is("write") {
-            return follow_checks::refusal(self.tx).map_or(Ok(()), Err);
+        } else if let Some(error) = follow_checks::refusal(self.tx, called) {
+            return Err(error);
         }
         let scope = &self.tx.scope;
         if scope.is_sharded && called.scope() == Scope::Indexed {

@@ -13,6 +13,37 @@ pub const POSITION_SIZE_MAX: usize = 256;
 pub const STREAMS_MAX: usize = 4096;
 /// The description of a standby's source is this, followed by a list of addresses.
 pub const STANDBY_SCHEME: &str = "quorate://";
+/// The start of a position while a snapshot is loaded into the visible databases.
+pub const PARTIAL_POSITION: &str = "copy:";
+/// The start of the name of a stream that does not concern the visible databases.
+pub const STAGED_STREAM: &str = "new:";
+/// A source has this stream from when it hands over to its standby until it has begun to follow that.
+pub const HANDOVER_STREAM: &str = "new:handover";
+
+/// What a cluster is to its clients and to other clusters. It is a function of the following state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Standing {
+    /// It follows a source, and has no complete copy. It serves neither reads nor writes.
+    Copying,
+    /// It keeps its own keys and serves reads, but refuses writes in favour of another cluster.
+    Fenced,
+    #[default]
+    Open,
+    /// It follows a source, and serves reads from a complete copy.
+    Standby,
+}
+
+impl Standing {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Copying => "copying",
+            Self::Fenced => "fenced",
+            Self::Open => "open",
+            Self::Standby => "standby",
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Following {
@@ -22,9 +53,15 @@ pub struct Following {
     fields: BTreeMap<Box<[u8]>, Box<[u8]>>,
     /// The value of the field [`Following::LIFT`], which every batch of writes needs.
     lift: u64,
+    /// Derived from the other fields, because every read of a copy needs it.
+    standing: Standing,
 }
 
 impl Following {
+    /// The field with a question for the feeder, which is [`Following::ASKED`] and the addresses of a standby: could
+    /// this cluster follow that one? The feeder replaces it with its answer.
+    pub const CHECK: &[u8] = b" check";
+    pub const ASKED: &str = "?";
     /// The field that rises each time the cluster becomes a standby. It outlasts FOLLOW STOP.
     pub const EPOCH: &[u8] = b" epoch";
     /// The field with the first addresses of a standby's last source. It outlasts FOLLOW STOP.
@@ -39,6 +76,30 @@ impl Following {
     pub const STAGING: &[u8] = b" staging";
     /// The field with the time of FOLLOW SYNCED.
     pub const SYNCED: &[u8] = b" synced";
+    /// The field that a forced promotion sets, until the former source has become a standby. It outlasts FOLLOW STOP.
+    pub const WATCH: &[u8] = b" watch";
+    /// The values of [`Following::WATCH`].
+    pub const IS_FENCED: &str = "fenced";
+    pub const IS_UNFENCED: &str = "unfenced";
+
+    #[inline]
+    #[must_use]
+    pub const fn standing(&self) -> Standing {
+        self.standing
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn has_fields(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
+    /// Whether a new copy is being loaded beside keys that are still needed.
+    #[must_use]
+    pub fn has_two_copies(&self) -> bool {
+        (self.standing != Standing::Copying || self.epoch() > 1)
+            && self.positions().any(|(_, position)| position.starts_with(b"staged:"))
+    }
 
     #[inline]
     #[must_use]
@@ -136,7 +197,25 @@ impl Following {
         } else {
             map.insert(stream.into(), value.into())
         };
+        self.standing = self.derive_standing();
         old.unwrap_or_default()
+    }
+
+    fn derive_standing(&self) -> Standing {
+        let visible = self.positions().filter(|(it, _)| !it.starts_with(STAGED_STREAM.as_bytes()));
+        let mut positions = visible.map(|(_, position)| position).peekable();
+        if !self.is_on() {
+            Standing::Open
+        } else if !self.position(HANDOVER_STREAM.as_bytes()).is_empty() {
+            Standing::Fenced
+        } else if positions.peek().is_none() {
+            // A standby without positions has no keys, or only those that it has been told to give up.
+            if self.standby_source().is_some() { Standing::Copying } else { Standing::Fenced }
+        } else if positions.any(|position| position.starts_with(PARTIAL_POSITION.as_bytes())) {
+            Standing::Copying
+        } else {
+            Standing::Standby
+        }
     }
 
     /// Returns the fields of the `Change::Following`s that rebuild this state: a stream and a value for each.
@@ -144,5 +223,34 @@ impl Following {
         let source = self.source().map(|source| (&[][..], source.as_bytes()));
         let fields = self.fields.iter().map(|(name, value)| (&**name, &**value));
         source.into_iter().chain(fields).chain(self.positions())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_standing_follows_from_the_source_and_the_positions() {
+        use Standing::{Copying, Fenced, Open, Standby};
+        let mut following = Following::default();
+        for (stream, value, standing) in [
+            ("", "redis://a:1", Fenced),
+            ("one", "copy:1", Copying),
+            ("two", "id:5", Copying),
+            ("one", "id:7", Standby),
+            ("new:0", "staged:1", Standby),
+            ("one", "", Standby),
+            ("two", "", Fenced),
+            (" epoch", "\x02\0\0\0\0\0\0\0", Fenced),
+            ("", "quorate://a:1", Copying),
+            (HANDOVER_STREAM, "1", Fenced),
+            ("one", "id:7", Fenced),
+            (HANDOVER_STREAM, "", Standby),
+            ("", "", Open),
+        ] {
+            following.replace(stream.as_bytes(), value.as_bytes());
+            assert_eq!(following.standing(), standing, "{stream} {value}");
+        }
     }
 }

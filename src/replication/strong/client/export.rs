@@ -20,7 +20,8 @@ use base::{
 };
 use data::{
     command::{records_cursor, snapshot_slots},
-    store::strong::Tables,
+    store::strong::{Standing, Tables},
+    tx::NO_COPY,
 };
 
 use raft::Round;
@@ -71,9 +72,11 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
         "records" => records_cursor(args).map(|at| Export::Records { at }),
         _ => snapshot_slots(args).map(|slots| Export::Snapshot { slots }),
     };
+    let lacks_copy = tables.following().standing() == Standing::Copying;
     match export {
         Err(error) => error.write(reply),
         Ok(_) if context.style == Style::Plain => reply.error(records::NO_TEXT),
+        Ok(_) if lacks_copy && session.export.is_none() => reply.error(NO_COPY),
         Ok(Export::Records { .. }) if is_sharded => reply.error(ONE_OF_SEVERAL),
         Ok(Export::Snapshot { slots: None }) if is_sharded && session.export.is_none() => {
             reply.error(ONE_OF_SEVERAL);

@@ -9,7 +9,7 @@ use base::{limits::Limits, meter::Meter, record::Version, time::Stopwatch};
 use data::{
     lua,
     messages::Audience,
-    store::strong::Tables,
+    store::strong::{Standing, Tables},
     tx::{Listing, Mode, Options, Replies, Stop, Tx},
 };
 use raft::{Round, Term};
@@ -21,6 +21,7 @@ const KEY_COST: usize = 64;
 pub(crate) fn needs_listing(batch: &Batch, tables: &Tables, limits: &Limits) -> bool {
     batch.class == Class::Keys
         && tables.sharded().is_none()
+        && tables.following().standing() != Standing::Copying
         && tables.counts(batch.requests.context.db).keys as usize > limits.reply_slice() / KEY_COST
 }
 

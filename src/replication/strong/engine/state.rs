@@ -835,6 +835,12 @@ impl Engine {
         self.log.has_standby() || !self.standbys.is_empty()
     }
 
+    /// Returns whether a standby reads at any member, and whether one is registered.
+    #[must_use]
+    pub fn standby_state(&self) -> (bool, bool) {
+        (self.subscriptions.has_standby(), self.log.has_standby())
+    }
+
     pub const fn set_standby_limits(&mut self, limits: StandbyLimits) {
         self.standbys.limits = limits;
     }

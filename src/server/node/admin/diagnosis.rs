@@ -3,7 +3,7 @@
 use super::{indexes, shards::shard_problems};
 use crate::{
     Busy, Node,
-    capacity::{self, disk::checkpoint_estimate, stall::STALL},
+    capacity::{self, disk::checkpoint_estimate, memory::of_strong, stall::STALL},
     lineage,
     monitoring::{
         expiry::expiry_warning,
@@ -12,11 +12,25 @@ use crate::{
     peers::{Peer, Service},
     refusal::Refusal,
 };
-use base::time::Now;
+use base::{
+    probe::{Mutant, planted},
+    time::Now,
+};
+
+impl Node {
+    /// Returns the names of the problems that the status shows.
+    #[must_use]
+    pub fn problem_names(&self, now: Now) -> Vec<&'static str> {
+        problems(self, now).iter().map(|problem| problem.kind.name()).collect()
+    }
+}
 
 /// Returns the current problems of this node.
 pub(super) fn problems(node: &Node, now: Now) -> Vec<Problem> {
-    let fenced = node.fence_reason().map(|text| (Kind::Fenced, text.to_owned()));
+    if planted(Mutant::HidesProblems) {
+        return Vec::new();
+    }
+    let fenced = node.fence_reason().map(|text| (Kind::Displaced, text.to_owned()));
     let stuck = fenced.or_else(|| Some((Kind::Stuck, node.cluster.obstacle()?)));
     let diverged = node.monitoring.observer.reach.divergence(node.strong.applied());
     let stuck = stuck.or_else(|| diverged.map(|text| (Kind::Stuck, text.to_owned())));
@@ -58,7 +72,8 @@ pub(super) fn unready(node: &Node, problems: &[Problem]) -> Option<String> {
         Kind::CatchingUp => true,
         Kind::IndexBuilding => node.trails_in_indexes(),
         Kind::ShardBehind => node.strong.is_forgotten(),
-        Kind::ShardDown => false,
+        // A fenced cluster serves reads, and its successor and the operator must reach it.
+        Kind::Fenced | Kind::ShardDown => false,
         kind => kind.is_critical() && kind != Kind::MemoryFull,
     };
     let problem = problems.iter().find(keeps_away);
@@ -83,7 +98,8 @@ fn shortages(node: &Node, now: Now) -> impl Iterator<Item = (Kind, String)> + us
     let archive = node.monitoring.stats.load.measured.and_then(|all| all.archive?.problem());
     [disk_full, disk_low, archive, full, low, setting_problem(node), refusal_problem(node, now)]
         .into_iter()
-        .chain([node.standby_problem(now), acl_file_problem(node, now)])
+        .chain(node.standby_problems(now))
+        .chain([acl_file_problem(node, now)])
         .chain(stall_problems(node))
         .chain(certificate_problems(node, now))
         .chain([foreign_archive_problem(node), indexes::failed_problem(node)])
@@ -234,7 +250,7 @@ fn memory_problems(node: &Node) -> [Option<(Kind, String)>; 2] {
         "their share of max-process-memory"
     };
     let is_near = |used: u64, limit: u64| limit > 0 && used > limit / 10 * 9;
-    let full = node.capacity.is_out_of_memory(databases, settings).then(|| {
+    let full = node.capacity.is_out_of_memory(databases, &of_strong(databases, settings)).then(|| {
         if counted > databases.memory().0 {
             let text = "tombstones fill max-memory, so writes are refused; they wait for members that are \
                         down: start these, or raise the limit";

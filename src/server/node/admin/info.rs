@@ -331,6 +331,7 @@ fn replication(node: &Node, asker: Asker<'_>, text: &mut String) {
     }
     replication_ids(&node.cluster, text);
     redis_replicas(node, asker, text);
+    line(text, format_args!("standing:{}", node.standing().name()));
     if let Some(source) = node.tables.following().source() {
         line(text, format_args!("following_source:{source}"));
         let age_ms = node.tables.following().age_ms(asker.now.wall_ms);

@@ -81,6 +81,8 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
             applied: node.strong.applied().index.0,
         },
         strong_databases: numbering::name(node.strong.all_are_strong()),
+        standing: node.standing().name(),
+        has_standby: node.strong.standby_state().0,
         following: databases.strong.following().source().map(str::to_owned),
         following_age_ms: databases.strong.following().age_ms(now.wall_ms),
         slots: page::Slots { all: node.setup.slots, without_leader: slots_vacant(node) },

@@ -14,6 +14,7 @@ use base::{
     time::{Millis, Now},
 };
 use cluster::Cluster;
+use data::store::strong::Standing;
 
 /// A member is suspected after this many missed heartbeats.
 const MISSED: u64 = 2;
@@ -67,6 +68,32 @@ fn age_of_copy(node: &Node, now: Now) -> String {
     }
 }
 
+/// Returns the lines about the source, the standbys and the archive.
+fn copies(node: &Node, now: Now) -> Vec<String> {
+    let (following, mut lines) = (node.tables.following(), Vec::new());
+    if following.epoch() > 0 || node.standing() != Standing::Open {
+        lines.push(format!("standing   {}", node.standing().name()));
+    }
+    if let Some(source) = following.source() {
+        let end = following.standby_source().map_or("a cut-over", |_| "`quorate promote`");
+        lines.push(format!("following  {source}; other writes are refused until {end}"));
+        lines.push(format!("copy       {}", age_of_copy(node, now)));
+    }
+    let here = node.clients.replicas.listed(&node.clients.table).filter(|(it, _)| it.wants_log());
+    let here = Vec::from_iter(here.map(|(replica, client)| replica.address(client).0)).join(", ");
+    match node.strong.standby_state() {
+        _ if !here.is_empty() => lines.push(format!("standby    reads the log here, from {here}")),
+        (true, _) => lines.push("standby    reads the log at another member".to_owned()),
+        (false, true) => lines.push("standby    has left; its entries are kept for now".to_owned()),
+        (false, false) => {}
+    }
+    if let Some(archive) = node.monitoring.stats.load.measured.and_then(|all| all.archive) {
+        let (name, seconds) = (&node.monitoring.stats.archive_name, archive.lag.0 as f64 / 1e3);
+        lines.push(format!("archive    {name}, {seconds:.1} s behind"));
+    }
+    lines
+}
+
 /// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
 pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     let (members, me) = (&node.members, node.members.me());
@@ -85,7 +112,13 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     if let Some(warning) = outage_warning(node) {
         line(format_args!("warning    {warning}"));
     }
-    for problem in problems(node, now) {
+    let problems = problems(node, now);
+    let critical = problems.iter().filter(|problem| problem.kind.is_critical());
+    let critical = Vec::from_iter(critical.map(|problem| problem.kind.name())).join(", ");
+    if !critical.is_empty() {
+        line(format_args!("critical   {critical}"));
+    }
+    for problem in problems {
         if let Some(label) = problem.kind.label() {
             line(format_args!("{label:<10} {}", problem.text));
         }
@@ -93,12 +126,7 @@ pub(crate) fn status(node: &Node, now: Now, change: Option<String>) -> String {
     if let Some(change) = change {
         line(format_args!("change     {change}"));
     }
-    if let Some(source) = node.tables.following().source() {
-        let standby_of = node.tables.following().standby_source();
-        let end = standby_of.map_or("FOLLOW STOP", |_| "`quorate promote`");
-        line(format_args!("following  {source}; other writes are refused until {end}"));
-        line(format_args!("copy       {}", age_of_copy(node, now)));
-    }
+    copies(node, now).iter().for_each(|text| line(format_args!("{text}")));
     if let Some(report) = shard_report(node, now) {
         line(format_args!("shard      {}", report.place()));
         report.moves().into_iter().for_each(|moves| line(format_args!("moves      {moves}")));

@@ -1,5 +1,7 @@
 //! What counts against the limit on memory.
 
+use std::borrow::Cow;
+
 use data::{command::parameters::Settings, store::Databases};
 
 /// This many bytes of tombstones don't count, so that a deletion makes room at once. There are more only when
@@ -28,4 +30,20 @@ pub(super) fn charged(databases: Databases<'_>, limit: u64) -> u64 {
 pub(super) fn has_too_many_tombstones(databases: Databases<'_>, settings: &Settings) -> bool {
     let (limit, counted) = (settings.data_limit(), counted(databases));
     limit > 0 && counted > limit && counted - databases.memory().0 > limit / 2
+}
+
+/// Returns the settings that limit the strong databases. A standby must take all that its source has acknowledged, and
+/// evicts nothing itself. So only its process limits it, with room for as much as the source may exceed its own limit.
+/// The usual limits still decide whether a second copy fits.
+#[inline]
+pub(crate) fn of_strong<'a>(databases: Databases<'_>, settings: &'a Settings) -> Cow<'a, Settings> {
+    let following = databases.strong.following();
+    if following.standby_source().is_none() || following.has_two_copies() {
+        return Cow::Borrowed(settings);
+    }
+    let mut raised = Settings { memory_max: 0, ..*settings };
+    if raised.process_data_max > 0 {
+        raised.process_data_max += 2 * raised.data_excess_max();
+    }
+    Cow::Owned(raised)
 }

@@ -33,7 +33,7 @@ use disk::{Disk, room_kept};
 use eviction::Eviction;
 use leaderless::Replica;
 use lowest::Lowest;
-use memory::{charged, excess, has_too_many_tombstones};
+use memory::{charged, excess, has_too_many_tombstones, of_strong};
 use share::Spread;
 use usage::{Usage, UsageView};
 
@@ -143,9 +143,12 @@ impl Capacity {
         databases: Databases<'_>,
         settings: &Settings,
     ) -> Option<&'static str> {
+        if db != Db::STRONG {
+            return self.shortage(databases, settings);
+        }
+        let settings = &*of_strong(databases, settings);
         let leader_evicts = || {
-            db == Db::STRONG
-                && settings.data_limit() != settings.memory_max
+            settings.data_limit() != settings.memory_max
                 && settings.caches.has(db)
                 && eviction::has_candidates(databases, settings)
         };
@@ -154,7 +157,8 @@ impl Capacity {
 
     /// Returns what the requests that this node runs as the leader may add, to its memory and to a majority's disks.
     pub(crate) fn headroom(&self, databases: Databases<'_>, settings: &Settings) -> Headroom {
-        let disk_free = self.disk.usable_at_majority();
+        let (settings, disk_free) =
+            (&*of_strong(databases, settings), self.disk.usable_at_majority());
         let disk_left = disk_free - room_kept(databases);
         let mut headroom = Headroom {
             shortage: (disk_left < 0).then_some(NO_DISKS),
@@ -191,7 +195,7 @@ impl Capacity {
         } else if size as i64 > self.disk.usable() - room_kept(databases) {
             return Some(EXCEEDS_DISK);
         }
-        let (size, limit) = (size as u64, settings.data_limit());
+        let (size, limit) = (size as u64, of_strong(databases, settings).data_limit());
         if size <= settings.data_excess() || limit == 0 {
             return None;
         }
@@ -257,6 +261,7 @@ impl Capacity {
 /// writes may, so that it never fails because they have filled the memory, and fits again after a restart.
 #[inline]
 pub(crate) fn index_limits(databases: Databases<'_>, settings: &Settings) -> IndexLimits {
+    let settings = &*of_strong(databases, settings);
     let limit = settings.data_limit();
     if limit == 0 {
         return IndexLimits::NONE;

@@ -326,12 +326,12 @@ impl Clients {
     }
 
     /// Closes the clients selected by `among` to which this node is of no use without a leader.
-    pub(crate) fn close_those_of_leader(&mut self, among: impl Fn(&Connection) -> bool) {
+    pub(crate) fn close_those_of_leader(&mut self, why: &str, among: impl Fn(&Connection) -> bool) {
         let is_useless = |client: &Client| client.needs_leader() && among(&client.connection);
         let useless = self.table.iter().filter(|(_, client)| is_useless(client));
         let links: Vec<LinkId> = useless.map(|(link, _)| link).collect();
         if !links.is_empty() {
-            tracing::info!(clients = links.len(), "clients closed: this node reaches no leader");
+            tracing::info!(clients = links.len(), "clients closed: {why}");
         }
         links.into_iter().for_each(|link| self.table.close(link));
     }

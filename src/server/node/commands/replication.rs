@@ -10,7 +10,8 @@
 //! | main port with `--sentinel-replicas` | the node that its sentinel names | the other nodes that reach the leader |
 //!
 //! Any other node is a replica whose link is down, as a replica of Redis is when it is cut off. So it fails the check
-//! for `role:master` of a load balancer or a client.
+//! for `role:master` of a load balancer or a client. So does the main port of a cluster that is not open: each of its
+//! nodes is a replica of the other cluster.
 
 use super::{
     call::{Call, Outcome, Reply},
@@ -24,16 +25,22 @@ use crate::{
     peers::Service,
     ports::directory::Mode,
     replicas::{LogId, LogStream, NO_STREAM, Request, Stream, parse_position},
+    standby::source_address,
 };
 use base::{
+    address::Address,
     proto::{Args, integer},
     record::NodeId,
     shards::{ShardId, ShardState, SlotSet},
     time::{Instant, Millis},
 };
-use data::command::{
-    CommandError::{self, Fixed},
-    args::{checked_key, number, word},
+use data::{
+    command::{
+        CommandError::{self, Fixed},
+        args::{checked_key, number, word},
+    },
+    store::strong::Standing,
+    tx::NO_COPY,
 };
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
@@ -243,7 +250,7 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
     let is_monitor = call.node.monitoring.observer.monitors.is_monitor(call.link);
     let (speaks_cluster, has_pushes) =
         (call.connection().speaks_cluster(), call.connection().has_pushes());
-    let Node { clients, strong, .. } = &mut *call.node;
+    let Node { clients, strong, tables, .. } = &mut *call.node;
     let handshake = clients.replicas.handshake(call.link);
     if is_monitor || has_pushes {
         return Err(Fixed("ERR SYNC and PSYNC are invalid with pending output"));
@@ -253,6 +260,8 @@ fn attach<'a>(call: &mut Call<'_>, request: Request) -> Outcome<'a> {
         return Err(Fixed(HAS_SHARDS));
     } else if !strong.is_whole() {
         return Err(Fixed(INCOMPLETE));
+    } else if tables.following().standing() == Standing::Copying {
+        return Err(Fixed(NO_COPY));
     }
     clients.replicas.attach(call.now.mono, call.link, request, strong);
     call.connection().become_replica();
@@ -264,6 +273,9 @@ pub(super) fn own_role(call: &mut Call<'_>) -> Role {
     let reached = call.client().client_info.addresses.to.ip().to_canonical();
     let speaks_cluster = call.connection().speaks_cluster();
     let Node { members, directory, cluster_port, .. } = &*call.node;
+    if !speaks_cluster && call.node.standing() != Standing::Open {
+        return role_in_closed_cluster(call.node);
+    }
     let (mode, master) = match cluster_port.as_deref().filter(|_| speaks_cluster) {
         Some(port) => (Mode::Cluster, port.master(members, directory)),
         None => (Mode::Sentinel, master_of_main_port(call.node, call.now.mono)),
@@ -280,6 +292,13 @@ pub(super) fn own_role(call: &mut Call<'_>) -> Role {
         }
         Some(_) | None => Role::Master,
     }
+}
+
+fn role_in_closed_cluster(node: &Node) -> Role {
+    let source = source_address(node.tables.following()).and_then(|it| Address::parse(it).ok());
+    let (host, port) = source.map_or(("?".to_owned(), None), |it| (it.host.to_string(), it.port));
+    let is_linked = node.standing() != Standing::Copying;
+    Role::Replica { host, port: port.unwrap_or(0), is_linked }
 }
 
 /// Returns the member that clients of the main port see as master, or `None` if this node does not serve. During an

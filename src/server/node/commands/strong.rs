@@ -47,9 +47,8 @@ pub(super) fn takes(
     match called.name {
         _ if called.is_leaderless && !is_strong => None,
         "flushall" => Some(After::FlushAll),
-        "follow|apply" | "follow|start" | "follow|status" | "follow|stop" | "follow|synced" => {
-            Some(After::Nothing)
-        }
+        "follow|apply" | "follow|set" | "follow|start" | "follow|status" | "follow|stop"
+        | "follow|synced" => Some(After::Nothing),
         "records" => is_strong.then_some(After::Nothing),
         "snapshot" => Some(After::Nothing),
         "watch" => connection.can_watch(args.from(1), size_max).then_some(After::Watch),

@@ -14,6 +14,7 @@ use base::{
     time::{Instant, Now},
 };
 use cluster::Startup;
+use data::store::strong::Standing;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
 use raft::DataLoss;
 
@@ -407,6 +408,8 @@ impl Node {
         };
         if !self.strong.all_are_strong() && self.has_keys_of_weaker_levels() {
             Readiness::Never(HAS_WEAKER_KEYS)
+        } else if self.tables.following().standing() == Standing::Copying {
+            Readiness::Never("this cluster has no complete copy of its source")
         } else if !self.strong.has_all_keys() {
             Readiness::NotYet("this node lacks the data of its cluster")
         } else if self.stopping.overdue && self.members.len() == 1 && self.strong.load().0 > 0 {

@@ -19,6 +19,9 @@ use base::{
     record::NodeId,
     time::{Millis, Now},
 };
+use data::store::strong::Standing;
+
+const NO_LEADER: &str = "this node reaches no leader";
 
 /// The sentinel port.
 impl Node {
@@ -44,9 +47,9 @@ impl Node {
     }
 
     pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let (local_status, situation) = (self.local_status(now), self.situation(now));
+        self.update_sentinel(now);
+        let situation = self.situation(now);
         let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, local_status, (&self.members, &self.directory));
         let (accounts, mut guard) = (&self.clients.accounts, sentinel.guard);
         sentinel.on_bytes(
             link,
@@ -64,15 +67,25 @@ impl Node {
         sentinel.guard = guard;
     }
 
-    /// Publishes the sentinel events of this turn. A node that is cut off disconnects clients, so that they query a
-    /// sentinel again.
+    /// Publishes the sentinel events of this turn. A node that is cut off or no longer open disconnects clients, so that
+    /// they query a sentinel again.
     pub(crate) fn run_sentinel(&mut self, now: Now) {
-        let local_status = self.local_status(now);
+        self.update_sentinel(now);
         let Some(sentinel) = &mut self.sentinel else { return };
-        sentinel.look(now.mono, local_status, (&self.members, &self.directory));
         if sentinel.poll_cut_off(now.mono) {
-            self.clients.close_those_of_leader(|_| true);
+            self.clients.close_those_of_leader(NO_LEADER, |_| true);
         }
+        if let Some(last) = sentinel.watch.poll_closed(now.mono) {
+            let is_old = |client: &Connection| client.id() <= last && !client.speaks_cluster();
+            self.clients.close_those_of_leader("this cluster takes no writes any more", is_old);
+        }
+    }
+
+    fn update_sentinel(&mut self, now: Now) {
+        let (local_status, is_open) = (self.local_status(now), self.standing() == Standing::Open);
+        let Some(sentinel) = &mut self.sentinel else { return };
+        sentinel.watch.on_standing(now.mono, is_open, self.monitoring.stats.connections);
+        sentinel.look(now.mono, local_status, (&self.members, &self.directory));
     }
 }
 
@@ -94,7 +107,7 @@ impl Node {
             self.clients.table.stop_replica_reads();
         }
         if is_cut_off {
-            self.clients.close_those_of_leader(Connection::speaks_cluster);
+            self.clients.close_those_of_leader(NO_LEADER, Connection::speaks_cluster);
         }
         let due = port.take_due();
         if due.is_empty() {

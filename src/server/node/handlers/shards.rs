@@ -182,7 +182,8 @@ impl Node {
     }
 
     fn begin_turn_of_shards(&mut self, now: Now) {
-        let shortage = self.capacity.shortage(self.databases(), &self.monitoring.observer.settings);
+        let settings = memory::of_strong(self.databases(), self.settings());
+        let shortage = self.capacity.shortage(self.databases(), &settings);
         self.strong.set_shortage(shortage);
         let Some(mut shards) = self.shards.take() else { return };
         shards.send_crossings(self.members.me(), || self.crossings());

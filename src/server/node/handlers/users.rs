@@ -326,7 +326,7 @@ impl Node {
         if self.clients.accounts.catalog().is_some() {
             self.clients.accounts.declared_events = None;
         } else if self.votes() && !self.monitoring.observer.is_catching_up {
-            let is_standby = self.standby.needs_feeder(self.tables.following());
+            let is_standby = self.standby.copies(self.tables.following());
             catalog_writer!(self, now).declare_events(is_standby);
         }
     }
@@ -341,7 +341,7 @@ impl Node {
         if following.standby_source().is_some() {
             self.clients.accounts.acl_files.on_replaced(0);
         }
-        if self.standby.needs_feeder(following) && self.clients.accounts.has_starting_users() {
+        if self.standby.copies(following) && self.clients.accounts.has_starting_users() {
             self.set_starting_users(now, None);
         }
         if let Some(file) = self.clients.accounts.changed_starting_users() {

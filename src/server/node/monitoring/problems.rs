@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     MemoryFull,
     CertificateExpires,
     AuthorityExpires,
-    Fenced,
+    Displaced,
     CatchingUp,
     NoLeader,
     DatabasesDiffer,
@@ -38,11 +38,15 @@ pub(crate) enum Kind {
     AclFileDiffers,
     IndexBuilding,
     IndexFailed,
+    CopyIncomplete,
+    Fenced,
+    FormerSourceUnfenced,
+    FormerSourceFenced,
 }
 
 impl Kind {
     /// The names of the variants, in declaration order.
-    pub(crate) const NAMES: [&str; 31] = [
+    pub(crate) const NAMES: [&str; 35] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -74,6 +78,10 @@ impl Kind {
         "acl_file_differs",
         "index_building",
         "index_failed",
+        "copy_incomplete",
+        "fenced",
+        "former_source_unfenced",
+        "former_source_fenced",
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -85,7 +93,7 @@ impl Kind {
         match self {
             Self::NoMajority | Self::MemberDown => None,
             Self::Stuck => Some("stuck"),
-            Self::Fenced => Some("displaced"),
+            Self::Displaced => Some("displaced"),
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
@@ -94,7 +102,9 @@ impl Kind {
             }
             Self::ArchiveBehind | Self::ArchiveForeign => Some("archive"),
             Self::LeaderBusy => Some("busy"),
-            Self::StandbyBehind => Some("standby"),
+            Self::StandbyBehind | Self::CopyIncomplete => Some("standby"),
+            Self::Fenced => Some("fenced"),
+            Self::FormerSourceUnfenced | Self::FormerSourceFenced => Some("promoted"),
             Self::FileRefused | Self::AclFileDiffers => Some("files"),
             Self::IndexBuilding | Self::IndexFailed => Some("indexes"),
             Self::ClockWrong => Some("clock"),
@@ -113,6 +123,8 @@ impl Kind {
         matches!(
             self,
             Self::Stuck
+                | Self::Displaced
+                | Self::CopyIncomplete
                 | Self::Fenced
                 | Self::NoMajority
                 | Self::NoLeader

@@ -11,6 +11,8 @@ use base::time::{Instant, Now};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stats {
+    /// The directory or the address of the archive.
+    pub(crate) archive_name: String,
     pub(crate) started: Instant,
     pub(crate) started_ms: u64,
     pub(crate) connections: u64,

@@ -103,7 +103,7 @@ impl Replica {
         matches!(self.state, State::Receiving(_))
     }
 
-    pub(super) const fn wants_log(&self) -> bool {
+    pub(crate) const fn wants_log(&self) -> bool {
         self.wants_stream() && matches!(self.request, Request::Standby(_))
     }
 

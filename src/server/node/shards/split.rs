@@ -99,7 +99,9 @@ impl SplitRequest {
             _ => Share::Keys((1..keys_end(called, args)).step_by(step(called)).collect()),
         };
         let merged = match called.name {
-            "flushall" | "flushdb" | "follow|start" | "follow|stop" | "mset" => Merged::Ok,
+            "flushall" | "flushdb" | "follow|set" | "follow|start" | "follow|stop" | "mset" => {
+                Merged::Ok
+            }
             "follow|status" => Merged::Shards(Vec::new()),
             "follow|synced" => Merged::Synced,
             "keys" => Merged::Names(Vec::new()),

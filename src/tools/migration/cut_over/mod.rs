@@ -193,7 +193,7 @@ impl CutOver {
         Err(Failure::Refused(format!(
             "{} has keys outside the --db of --follow, in {list}. The cut-over would stop their writers too; to \
              accept that, add --stop-all-databases. Otherwise stop only your own writers, wait until `quorate \
-             compare` finds no difference, and send FOLLOW STOP to the target",
+             compare` finds no difference, and run `quorate promote --detach` on the target",
             self.name()
         )))
     }

@@ -79,7 +79,7 @@ impl Server {
                 remote.setting(name)?.map(|value| value.parse().unwrap_or(0)).map_err(|why| {
                     Failure::Remote(format!(
                         "{why}; without CONFIG its writers can't be stopped. Stop them yourself, wait until \
-                         `quorate compare` finds no difference, and send FOLLOW STOP to the target"
+                         `quorate compare` finds no difference, and run `quorate promote --detach` on the target"
                     ))
                 })
             };
@@ -296,7 +296,9 @@ impl Server {
 
     /// Returns the commands that lift the fence.
     pub(super) fn undo(&self) -> String {
-        let Kind::Redis(redis) = &self.kind else { return "FOLLOW STOP".to_owned() };
+        let Kind::Redis(redis) = &self.kind else {
+            return format!("quorate promote {} --detach", self.address());
+        };
         let scripts =
             if redis.lets_scripts_pass { "; ACL SETUSER USER +eval +evalsha" } else { "" };
         let save = if self.unsaved.is_none() { "; CONFIG REWRITE" } else { "" };
@@ -318,9 +320,9 @@ impl Server {
     }
 }
 
-/// Whether all shards follow a source without having any position in it. Fails if the cluster really follows one.
+/// Whether all shards refuse writes, and have only their own keys. Fails if the cluster really follows a source.
 fn is_quorate_fenced(remote: &Remote, shards: &[status::ShardStatus]) -> Result<bool, Failure> {
-    if shards.iter().any(|shard| !shard.positions.is_empty()) {
+    if shards.iter().any(|shard| !shard.positions.is_empty() && !shard.hands_over()) {
         let text =
             format!("{} follows another server itself, so it can't be the source", remote.address);
         return Err(Failure::Refused(text));

@@ -7,6 +7,7 @@ use std::{collections::VecDeque, mem, time::Duration};
 
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, Info, LeaderClient, Remote, Value, elements};
+use data::store::strong::Standing;
 
 use super::{
     position::{Point, Position},
@@ -31,6 +32,8 @@ pub(super) struct Sample {
     unix_ms: u64,
     /// The name and the end of each stream.
     ends: Vec<(String, Point)>,
+    /// Whether the source is a quorate cluster that is fenced.
+    pub(super) is_fenced: bool,
 }
 
 impl Sample {
@@ -64,11 +67,12 @@ impl Age {
         options: &ConnectOptions,
     ) -> Option<Sample> {
         let (mut open, mut ends) = (mem::take(&mut self.remotes).into_iter(), Vec::new());
-        let mut source_age_ms = 0;
+        let (mut source_age_ms, mut is_fenced) = (0, false);
         for primary @ Primary { address, .. } in primaries {
             let remote = open.next().filter(|remote| remote.address == *address);
             let mut remote = remote.or_else(|| connect(primary, options))?;
             let info = remote.request(&["INFO", "replication"]).ok()?;
+            is_fenced |= info.info_field("standing") == Some(Standing::Fenced.name());
             // A source that is a copy itself passes its age on.
             source_age_ms =
                 source_age_ms.max(Info::of(&info).number("following_age_ms").unwrap_or(0));
@@ -80,7 +84,7 @@ impl Age {
             self.remotes.push(remote);
             ends.push((primary.stream(), end?));
         }
-        Some(Sample { unix_ms: unix_ms.saturating_sub(source_age_ms), ends })
+        Some(Sample { unix_ms: unix_ms.saturating_sub(source_age_ms), ends, is_fenced })
     }
 
     /// Keeps a sample until the target has reached it.
@@ -95,7 +99,7 @@ impl Age {
             sample.ends.iter().zip(committed).all(|((_, end), offset)| end.offset <= *offset)
         };
         let Some(newest) = self.samples.iter().rposition(is_reached) else { return };
-        let Sample { unix_ms, ends } = &self.samples[newest];
+        let Sample { unix_ms, ends, .. } = &self.samples[newest];
         let mut words = vec!["FOLLOW".to_owned(), "SYNCED".to_owned(), unix_ms.to_string()];
         words.extend(ends.iter().flat_map(|(stream, end)| end.condition(stream)));
         let _ = target.try_call(&Vec::from_iter(words.iter().map(String::as_str)));
@@ -104,7 +108,7 @@ impl Age {
 }
 
 /// Connects to a primary, unless a node with another log has taken its address.
-fn connect(primary: &Primary, options: &ConnectOptions) -> Option<Remote> {
+pub(crate) fn connect(primary: &Primary, options: &ConnectOptions) -> Option<Remote> {
     let mut remote = Remote::open_unchecked(&primary.address, options, TIMEOUT).ok()?;
     let Some(id) = &primary.log_id else { return Some(remote) };
     let shard = remote.call(&["REPLCONF", "GETSHARD"]).ok()?;

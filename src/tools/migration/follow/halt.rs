@@ -3,7 +3,7 @@
 use tool::Failure;
 
 #[derive(Debug)]
-pub(super) enum Halt {
+pub(crate) enum Halt {
     /// The source did something that can't be applied exactly, but a new snapshot will contain its effect.
     CopyAnew(String),
     /// The run is done: somebody has cut over, or `--replace-all` has emptied the target.
@@ -29,8 +29,8 @@ impl Halt {
     pub(super) fn needs_consent(why: &str) -> Self {
         Self::refused(format!(
             "{why}. The source may have lost its data, and a new copy would delete that here too. To keep it and \
-             take writes, send FOLLOW STOP. For a standby, `quorate promote --force` does that, and \
-             `quorate demote` accepts the new copy"
+             take writes, run `quorate promote --detach`. For a standby, `quorate promote --force` also fences the \
+             source, and `quorate demote` accepts the new copy"
         ))
     }
 

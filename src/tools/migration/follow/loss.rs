@@ -104,7 +104,7 @@ pub(super) fn check(
     };
     Err(Failure::Refused(format!(
         "{} has {}{copy}. The source shows {shown}, so it may have lost its data, and a new copy would delete \
-         that here too. To keep it and take writes, send FOLLOW STOP",
+         that here too. To keep it and take writes, run `quorate promote --detach`",
         target.nodes.addresses,
         keys(here)
     )))

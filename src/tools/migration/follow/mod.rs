@@ -6,18 +6,18 @@
 //! The program keeps no state of its own: the target stores each stream's position together with the data.
 //! `docs/reference/moving.md#following` has the rules.
 
-mod age;
+pub(crate) mod age;
 mod checks;
 mod commands;
 mod copy;
 mod deletions;
 pub(crate) mod files;
-mod halt;
+pub(crate) mod halt;
 mod indexes;
 pub(crate) mod link;
 mod loss;
 pub(crate) mod mirror;
-mod plan;
+pub(crate) mod plan;
 pub(crate) mod position;
 mod report;
 mod rewrite;
@@ -121,7 +121,8 @@ pub(crate) fn finish_switch(
 /// Ends the process. That needs no care, because the target is consistent after every batch.
 fn interrupt(report: &Report, signal: i32) {
     report.warn(format_args!(
-        "interrupted; {} keeps following, and refuses writes. Run the same command to resume, or send FOLLOW STOP",
+        "interrupted; {} keeps following, and refuses writes. Run the same command to resume, or \
+         `quorate promote --detach` to open it",
         report.to
     ));
     // This returns only for an unknown signal.

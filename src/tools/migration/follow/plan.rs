@@ -58,7 +58,11 @@ pub(super) fn check_history(
 }
 
 /// Fails if the log of `primary` has lost the entry at this position.
-fn check_position(primary: &Primary, options: &ConnectOptions, at: &Position) -> Result<(), Halt> {
+pub(crate) fn check_position(
+    primary: &Primary,
+    options: &ConnectOptions,
+    at: &Position,
+) -> Result<(), Halt> {
     Link::request(primary, options, Some(at))?.answer().map(drop)
 }
 

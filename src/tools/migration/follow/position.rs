@@ -30,7 +30,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    pub(super) const fn new(id: String, offset: u64, settings: u32) -> Self {
+    pub(crate) const fn new(id: String, offset: u64, settings: u32) -> Self {
         Self { id, offset, db: 0, stamp: None, settings, databases: Vec::new() }
     }
 

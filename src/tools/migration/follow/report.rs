@@ -49,6 +49,9 @@ pub trait Observer: Send + Sync {
     /// Reports a step that has succeeded, so that earlier failures are over.
     fn on_progress(&self, text: &str);
 
+    /// Like `on_progress`, for a step that is repeated all the time.
+    fn on_success(&self) {}
+
     fn on_failure(&self, text: &str);
 }
 

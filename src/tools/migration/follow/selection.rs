@@ -38,7 +38,7 @@ impl Selection {
     }
 
     /// Returns a hash of the databases and of whether libraries are copied.
-    pub(super) fn fingerprint(&self) -> u32 {
+    pub(crate) fn fingerprint(&self) -> u32 {
         let pairs = self.databases.iter().map(|(from, to)| format!("{from}={to},"));
         xxh3_64(format!("{}{}", String::from_iter(pairs), self.skips_functions).as_bytes()) as u32
     }

@@ -238,8 +238,10 @@ impl<'a> Session<'a> {
     /// Fails unless this run may continue or replace the target's copy.
     fn check_target(&self, shards: &[ShardStatus]) -> Result<(), Halt> {
         if shards.iter().any(|shard| shard.source.is_none()) {
-            let text =
-                format!("only some shards of {} still follow; repeat FOLLOW STOP", self.report.to);
+            let text = format!(
+                "only some shards of {} still follow; repeat the command that was opening it",
+                self.report.to
+            );
             return Err(Halt::refused(text));
         }
         let positions = shards.iter().flat_map(|shard| shard.positions.values());
@@ -456,7 +458,7 @@ impl<'a> Session<'a> {
             return failure;
         }
         let state = if shards.iter().all(ShardStatus::has_complete_copy) {
-            "It keeps its last complete copy, with the source's writes up to the position in FOLLOW STATUS"
+            "It keeps its last complete copy, with the source's writes up to the age that `quorate status` shows"
         } else {
             "Its copy is incomplete, and another run copies anew"
         };

@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 
 use base::slot::SLOTS;
 use client::{LeaderClient, Remote, Targets, Value};
-use data::store::strong::STANDBY_SCHEME;
+use data::store::strong::{HANDOVER_STREAM, STAGED_STREAM, STANDBY_SCHEME};
 use tool::Failure;
 
 use super::position::Position;
-
-/// The names of the streams of a staged copy begin with this.
-const STAGED: &str = "new:";
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct ShardStatus {
@@ -21,6 +18,9 @@ pub(crate) struct ShardStatus {
     pub(crate) epoch: u64,
     /// The addresses of the source in that epoch, also after a promotion.
     pub(crate) former_source: Option<String>,
+    /// The fields `WATCH` and `CHECK` of the following state.
+    pub(crate) watch: String,
+    pub(crate) check: String,
     /// The first and the last slot of each of the shard's ranges. There is at least one.
     pub(crate) slots: Vec<(u32, u32)>,
     /// The position of each stream, by its name.
@@ -33,6 +33,17 @@ impl ShardStatus {
     /// Returns the addresses of the source if the shard is a standby.
     pub(crate) fn standby_source(&self) -> Option<&str> {
         self.source.as_ref()?.strip_prefix(STANDBY_SCHEME).filter(|_| self.epoch > 0)
+    }
+
+    /// Whether the shard was the source of a planned switch, and has not begun to follow its successor.
+    pub(crate) fn hands_over(&self) -> bool {
+        self.staged.contains_key(HANDOVER_STREAM)
+    }
+
+    /// Whether the shard refuses writes in favour of another cluster, and has only its own keys.
+    pub(crate) fn is_fenced(&self) -> bool {
+        let is_plain = self.source.is_some() && self.standby_source().is_none();
+        self.hands_over() || (is_plain && self.positions.is_empty())
     }
 
     pub(crate) fn has_complete_copy(&self) -> bool {
@@ -57,7 +68,7 @@ pub(super) fn positions(shards: &[ShardStatus]) -> impl Iterator<Item = Position
 
 /// Returns the name of a staged stream. Every copy has index 0, so two copies can't be staged at once.
 pub(super) fn staged_stream(index: usize) -> String {
-    format!("{STAGED}{index}")
+    format!("{STAGED_STREAM}{index}")
 }
 
 pub(crate) fn fetch(target: &mut LeaderClient<'_>) -> Result<Vec<ShardStatus>, Failure> {
@@ -122,11 +133,14 @@ fn shard(reply: &Value) -> Option<ShardStatus> {
     let slots = slots.as_chunks().0.iter().map(|[first, last]| slot(first).zip(slot(last)));
     let positions = positions.as_chunks().0.iter().map(|[name, at]| text(name).zip(text(at)));
     let positions: Vec<_> = positions.collect::<Option<_>>()?;
-    let (staged, positions) = positions.into_iter().partition(|(name, _)| name.starts_with(STAGED));
+    let (staged, positions) =
+        positions.into_iter().partition(|(name, _)| name.starts_with(STAGED_STREAM));
     Some(ShardStatus {
         id: u64::try_from(*id).ok()?,
         source: text(source),
         former_source: rest.get(1).and_then(text),
+        watch: rest.get(2).and_then(text).unwrap_or_default(),
+        check: rest.get(3).and_then(text).unwrap_or_default(),
         epoch: if let [Value::Integer(epoch), ..] = rest { *epoch as u64 } else { 0 },
         slots: slots.collect::<Option<_>>()?,
         positions,

@@ -4,12 +4,12 @@ use client::{ConnectOptions, LeaderClient, Retry, Targets};
 use serde_json::json;
 use tool::{
     Failure,
-    output::{keys, print},
+    output::{escape_controls, keys, print},
 };
 
 use super::{
-    POLL_INTERVAL, age, await_feeder, begin_epoch, count_keys, find_node, has_settled, not_fed,
-    with_members,
+    POLL_INTERVAL, age, await_feeder, count_keys, find_node, has_settled, is_same_cluster,
+    next_epoch, not_fed, with_members,
 };
 use crate::follow::{
     mirror::addresses,
@@ -32,9 +32,10 @@ impl Demote {
         let own = with_members(nodes, &self.login.for_targets(nodes)?)?;
         let cluster = &mut LeaderClient::new(&own);
         let shards = status::fetch(cluster)?;
-        self.check(cluster).map_err(|failure| failure.and("nothing was changed"))?;
+        self.check(cluster, &shards[0]).map_err(|failure| failure.and("nothing was changed"))?;
         if !self.is_copying(&shards) {
-            begin_epoch(cluster, &shards, &addresses::describe(&**standby_of))?;
+            let (source, epoch) = (addresses::describe(&**standby_of), next_epoch(&shards));
+            cluster.call(&["FOLLOW", "START", &source, &epoch.to_string()])?;
         }
         if !self.json {
             print(format_args!("fenced      {nodes} refuses writes, and copies {standby_of}\n"));
@@ -63,31 +64,49 @@ impl Demote {
             shard.epoch > 1
                 && shard.epoch == shards[0].epoch
                 && shard.positions.is_empty()
+                && !shard.hands_over()
                 && stored.is_some_and(|stored| stored.starts_with(&self.standby_of))
         })
     }
 
-    fn check(&self, cluster: &mut LeaderClient<'_>) -> Result<(), Failure> {
+    fn check(&self, cluster: &mut LeaderClient<'_>, own: &ShardStatus) -> Result<(), Failure> {
         let Self { nodes, standby_of, .. } = self;
         let options = self.source_login.for_targets(standby_of)?;
         let (mut node, shards) = find_node(standby_of, &options)?;
         if shards.iter().any(|shard| shard.standby_source().is_some()) {
             return Err(Failure::Refused(format!("{standby_of} is a standby; promote it first")));
         }
-        let (own, other) = (cluster.call(&["INFO", "server"])?, node.call(&["INFO", "server"])?);
-        let is_member = |it: &client::Target| own.info_field("node") == Some(&it.to_string());
-        let members = addresses::members(&mut node)?;
-        if own.info_field("cluster_identity") == other.info_field("cluster_identity")
-            || members.iter().any(|it| is_member(it) && members.len() > 1)
-        {
+        if is_same_cluster(&cluster.call(&["INFO", "server"])?, &mut node)? {
             return Err(Failure::Refused(format!("{nodes} and {standby_of} are the same cluster")));
+        }
+        let mut names = addresses::members(&mut node)?;
+        names.extend(standby_of.iter().cloned());
+        let former = Targets::parse(own.former_source.as_deref().unwrap_or_default());
+        if !own.watch.is_empty() && former.is_ok_and(|it| it.iter().any(|it| names.contains(it))) {
+            return Err(Failure::Refused(format!(
+                "{nodes} was promoted, and {standby_of} is its former source; swap the addresses. To give up the \
+                 writes since the promotion instead, first run `quorate promote --detach` on {nodes}, and then on \
+                 {standby_of}"
+            )));
+        } else if let Some(successor) =
+            shards.iter().find(|it| it.is_fenced()).and_then(|it| it.source.as_ref())
+        {
+            return Err(Failure::Refused(format!(
+                "{standby_of} is fenced, because {} was promoted in its place; that is the cluster to follow",
+                escape_controls(successor)
+            )));
         }
         let count = if self.yes { 0 } else { count_keys(cluster)? };
         if count > 0 {
             let source = with_members(&node.address.into(), &options)?;
             let (count, new) = (keys(count), keys(count_keys(&mut LeaderClient::new(&source))?));
+            let promoted = if shards[0].watch.is_empty() {
+                String::new()
+            } else {
+                format!("{standby_of} was promoted. ")
+            };
             return Err(Failure::Refused(format!(
-                "{nodes} has {count}. They and its users would be replaced by the {new} and the users of \
+                "{promoted}{nodes} has {count}. They and its users would be replaced by the {new} and the users of \
                  {standby_of}. If it may have writes that you need, take a backup first. Add --yes to go on"
             )));
         }

@@ -1,14 +1,19 @@
-//! What the thread beside a standby's leader does: it follows the source as `quorate import --follow` would, and never
-//! gives up.
+//! What the thread beside a cluster's leader does. At a standby it follows the source as `quorate import --follow`
+//! would, and never gives up. At an open cluster it checks the [way back](super::way_back) before a planned switch, and
+//! watches the [former source](super::former_source) after a forced one.
 
 use std::{sync::Arc, time::Duration};
 
 use client::{ConnectOptions, LazyOptions, LeaderClient, Nodes, Target, Targets};
-use data::store::strong::StrongDb;
+use data::store::strong::{Following, StrongDb};
 use tool::{Failure, output::keys, runtime};
 
-use super::{count_keys, find_node, open_source};
-use crate::follow::{self, Observer, Selection, mirror::addresses, status};
+use super::{count_keys, find_node, former_source, open_source, way_back};
+use crate::follow::{
+    self, Observer, Selection,
+    mirror::addresses,
+    status::{self, ShardStatus},
+};
 
 /// How long a lost source is tried before the files of its login are read again.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -44,13 +49,42 @@ impl Feeder<'_> {
     fn attempt(&self, own: &Nodes) -> Result<(), Failure> {
         let cluster = &mut LeaderClient::new(own);
         let shards = status::fetch(cluster)?;
-        let Some(stored) = shards[0].standby_source() else {
-            return self.begin(cluster, shards.len());
+        let first = &shards[0];
+        if let Some(stored) = first.standby_source() {
+            self.copy(cluster, &shards, &Targets::parse(stored)?)
+        } else if first.check.starts_with(Following::ASKED) {
+            way_back::answer(cluster, first, (self.source_login)())
+        } else if !first.watch.is_empty() && first.source.is_none() {
+            former_source::watch(cluster, first, &(self.source_login)()?)?;
+            self.observer.on_success();
+            Ok(())
+        } else if first.epoch == 0 {
+            self.begin(cluster, shards.len())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn copy(
+        &self,
+        cluster: &mut LeaderClient<'_>,
+        shards: &[ShardStatus],
+        stored: &Targets,
+    ) -> Result<(), Failure> {
+        let (own, epoch) = (cluster.nodes, shards[0].epoch);
+        let find_source = || {
+            let options = (self.source_login)()?.for_targets(stored)?;
+            find_node(stored, &options).map(|(node, shards)| (node, shards, options))
         };
-        let (stored, epoch) = (Targets::parse(stored)?, shards[0].epoch);
+        // During a planned switch each cluster is the other's standby, and only the successor may go on.
+        if shards.iter().any(ShardStatus::hands_over)
+            && find_source()?.1.iter().any(|shard| shard.standby_source().is_some())
+        {
+            return Ok(());
+        }
         // The setting names the source until a command has named another.
         let configured = self.configured.as_deref().filter(|_| epoch == 1).unwrap_or_default();
-        let description = addresses::describe(configured.iter().chain(&*stored));
+        let description = addresses::describe(configured.iter().chain(&**stored));
         let is_new = configured.first().is_some_and(|first| !stored.contains(first));
         if is_new
             || shards.iter().any(|shard| shard.source != shards[0].source || shard.epoch < epoch)
@@ -58,15 +92,13 @@ impl Feeder<'_> {
             cluster.call(&["FOLLOW", "START", &description, &epoch.to_string()])?;
             return Ok(());
         }
-        let options = (self.source_login)()?.for_targets(&stored)?;
-        let (node, at_source) = find_node(&stored, &options)?;
-        // During a promotion each cluster is the other's standby, and only the one with the copy may go on.
+        let (node, at_source, options) = find_source()?;
         if shards[0].positions.is_empty()
             && at_source.iter().any(|it| it.standby_source().is_some())
         {
             return Err(Failure::Remote(format!(
                 "{} is a standby itself. Repeat its `quorate promote` if that was interrupted. If both clusters were \
-                 started with standby-of, send FOLLOW STOP to one",
+                 started with standby-of, run `quorate promote --detach --force` on one",
                 node.address
             )));
         }

@@ -1,15 +1,17 @@
 //! A cluster that follows another one by itself, and the commands that change the roles
-//! (`docs/reference/standby.md`).
+//! (`docs/operate/two-regions.md`).
 
 mod demote;
 mod feeder;
+mod former_source;
 mod promote;
+mod way_back;
 
 use std::time::Duration;
 
-use client::{ConnectOptions, Info, LeaderClient, Nodes, Remote, Retry, Target, Targets};
+use client::{ConnectOptions, Info, LeaderClient, Nodes, Remote, Retry, Target, Targets, Value};
 use data::store::strong::StrongDb;
-use tool::{Failure, output::escape_controls};
+use tool::{Failure, output::escape_controls, runtime};
 
 use crate::follow::{
     mirror::addresses,
@@ -22,6 +24,8 @@ pub use promote::Promote;
 
 /// How long a node may take to show that it serves.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the first node of a list is asked alone. A lost region then costs one more timeout, not one for each node.
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a command waits for a cluster that makes no progress, unless `--timeout` is given.
 const PATIENCE: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,19 +37,55 @@ fn find_node(
     nodes: &[Target],
     options: &ConnectOptions,
 ) -> Result<(Remote, Vec<ShardStatus>), Failure> {
-    let probe = |address: &Target| {
-        let mut remote = Remote::open(address, &options.clone().with_timeout(Some(PROBE_TIMEOUT)))?;
+    find_node_that(nodes, options, |_| Ok(()))
+}
+
+/// Like `find_node`, among the nodes that pass `check`.
+fn find_node_that(
+    nodes: &[Target],
+    options: &ConnectOptions,
+    check: impl Fn(&mut Remote) -> Result<(), Failure> + Sync,
+) -> Result<(Remote, Vec<ShardStatus>), Failure> {
+    let probe = |address: &Target, timeout| {
+        let mut remote = Remote::open(address, &options.clone().with_timeout(Some(timeout)))?;
         let reply = remote.call(&["FOLLOW", "STATUS"])?;
+        check(&mut remote)?;
+        remote.set_timeout(PROBE_TIMEOUT)?;
         Ok::<_, Failure>((remote, status::of_target(&reply, &address.clone().into())?))
     };
+    if let [first, _, ..] = nodes
+        && let Ok(found) = probe(first, FIRST_PROBE_TIMEOUT)
+    {
+        return Ok(found);
+    }
     let mut failures = Vec::new();
-    for address in nodes {
-        match probe(address) {
+    for outcome in runtime::in_parallel(nodes, |address| probe(address, PROBE_TIMEOUT)) {
+        match outcome {
             Ok(found) => return Ok(found),
             Err(failure) => failures.push(failure.to_string()),
         }
     }
     Err(Failure::Remote(failures.join("; ")))
+}
+
+/// Whether `node` belongs to the cluster of the node whose reply to INFO SERVER is `own`.
+fn is_same_cluster(own: &Value, node: &mut Remote) -> Result<bool, Failure> {
+    let (other, members) = (node.call(&["INFO", "server"])?, addresses::members(node)?);
+    let is_member = |it: &Target| own.info_field("node") == Some(&it.to_string());
+    Ok(own.info_field("cluster_identity") == other.info_field("cluster_identity")
+        || (members.len() > 1 && members.iter().any(is_member)))
+}
+
+/// Returns the addresses under which another cluster is to find `own`, beginning with those that the user has `given`.
+/// One that means something else on each machine is left out, unless there is no other.
+fn own_addresses(given: &[Target], own: &Nodes) -> Result<Vec<Target>, Failure> {
+    let members = addresses::members(&mut find_node(&own.addresses, &own.options)?.0)?;
+    let mut all = Vec::from_iter(given.iter().filter(|it| !addresses::is_local(it)).cloned());
+    all.extend(members);
+    if !all.iter().all(addresses::is_local) {
+        all.retain(|address| !addresses::is_local(address));
+    }
+    Ok(all)
 }
 
 /// Returns the nodes that were given, and the other members of their cluster, which stand in if those fail.
@@ -71,14 +111,9 @@ fn open_source(address: &Target, options: &ConnectOptions) -> Result<Source, Fai
     Source::open(address, options.clone(), &no_sentinel, false)
 }
 
-/// Makes a cluster with these shards a standby in a new epoch. Epoch 1 is left to the setting `standby-of`.
-fn begin_epoch(
-    cluster: &mut LeaderClient<'_>,
-    shards: &[ShardStatus],
-    source: &str,
-) -> Result<(), Failure> {
-    let epoch = shards.iter().fold(1, |last, shard| shard.epoch.max(last)) + 1;
-    cluster.call(&["FOLLOW", "START", source, &epoch.to_string()]).map(drop)
+/// Returns the epoch in which a cluster with these shards becomes a standby. Epoch 1 is left to `standby-of`.
+fn next_epoch(shards: &[ShardStatus]) -> u64 {
+    shards.iter().fold(1, |last, shard| shard.epoch.max(last)) + 1
 }
 
 /// Returns the number of keys in all databases and shards.

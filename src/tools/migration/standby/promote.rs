@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::probe::{Mutant, planted};
 use client::{ConnectOptions, LeaderClient, Nodes, Remote, Retry, Target, Targets};
-use data::acl::DEFAULT_USER;
+use data::{acl::DEFAULT_USER, store::strong::Following};
 use serde_json::json;
 use tool::{
     Failure,
@@ -16,8 +16,12 @@ use tool::{
 };
 
 use super::{
-    POLL_INTERVAL, PROBE_TIMEOUT, age, await_feeder, begin_epoch, feeder::everything, find_node,
-    has_settled, not_fed, open_source, problem, with_members,
+    FIRST_PROBE_TIMEOUT, POLL_INTERVAL, age, await_feeder,
+    feeder::everything,
+    find_node, former_source, has_settled, next_epoch, not_fed, open_source, own_addresses,
+    problem,
+    way_back::{self, Logs},
+    with_members,
 };
 use crate::{
     cut_over::{CutOver, CutOverOptions},
@@ -33,18 +37,31 @@ use crate::{
 pub struct Promote {
     pub nodes: Targets,
     pub force: bool,
+    pub detach: bool,
     pub max_pause: Duration,
     pub json: bool,
     pub login: ConnectOptions,
     pub source_login: ConnectOptions,
 }
 
+/// A copy that is younger than this is being fed, so its source is running.
+const FED_AGE: Duration = Duration::from_secs(3);
+
 enum Outcome {
+    Detached,
     /// The copy had this age, if that was known.
     Forced(Option<Duration>),
     /// Neither side took writes for this long, unless an earlier run had begun to open the standby.
     Switched(Option<Duration>),
     WasOpen,
+}
+
+/// A planned switch that has opened the standby.
+struct Switched {
+    paused: Option<Duration>,
+    former_source: Nodes,
+    /// Why the former source can't follow, if `--force` has made the switch all the same.
+    way_back: Result<(), Failure>,
 }
 
 impl Promote {
@@ -53,29 +70,56 @@ impl Promote {
         let own = with_members(nodes, &self.login.for_targets(nodes)?)?;
         let standby = &mut LeaderClient::new(&own);
         let shards = status::fetch(standby)?;
+        if self.detach {
+            return self.detach(standby, &shards);
+        }
         let Some(source) = self.source_of(&shards)? else {
             self.check_former_source(&shards[0])?;
-            self.report(&Outcome::WasOpen, None);
-            return Ok(());
+            return self.report(&Outcome::WasOpen, None, &own);
         };
         let failure = match self.switch(standby, &shards, &source) {
-            Ok((paused, old)) => {
-                self.report(&Outcome::Switched(paused), Some(&old.addresses[0]));
-                let has_begun =
-                    |it: &ShardStatus| !it.positions.is_empty() || !it.staged.is_empty();
-                return await_feeder(&mut LeaderClient::new(&old), has_begun).map_err(|failure| {
+            Ok(Switched { paused, former_source: old, way_back }) => {
+                self.report(&Outcome::Switched(paused), Some(&old.addresses[0]), &own)?;
+                let has_begun = |it: &ShardStatus| {
+                    !it.hands_over() && (!it.positions.is_empty() || !it.staged.is_empty())
+                };
+                let follows =
+                    way_back.and_then(|()| await_feeder(&mut LeaderClient::new(&old), has_begun));
+                return follows.map_err(|failure| {
                     Failure::Remote(format!("{nodes} is open with all writes, but {failure}"))
                 });
             }
             Err(failure) => failure,
         };
-        if !self.force {
+        let is_fed = age(standby).ok().flatten().is_some_and(|age| age < FED_AGE);
+        if !self.force || (is_fed && self.refuses_login(&source) == Some(true)) {
             return Err(Failure::Remote(format!("{failure}\n{}", self.advice(standby, &source))));
         }
         warn(format_args!("{}", failure.to_string().lines().next().unwrap_or_default()));
-        let age = self.open_alone(standby)?;
-        self.report(&Outcome::Forced(age), Some(&source[0]));
-        Ok(())
+        let age = self.open_alone(standby, Following::IS_UNFENCED)?;
+        self.report(&Outcome::Forced(age), Some(&source[0]), &own)
+    }
+
+    /// Opens the cluster whatever it follows, and ends its watch over a former source.
+    fn detach(
+        &self,
+        cluster: &mut LeaderClient<'_>,
+        shards: &[ShardStatus],
+    ) -> Result<(), Failure> {
+        if shards.iter().any(|shard| shard.source.is_some()) {
+            self.open_alone(cluster, "")?;
+        } else if shards.iter().any(|shard| !shard.watch.is_empty()) {
+            former_source::set_state(cluster, shards[0].epoch, "")?;
+        }
+        self.report(&Outcome::Detached, None, cluster.nodes)
+    }
+
+    /// Returns whether the source refuses the login of this command, or `None` if it does not answer.
+    fn refuses_login(&self, source: &Targets) -> Option<bool> {
+        let open =
+            |node| Remote::open_unchecked(node, &self.source_login, FIRST_PROBE_TIMEOUT).ok();
+        let nodes = runtime::in_parallel(source.iter(), open);
+        nodes.into_iter().flatten().next().map(|node| node.connection.refusal.is_some())
     }
 
     /// Fails if the source of a promoted cluster takes writes too. Either of the two may then be the outdated one.
@@ -101,12 +145,11 @@ impl Promote {
     /// Describes the copy after a failure, and what `--force` would do.
     fn advice(&self, standby: &mut LeaderClient<'_>, source: &Targets) -> String {
         let problem = problem(standby).map(|text| format!(" Its leader reports: {text}."));
-        let open = |node| Remote::open_unchecked(node, &self.source_login, PROBE_TIMEOUT).ok();
-        let next = match source.iter().find_map(open) {
-            Some(node) if node.connection.refusal.is_some() => {
+        let next = match self.refuses_login(source) {
+            Some(true) => {
                 "The source is running; give its login with --source-password-file or --source-config"
             }
-            Some(_) => {
+            Some(false) => {
                 "The source answers, so try again. Add --force only if it has lost its data or its majority"
             }
             None => "If the source is lost, add --force to give up its later writes",
@@ -127,7 +170,7 @@ impl Promote {
         match shards.iter().find_map(|shard| shard.source.as_ref()) {
             Some(source) => Err(Failure::Refused(format!(
                 "{nodes} follows {} but is no standby. Finish with `quorate import --cut-over`, or repeat the \
-                 promotion that was interrupted. If the other side is lost, FOLLOW STOP opens this one",
+                 promotion that was interrupted. If the other side is lost for good, --detach opens this one",
                 escape_controls(source)
             ))),
             None if shards[0].epoch > 0 => Ok(None),
@@ -135,17 +178,18 @@ impl Promote {
         }
     }
 
-    /// Swaps the roles of the clusters. Returns the pause, and the nodes of the former source.
+    /// Swaps the roles of the clusters.
     fn switch(
         &self,
         standby: &mut LeaderClient<'_>,
         shards: &[ShardStatus],
         source: &Targets,
-    ) -> Result<(Option<Duration>, Nodes), Failure> {
+    ) -> Result<Switched, Failure> {
         let options = self.source_login.for_targets(source)?;
         let (mut node, at_source) = find_node(source, &options)?;
         let old = with_members(&node.address.clone().into(), &options)?;
-        let (own, name) = (standby.nodes, self.description(standby.nodes)?);
+        let (own, own_addresses) = (standby.nodes, own_addresses(&self.nodes, standby.nodes)?);
+        let name = addresses::describe(&own_addresses);
         self.check_successor(&name, &node.address, &at_source)?;
         let is_closed = shards.iter().all(|shard| shard.source.is_some());
         if is_closed {
@@ -163,6 +207,15 @@ impl Promote {
         }
         let mut cut_over =
             CutOver::new(source, own.addresses.clone(), own.options.clone(), &limits)?;
+        let mut way_back = Ok(());
+        if is_closed && at_source.iter().all(|shard| shard.standby_source().is_none()) {
+            way_back = way_back::ask(&old, at_source[0].epoch, &own_addresses);
+        }
+        if let (Err(failure), false) = (&way_back, self.force) {
+            return Err(Failure::Remote(format!("{failure}; nothing was changed")));
+        }
+        let logs = find_node(&own.addresses, &own.options)
+            .and_then(|(node, _)| Logs::open(&node.address, &own.options));
         if is_closed {
             cut_over.await_small_lag()?;
             Versions::default().raise(&mut cut_over.connect_to_primaries()?, standby)?;
@@ -170,21 +223,20 @@ impl Promote {
             await_accounts(&mut node, standby)?;
             self.warn_of_what_stays(&mut node, &old, standby)?;
         }
+        let mut logs = Some(logs);
         let paused = cut_over.switch(&mut |primary| {
-            begin_epoch(&mut LeaderClient::new(&old), &at_source, &name)?;
+            let ends = logs.take().map_or(Ok(Vec::new()), |logs| logs?.end_words());
+            let ends = ends.unwrap_or_else(|failure| {
+                warn(format_args!("the source will need a new copy: {failure}"));
+                Vec::new()
+            });
+            check_is_closed(standby, shards[0].epoch)?;
+            hand_over(&mut LeaderClient::new(&old), &name, &ends)?;
             // As a standby, the source refuses further changes of users. This member must have the earlier ones.
             Point::end_of_log(primary, "")?;
             await_accounts(primary, standby)
         })?;
-        Ok((paused, old))
-    }
-
-    /// Returns the description under which the source is to find this cluster.
-    fn description(&self, own: &Nodes) -> Result<String, Failure> {
-        let mut all = addresses::members(&mut find_node(&own.addresses, &own.options)?.0)?;
-        let given = Vec::from_iter(self.nodes.iter().filter(|it| !addresses::is_local(it)));
-        all.retain(|member| given.is_empty() || !addresses::is_local(member));
-        Ok(addresses::describe(given.into_iter().chain(&all)))
+        Ok(Switched { paused, former_source: old, way_back })
     }
 
     /// Fails if the source has become the standby of a cluster that does not fit the description `own`.
@@ -226,17 +278,23 @@ impl Promote {
         Ok(())
     }
 
-    /// Opens the standby with the copy that it has. Returns the age of that.
-    fn open_alone(&self, standby: &mut LeaderClient<'_>) -> Result<Option<Duration>, Failure> {
+    /// Opens a cluster with the keys that it has, and gives the field [`Following::WATCH`] this value. Returns the age of
+    /// its copy.
+    fn open_alone(
+        &self,
+        standby: &mut LeaderClient<'_>,
+        watch: &str,
+    ) -> Result<Option<Duration>, Failure> {
         let mut shards = status::fetch(standby)?;
         follow::finish_switch(standby.nodes, &everything(), &mut shards)?;
         let epoch = shards[0].epoch.to_string();
         shards.retain(|shard| shard.source.is_some());
         // A demoted cluster has its own keys until its first copy is complete.
         let has_own_keys = shards.iter().all(|it| it.positions.is_empty() && it.epoch > 1);
-        if !has_own_keys && !shards.iter().all(ShardStatus::has_complete_copy) {
+        let is_whole = |it: &ShardStatus| it.has_complete_copy() || it.is_fenced();
+        if !(has_own_keys || shards.iter().all(is_whole) || (self.force && self.detach)) {
             return Err(Failure::Remote(format!(
-                "{} has no complete copy, and stays closed. FOLLOW STOP opens it with the keys that it has",
+                "{} has no complete copy, and stays closed. --force with --detach opens it with the keys that it has",
                 self.nodes
             )));
         }
@@ -248,8 +306,19 @@ impl Promote {
             request.extend(point.iter().flat_map(|point| point.condition(stream)));
         }
         let (asked, age) = (runtime::now(), age(standby)?);
+        if let Some(why) = standby.request(&["FOLLOW", "SET", &epoch, "WATCH", watch])?.error()
+            && !watch.is_empty()
+        {
+            warn(format_args!(
+                "{} will not fence its source: {}",
+                self.nodes,
+                escape_controls(why)
+            ));
+        }
         standby.call(&Vec::from_iter(request.iter().map(String::as_str)))?;
-        if has_own_keys {
+        if shards.iter().all(|it| it.is_fenced() || it.standby_source().is_none()) {
+            return Ok(None);
+        } else if has_own_keys {
             warn(format_args!(
                 "{} never got a copy, and has the keys from before it was demoted",
                 self.nodes
@@ -260,11 +329,17 @@ impl Promote {
         Ok(age.map(|age| age + runtime::since(asked)))
     }
 
-    fn report(&self, outcome: &Outcome, source: Option<&Target>) {
+    fn report(
+        &self,
+        outcome: &Outcome,
+        source: Option<&Target>,
+        own: &Nodes,
+    ) -> Result<(), Failure> {
         let (nodes, source) = (self.nodes.to_string(), source.map(Target::to_string));
         let ms = |time: &Option<Duration>| time.map(|time| time.as_millis() as u64);
         if self.json {
             let (outcome, paused_ms, age_ms) = match outcome {
+                Outcome::Detached => ("detached", None, None),
                 Outcome::Forced(age) => ("forced", None, ms(age)),
                 Outcome::Switched(paused) => ("switched", ms(paused), None),
                 Outcome::WasOpen => ("was_open", None, None),
@@ -272,14 +347,17 @@ impl Promote {
             let report = json!({
                 "promoted": nodes, "source": source, "outcome": outcome, "paused_ms": paused_ms, "age_ms": age_ms,
             });
-            return print(format_args!("{report}\n"));
+            print(format_args!("{report}\n"));
+            return Ok(());
         }
         let source = source.unwrap_or_default();
         let rest = match outcome {
+            Outcome::Detached => "it is independent of any other cluster".to_owned(),
             Outcome::Forced(age) => format!(
-                "its copy was {}\nKeep clients away from {source}, which takes writes if it returns. Then run:\n  \
-                 quorate demote {source} --standby-of {nodes}",
-                describe(*age)
+                "its copy was {}\nIt fences {source} as soon as it reaches it. Then run this there:\n  \
+                 quorate demote {source} --standby-of {}",
+                describe(*age),
+                own_addresses(&self.nodes, own)?[0]
             ),
             Outcome::Switched(paused) => {
                 let pause = ms(paused).map(|ms| format!(", and they paused for {ms} ms"));
@@ -291,7 +369,37 @@ impl Promote {
             Outcome::WasOpen => "it had been promoted before, so nothing was copied".to_owned(),
         };
         print(format_args!("promoted    {nodes} takes writes; {rest}\n"));
+        Ok(())
     }
+}
+
+/// Fails unless the standby is still closed. Otherwise what was read from its logs before may be behind its own writes.
+fn check_is_closed(standby: &mut LeaderClient<'_>, epoch: u64) -> Result<(), Failure> {
+    if status::fetch(standby)?.iter().any(|it| it.source.is_none() || it.epoch != epoch) {
+        let name = &standby.nodes.addresses[0];
+        return Err(Failure::Remote(format!("somebody else has opened {name}")));
+    }
+    Ok(())
+}
+
+/// Makes the fenced source the standby of `successor`, at the positions `ends`. It stays in the epoch of an earlier run.
+fn hand_over(
+    source: &mut LeaderClient<'_>,
+    successor: &str,
+    ends: &[String],
+) -> Result<(), Failure> {
+    let shards = status::fetch(source)?;
+    let begun = shards.iter().find(|shard| shard.standby_source().is_some());
+    let epoch = begun.map_or_else(|| next_epoch(&shards), |shard| shard.epoch).to_string();
+    let mut request = vec!["FOLLOW", "START", successor, &epoch, "HANDOVER"];
+    request.extend(ends.iter().map(String::as_str));
+    let reply = source.request(&request)?;
+    if reply.error().is_none() {
+        return Ok(());
+    }
+    // An earlier release lacks HANDOVER, and makes a new copy.
+    let is_earlier = reply.error().is_some_and(|why| why.starts_with("ERR wrong number"));
+    source.call(if is_earlier { &request[..4] } else { &request }).map(drop)
 }
 
 /// Waits until the feeder has brought over the users and settings. If this program wrote them itself, the feeder could

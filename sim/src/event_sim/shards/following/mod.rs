@@ -23,6 +23,7 @@ mod process;
 mod programs;
 mod roles;
 mod run;
+mod visitor;
 mod writers;
 
 pub use run::run;

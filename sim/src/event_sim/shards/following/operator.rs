@@ -9,6 +9,7 @@ use super::{
     machine::{Machine, feeder_host},
     programs,
     roles::Roles,
+    visitor::Visitor,
     writers::{Writer, hurry_some},
 };
 use crate::{
@@ -29,6 +30,7 @@ pub(super) struct Operator<'a> {
     pub(super) feeders: Feeders<'a>,
     pub(super) roles: Roles,
     administrator: Administrator,
+    visitor: Visitor,
     pub(super) changes_users: bool,
     promote: Machine<'a>,
     demote: Machine<'a>,
@@ -39,6 +41,8 @@ pub(super) struct Operator<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Task {
+    /// Waits until the promoted target has fenced the source.
+    AwaitFence,
     /// Waits until this side has acknowledged a step of each writer.
     AwaitWrites(Side),
     /// Cuts the source off from the standby and the operator, once the standby has a copy.
@@ -55,9 +59,9 @@ impl<'a> Operator<'a> {
         following: &'a Following,
         standby: Standby,
     ) -> Self {
-        use Task::{AwaitWrites, CutOff, Demote, Force, Promote};
+        use Task::{AwaitFence, AwaitWrites, CutOff, Demote, Force, Promote};
         let mut tasks = if standby.loses_source {
-            VecDeque::from([CutOff, Force, AwaitWrites(Side::Target), Demote])
+            VecDeque::from([CutOff, Force, AwaitWrites(Side::Target), AwaitFence, Demote])
         } else {
             VecDeque::from([Promote(Side::Target), AwaitWrites(Side::Target)])
         };
@@ -70,6 +74,7 @@ impl<'a> Operator<'a> {
             feeders: Feeders::new(following),
             roles: Roles::default(),
             administrator: Administrator::new(setup.seed),
+            visitor: Visitor::default(),
             changes_users: standby.changes_users,
             promote: Machine::new(world, following, Tool::CutOver),
             demote: Machine::new(world, following, Tool::Demote),
@@ -100,6 +105,7 @@ impl<'a> Operator<'a> {
         self.demote.run(world)?;
         if let Some(&task) = self.tasks.front().filter(|_| world.now_us() >= self.begins_at) {
             let is_done = match task {
+                Task::AwaitFence => Roles::is_closed(world, Side::Source),
                 Task::AwaitWrites(side) => writers.iter().all(|it| it.acknowledged_by == side),
                 Task::CutOff => self.cut_off(world, copies),
                 Task::Demote => self.demote(world),
@@ -107,10 +113,12 @@ impl<'a> Operator<'a> {
                 Task::Promote(side) => self.promote(world, writers, side, false),
             };
             if is_done {
+                self.roles.may_both_be_open &= task != Task::AwaitFence;
                 world.log(format_args!("{task:?} is done"));
                 self.tasks.pop_front();
             }
         }
+        self.visitor.run(world, &writers[0])?;
         self.roles.observe(world);
         self.roles.check(world, writers, &self.administrator)
     }
@@ -222,9 +230,7 @@ impl<'a> Operator<'a> {
     fn demote(&mut self, world: &mut World<'_>) -> bool {
         // The sessions use the source, and expect it to keep their writes.
         world.sessions.cancel_planned();
-        if self.demote.has_succeeded {
-            self.roles.may_both_be_open = false;
-        } else if world.sessions.are_done() {
+        if !self.demote.has_succeeded && world.sessions.are_done() {
             self.demote.maybe_start(world, || programs::demote(world.case, self.following));
         }
         self.demote.has_succeeded

@@ -75,7 +75,16 @@ pub(super) fn promote(case: &Case, following: &Following, side: Side, force: boo
     let (nodes, login) = (addresses(case, side), login(following));
     Box::new(move || {
         let (nodes, source_login) = (Targets::parse(&nodes)?, login.clone());
-        Promote { nodes, force, max_pause: MAX_PAUSE, json: true, login, source_login }.run()
+        Promote {
+            nodes,
+            force,
+            detach: false,
+            max_pause: MAX_PAUSE,
+            json: true,
+            login,
+            source_login,
+        }
+        .run()
     })
 }
 

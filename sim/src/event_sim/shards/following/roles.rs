@@ -26,7 +26,7 @@ pub(super) struct Roles {
     versions: [Option<Version>; 2],
     /// The side whose promotion has succeeded, until that of the other side begins.
     pub(super) promoted: Option<Side>,
-    /// Whether a forced promotion has begun, and the source has not been demoted yet.
+    /// Whether a forced promotion has begun, and the source has not been fenced yet.
     pub(super) may_both_be_open: bool,
 }
 
@@ -83,6 +83,19 @@ impl Roles {
             }
         }
         Ok(())
+    }
+
+    /// Whether every node of a side refuses writes.
+    pub(super) fn is_closed(world: &World<'_>, side: Side) -> bool {
+        let mut nodes = world.case.nodes_of(side).filter(|id| has_slots(world, *id));
+        nodes.all(|id| {
+            world.node(id).is_some_and(|node| {
+                // The tables of a leader also have the changes that are not committed.
+                let is_committed = node.raft().leads().is_none()
+                    || node.raft_applied() == Some(node.raft().last());
+                is_committed && node.tables().following().is_on()
+            })
+        })
     }
 
     fn check_writes(

@@ -8,7 +8,7 @@ use crate::audit::{Flush, FlushKind};
 use crate::messages::Events;
 use crate::store::{
     PageCursor,
-    strong::{Change, Following, Indexes, Libraries, Library, StrongDb, Tables},
+    strong::{Change, Following, Indexes, Libraries, Library, Standing, StrongDb, Tables},
 };
 use crate::tx::removal::IndexDrop;
 use base::{
@@ -126,6 +126,14 @@ impl Tx<'_> {
         self.tables.following().is_on() && !self.scope.is_in_batch
     }
 
+    /// Whether the shard has no complete copy of its source, so that the running command must not read keys.
+    #[inline]
+    pub(in crate::tx) fn refuses_reads(&self) -> bool {
+        self.tables.following().standing() == Standing::Copying
+            && !self.scope.is_in_batch
+            && !planted(Mutant::ServesIncompleteCopy)
+    }
+
     pub(crate) fn start_following(&mut self, source: &str) {
         self.set_position(&[], source.as_bytes());
         self.scope.is_guarded = true;
@@ -168,7 +176,7 @@ impl Tx<'_> {
     }
 
     /// Logs a [`Change::Following`].
-    pub(in crate::tx) fn set_position(&mut self, stream: &[u8], value: &[u8]) {
+    pub(crate) fn set_position(&mut self, stream: &[u8], value: &[u8]) {
         self.change(None, |_, version| Change::Following { version, stream, value });
     }
 

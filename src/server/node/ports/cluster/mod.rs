@@ -86,7 +86,7 @@ impl ClusterPort {
         was_replica && !self.is_replica
     }
 
-    pub(crate) const fn next_timer(&self) -> Option<Instant> {
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
         self.watch.next_timer()
     }
 

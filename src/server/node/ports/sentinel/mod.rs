@@ -34,7 +34,7 @@ mod watch;
 pub(crate) struct Sentinel {
     /// The master name that clients ask for.
     name: Box<str>,
-    watch: Watch,
+    pub(crate) watch: Watch,
     pub(crate) guard: Guard,
     sessions: Table<Session>,
     /// Number of connections opened so far, which is also the ID of the last one.
@@ -83,7 +83,7 @@ impl Sentinel {
         self.watch.poll_cut_off(now)
     }
 
-    pub(crate) const fn next_timer(&self) -> Option<Instant> {
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
         self.watch.next_timer()
     }
 

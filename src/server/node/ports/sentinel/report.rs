@@ -17,7 +17,8 @@ use base::{
 };
 use data::command::about::REDIS_VERSION;
 
-pub(super) const NOBODY: &str =
+const CLOSED: &str = "IDONTKNOW this cluster takes no writes; ask a sentinel of the open one";
+const NOBODY: &str =
     "IDONTKNOW this node reaches no leader, and can't name one that serves; ask another sentinel";
 const NO_QUORUM: &str = "NOQUORUM this node reaches no leader, and no majority that elects one";
 const QUESTIONS: &str = "ERR this port answers SENTINEL MASTERS and MYID, and with a name MASTER, \
@@ -35,6 +36,11 @@ pub(super) struct Report<'a> {
 impl Report<'_> {
     pub(super) fn names_nobody(&self) -> bool {
         self.watch.named().is_none()
+    }
+
+    /// Returns the error for a request that needs a master, while there is none to name.
+    pub(super) const fn why_nobody(&self) -> &'static str {
+        if self.watch.is_closed() { CLOSED } else { NOBODY }
     }
 
     /// Whether `words`, which follow SENTINEL, ask for an address that this node can't give.
@@ -64,7 +70,7 @@ impl Report<'_> {
                     reply.bulk(host.as_bytes());
                     reply.bulk(port.to_string().as_bytes());
                 }
-                None => reply.error(NOBODY),
+                None => reply.error(self.why_nobody()),
             },
             (b"ckquorum" | b"failover" | b"master" | b"replicas" | b"sentinels" | b"slaves", 2)
                 if !is_ours =>
@@ -72,8 +78,9 @@ impl Report<'_> {
                 let hint = format_args!("this cluster's is {}", self.name);
                 reply.error_with_hint("ERR No such master with that name", hint);
             }
+            (b"ckquorum", 2) if self.watch.is_closed() => reply.error(CLOSED),
             (b"ckquorum", 2) if self.names_nobody() => reply.error(NO_QUORUM),
-            (b"master", 2) if self.names_nobody() => reply.error(NOBODY),
+            (b"master", 2) if self.names_nobody() => reply.error(self.why_nobody()),
             (b"ckquorum", 2) => reply.simple("OK a majority of the nodes is in reach"),
             (b"master", 2) => self.master(reply),
             (b"replicas" | b"slaves", 2) => self.replicas(reply),

@@ -8,10 +8,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use super::{
-    credentials::Credentials,
-    report::{NOBODY, Report},
-};
+use super::{credentials::Credentials, report::Report};
 use crate::connections::push;
 use base::{
     buffer::OutBuf,
@@ -156,7 +153,7 @@ impl Session {
             }
             (b"ping", 0) => self.reply().simple("PONG"),
             (b"echo" | b"ping", 1) => self.reply().bulk(word(1)),
-            (b"hello", _) if report.names_nobody() => self.reply().error(NOBODY),
+            (b"hello", _) if report.names_nobody() => self.reply().error(report.why_nobody()),
             (b"hello", _) => self.hello(rest),
             (b"info", _) => self.reply().lines(&report.info()),
             (b"psubscribe", 1..) => self.subscribe(Topic::Pattern, rest),

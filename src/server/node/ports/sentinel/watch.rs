@@ -7,6 +7,9 @@
 //! A node that has had no leader for too long counts as cut off. It names no master, and disconnects its clients. It
 //! does so before their requests would be refused, because clients ask a sentinel after a broken connection but not
 //! after an error, and a Celery worker exits on an error.
+//!
+//! A cluster that is not open names no master either, so that clients go on to the sentinels of the other one. It
+//! disconnects the clients that it had while it was open, and serves reads to those that come later.
 
 use base::{
     limits::Timing,
@@ -66,6 +69,17 @@ pub(crate) struct Watch {
     is_cut_off: bool,
     /// When clients are disconnected next, or `None` while there is a leader.
     due: Option<Instant>,
+    heartbeat: Millis,
+    closed: Option<Closed>,
+}
+
+/// The state while the cluster is not open.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Closed {
+    /// The ID of the last client that has connected while it was open.
+    last_client: u64,
+    /// When those clients are disconnected next. One that is idle is disconnected when it has used data again.
+    due: Instant,
 }
 
 impl Watch {
@@ -82,7 +96,30 @@ impl Watch {
             has_named_itself: false,
             is_cut_off: false,
             due: None,
+            heartbeat: timing.heartbeat,
+            closed: None,
         }
+    }
+
+    /// Records whether the cluster is open. `last_client` is the ID of the node's newest client.
+    pub(crate) fn on_standing(&mut self, now: Instant, is_open: bool, last_client: u64) {
+        if is_open {
+            self.closed = None;
+        } else if self.closed.is_none() {
+            // The replies to the last writes go out first.
+            self.closed = Some(Closed { last_client, due: now + self.heartbeat });
+        }
+    }
+
+    pub(super) const fn is_closed(&self) -> bool {
+        self.closed.is_some()
+    }
+
+    /// Returns the ID up to which clients are to be disconnected now, because the cluster is no longer open.
+    pub(crate) fn poll_closed(&mut self, now: Instant) -> Option<u64> {
+        let closed = self.closed.as_mut().filter(|closed| closed.due <= now)?;
+        closed.due = now + self.interval;
+        Some(closed.last_client)
     }
 
     /// Returns the member that clients should connect to, if there is one.
@@ -102,9 +139,14 @@ impl Watch {
     pub(crate) fn look(
         &mut self,
         now: Instant,
-        local_status: LocalStatus,
+        mut local_status: LocalStatus,
         members: &Members,
     ) -> Vec<Event> {
+        if self.is_closed() {
+            (local_status.leader, local_status.can_serve) = (None, false);
+            // The leader is announced anew when the cluster opens.
+            self.announced = None;
+        }
         self.due = local_status.leader.is_none().then(|| self.due.unwrap_or(now + self.timeout));
         if local_status.waits_for_election {
             self.postpone(now);
@@ -165,7 +207,7 @@ impl Watch {
         self.is_cut_off && self.announced.is_some()
     }
 
-    pub(crate) const fn next_timer(&self) -> Option<Instant> {
-        self.due
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        self.due.into_iter().chain(self.closed.map(|closed| closed.due)).min()
     }
 }

@@ -190,6 +190,12 @@ impl<'a> Watcher<'_, 'a> {
             }
             self.report.warn_once(&text);
         }
+        // A fenced source has given its place to this cluster or another, so the copy is not the latest there is.
+        if sample.is_fenced && shards[0].standby_source().is_some() {
+            return self.report.warn(format_args!(
+                "the source is fenced. If no cluster takes writes, repeat the `quorate promote` that was interrupted"
+            ));
+        }
         if time.is_some() {
             age.keep(sample);
         }
