@@ -143,6 +143,22 @@ groups:
           summary: "The standby of which {{ $labels.instance }} is a node has an old copy, or none"
           runbook: docs/operate/disasters.md#keep-a-standby
 
+      - alert: QuorateTwoOpenClusters
+        expr: max by (job) (quorate_problem{problem="two_open_clusters"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Both {{ $labels.job }} and the cluster in the other region take writes"
+          runbook: docs/reference/monitoring.md#problems
+
+      # `for` outlasts a planned switch.
+      - alert: QuorateFenced
+        expr: max by (job) (quorate_problem{problem="fenced"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} or its former source is fenced, so there is no standby"
+          runbook: docs/reference/monitoring.md#problems
+
       - alert: QuorateFileRefused
         expr: quorate_problem{problem="file_refused"} == 1
         for: 5m
