@@ -93,9 +93,17 @@ spec:
         runAsUser: 10001
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 360
+      # The time for preStop counts too.
+      terminationGracePeriodSeconds: 86760
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: quorate
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
-        # A machine each, unless there are fewer machines than pods.
+        # Pods that may share machines are spread evenly over them.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
@@ -171,6 +179,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 36
+            terminationGracePeriodSeconds: 360
           # During a long request new connections go to the other nodes. Open connections stay.
           readinessProbe:
             httpGet: { path: /readyz, port: http }
@@ -178,9 +187,32 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 2
           lifecycle:
-            # The service stops sending new clients before the node stops taking them.
             preStop:
-              sleep: { seconds: 5 }
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    #!/bin/sh
+                    # Delays the stop of a node while the majority needs it, for at most $1 seconds.
+                    deadline=$(($(date +%s) + $1))
+                    # This name is deleted with the release, so that `helm uninstall` ends the wait.
+                    node=$QUORATE_ADVERTISE:$QUORATE_PORT
+                    # A node that is silent or has no majority this many times in a row is not needed.
+                    failures_max=5
+                    failures=0
+                    until quorate can-stop "$node" || [ $failures = $failures_max ] || [ "$(date +%s)" -ge $deadline ]; do
+                        case $(quorate status "$node") in
+                        *' of '[12]' nodes vote'*) break ;; # One or two nodes can never spare one.
+                        *'majority   reached'*) failures=0 ;;
+                        *) failures=$((failures + 1)) ;;
+                        esac
+                        sleep 1
+                    done
+                    # The service stops sending new clients before the node stops taking them.
+                    sleep 5
+                  - pre-stop
+                  - "86400"
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }

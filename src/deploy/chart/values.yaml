@@ -11,7 +11,7 @@ fullnameOverride: ""
 commonLabels: {}
 commonAnnotations: {}
 clusterDomain: cluster.local
-# Listen on IPv6 too, and give the services IPv6 addresses.
+# Listen on IPv6 too, and give the services an address of each family that the cluster has.
 ipv6: false
 
 image:
@@ -95,12 +95,19 @@ master:
   nodeSelector: {}
   tolerations: []
   affinity: {}
+  # `hard` leaves a pod pending until it has a machine of its own, and `soft` lets pods share machines. The default is
+  # `hard`, unless the installed pods share a machine already. affinity.podAntiAffinity replaces this.
+  podAntiAffinityPreset: ""
   priorityClassName: ""
   # `hard` leaves a pod pending if it would make the zones uneven.
   zoneSpread: soft
   # These replace the default constraints for machines and zones.
   topologySpreadConstraints: []
-  # A node finishes its running request before it stops. That takes at most 260 s plus twice script-timeout.
+  # With OnDelete, only the pods that you delete get a change.
+  updateStrategy: { type: RollingUpdate }
+  # A pod that is told to stop keeps running for up to this long while the majority needs it.
+  majorityWaitSeconds: 86400
+  # After that, a node finishes its running request. That takes at most 260 s plus twice script-timeout.
   terminationGracePeriodSeconds: 360
   podSecurityContext:
     enabled: true
@@ -168,6 +175,7 @@ archive:
   url: ""
   # Restore the archive when all volumes are empty.
   restore: true
+  # The rest is the login to S3, also for `backup` and `restore`.
   region: ""
   # The URL of a server other than Amazon's.
   endpoint: ""
@@ -176,10 +184,34 @@ archive:
   # A secret whose ca.crt has the CAs of the server.
   caSecret: ""
 
+# Scheduled backups, with the users and their password hashes.
+backup:
+  enabled: false
+  schedule: "0 3 * * *"
+  timeZone: Etc/UTC
+  # s3://BUCKET/PREFIX. Let a lifecycle rule of the bucket expire old backups.
+  url: ""
+  # A volume in place of S3. To restore from it, all pods must be able to mount it.
+  existingClaim: ""
+  # The number of backups that stay on that volume.
+  keep: 14
+  timeoutSeconds: 21600
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+    limits: { memory: 2Gi }
+  podAnnotations: {}
+
+# The data with which a new installation begins.
+restore:
+  # An archive or a backup in S3, or the name of a file in backup.existingClaim.
+  from: ""
+  # Restore the archive as it was before this time, like 2026-03-01T14:30:00Z. The default is its end.
+  before: ""
+
 standby:
   # Follow the cluster at these HOST:PORT addresses, until `quorate promote`.
   of: []
-  # A secret with that cluster's redis-password and ca.crt. It is not needed if both clusters have the same secrets.
+  # A secret with the other cluster's redis-password and ca.crt. If their secrets differ, both clusters need one.
   existingSecret: ""
 
 # The job that sets the members before each upgrade and rollback.

@@ -20,7 +20,8 @@ from nodes import run, wait
 Object = dict[str, Any]
 PORT = 6443
 CONTROLLERS = (
-    "statefulset,job,endpointslice,disruption,garbagecollector,serviceaccount,persistentvolume-binder,pvc-protection"
+    "statefulset,job,cronjob,endpointslice,disruption,garbagecollector,serviceaccount,persistentvolume-binder,"
+    "pvc-protection"
 )
 # The first letter is the zone. Zone a has such large machines that it would get all pods, if they were not spread.
 MACHINE_CORES = {"a1": 1000, "a2": 1000, "a3": 1000, "b1": 8, "c1": 8}
@@ -39,7 +40,8 @@ class ControlPlane:
         self.start("etcd --data-dir /run/etcd --unsafe-no-fsync")
         self.start(
             "kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --cert-dir certificates "
-            f"--advertise-address {GATEWAY} --endpoint-reconciler-type none --service-cluster-ip-range 203.0.113.0/24 "
+            f"--advertise-address {GATEWAY} --endpoint-reconciler-type none "
+            "--service-cluster-ip-range 203.0.113.0/24,2001:db8::/112 "
             "--token-auth-file tokens --service-account-issuer test --service-account-key-file accounts.key "
             "--service-account-signing-key-file accounts.key --disable-admission-plugins TaintNodesByCondition"
         )
@@ -83,7 +85,9 @@ class ControlPlane:
             assert reply.status < 300 or reply.status in tolerated, f"{method} {path}: {answer}"
             return answer
 
-    def watch(self, path: str, on_added: Callable[[Object], object] = id) -> dict[tuple[str, str], Object]:
+    def watch(
+        self, path: str, on_added: Callable[[Object], object] = id, on_modified: Callable[[Object], object] = id
+    ) -> dict[tuple[str, str], Object]:
         """Returns the objects of one kind by namespace and name. A thread keeps them current."""
         objects: dict[tuple[str, str], Object] = {}
 
@@ -96,6 +100,8 @@ class ControlPlane:
                     objects[key_of(one)] = one
                 if event["type"] == "ADDED":
                     on_added(one)
+                elif event["type"] == "MODIFIED":
+                    on_modified(one)
             raise AssertionError(f"the watch of {path} has ended")
 
         threading.Thread(target=follow, daemon=True).start()

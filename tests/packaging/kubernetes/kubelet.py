@@ -1,21 +1,24 @@
-"""Plays the kubelet, the storage driver and the name server. A pod is a process in namespaces of its own.
+"""Plays the kubelet, storage driver, name server and load balancers. A pod is a process in namespaces of its own.
 
 There is no kube-proxy: the name of a service leads to one of its ready pods. Limits of resources are not enforced.
+A load balancer has the name SERVICE.NAMESPACE.example. Each of the REGIONS knows only its own names besides those.
 """
 
 import base64
 import os
 import random
 import re
+import shlex
 import shutil
 import signal
+import subprocess
 import threading
 import time
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from containers import Container, Engine, Mount, NameServer, Spec
+from containers import NETWORK, Container, Engine, Mount, NameServer, Spec
 from control_plane import ControlPlane, Object, key_of
 from nodes import run, wait
 from platforms import Image, only
@@ -26,6 +29,7 @@ RESTART_DELAY_S = 2
 # than a request waits for a leader.
 NAME_CACHE_S = 3
 VOLUME_SYNC_S = 3
+REGIONS = {"main", "far"}
 
 
 class NotYet(Exception):
@@ -37,6 +41,9 @@ class Kubelet:
         self.api, self.engine, self.engine_lock = api, engine, threading.Lock()
         self.running: dict[tuple[str, str], Pod] = {}
         self.names: dict[tuple[str, str], tuple[float, str | None]] = {}
+        self.free_addresses = (f"{NETWORK}.{number}" for number in range(2, 255))
+        self.namespaces: dict[str, str] = {}
+        api.watch("services", self.balance, self.balance)
         self.secrets, self.config_maps = api.watch("secrets"), api.watch("configmaps")
         self.slices = api.watch("/apis/discovery.k8s.io/v1/endpointslices")
         self.claims = api.watch("persistentvolumeclaims", self.provision)
@@ -55,10 +62,18 @@ class Kubelet:
         }
         self.api.call("POST", "persistentvolumes", {"metadata": {"name": uid}, "spec": spec})
 
+    def balance(self, service: Object) -> None:
+        if service["spec"]["type"] == "LoadBalancer" and not service["status"]["loadBalancer"]:
+            namespace, name = key_of(service)
+            status = {"loadBalancer": {"ingress": [{"hostname": f"{name}.{namespace}.example"}]}}
+            self.api.call("PATCH", f"namespaces/{namespace}/services/{name}/status", {"status": status})
+
     def find(self, asker: str, name: str) -> str | None:
-        if not (parts := re.fullmatch(r"(?:([^.]+)\.)?([^.]+)\.([^.]+)\.svc\.cluster\.local", name)):
+        if not (parts := re.fullmatch(r"(?:([^.]+)\.)?([^.]+)\.([^.]+)\.(svc\.cluster\.local|example)", name)):
             return None
-        host, service, namespace = parts.groups()
+        host, service, namespace, domain = parts.groups()
+        if domain != "example" and namespace in REGIONS and self.namespaces.get(asker, namespace) != namespace:
+            return None
         addresses = [
             endpoint["addresses"][0]
             for (space, _), one in list(self.slices.items())
@@ -109,6 +124,9 @@ class Pod(threading.Thread):
         self.address: str | None = None
         self.is_ready, self.restarts = False, 0
         self.projected: dict[Path, dict[str, bytes]] = {}
+        self.initializers = list(self.spec.get("initContainers", []))
+        # A script that runs its arguments in the container.
+        self.enter = kubelet.engine.place / f"exec-{self.namespace}-{self.name}"
 
     def current(self) -> Object | None:
         pod = self.kubelet.pods.get(self.key)
@@ -122,19 +140,41 @@ class Pod(threading.Thread):
         while not self.is_deleted():
             if not has_finished and (self.current() or {}).get("spec", {}).get("nodeName"):
                 with suppress(NotYet):
-                    has_finished = self.run_container()
+                    if self.initializers:
+                        self.run_initializer()
+                    else:
+                        has_finished = self.run_container()
             time.sleep(TICK_S)
         if self.kubelet.running.get(self.key) is self:
             del self.kubelet.running[self.key]
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
         self.kubelet.api.call("DELETE", self.path, options, tolerated=(404, 409))
 
+    def start_container(self, declared: Object) -> None:
+        spec = self.container_spec(declared)
+        with self.kubelet.engine_lock:
+            self.address = self.address or next(self.kubelet.free_addresses)
+            self.kubelet.namespaces[self.address] = self.namespace
+            self.container = self.kubelet.engine.start(spec, self.address)
+        parent, as_user = self.container.process.pid, shlex.join(self.container.as_user([]))
+        target = f"$(cat /proc/{parent}/task/{parent}/children)"
+        self.enter.write_text(f'exec nsenter --target={target} --net --pid --mount --root --wd {as_user} "$@"')
+
+    def run_initializer(self) -> None:
+        self.start_container(self.initializers[0])
+        self.report("Pending", is_ready=False)
+        while not (self.is_deleted() or self.container.has_ended()):
+            time.sleep(TICK_S)
+        code = self.send(signal.SIGKILL)
+        self.container.unplug()
+        if code == 0:
+            del self.initializers[0]
+        else:
+            time.sleep(RESTART_DELAY_S)
+
     def run_container(self) -> bool:
         """Returns whether the pod has finished for good."""
-        spec = self.container_spec()
-        with self.kubelet.engine_lock:
-            self.container = self.kubelet.engine.start(spec, self.address)
-        self.address = self.container.address
+        self.start_container(self.declared)
         self.kubelet.running[self.key] = self
         self.report("Running", is_ready=False)
         self.supervise()
@@ -166,14 +206,26 @@ class Pod(threading.Thread):
                     self.volumes()
             time.sleep(TICK_S)
 
+    def is_forced(self) -> bool:
+        return not (pod := self.current()) or pod["metadata"]["deletionGracePeriodSeconds"] == 0
+
+    def pre_stop(self, handler: Object) -> None:
+        if "sleep" in handler:
+            time.sleep(handler["sleep"]["seconds"])
+            return
+        with self.container.log.with_suffix(".pre-stop").open("w") as log:
+            hook = subprocess.Popen(["sh", self.enter, *handler["exec"]["command"]], stdout=log, stderr=log)
+        while hook.poll() is None and not self.is_forced():
+            time.sleep(TICK_S)
+
     def stop(self) -> None:
-        if not (pod := self.current()) or pod["metadata"]["deletionGracePeriodSeconds"] == 0:
+        if "lifecycle" in self.declared and not self.is_forced():
+            self.pre_stop(only(self.declared["lifecycle"], "preStop")["preStop"])
+        if self.is_forced():
             # A forced deletion stands for a machine that vanishes, so no connection is closed.
             self.container.unplug()
             self.send(signal.SIGKILL)
             return
-        if lifecycle := self.declared.get("lifecycle"):
-            time.sleep(only(lifecycle, "preStop")["preStop"]["sleep"]["seconds"])
         # A node that does not serve, such as a removed one, ends at once with exit code 143.
         is_serving = self.is_ready and self.probe("readinessProbe")
         code = self.send(signal.SIGTERM)
@@ -207,13 +259,13 @@ class Pod(threading.Thread):
             return 200 <= http.getresponse().status < 400
         return False
 
-    def container_spec(self) -> Spec:
-        variables, volumes = self.variables(), self.volumes()
-        pod, own = self.spec["securityContext"], self.declared["securityContext"]
-        wanted = [only(mount, "name mountPath readOnly") for mount in self.declared["volumeMounts"]]
+    def container_spec(self, declared: Object) -> Spec:
+        variables, volumes = self.variables(declared), self.volumes()
+        pod, own = self.spec["securityContext"], declared["securityContext"]
+        wanted = [only(mount, "name mountPath readOnly") for mount in declared["volumeMounts"]]
         mounts = [Mount(volumes[one["name"]], one["mountPath"], one.get("readOnly", False)) for one in wanted]
-        command = Image().command(self.declared.get("command"), self.declared.get("args"))
-        assert command[0].startswith("quorate"), "the chart needs no other program in the image"
+        command = Image().command(declared.get("command"), declared.get("args"))
+        assert command[0].startswith(("quorate", "sh")), "the chart needs no other program in the image"
         domains = f"{self.namespace}.svc.cluster.local svc.cluster.local cluster.local"
         return Spec(
             name=self.name,
@@ -239,12 +291,12 @@ class Pod(threading.Thread):
         size = self.declared["resources"].get(kind, {}).get("memory", "")
         return size and str(int(size[:-2]) << {"Mi": 20, "Gi": 30}[size[-2:]])
 
-    def variables(self) -> dict[str, str]:
+    def variables(self, declared: Object) -> dict[str, str]:
         fields, known = {"metadata.name": self.name, "metadata.namespace": self.namespace}, {}
-        for source in self.declared.get("envFrom", []):
+        for source in declared.get("envFrom", []):
             volume = {kind.removesuffix("Ref"): wanted for kind, wanted in source.items()}
             known |= {name: value.decode() for name, value in self.kubelet.read(self.namespace, volume).items()}
-        for one in self.declared["env"]:
+        for one in declared["env"]:
             if "value" in one:
                 known[one["name"]] = expand(one["value"], known)
             elif wanted := one["valueFrom"].get("configMapKeyRef"):

@@ -26,12 +26,22 @@ class Failed(AssertionError):
     """A command has ended with an error."""
 
 
+def expect_failure(text: str, action: Callable[[], object]) -> None:
+    try:
+        action()
+    except Failed as failure:
+        assert text in str(failure), failure
+    else:
+        raise AssertionError(f"expected a failure with {text!r}")
+
+
 class Release:
     def __init__(self, kubelet: Kubelet, namespace: str) -> None:
         self.kubelet, self.api, self.namespace = kubelet, kubelet.api, namespace
         self.host = f"quorate.{namespace}.svc"
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.api.call("POST", "namespaces", {"metadata": {"name": namespace, "labels": labels}})
+        self.run("kubectl", "config", "set-context", namespace, "--cluster=test", "--user=test")
 
     def run(self, program: str, *words: object, given: str = "") -> str:
         command = [program, "--namespace", self.namespace, *map(str, words)]
@@ -40,8 +50,8 @@ class Release:
             raise Failed(f"{command}:\n{done.stdout}{done.stderr}")
         return done.stdout
 
-    def helm(self, *words: object, waits: bool = True, given: str = "") -> None:
-        self.run("helm", *words, f"--timeout={PATIENCE_S}s", *(["--wait"] if waits else []), given=given)
+    def helm(self, *words: object, waits: bool = True, given: str = "") -> str:
+        return self.run("helm", *words, f"--timeout={PATIENCE_S}s", *(["--wait"] if waits else []), given=given)
 
     def install(self, **values: object) -> None:
         self.helm("install", "quorate", DEPLOY / "chart", "--values=-", given=json.dumps(values))
@@ -99,6 +109,7 @@ class Release:
         eventually("they are alive", lambda: all(pod.probe("livenessProbe") for pod in self.pods()))
 
     def destroy(self) -> None:
+        self.api.call("DELETE", f"/apis/batch/v1/namespaces/{self.namespace}/cronjobs")
         self.api.call("DELETE", f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets")
         self.api.call("DELETE", f"namespaces/{self.namespace}/pods", {"gracePeriodSeconds": 0})
         eventually("the pods are gone", lambda: not self.pods())

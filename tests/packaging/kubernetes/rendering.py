@@ -7,6 +7,7 @@ import json
 import os
 import re
 import subprocess
+import tempfile
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -53,7 +54,24 @@ WRONG = """
     archive.url=bucket
     archive.url=s3://bucket/main
     standby.of={far:6379}
+    master.podAntiAffinityPreset=none
+    master.updateStrategy.type=Recreate
+    backup.enabled=true
+    backup.schedule=nightly
+    backup.keep=0
+    backup.url=s3://bucket/backups,archive.existingSecret=s3
+    backup.url=s3://bucket/backups,backup.enabled=true
+    backup.url=s3://bucket/backups,backup.enabled=true,backup.existingClaim=backups,archive.existingSecret=s3
+    backup.url=s3://bucket/main/backups,backup.enabled=true,archive.url=s3://bucket/main,archive.existingSecret=s3
+    restore.from=monday.backup
+    restore.from=../monday.backup,backup.existingClaim=backups
+    restore.from=s3://bucket/main
+    restore.from=s3://bucket/main,archive.existingSecret=s3,standby.of={far:6379},standby.existingSecret=far
+    restore.before=2026-03-01T14:30:00Z
+    restore.before=2026-03-01T14:30:00Z,restore.from=monday.backup,backup.existingClaim=backups
 """.split()
+MONITORING = "metrics.enabled=true,metrics.serviceMonitor.enabled=true,metrics.prometheusRule.enabled=true"
+BACKUPS = "backup.enabled=true,backup.existingClaim=backups"
 
 
 def template(*values: str, is_upgrade: bool = False) -> subprocess.CompletedProcess[str]:
@@ -135,26 +153,70 @@ def selects(selector: dict[str, Any], one: dict[str, Any]) -> bool:
 
 
 def check_monitoring() -> None:
-    objects = render("metrics.enabled=true,metrics.serviceMonitor.enabled=true,metrics.prometheusRule.enabled=true")
+    objects = render(MONITORING)
     monitor, rules = objects["ServiceMonitor"]["spec"], objects["PrometheusRule"]["spec"]
     (endpoint,) = monitor["endpoints"]
     assert selects(monitor["selector"], objects["Service"])
     assert endpoint["port"] in (port["name"] for port in objects["Service"]["spec"]["ports"])
     job = endpoint["relabelings"][0]["replacement"]
     assert job.startswith("quorate")
-    assert json.dumps(rules).count(job) == (DEPLOY / "alerts.yml").read_text().count("- alert:")
+    assert json.dumps(rules["groups"][0]).count(job) == (DEPLOY / "alerts.yml").read_text().count("- alert:")
     subprocess.run(["promtool", "check", "rules", "/dev/stdin"], input=json.dumps(rules), text=True, check=True)
 
 
+def check_pod_alerts() -> None:
+    objects = render(MONITORING, BACKUPS)
+    job, _, machine = objects["ServiceMonitor"]["spec"]["endpoints"][0]["relabelings"]
+    cron_job = f'{{namespace="web",cronjob="{objects["CronJob"]["metadata"]["name"]}"}}'
+
+    def pods(machines: str) -> dict[str, int]:
+        labels = f'job="{job["replacement"]}",{machine["targetLabel"]}'
+        return {f'up{{{labels}="{name}",instance="{number}"}}': 1 for number, name in enumerate(machines)}
+
+    def backups(**times: int) -> dict[str, int]:
+        return {f"kube_cronjob_status_last_{name}_time{cron_job}": time for name, time in times.items()}
+
+    def rule_test(firing: str, series: dict[str, int]) -> object:
+        samples = [{"labels": f'{{alertname="Quorate{name}"}}', "value": 1} for name in firing.split()]
+        test = {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "70m"}
+        given = [{"series": name, "values": f"{value}x70"} for name, value in series.items()]
+        return {"interval": "1m", "input_series": given, "promql_expr_test": [test | {"exp_samples": samples}]}
+
+    tests = [
+        rule_test("", pods("abc") | backups(schedule=1, successful=2)),
+        rule_test("PodsShareMachine", pods("abb")),
+        rule_test("BackupFailed", backups(schedule=3, successful=2)),
+        rule_test("BackupFailed", backups(schedule=1)),
+    ]
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "rules").write_text(json.dumps({"groups": objects["PrometheusRule"]["spec"]["groups"][1:]}))
+        Path(folder, "tests").write_text(json.dumps({"rule_files": ["rules"], "tests": tests}))
+        subprocess.run(["promtool", "test", "rules", f"{folder}/tests"], check=True)
+
+
+def check_pod() -> None:
+    def pod(values: str) -> dict[str, Any]:
+        return dict(render(values)["StatefulSet"]["spec"]["template"])
+
+    assert pod("replica.replicaCount=5") == pod(BACKUPS) == pod("master.updateStrategy.type=OnDelete") == pod("")
+    for values in ("image.tag=2", "config.timeout=1", "master.podLabels.team=shop", "master.podAnnotations.team=shop"):
+        checksums = {pod(one)["metadata"]["annotations"]["checksum/pod"] for one in ("", values)}
+        assert len(checksums) == 2, f"{values} restarts the pods"
+    assert not pod("master.podAntiAffinityPreset=soft")["spec"]["affinity"]
+    own = "preferredDuringSchedulingIgnoredDuringExecution"
+    affinity = pod(f"master.affinity.podAntiAffinity.{own}[0].weight=1")["spec"]["affinity"]
+    assert list(affinity["podAntiAffinity"]) == [own]
+
+
 def check_network_policy() -> None:
-    objects = render("networkPolicy.enabled=true,networkPolicy.allowExternal=false")
+    objects = render("networkPolicy.enabled=true,networkPolicy.allowExternal=false", BACKUPS)
     policy = objects["NetworkPolicy"]["spec"]
     node, hook = (objects[kind]["spec"]["template"] for kind in ("StatefulSet", "Job"))
     client, other = ({"metadata": {"labels": {label: "true"}}} for label in ("shop-quorate-client", "other"))
     (rule,) = policy["ingress"]
-    admitted = [pod for pod in (node, hook, client, other) for one in rule["from"] if selects(one["podSelector"], pod)]
-    assert admitted == [node, hook, client]
-    assert selects(policy["podSelector"], node) and not selects(policy["podSelector"], hook)
+    pods = [node, hook, objects["CronJob"]["spec"]["jobTemplate"]["spec"]["template"], client, other]
+    assert [pod for pod in pods for one in rule["from"] if selects(one["podSelector"], pod)] == pods[:-1]
+    assert [pod for pod in pods if selects(policy["podSelector"], pod)] == [node]
 
 
 def check_user() -> None:
@@ -185,8 +247,10 @@ def check_files() -> None:
 check_files()
 check_wrong_values()
 check_monitoring()
+check_pod_alerts()
+check_pod()
 check_network_policy()
 check_user()
 check_settings()
 check_sizes()
-print(f"ok  chart: kubernetes.yaml, {len(WRONG)} wrong values, monitoring, network policy, user, settings, sizes")
+print(f"ok  chart: kubernetes.yaml, {len(WRONG)} wrong values, monitoring, pods, network policy, user, settings, sizes")

@@ -3,30 +3,24 @@
 import os
 import ssl
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from clients import Ledger, PodConnection, accepts, await_jobs, measured
 from containers import GATEWAY
+from guide import Shell, commands, values
 from nodes import DEPLOY, ROOT, run
-from releases import Failed, Release, eventually
+from releases import Release, eventually, expect_failure
 
 # The file of the last release in which it was not generated.
 HANDWRITTEN_MANIFEST = "460ce46f:src/deploy/kubernetes.yaml"
 
 
-def expect_failure(text: str, action: Callable[[], object]) -> None:
-    try:
-        action()
-    except Failed as failure:
-        assert text in str(failure), failure
-    else:
-        raise AssertionError(f"expected a failure with {text!r}")
-
-
 def install(release: Release) -> None:
     """No values, tools in the pod, a rolling update, and a new installation on the old volumes"""
-    release.install()
+    (block,) = commands("Install")
+    printed = Shell(release).run(block)
+    assert "nodes vote" in printed and printed.endswith(release.secret())
     release.await_members(3)
     assert {pod["spec"]["nodeName"][0] for pod in release.get("pods")["items"]} == set("abc"), "a zone each"
     assert release.get("service/quorate")["spec"]["ports"][0]["port"] == 6379
@@ -54,7 +48,10 @@ def size(release: Release) -> None:
     release.install()
     first = release.pods()
     with Ledger(release):
-        for count in (5, 3, 5):
+        with measured("to 5 pods", release, pods=5):
+            Shell(release).run(*commands("Upgrade or change the size"))
+            release.await_members(5)
+        for count in (3, 5):
             with measured(f"to {count} pods", release, pods=count):
                 release.resize(count)
         with measured("rollback to 3 pods", release):
@@ -90,7 +87,7 @@ def repair(release: Release) -> None:
 
 def secrets(release: Release) -> None:
     """An application user, and new passwords, users and cluster secret without a restart"""
-    release.install(auth={"acl": {"enabled": True}})
+    release.install(**values("users.yaml"))
     pods, old_password, of_app = release.pods(), release.secret(), release.secret("quorate-users", "app")
     assert release.says("NOPERM", "cli", "--user", "app", "--password", of_app, "ACL", "SETUSER", "other")
     with Ledger(release, username="app", password=of_app):
@@ -119,7 +116,7 @@ def secrets(release: Release) -> None:
 @contextmanager
 def minio(release: Release) -> Iterator[dict[str, str]]:
     """Yields the values for an archive."""
-    objects, address = release.kubelet.engine.place / "objects", f"{GATEWAY}:9900"
+    objects, address = release.kubelet.engine.place / f"objects-{release.namespace}", f"{GATEWAY}:9900"
     (objects / "bucket").mkdir(parents=True)
     release.put_secret("s3", {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "open sesame"})
     variables = dict.fromkeys(["MINIO_BROWSER", "MINIO_UPDATE", "MINIO_CALLHOME_ENABLE"], "off")
@@ -196,7 +193,7 @@ def tls(release: Release) -> None:
 
 def standby(release: Release) -> None:
     """A standby with other secrets follows a cluster that requires TLS, and is promoted when that is lost"""
-    far = Release(release.kubelet, "far")
+    far = Release(release.kubelet, "other")
     release.install(tls={"enabled": True})
     assert not accepts(release.pods()[0], release.secret())
     authority = release.quorate("ca", "--secret-file", "/secrets/cluster.secret")
@@ -264,4 +261,14 @@ def cache(release: Release) -> None:
     assert release.says("john", "cli", "GET", "name")
 
 
-ALL = [install, size, repair, secrets, volumes, tls, standby, manifest, recovery, cache]
+def ipv6(release: Release) -> None:
+    """IPv6 is added to a running release, whose probes and clients go on using IPv4"""
+    release.install(architecture="standalone")
+    release.upgrade(ipv6=True)
+    for service in release.get("services")["items"]:
+        assert service["spec"]["ipFamilies"] == ["IPv4", "IPv6"]
+    assert accepts(release.pods()[0], release.secret())
+    assert release.says("PONG", "cli", "--at", "[::1]:6379", "PING")
+
+
+ALL = [install, size, repair, secrets, volumes, tls, standby, manifest, recovery, cache, ipv6]

@@ -18,10 +18,15 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 {{- end }}
 
-{{/* The services and the disruption budget must not select the hook's pod. */}}
-{{- define "quorate.hookSelector" -}}
-app.kubernetes.io/name: {{ include "quorate.name" . }}-members
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{/* Takes the root, and the kind of job. The services and the disruption budget must not select a job's pod. */}}
+{{- define "quorate.jobSelector" -}}
+app.kubernetes.io/name: {{ include "quorate.name" (first .) }}-{{ last . }}
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+{{- end }}
+
+{{/* The name of a CronJob has at most 52 characters. */}}
+{{- define "quorate.backupName" -}}
+{{ include "quorate.fullname" . | trunc 45 | trimSuffix "-" }}-backup
 {{- end }}
 
 {{/* Takes `root`, and optionally `name` or `suffix`, `namespace`, `labels` and `annotations`. */}}

@@ -1,4 +1,4 @@
-{{/* What the pods of the nodes and of the hook have in common. */}}
+{{/* What the pods of the nodes and of the jobs have in common. */}}
 
 {{- define "quorate.pod" -}}
 automountServiceAccountToken: false
@@ -38,6 +38,18 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- $context = merge (deepCopy $context) (dict "runAsUser" 10001 "runAsGroup" 10001) }}
 {{- end }}
 securityContext: {{- include "quorate.securityContext" (list . $context) | nindent 2 }}
+{{- end }}
+
+{{/* Takes the root, and the name of the file in `scripts` that the container runs. */}}
+{{- define "quorate.scriptContainer" -}}
+{{- $command := list "sh" "-c" ((first .).Files.Get (print "scripts/" (last .))) }}
+{{- set (include "quorate.container" (first .) | fromYaml) "command" $command | toYaml }}
+{{- end }}
+
+{{- define "quorate.serviceAccount" -}}
+{{- if or .Values.serviceAccount.create .Values.serviceAccount.name -}}
+serviceAccountName: {{ .Values.serviceAccount.name | default (include "quorate.fullname" .) | quote }}
+{{- end }}
 {{- end }}
 
 {{/* Takes the root and a security context. OpenShift assigns users and groups itself. */}}

@@ -59,13 +59,13 @@ key: /secrets/tls.key
 
 {{- define "quorate.nodeSettings" -}}
 {{- $name := include "quorate.fullname" . }}
-{{- $any := .Values.ipv6 | ternary "[::]" "0.0.0.0" }}
 {{- include "quorate.loginSettings" . }}
 config: /config/quorate.toml
 data: /data
 port: {{ .Values.master.containerPorts.redis }}
-listen: "{{ $any }}"
-http: "{{ $any }}:9121"
+listen: {{ .Values.ipv6 | ternary "0.0.0.0,[::]" "0.0.0.0" | quote }}
+{{- /* For HTTP, [::] includes IPv4. */}}
+http: {{ .Values.ipv6 | ternary "[::]:9121" "0.0.0.0:9121" | quote }}
 advertise: $(POD).{{ include "quorate.domain" . }}
 strong-databases: {{ get .Values.config "strong-databases" | default "auto" }}
 {{- include "quorate.memorySettings" . }}

@@ -17,6 +17,11 @@
 {{- $memory := include "quorate.podMemory" $ | int64 }}
 {{- $process := dig "max-process-memory" 0 .config | include "quorate.bytes" | int64 }}
 {{- $policy := .networkPolicy }}
+{{- $backup := .backup | default dict }}
+{{- $restore := .restore | default dict }}
+{{- $isFromS3 := hasPrefix "s3://" ($restore.from | default "") }}
+{{- $usesS3 := or .archive.url $backup.url $isFromS3 }}
+{{- $archiveFolder := print (trimSuffix "/" .archive.url) "/" }}
 
 {{- range $message, $applies := dict
   "replica.replicaCount contradicts architecture=standalone"
@@ -67,10 +72,22 @@
   "metrics.prometheusRule.enabled needs metrics.serviceMonitor.enabled"
     (and .metrics.prometheusRule.enabled (not .metrics.serviceMonitor.enabled))
   "archive.url is missing, so nothing would be archived"
-    (and (not .archive.url) (or .archive.existingSecret .archive.endpoint .archive.region .archive.caSecret))
-  "archive.url needs archive.existingSecret, or a role in serviceAccount"
-    (and .archive.url
+    (and (not $usesS3) (or .archive.existingSecret .archive.endpoint .archive.region .archive.caSecret))
+  "archive.url, backup.url and restore.from in S3 need archive.existingSecret, or a role in serviceAccount"
+    (and $usesS3
       (not (or .archive.existingSecret .serviceAccount.annotations .serviceAccount.name .master.extraEnvVars)))
+  "backup.enabled needs either backup.url or backup.existingClaim"
+    (and $backup.enabled (eq (empty $backup.url) (empty $backup.existingClaim)))
+  "backup.url needs backup.enabled"
+    (and $backup.url (not $backup.enabled))
+  "backup.url must be outside archive.url, whose objects must never expire"
+    (and $backup.url .archive.url (hasPrefix $archiveFolder (print $backup.url "/")))
+  "restore.before needs an archive in restore.from"
+    (and $restore.before (or (not $isFromS3) (hasSuffix ".backup" $restore.from)))
+  "restore.from needs s3://, or backup.existingClaim with that file"
+    (and $restore.from (not $isFromS3) (not $backup.existingClaim))
+  "restore.from and standby.of exclude each other"
+    (and $restore.from .standby.of)
   "standby.of needs standby.existingSecret, or the other cluster's secrets in auth and clusterSecret"
     (and .standby.of (not (or .standby.existingSecret $givenLogin)))
 }}
@@ -100,6 +117,12 @@ chosen the limit, perhaps after enlarging them by hand. But a cache must not beg
 {{- $installed := (lookup "v1" "ConfigMap" $.Release.Namespace $name).data | default dict }}
 {{- if and $installed.members (not (hasSuffix (print ":" .master.containerPorts.redis) $installed.members)) }}
 {{- $wrong = append $wrong "master.containerPorts.redis can't change; change master.service.ports.redis instead" }}
+{{- end }}
+{{- if and $restore.from (ne (get $installed "restore") (toJson $restore)) }}
+{{- $claim := printf "data-%s-0" $name }}
+{{- if or $installed (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) }}
+{{- $wrong = append $wrong "restore.from needs a new installation on empty volumes; see docs/operate/kubernetes.md" }}
+{{- end }}
 {{- end }}
 {{- if and (not .auth.acl.enabled) (regexMatch `(?m)^user \S+ on ` (get $installed "users.acl")) }}
 {{- $wrong = append $wrong "auth.acl.enabled=false would leave the users in force; first give them enabled=off" }}

@@ -10,6 +10,10 @@ data:
   # The next hook compares its list with this one.
   members: {{ include "quorate.members" . | quote }}
   {{- end }}
+  {{- if (.Values.restore).from }}
+  # The next upgrade may not ask for another restore.
+  restore: {{ toJson .Values.restore | quote }}
+  {{- end }}
   {{- if .Values.auth.acl.enabled }}
   users.acl: |
     {{- range .Values.auth.acl.users }}

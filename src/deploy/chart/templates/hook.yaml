@@ -28,7 +28,8 @@ spec:
   ttlSecondsAfterFinished: 86400
   template:
     metadata:
-      labels: {{- merge (include "quorate.hookSelector" . | fromYaml) .Values.commonLabels | toYaml | nindent 8 }}
+      {{- $labels := include "quorate.jobSelector" (list . "members") | fromYaml }}
+      labels: {{- merge $labels .Values.commonLabels | toYaml | nindent 8 }}
       annotations: {{ toJson .Values.hook.podAnnotations }}
     spec:
       restartPolicy: Never

@@ -26,8 +26,10 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "quorate.selector" . | nindent 14 }}
+        {{- range list "members" "backup" }}
         - podSelector:
-            matchLabels: {{- include "quorate.hookSelector" . | nindent 14 }}
+            matchLabels: {{- include "quorate.jobSelector" (list $ .) | nindent 14 }}
+        {{- end }}
         - podSelector:
             matchLabels: { {{ include "quorate.fullname" . }}-client: "true" }
         {{- include "quorate.allowedPods" $policy | nindent 8 }}

@@ -6,7 +6,7 @@ kind: Service
 spec:
   type: {{ $service.type }}
   {{- if .Values.ipv6 }}
-  ipFamilies: [IPv6]
+  ipFamilyPolicy: PreferDualStack
   {{- end }}
   {{- with $service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
@@ -25,7 +25,7 @@ kind: Service
 spec:
   clusterIP: None
   {{- if .Values.ipv6 }}
-  ipFamilies: [IPv6]
+  ipFamilyPolicy: PreferDualStack
   {{- end }}
   # A node is not ready until others have found it.
   publishNotReadyAddresses: true
