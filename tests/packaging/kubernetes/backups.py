@@ -3,6 +3,7 @@
 import json
 import time
 
+from control_plane import Object
 from guide import Shell, commands
 from releases import Release, eventually, expect_failure
 from scenarios import minio
@@ -50,6 +51,17 @@ def history(release: Release) -> None:
         assert has_everywhere(release, "new")
 
 
+def assert_no_cluster_forms(release: Release, values: Object) -> None:
+    def failures() -> int:
+        logs = release.kubelet.engine.place.glob("c*.log")
+        return sum(values["restore"]["from"] in log.read_text() for log in logs)
+
+    release.install(waits=False, **values)
+    eventually("the restore fails again and again", lambda: failures() >= 3)
+    eventually("the other nodes wait", lambda: len(release.pods()) == 2)
+    assert not any(pod.probe("readinessProbe") for pod in release.pods())
+
+
 def schedule(release: Release) -> None:
     """The schedule writes a backup to a volume and deletes old ones, and a new installation begins with it"""
     spec = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
@@ -72,6 +84,9 @@ def schedule(release: Release) -> None:
     values = {"backup": {"existingClaim": "backups"}, "restore": {"from": newest}}
     release.helm("uninstall", "quorate")
     expect_failure("empty volumes", lambda: release.install(**values))
+    release.run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=quorate")
+    assert_no_cluster_forms(release, values | {"restore": {"from": "misspelt.backup"}})
+    release.helm("uninstall", "quorate")
     release.run("kubectl", "delete", "pvc", "--selector=app.kubernetes.io/instance=quorate")
     release.install(**values)
     assert has_everywhere(release, "good")

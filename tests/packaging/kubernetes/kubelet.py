@@ -297,8 +297,8 @@ class Pod(threading.Thread):
             volume = {kind.removesuffix("Ref"): wanted for kind, wanted in source.items()}
             known |= {name: value.decode() for name, value in self.kubelet.read(self.namespace, volume).items()}
         for one in declared["env"]:
-            if "value" in one:
-                known[one["name"]] = expand(one["value"], known)
+            if "valueFrom" not in one:
+                known[one["name"]] = expand(one.get("value", ""), known)
             elif wanted := one["valueFrom"].get("configMapKeyRef"):
                 if value := self.kubelet.read(self.namespace, {"configMap": wanted}).get(wanted["key"]):
                     known[one["name"]] = value.decode()

@@ -53,8 +53,8 @@ class Release:
     def helm(self, *words: object, waits: bool = True, given: str = "") -> str:
         return self.run("helm", *words, f"--timeout={PATIENCE_S}s", *(["--wait"] if waits else []), given=given)
 
-    def install(self, **values: object) -> None:
-        self.helm("install", "quorate", DEPLOY / "chart", "--values=-", given=json.dumps(values))
+    def install(self, waits: bool = True, **values: object) -> None:
+        self.helm("install", "quorate", DEPLOY / "chart", "--values=-", waits=waits, given=json.dumps(values))
 
     def upgrade(self, waits: bool = True, **values: object) -> None:
         words = ["upgrade", "quorate", DEPLOY / "chart", "--reset-then-reuse-values", "--values=-"]
