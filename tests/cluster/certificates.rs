@@ -23,7 +23,7 @@ use super::common::{
     Client, Nodes, PATIENCE, Process, installed, private_file, quorate, wait_until,
 };
 
-const DAY: Duration = Duration::from_hours(24);
+pub(super) const DAY: Duration = Duration::from_hours(24);
 const YEAR: Duration = Duration::from_hours(365 * 24);
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
@@ -46,7 +46,7 @@ fn new_key() -> KeyPair {
     KeyPair::generate().expect("the system has randomness")
 }
 
-fn authority(name: &str, left: Duration, above: Option<&Authority>) -> Authority {
+pub(super) fn authority(name: &str, left: Duration, above: Option<&Authority>) -> Authority {
     let mut params = params(name, left);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     match above {
@@ -57,7 +57,7 @@ fn authority(name: &str, left: Duration, above: Option<&Authority>) -> Authority
 }
 
 /// A certificate and its key, in one text.
-fn sign(authority: &Authority, common_name: &str, left: Duration) -> String {
+pub(super) fn sign(authority: &Authority, common_name: &str, left: Duration) -> String {
     let key = new_key();
     let certificate = params(common_name, left).signed_by(&key, authority).expect("it signs");
     certificate.pem() + &key.serialize_pem()

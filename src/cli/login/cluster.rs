@@ -42,7 +42,7 @@ pub(crate) struct Login {
     /// Take the port, CA and password from this TOML file, such as a node's
     ///
     /// In a node's file, secret-file or tls-ca gives the CA, and password-file the default user's password. A
-    /// node's variables, such as QUORATE_SECRET_FILE, give the CA too if QUORATE_TLS_ONLY is on. A file that no node
+    /// node's variables, such as QUORATE_SECRET_FILE, give the CA too if tls-only is on. A file that no node
     /// reads may also have the keys user, cacert, cert, key and sni. A CA turns TLS on. The file's password is not used
     /// if a flag or a variable names another user or a client certificate. Without an address, the command connects to
     /// localhost, at the port in QUORATE_PORT or else in the file.
@@ -99,8 +99,8 @@ impl Login {
     /// Returns the credentials and connection settings for the cluster. Flags override variables, which override the
     /// file of `--config`.
     pub(crate) fn options(&self) -> Result<ConnectOptions, Failure> {
-        let variables = Defaults::from_variables()?;
         let file = Defaults::from_file(self.config.as_deref())?;
+        let variables = Defaults::from_variables(&file)?;
         let mut tls = self.tls.clone().settings();
         variables.complete(&mut tls);
         let user = self.user.clone().or_else(|| variables.text("user"));

@@ -11,6 +11,7 @@ use std::{
 };
 
 use client::TlsSettings;
+use toml_edit::Item;
 use tool::Failure;
 
 use crate::cli::{
@@ -20,23 +21,29 @@ use crate::cli::{
 
 /// The keys that say how a node uses TLS.
 const NODE_TLS_KEYS: [&str; 3] = ["secret-file", "tls-ca", "tls-cert"];
+const TLS_ONLY: &str = "tls-only";
 /// The keys whose values are not paths.
 const TEXT_KEYS: [&str; 2] = ["user", "sni"];
 
 /// The values from one place: the environment or the file.
 #[derive(Debug, Default)]
-pub(super) struct Defaults(BTreeMap<&'static str, OsString>);
+pub(super) struct Defaults {
+    values: BTreeMap<&'static str, OsString>,
+    /// Whether the file turns `tls-only` on.
+    is_tls_only: bool,
+}
 
 impl Defaults {
-    pub(super) fn from_variables() -> Result<Self, Failure> {
+    pub(super) fn from_variables(file: &Self) -> Result<Self, Failure> {
         let mut defaults = Self::default();
         // A node's variables are often set where a tool runs. They turn TLS on only if the node requires it.
-        let is_on = |word: String| SWITCH_WORDS[0].contains(&word.trim().to_lowercase().as_str());
-        let is_tls_only = env::var(variable("tls-only")).is_ok_and(is_on);
+        let word = env::var(variable(TLS_ONLY)).unwrap_or_default().trim().to_lowercase();
+        let is_tls_only =
+            if word.is_empty() { file.is_tls_only } else { SWITCH_WORDS[0].contains(&&*word) };
         for key in LOGIN_KEYS.into_iter().filter(|key| is_tls_only || !NODE_TLS_KEYS.contains(key))
         {
             if let Some(value) = read_variable(key)? {
-                defaults.0.insert(key, value);
+                defaults.values.insert(key, value);
             }
         }
         Ok(defaults)
@@ -54,6 +61,7 @@ impl Defaults {
 
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let (document, mut defaults) = (config_file::read(path)?, Self::default());
+        defaults.is_tls_only = document.get(TLS_ONLY).and_then(Item::as_bool) == Some(true);
         for (name, item) in document.iter() {
             let line = config_file::line_of(document.raw(), item.span());
             let refuse =
@@ -62,17 +70,17 @@ impl Defaults {
             let text = item.as_str().ok_or_else(|| refuse(format!("{key} must be a string")))?;
             let value = resolve(key, text.into(), path.parent().unwrap_or(path));
             let value = value.map_err(|why| refuse(format!("{key} can't be {text:?}: {why}")))?;
-            defaults.0.insert(key, value);
+            defaults.values.insert(key, value);
         }
         Ok(defaults)
     }
 
     pub(super) fn text(&self, key: &str) -> Option<String> {
-        self.0.get(key).map(|value| value.to_string_lossy().into_owned())
+        self.values.get(key).map(|value| value.to_string_lossy().into_owned())
     }
 
     pub(super) fn path(&self, key: &str) -> Option<PathBuf> {
-        self.0.get(key).map(PathBuf::from)
+        self.values.get(key).map(PathBuf::from)
     }
 
     /// Adds what `tls` does not have yet. A certificate and its key always come from the same place.

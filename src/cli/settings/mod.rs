@@ -30,7 +30,9 @@ use super::{
     paths,
 };
 pub(super) use reload::LiveSettings;
-use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of};
+use setting::{
+    ARCHIVE, CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, names_of,
+};
 pub(super) use show::Show;
 
 pub(super) use flags::{Flags, standby::source_addresses};
@@ -212,18 +214,25 @@ fn from_variable(flag: &Arg, variable: String) -> Option<Setting> {
 }
 
 /// Resolves the value of a setting that is a path. A relative path in the configuration file is relative to that file's
-/// directory.
+/// directory. Only the archive may be an S3 address, and no setting may be another URL.
 fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> {
-    if !paths::is_path(flag) {
+    let Setting { name, value, origin } = &setting;
+    if !paths::is_path(flag) || (name == ARCHIVE && s3::Address::is_s3(value)) {
         return Ok(setting);
     }
-    let Setting { name, value, origin } = &setting;
     let base = match origin {
         Origin::File { path, .. } => path.parent(),
         Origin::Flag | Origin::Variable(_) | Origin::Default => None,
     };
     let path = paths::resolve(value.as_ref(), base.unwrap_or_else(|| Path::new("")))
         .map_err(|why| Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}")))?;
+    if value.to_string_lossy().contains("://") && !path.exists() {
+        // The message does not quote the URL, which may contain a password.
+        let other = if name == ARCHIVE { " or s3://BUCKET/PREFIX" } else { "" };
+        return Err(Failure::Refused(format!(
+            "{origin}: {name} can't be this URL; give a path on this machine{other}"
+        )));
+    }
     Ok(Setting { value: path.into(), ..setting })
 }
 

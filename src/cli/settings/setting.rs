@@ -8,6 +8,7 @@ use super::flags::node::FOR_ONE_START;
 
 pub(super) const PORT: &str = "port";
 pub(super) const CONFIG: &str = "config";
+pub(super) const ARCHIVE: &str = "archive";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
