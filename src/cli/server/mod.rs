@@ -11,7 +11,7 @@ mod standby;
 
 use std::{ffi::OsString, net::SocketAddr, path::Path, sync::Arc};
 
-use backups::{Founder, NodeArchive};
+use backups::{Founder, NodeArchive, check_restore_has_ended};
 use base::members::Members;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
@@ -65,7 +65,9 @@ pub(super) fn run_with(
     let (logs, flushes_when_dropped) = Logs::start(&loaded.flags.logs)?;
     let logs_elsewhere = loaded.flags.logs.bypasses_stderr();
     let restarter = loaded.flags.node.discovers().then(Restarter::new).transpose()?;
-    let ending = serve(arguments, loaded, logs, launcher).inspect_err(|failure| {
+    let ending = check_restore_has_ended(&loaded.flags.node.directory(loaded.flags.node.port))
+        .and_then(|()| serve(arguments, loaded, logs, launcher));
+    let ending = ending.inspect_err(|failure| {
         if logs_elsewhere {
             tracing::error!("{failure}");
         }

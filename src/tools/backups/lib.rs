@@ -26,4 +26,4 @@ pub use backup::{
 };
 pub use history::{History, undo::Undo};
 pub use points::parse_point;
-pub use restore::{Restore, Selection};
+pub use restore::{Restore, Selection, check_restore_has_ended};

@@ -6,6 +6,8 @@ use tool::{Failure, output::escape_controls};
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
 pub(crate) const UNFINISHED: &str = "checkpoint.tmp";
+/// The file that exists while `restore --data` runs, and after it was killed.
+pub(crate) const RESTORE_MARK: &str = "restore-unfinished";
 
 /// Entries that file systems and storage appliances keep in the root of an empty volume, besides hidden ones.
 const VOLUME_ENTRIES: [&str; 5] =
@@ -22,5 +24,7 @@ pub(crate) fn check_empty(directory: &Path, names: &[String]) -> Result<(), Fail
 
 /// Returns whether an entry with this name makes a directory count as not empty.
 fn is_content(name: &str) -> bool {
-    name != UNFINISHED && !name.starts_with('.') && !VOLUME_ENTRIES.contains(&name)
+    ![UNFINISHED, RESTORE_MARK].contains(&name)
+        && !name.starts_with('.')
+        && !VOLUME_ENTRIES.contains(&name)
 }

@@ -13,6 +13,7 @@ mod from_archive;
 mod rdb;
 mod selection;
 mod successor;
+mod unfinished;
 mod users;
 
 use std::{
@@ -52,6 +53,7 @@ use rdb::{Conversion, Converted, numbered};
 pub use selection::Selection;
 use selection::{Route, State, filled};
 use successor::Successor;
+pub use unfinished::check_restore_has_ended;
 use users::UserPlan;
 
 const INDEXES_IN_RDB: &str = "only quorate reads the search indexes in this file; create them in Redis with \
@@ -91,6 +93,13 @@ struct Counts {
 impl Restore<'_> {
     pub fn run(self) -> Result<(), Failure> {
         self.check_destination()?;
+        match self.data.clone().filter(|_| !self.dry_run) {
+            Some(data) => unfinished::with_mark(&data, || self.restore()),
+            None => self.restore(),
+        }
+    }
+
+    fn restore(self) -> Result<(), Failure> {
         let begun = Instant::now();
         if Archive::may_be_at(&self.file)? {
             return self.restore_archive(begun);
