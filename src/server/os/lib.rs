@@ -48,7 +48,7 @@ pub use process::{
 pub use reactor::Reactor;
 pub use startup::{
     access::AccessOptions,
-    archived::ArchiveReader,
+    archived::{Admission, ArchiveReader},
     idle::idle_while,
     recovery::{DataOptions, NodeError, Recovered, Recovering},
     waiting::Waiting,

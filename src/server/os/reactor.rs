@@ -11,7 +11,6 @@
 //! once. A disk failure ends the reactor with its error, because memory may then hold data that is not durable.
 
 use std::io;
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ use super::{
     },
     startup::{
         access::AccessOptions,
-        archived::ArchiveReader,
+        archived::ArchiveGuard,
         early_clients::{EarlyClients, EarlyLinks},
         loading::Loading,
         recovery::{self, DataOptions, NodeError, Recovered, Recovering},
@@ -106,7 +105,7 @@ pub struct Reactor {
     disk: Option<DiskThreads>,
     no_disk: NoDisk,
     dumps: Option<DumpThread>,
-    archive_reader: Option<Arc<dyn ArchiveReader>>,
+    archive_guard: Option<ArchiveGuard>,
     heartbeat: Millis,
     /// How long the last turn took, if that was longer than a heartbeat.
     long_turn: Option<Millis>,
@@ -189,7 +188,7 @@ impl Reactor {
             disk,
             no_disk: NoDisk::default(),
             dumps: None,
-            archive_reader: options.archive_reader.clone(),
+            archive_guard: options.archive_reader.clone().map(ArchiveGuard::new),
             keepalive,
             heartbeat: timing.heartbeat,
             long_turn: None,
@@ -305,6 +304,12 @@ impl Reactor {
         self.turn(self.clock.now(), &events)?;
         while !self.has_ended() {
             self.sleep_and_turn(self.sleep_time(), &mut events)?;
+        }
+        if let Some(guard) = &mut self.archive_guard
+            && !guard.is_granted()
+        {
+            guard.await_decision(&self.node);
+            self.update_archive(self.clock.now());
         }
         self.dumps.into_iter().for_each(DumpThread::close);
         self.disk.map_or(Ok(()), DiskThreads::close)?;
@@ -467,22 +472,28 @@ impl Reactor {
                 system: (std::env::consts::OS, std::env::consts::ARCH),
                 process_id: std::process::id(),
                 certificate_ends: self.sockets.certificate_ends(),
-                archived_cluster: self.archive_reader.as_ref().and_then(|it| it.oldest_cluster()),
                 ..Measured::default()
             };
             if let Some(disk) = &mut self.disk {
                 disk.measure(&mut measured, self.node.disk_room_wanted());
             }
+            self.archive_guard.iter().for_each(|guard| guard.measure(&mut measured));
             self.freezes.on_measured(measured.processor_us);
             self.node.handle_measured(now, measured);
             self.measure_at = now.mono + MEASURE_EVERY;
             self.watcher.set_members(self.node.members());
-            if let Some(upload) = self.disk.as_mut().and_then(|disk| disk.upload.as_mut()) {
-                upload.watch(&mut self.node, now);
-            }
+            self.update_archive(now);
             if let Some(service) = &mut self.service {
                 service.tick(now.mono, self.node.settings());
             }
+        }
+    }
+
+    fn update_archive(&mut self, now: Now) {
+        if let Some(disk) = &mut self.disk
+            && self.archive_guard.as_mut().is_none_or(|guard| guard.admits(&self.node))
+        {
+            disk.allow_archiving(&mut self.node, now);
         }
     }
 

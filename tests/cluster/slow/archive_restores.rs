@@ -1,13 +1,17 @@
 //! `quorate restore ARCHIVE`, `quorate verify ARCHIVE`, and nodes that start empty beside their archive.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use serde_json::Value as Json;
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    backups::{address, json_of, path},
+    backups::{PROGRAM, address, json_of, path},
     common::{Client, Nodes, Process, quorate, wait_for, wait_for_strong, wait_until},
     copies::run,
     directory::{expect_refusal, files},
@@ -84,6 +88,21 @@ fn mark(nodes: &Nodes) -> String {
 
 fn wait_for_log(process: &Process, text: &str) {
     wait_until(text, || process.logged().contains(text));
+}
+
+/// Starts a node with an archive of its own, for [`move_copies`].
+fn start_apart(nodes: &mut Nodes) -> TempDir {
+    let (folder, archive) = new_archive();
+    nodes.adopt(0, Process::start(&[nodes.args(0), vec![format!("--archive={archive}")]].concat()));
+    wait_for_strong(nodes.ports[0]);
+    folder
+}
+
+/// Makes an archive as earlier releases left it, in which any cluster could write.
+fn move_copies(from: &TempDir, archive: &str) {
+    for copy in files(from.path(), "") {
+        fs::rename(&copy, Path::new(archive).join(copy.file_name().expect("a name"))).unwrap();
+    }
 }
 
 #[test]
@@ -251,15 +270,17 @@ fn a_restore_into_a_cluster_can_be_repeated_after_it_has_failed() {
 #[test]
 fn a_restored_cluster_does_not_replace_one_that_has_run_on() {
     let (_folder, archive) = new_archive();
-    let [mut original, mut copy] = [(); 2].map(|()| Nodes::prepare(1, &["--archive", &archive]));
-    original.start_all();
+    let (mut original, mut copy) =
+        (Nodes::start_with(1, &["--archive", &archive]), Nodes::prepare(1, &[]));
     stop(&mut original, 0);
-    restore(&mut copy, &archive, &[]);
+    assert!(run(&["restore", &archive, "--data", &data(&copy)]).stderr.contains("has no key"));
+    let apart = start_apart(&mut copy);
     original.start_all();
     check(&original, 0, &["SET who original"]);
     check(&copy, 0, &["SET who copy"]);
     let wanted = identity(&original);
     [&mut original, &mut copy].into_iter().for_each(lose_disks);
+    move_copies(&apart, &archive);
     expect_refusal(
         &quorate(&["restore", &archive, "--data", &data(&original)]),
         2,
@@ -272,18 +293,20 @@ fn a_restored_cluster_does_not_replace_one_that_has_run_on() {
 }
 
 #[test]
-fn a_drill_at_other_addresses_does_not_replace_an_idle_cluster() {
+fn an_archived_drill_at_other_addresses_does_not_replace_an_idle_cluster() {
     let (_folder, archive) = new_archive();
-    let [mut original, mut drill] =
-        [(); 2].map(|()| Nodes::prepare(1, &["--archive", &archive, AUTOMATIC]));
-    original.start_all();
+    let mut original = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let mut drill = Nodes::prepare(1, &[]);
     check(&original, 0, &["SET who original"]);
     let wanted = identity(&original);
     lose_disks(&mut original);
-    restore(&mut drill, &archive, &[]);
+    run(&["restore", &archive, "--data", &data(&drill)]);
+    let apart = start_apart(&mut drill);
     check(&drill, 0, &["SET who drill"]);
-    expect_refusal(&quorate(&original.args(0)), 2, &["drill", &wanted]);
     lose_disks(&mut drill);
+    move_copies(&apart, &archive);
+    expect_refusal(&quorate(&original.args(0)), 2, &["drill", &wanted]);
+    [&format!("--archive={archive}"), AUTOMATIC].into_iter().for_each(|flag| drill.add_flag(flag));
     drill.start_all();
     check(&drill, 0, &["GET who = drill"]);
     lose_disks(&mut drill);
@@ -294,6 +317,128 @@ fn a_drill_at_other_addresses_does_not_replace_an_idle_cluster() {
     run(&["verify", &archive]);
     original.start_all();
     check(&original, 0, &["GET who = original"]);
+}
+
+/// Runs drills with the settings of production, while that runs and while it does not. `command` runs the program, and
+/// `count_copies` counts the folders in the archive.
+fn check_drills(
+    archive: &str,
+    command: &dyn Fn(&[String]) -> Command,
+    count_copies: &dyn Fn() -> usize,
+) {
+    let [mut production, mut drill] =
+        [(); 2].map(|()| Nodes::prepare(1, &["--archive", archive, AUTOMATIC]));
+    let start = |nodes: &mut Nodes| {
+        nodes.adopt(0, Process::spawn(command(&nodes.args(0))));
+        wait_for_strong(nodes.ports[0]);
+    };
+    let wait_for_copies = |count| wait_until("a copy", || count_copies() == count);
+    start(&mut production);
+    wait_for_log(production.process(0), "this is a new, empty cluster");
+    check(&production, 0, &["SET who production"]);
+    wait_for_copies(1);
+    let owner = identity(&production);
+    stop(&mut production, 0);
+    for is_running in [false, true] {
+        if is_running {
+            start(&mut production);
+        }
+        start(&mut drill);
+        check(&drill, 0, &[&format!("EXISTS who = {}", u8::from(!is_running)), "SET who drill"]);
+        wait_for_log(drill.process(0), &format!("the archive belongs to the cluster {owner}"));
+        wait_until("a problem", || {
+            quorate(&["status", &address(&drill), "--json"]).stdout.contains("archive_behind")
+        });
+        lose_disks(&mut drill);
+        assert_eq!(count_copies(), 1);
+    }
+    for round in 1..=2 {
+        check(&production, 0, &["GET who = production", &format!("INCR round = {round}")]);
+        wait_for_copies(round);
+        lose_disks(&mut production);
+        start(&mut production);
+    }
+    check(&production, 0, &["GET round = 2"]);
+}
+
+#[test]
+fn a_drill_at_other_addresses_writes_nothing_into_a_directory() {
+    let (folder, archive) = new_archive();
+    let command = |args: &[String]| {
+        let mut command = Command::new(PROGRAM);
+        command.args(args);
+        command
+    };
+    check_drills(&archive, &command, &|| files(folder.path(), "").len());
+}
+
+#[test]
+fn a_drill_at_other_addresses_writes_nothing_into_s3() {
+    let Some(minio) = Minio::start() else { return };
+    let count = || minio.client().list("main/").expect("a listing").folders.len();
+    check_drills("s3://bucket/main", &|args| minio.command(args), &count);
+}
+
+#[test]
+fn a_drill_at_the_addresses_of_production_does_not_disable_its_restore() {
+    let (_folder, archive) = new_archive();
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    check(&nodes, 0, &["SET who production"]);
+    stop(&mut nodes, 0);
+    fs::rename(data(&nodes), path(&nodes, "production")).unwrap();
+    nodes.start_all();
+    check(&nodes, 0, &["GET who = production", "SET who drill"]);
+    let drill = identity(&nodes);
+    lose_disks(&mut nodes);
+    fs::rename(path(&nodes, "production"), data(&nodes)).unwrap();
+    for round in 1..=3 {
+        nodes.start_all();
+        check(&nodes, 0, &["GET who = production", &format!("INCR round = {round}")]);
+        lose_disks(&mut nodes);
+        assert!(run(&["verify", &archive]).stderr.contains(&format!("--cluster {drill}")));
+    }
+}
+
+#[test]
+fn a_cluster_keeps_its_archive_when_it_moves_with_its_disk() {
+    let (_folder, archive) = new_archive();
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive]);
+    check(&nodes, 0, &["SET before v"]);
+    stop(&mut nodes, 0);
+    let mut moved = Nodes::prepare(1, &["--archive", &archive]);
+    moved.add_flag(&format!("--advertise=localhost:{}", moved.ports[0]));
+    fs::rename(data(&nodes), data(&moved)).unwrap();
+    moved.start_all();
+    check(&moved, 0, &["SET after v"]);
+    lose_disks(&mut moved);
+    restore(&mut moved, &archive, &[]);
+    check(&moved, 0, &["EXISTS before after = 2"]);
+}
+
+#[test]
+fn no_node_starts_on_a_restore_that_was_killed() {
+    let (_folder, archive) = new_archive();
+    let mut nodes = Nodes::start_with(1, &["--archive", &archive, AUTOMATIC]);
+    let (file, directory) = (path(&nodes, "backup"), data(&nodes));
+    check(&nodes, 0, &["SET k v"]);
+    run(&["backup", "--from", &address(&nodes), &file]);
+    lose_disks(&mut nodes);
+    let mark = nodes.directory(0).join("restore-unfinished");
+    let mut command = Command::new(PROGRAM);
+    command.args(["restore", "-", "--data", &directory]);
+    let mut tool = Process::spawn_with_input(command, Stdio::piped());
+    wait_until("a restore that waits for its input", || mark.exists());
+    tool.kill();
+    let expect_no_start = || expect_refusal(&quorate(&nodes.args(0)), 2, &["was interrupted"]);
+    expect_no_start();
+    assert_eq!(quorate(&["restore", &path(&nodes, "typo"), "--data", &directory]).code, Some(2));
+    expect_no_start();
+    run(&["restore", &file, "--data", &directory]);
+    // This is what a kill just before the end leaves.
+    fs::write(&mark, "").unwrap();
+    expect_no_start();
+    restore(&mut nodes, &file, &[]);
+    check(&nodes, 0, &["GET k = v"]);
 }
 
 #[test]

@@ -51,6 +51,8 @@ struct Progress {
     /// The archive has everything that was logged before this time, or else the thread was started then.
     current_at: Instant,
     failure: Option<ArchiveFailure>,
+    /// Whether the node is known to be allowed to write there.
+    is_allowed: bool,
 }
 
 impl ArchiveThread {
@@ -59,7 +61,8 @@ impl ArchiveThread {
         // The thread may outlive its node, so it must not hold the lock of the data directory.
         let mut source = Directory::open_read_only(data).map_err(io::Error::other)?;
         let folder = root.join(folder_name(&mut source).map_err(io::Error::other)?);
-        let progress = Arc::new(Mutex::new(Progress { current_at: Instant::now(), failure: None }));
+        let progress = Progress { current_at: Instant::now(), failure: None, is_allowed: false };
+        let progress = Arc::new(Mutex::new(progress));
         let ((close, closed), (running, ended)) = (mpsc::channel(), mpsc::channel());
         let shared = Arc::clone(&progress);
         let mut copier =
@@ -71,8 +74,12 @@ impl ArchiveThread {
         Ok(Self { close, ended, progress })
     }
 
+    pub(super) fn allow(&self) {
+        lock(&self.progress).is_allowed = true;
+    }
+
     pub(super) fn state(&self) -> ArchiveState {
-        let Progress { current_at, failure } = *lock(&self.progress);
+        let Progress { current_at, failure, .. } = *lock(&self.progress);
         ArchiveState { lag: Millis(current_at.elapsed().as_millis() as u64), failure }
     }
 
@@ -118,7 +125,11 @@ impl Copier {
             _ if self.check_mount().is_err() => ArchiveFailure::Unmounted,
             _ => ArchiveFailure::Other,
         });
-        let before = std::mem::replace(&mut lock(&self.progress).failure, failure);
+        let before = lock(&self.progress).failure;
+        // A step that has copied nothing does not show that a failure has ended.
+        if !matches!(stepped, Ok(Stepped::Detached)) {
+            lock(&self.progress).failure = failure;
+        }
         match stepped {
             Err(DiskError { action, file, reason, .. }) => {
                 if before != failure {
@@ -142,6 +153,9 @@ impl Copier {
     }
 
     fn copy(&mut self) -> Result<Stepped, DiskError> {
+        if !lock(&self.progress).is_allowed {
+            return self.check_root().map(|()| Stepped::Detached);
+        }
         let attached = self.attached.take().map_or_else(|| self.attach(), Ok)?;
         let (archive, archiver) = self.attached.insert(attached);
         let stepped = archiver.step(&mut self.source, archive, SLICE)?;
@@ -161,28 +175,34 @@ impl Copier {
         self.folder.parent().map_or(Ok(()), |root| mount::check(self.source.path(), root))
     }
 
+    fn check_root(&self) -> Result<(), DiskError> {
+        if !self.has_root() {
+            return Err(self.error("open", "its parent is not an existing directory".to_owned()));
+        }
+        self.check_mount().map_err(|why| self.error("open", why))
+    }
+
+    fn error(&self, action: &'static str, reason: String) -> DiskError {
+        DiskError { action, file: self.folder.display().to_string(), reason, full: false }
+    }
+
     /// Opens the node's subfolder. If it has the log of another past, it is renamed, and a new one is begun.
     fn attach(&mut self) -> Result<(Directory, Archiver), DiskError> {
-        let file = self.folder.display().to_string();
-        let failed = |action, reason| DiskError { action, file: file.clone(), reason, full: false };
-        if !self.has_root() {
-            return Err(failed("open", "its parent is not an existing directory".to_owned()));
-        }
-        self.check_mount().map_err(|why| failed("open", why))?;
+        self.check_root()?;
         for _ in 0..2 {
             let mut archive = Directory::own(&self.folder)?;
             if let Some(archiver) = Archiver::attach(&mut self.source, &mut archive)? {
-                info!(folder = %file, "archiving the history");
+                info!(folder = %self.folder.display(), "archiving the history");
                 return Ok((archive, archiver));
             }
             let mut aside = self.folder.clone().into_os_string();
             aside.push(format!(".until-{}", unix_ms(SystemTime::now())));
-            fs::rename(&self.folder, &aside).map_err(|e| failed("rename", e.to_string()))?;
+            fs::rename(&self.folder, &aside).map_err(|e| self.error("rename", e.to_string()))?;
             warn!(
                 "the archive has writes that this node's log lacks, so it was set aside as {}",
                 aside.display()
             );
         }
-        Err(failed("open", "another process writes there".to_owned()))
+        Err(self.error("open", "another process writes there".to_owned()))
     }
 }

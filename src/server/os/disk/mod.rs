@@ -201,6 +201,16 @@ impl DiskThreads {
         Ok(())
     }
 
+    /// Lets the thread of the archive write, and tells it of the node's state. Until the first call it only reads.
+    pub(super) fn allow_archiving(&mut self, node: &mut Node, now: Now) {
+        if let Some(archive) = &self.archive {
+            archive.allow();
+        }
+        if let Some(upload) = &mut self.upload {
+            upload.watch(node, now);
+        }
+    }
+
     pub(super) fn set_keep_history(&self, keep: Millis, size_max: HistorySize) {
         self.retention.set_size_max(size_max);
         self.retention.keep_ms.store(keep.0, Ordering::Relaxed);

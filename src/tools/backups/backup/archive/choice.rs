@@ -1,8 +1,8 @@
 //! Decides which of the clusters in an archive is meant (`docs/reference/archive.md#which-cluster`).
 //!
-//! A restored cluster replaces those that it was restored from, unless they have run on beside it. One at other
-//! addresses may be only a drill. Between unrelated clusters
-//! nothing is guessed: neither the newest nor the largest has to be the right one.
+//! A restored cluster replaces those that it was restored from, unless they have run on beside it. A short-lived
+//! cluster that an older one has outlived was a drill, and one at other addresses may be. Between other unrelated
+//! clusters nothing is guessed: neither the newest nor the largest has to be the right one.
 
 use base::{members::ClusterIdentity, shards::ShardId};
 use tool::{Failure, output::warn};
@@ -12,6 +12,10 @@ use crate::{
     backup::source::{Group, Histories},
     points,
 };
+
+/// A cluster that has run for longer is never taken for a drill. It may be a real recovery, whose predecessor has
+/// returned with old data.
+const DRILL_MAX_MS: u64 = 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Wanted {
@@ -49,7 +53,10 @@ impl Archive {
                 "{name} is left out: its log is missing, or ends before a cluster has formed"
             ));
         }
-        let all = self.candidates(wanted);
+        let mut all = self.candidates(wanted);
+        if wanted.cluster.is_none() {
+            all = without_drills(&all);
+        }
         let mut current = all.clone();
         current
             .retain(|old| !all.iter().any(|new| replaces(new, old) && self.is_in_place(new, old)));
@@ -173,6 +180,28 @@ fn is_child(child: &Cluster, parent: &Cluster) -> bool {
 
 fn replaces(new: &Cluster, old: &Cluster) -> bool {
     is_child(new, old) && old.last_seen_ms() <= new.since_ms()
+}
+
+/// Leaves out the clusters that began after another one, and ended before its last write. A drill gets into the archive
+/// if it has the addresses of production, because a node can't tell that from a real recovery. Shards are never left
+/// out, since one that was removed or restored alone looks the same.
+fn without_drills<'a>(all: &[&'a Cluster]) -> Vec<&'a Cluster> {
+    let is_drill = |new: &&Cluster| {
+        let formed_ms = new.identity.formed_ms();
+        let end_ms = || new.last_seen_ms().max(new.since_ms());
+        all.iter().any(|old| old.identity.formed_ms() < formed_ms && old.last_entry_ms() > end_ms())
+            && end_ms() < formed_ms + DRILL_MAX_MS
+            && new.shard_state().is_none()
+    };
+    let (drills, kept): (Vec<_>, Vec<_>) = all.iter().copied().partition(is_drill);
+    for drill in drills {
+        warn(format_args!(
+            "the cluster {drill}, is left out as a drill, because an older cluster took writes after it had ended. If \
+             it has the right data, use --cluster {}",
+            drill.identity
+        ));
+    }
+    kept
 }
 
 /// Leaves out the clusters that were restored at other addresses after they had stopped. Only S3 shows that: in a

@@ -76,7 +76,7 @@ impl Cluster {
         copies
     }
 
-    fn last_entry_ms(&self) -> u64 {
+    pub(super) fn last_entry_ms(&self) -> u64 {
         self.copies.iter().filter_map(|copy| copy.end().ok()?.time_ms).max().unwrap_or(0)
     }
 

@@ -18,20 +18,18 @@ use base::{
     shards::Phase,
 };
 use log::{Disk as _, header::Kind};
-use node::discovery::State;
+use node::{Node, discovery::State};
 use os::{
-    ArchiveReader, Directory, NodeError, Waiting, query_state,
+    Admission, ArchiveReader, Directory, NodeError, Waiting, query_state,
     tls::{Tls, TlsOptions},
 };
 use tool::Failure;
 use tracing::{info, warn};
 
-use super::{Archive, Plan, Wanted, cluster::Cluster};
+use super::{ARCHIVE_PAUSE, Archive, Plan, Wanted, cluster::Cluster, owners::Owners};
 
 /// The pause before the peers are asked again.
 const PEERS_PAUSE: Duration = Duration::from_millis(200);
-/// The pause before an archive that could not be listed is tried again.
-const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);
 const RESTORE_BY_HAND: &str =
     "Then stop one node, run `quorate restore ARCHIVE --data DIR` for it, and start it again";
 
@@ -40,7 +38,7 @@ pub struct NodeArchive {
     path: PathBuf,
     /// `None` without `--restore-if-empty`.
     founder: Option<Founder>,
-    oldest: Arc<OnceLock<ClusterIdentity>>,
+    owners: Arc<OnceLock<Owners>>,
 }
 
 /// A node that may be about to form a cluster.
@@ -55,7 +53,7 @@ pub struct Founder {
 
 impl NodeArchive {
     pub fn new(path: PathBuf, founder: Option<Founder>) -> Self {
-        Self { path, founder, oldest: Arc::default() }
+        Self { path, founder, owners: Arc::default() }
     }
 }
 
@@ -64,32 +62,20 @@ impl ArchiveReader for NodeArchive {
         if let Some(founder) = &self.founder {
             founder.restore_if_empty(&self.path, waiting).map_err(|failure| failure.to_string())?;
         }
-        let (path, oldest) = (self.path.clone(), Arc::clone(&self.oldest));
-        let look = move || {
-            // The archive thread reports an archive that can't be reached.
-            let archive = loop {
-                match Archive::open(&path) {
-                    Ok(archive) => break archive,
-                    Err(_) => thread::sleep(ARCHIVE_PAUSE),
-                }
-            };
-            archive
-                .unreadable
-                .iter()
-                .for_each(|why| warn!("a part of the archive can't be read: {why}"));
-            if let Some(cluster) = archive.clusters.iter().find(|cluster| !cluster.is_blank()) {
-                oldest.get_or_init(|| cluster.identity);
-            }
-        };
+        let (path, owners) = (self.path.clone(), Arc::clone(&self.owners));
         thread::Builder::new()
             .name("archived".to_owned())
-            .spawn(look)
+            .spawn(move || _ = owners.set(Owners::read(&path)))
             .map(drop)
             .map_err(|e| e.to_string())
     }
 
     fn oldest_cluster(&self) -> Option<ClusterIdentity> {
-        self.oldest.get().copied()
+        self.owners.get()?.oldest()
+    }
+
+    fn admit(&self, node: &Node) -> Admission {
+        self.owners.get().map_or(Admission::Undecided, |owners| owners.admit(node))
     }
 }
 
@@ -116,7 +102,11 @@ impl Founder {
     fn restore(&self, archive: &Archive, mut tls: Option<Tls>) -> Result<(), Failure> {
         archive.check_readable()?;
         if archive.clusters.iter().all(Cluster::is_blank) {
-            info!("the archive has no data, so this is a new cluster");
+            warn!(
+                "nothing is restored, because {} has no data, so this is a new, empty cluster. If you expected data, \
+                 stop the nodes, correct --archive, and empty their data directories",
+                archive.name
+            );
             return Ok(());
         }
         let shards = archive.choose(Wanted { accepts_moves: true, ..Wanted::default() })?;

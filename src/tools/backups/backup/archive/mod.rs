@@ -9,6 +9,7 @@
 //! | `merged`, `checkpoint` | the recovered data as the entries of a backup, and as a data directory |
 //! | `verify` | the check of all files |
 //! | `empty_node` | what a starting node does about its archive |
+//! | `owners` | whether a node may write there |
 //!
 //! Nothing here writes to an archive.
 
@@ -18,10 +19,11 @@ mod cluster;
 mod copy;
 mod empty_node;
 mod merged;
+mod owners;
 mod plan;
 mod verify;
 
-use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
+use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path, time::Duration};
 
 use base::shards::ShardId;
 use log::{Disk as _, Home, header::Kind};
@@ -34,6 +36,9 @@ use cluster::Cluster;
 use copy::LogCopy;
 pub use empty_node::{Founder, NodeArchive};
 pub(crate) use plan::Plan;
+
+/// The pause before a node tries an archive again that it could not list.
+const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) struct Archive {
     /// The name to show in messages.

@@ -95,6 +95,10 @@ impl<'a> Plan<'a> {
                 "each shard has its own log, so give a time instead of a position",
             ));
         }
+        if chosen.iter().all(|cluster| cluster.is_blank()) {
+            let name = &archive.name;
+            warn(format_args!("{name} has no key and no user; is that the right archive?"));
+        }
         let (mut parts, mut misses) = (Vec::new(), Vec::new());
         for cluster in &chosen {
             if before.is_none()
