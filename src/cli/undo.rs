@@ -91,6 +91,8 @@ pub(crate) struct UndoFlags {
     overwrite: bool,
 
     /// Don't ask
+    ///
+    /// A deletion that others have followed is then undone only with --event.
     #[arg(long)]
     yes: bool,
 

@@ -17,6 +17,10 @@ fn undo(nodes: &Nodes, flags: &[&str]) -> Json {
     json_of(&[&["undo", &address(nodes), "--yes"], flags].concat())
 }
 
+fn latest_event(nodes: &Nodes) -> String {
+    undo(nodes, &["--dry-run"])["event"]["name"].as_str().expect("a name").to_owned()
+}
+
 /// Returns the numbers of keys that are restored, already back, written since and deleted since.
 fn counts(report: &Json) -> [u64; 4] {
     ["restored", "already_back", "written_since", "deleted_since"]
@@ -62,14 +66,15 @@ fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
         check(&mut client, &[("SET lock v", "OK"), ("DEBUG SLEEP 1.1", "OK")]);
         client.ask(&deletion("user:", batch));
     }
-    check(&mut client, &[("DEL lock", "1"), ("SET user:0 new", "OK")]);
+    check(&mut client, &[("SET user:0 new", "OK")]);
     let event = listed(&["--from", &address(&nodes)], 2)["events"][1]["position"].to_string();
     assert_eq!(undo_part(&nodes, &["--event", &event, "--dry-run"]).0, [130, 172]);
     let (numbers, advice) = undo_part(&nodes, &[]);
     assert_eq!(numbers, [130, 172]);
+    check(&mut client, &[("DEL lock", "1")]);
     let flags = Vec::from_iter(advice.split_whitespace());
     assert_eq!(counts(&undo(&nodes, &flags)), [172, 130, 1, 0]);
-    assert_eq!(counts(&undo(&nodes, &[])), [0, 130, 0, 0]);
+    assert_eq!(counts(&undo(&nodes, &["--event", &event])), [0, 130, 0, 0]);
     check(
         &mut client,
         &[("DBSIZE", "400"), ("GET user:0", "new"), ("DEL user:1", "1"), ("DEL user:399", "1")],
@@ -79,6 +84,22 @@ fn a_deletion_in_batches_is_no_success_until_all_are_undone() {
         counts(&undo(&nodes, &[&flags[..3], &["--match", "user:*"]].concat())),
         [1, 301, 1, 1]
     );
+}
+
+/// Revoked tokens came back in place of some carts, whose deletion was too small to be listed.
+#[test]
+fn a_deletion_that_others_have_followed_is_not_undone_unseen() {
+    let nodes = Nodes::start(1);
+    let (mut client, node) = (nodes.client(0), address(&nodes));
+    repeat(&mut client, "SET token:# v", 500, "OK");
+    repeat(&mut client, "SET cart:# v", 40, "OK");
+    let (tokens, carts) = (deletion("token:", 0..500), deletion("cart:", 0..40));
+    check(&mut client, &[(&tokens, "500"), ("DEBUG SLEEP 1.1", "OK"), (&carts, "40")]);
+    let later = "deleted 40 keys after this event, most recently cart:39";
+    expect_refusal(&quorate(&["undo", &node, "--yes"]), 2, &["--event", later]);
+    assert!(quorate(&["undo", &node]).stdout.contains(later));
+    check(&mut client, &[("DBSIZE", "0")]);
+    assert_eq!(counts(&undo(&nodes, &["--event", &latest_event(&nodes)])), [500, 0, 0, 0]);
 }
 
 /// Only the last key came back, and the exit code was 0.
@@ -250,7 +271,7 @@ fn large_collections_are_listed_and_come_back() {
         &mut client,
         &[("SET small v", "OK"), ("DEL small jobs0 jobs2", "3"), ("RENAME jobs1 other", "OK")],
     );
-    assert_eq!(counts(&undo(&nodes, &[])), [3, 0, 0, 0]);
+    assert_eq!(counts(&undo(&nodes, &["--event", &latest_event(&nodes)])), [3, 0, 0, 0]);
 }
 
 #[test]

@@ -125,6 +125,7 @@ impl Undo<'_> {
             let mut plan = session.plan(chosen).map_err(|failure| failure.and(UNCHANGED))?;
             if name.is_none() && !self.changes {
                 plan.notes.extend(session.note_on_neighbours(&incidents, chosen));
+                session.check_is_latest(&mut plan)?;
             }
             plan.rest = session.find_rest(&mut plan).unwrap_or_else(|why| {
                 Some(format!("can't check whether similar changes are part of the mistake: {why}"))
@@ -229,6 +230,26 @@ impl Session<'_> {
                 "there is no event {name} to undo; name one from the list{form}"
             ))
         })
+    }
+
+    /// Notes that an incident which the user has not named is not the latest deletion. Fails if nobody would see that
+    /// in time, and the incident is a deletion too, which may have been meant. A flush is followed by deletions
+    /// wherever an application runs.
+    fn check_is_latest(&self, plan: &mut Plan<'_>) -> Result<(), Failure> {
+        if self.flags.all {
+            return Ok(());
+        }
+        let Some(later) = self.describe_later_deletions(plan) else { return Ok(()) };
+        let is_deletion =
+            matches!(plan.incident.first().what, What::Change { .. } | What::Deletions { .. });
+        if is_deletion && self.flags.yes && !self.flags.dry_run {
+            let name = name_of(plan.incident.parts[0], &self.shards);
+            return Err(Failure::Refused(format!(
+                "{UNCHANGED}, because event {name} is not the latest deletion; to undo it, add --event {name}.\n{later}"
+            )));
+        }
+        plan.notes.push(format!("{later}."));
+        Ok(())
     }
 
     /// Names other incidents that the user may have meant too, such as the first half of a deletion that has paused.

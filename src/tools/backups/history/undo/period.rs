@@ -28,6 +28,9 @@ use crate::{
     points,
 };
 
+/// Number of bytes of a key that a note shows.
+const KEY_SHOWN_MAX: usize = 100;
+
 /// Whether a tool has written the key.
 const fn is_restoration(event: &Event) -> bool {
     matches!(event.what, What::Change { action: Action::Restored, .. })
@@ -135,6 +138,38 @@ impl Session<'_> {
             keys(left),
             self.command(&what, &events, &filter, [&first, &last])
         )))
+    }
+
+    /// Describes the deletions of other keys that have followed the incident, if there are any. One of them may be the
+    /// mistake that the user means, and be too small to be listed.
+    pub(super) fn describe_later_deletions(&self, plan: &Plan<'_>) -> Option<String> {
+        let (parts, what) = (&plan.incident.parts, plan.incident.summary());
+        let last = parts.iter().map(|part| part.1.last()).max_by_key(|stamp| time_of(*stamp))?;
+        let is_other = |event: &Event| {
+            let What::Change { db, key, action: Action::Deleted, .. } = &event.what else {
+                return false;
+            };
+            // `find_rest` reports these.
+            let is_similar = time_of(event.stamp) <= time_of(last) + NEAR_MS
+                && matches!(&what, What::Deletions { run, .. } if run.families.contains(&family(key)));
+            let id = KeyId::of(*db, key);
+            time_of(event.stamp) > time_of(last)
+                && !is_similar
+                && plan.windows.iter().all(|window| !window.cuts.contains_key(&id))
+        };
+        let filter = Filter { lists_changes: true, ..self.filter.clone() };
+        let (since, until) = (last.time_ms.map(Point::Time), self.flags.until);
+        let report =
+            Query { filter: &filter, since, until, limit: 1 }.read(&self.groups, &is_other);
+        let (_, latest) = report.events.last()?;
+        let (_, key) = key_of(latest)?;
+        Some(format!(
+            "Clients have deleted {} after this event, most recently {} at {}. Small or slow deletions are not listed; \
+             if one of them is the mistake, use --all --since TIME",
+            keys(report.left_out + 1),
+            quoted(&key[..key.len().min(KEY_SHOWN_MAX)]),
+            points::time(time_of(latest.stamp))
+        ))
     }
 
     /// Returns the command that undoes all of `events`. It asks first, because the period is a guess.
