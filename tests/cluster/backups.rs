@@ -449,6 +449,23 @@ fn the_rules_that_the_manual_and_a_refusal_name_allow_a_backup() {
     }
 }
 
+/// `tests/network/slow/handbook.rs` runs the commands that have a prompt.
+#[test]
+fn the_guide_takes_its_backups() {
+    let nodes = Nodes::start(1);
+    let guide = include_str!("../../docs/operate/backups.md");
+    for line in guide.lines().filter_map(|line| line.strip_prefix("quorate ")) {
+        let line = line.replace("localhost:9000", &address(&nodes));
+        let line = line.replace("/var/lib/quorate", &nodes.directory(0).display().to_string());
+        let output =
+            Command::new(PROGRAM).args(line.split(' ')).current_dir(nodes.data.path()).output();
+        assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{line}: {output:?}");
+    }
+    for name in ["monday.backup", "node.backup"] {
+        run(&["verify", &path(&nodes, name)]);
+    }
+}
+
 #[test]
 fn check_prints_json() {
     let nodes = Nodes::start(1);

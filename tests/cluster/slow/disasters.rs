@@ -20,7 +20,7 @@ const FAR: [&str; 3] = ["far1:9000", "far2:9000", "far3:9000"];
 fn the_page_recovers_from_each_disaster() {
     let Some(minio) = Minio::start() else { return };
     let page = &mut prepare(&minio);
-    let [archive, standby, restore] = Vec::from_iter(settings(DISASTERS))[..] else {
+    let [archive, drill, standby, restore] = Vec::from_iter(settings(DISASTERS))[..] else {
         panic!("the page has other settings");
     };
     let standby = archive.replace("main", "far") + standby;
@@ -29,6 +29,7 @@ fn the_page_recovers_from_each_disaster() {
     ask(page, NEAR[0], "MSET user:17 right bull:mail:id 70");
     await_archive(page);
     page.run("verify");
+    rehearse(page, drill);
     let far = start(page, FAR, &standby);
     await_copy(page, FAR[0]);
     page.run("status");
@@ -63,6 +64,15 @@ fn the_page_recovers_from_each_disaster() {
     await_copy(page, FAR[0]);
     expect(page, FAR, "back");
     page.finish();
+}
+
+fn rehearse(page: &mut Page, settings: &str) {
+    page.replacements.push(("port = 9100", format!("port = {}", free_ports(1)[0])));
+    private_file(page.folder.path(), "drill.toml", &page.localize(settings));
+    page.run("--data drill");
+    let _node = page.start("drill.toml");
+    wait_until("the drill", || page.output("cli --config drill.toml EXISTS a").is_ok());
+    assert_eq!(page.run("DBSIZE"), "(integer) 2\n");
 }
 
 /// Loses the disks once for each way to restore them.

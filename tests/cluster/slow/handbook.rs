@@ -86,8 +86,34 @@ impl Page {
     fn attempt(&self, part: &str) -> String {
         let (command, _) = *self.steps.front().expect("another command");
         assert!(command.contains(part), "{command}");
+        if command.starts_with("undo ") {
+            return self.confirm(command);
+        }
         // The page shows replies as they appear at a terminal.
         self.output(&command.replace("cli ", "cli --no-raw ")).expect(command)
+    }
+
+    /// Runs a command at a terminal, and answers its question with yes. It must succeed.
+    fn confirm(&self, arguments: &str) -> String {
+        const QUESTION: &str = "another event: ";
+        // The pipe keeps the progress out of the output.
+        let script = format!("(\"$0\" {}; echo exit $?) 2>&1 | cat", self.localize(arguments));
+        let patience = Some(PATIENCE.as_millis() as u64);
+        let mut terminal =
+            rexpect::session::spawn_command(self.shell(&script), patience).expect("a terminal");
+        let preview = terminal.exp_string(QUESTION).expect("a question");
+        terminal.send_line("yes").expect("it is open");
+        let printed = format!("{preview}{QUESTION}yes\n{}", terminal.exp_eof().expect("an end"));
+        println!("$ quorate {arguments}\n{printed}");
+        assert_eq!(printed.lines().last(), Some("exit 0"));
+        printed
+    }
+
+    /// Starts the next command, which must contain `part` and runs a node.
+    pub(crate) fn start(&mut self, part: &str) -> Process {
+        let (command, _) = self.steps.pop_front().expect("another command");
+        assert!(command.contains(part), "{command}");
+        Process::spawn(self.shell(&format!("exec \"$0\" {}", self.localize(command))))
     }
 
     /// Whether the output has all lines that the page shows for the next command, apart from their numbers.

@@ -9,6 +9,7 @@ flush or afterwards, when BullMQ uses the same job ids again.
 from __future__ import annotations
 
 import os
+import pty
 import re
 import shlex
 import subprocess
@@ -39,12 +40,17 @@ class Recovery:
         self.commands = re.findall(r"^\$ quorate (undo .*)", page, re.MULTILINE)
 
     def step(self, part: str) -> None:
-        """Runs the page's next `undo`, which must contain `part`."""
+        """Runs the page's next `undo`, which must contain `part`, and confirms it."""
         command = self.commands.pop(0)
         if part not in command:
             raise Failed(f"the page has `{command}` in place of a command with {part}")
         words = [self.quorate, *shlex.split(command)]
-        done = subprocess.run(words, cwd=self.place, capture_output=True, text=True, timeout=STEP_SECONDS)
+        keyboard, terminal = pty.openpty()
+        with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as stdin:
+            keys.write(b"yes\n")
+            done = subprocess.run(
+                words, cwd=self.place, stdin=stdin, capture_output=True, text=True, timeout=STEP_SECONDS
+            )
         if done.returncode:
             raise Failed(f"`quorate {command}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
 
