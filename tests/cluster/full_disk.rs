@@ -223,6 +223,9 @@ fn a_full_archive_disk_stops_nothing_and_heals() {
     nodes.add_flag(&format!("--archive={}", disk.0.display()));
     nodes.start_all();
     let mut client = nodes.client(0);
+    wait_until("a copy", || {
+        files(&disk.0, "localhost").iter().any(|it| !files(it, "log-").is_empty())
+    });
     disk.fill_up();
     (0..20).for_each(|key| assert_eq!(client.ask(set(key).trim_end()), "OK"));
     wait_until("a warning", || nodes.process(0).logged().contains("because its disk is full"));
