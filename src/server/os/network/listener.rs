@@ -70,6 +70,14 @@ enum Listening {
     Unix(UnixSocket),
 }
 
+/// The address families that a listener on `[::]` accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Families {
+    Both,
+    /// IPv4 may have a listener of its own on the same port.
+    OnlyIpv6,
+}
+
 /// A connection that a listener has accepted.
 #[derive(Debug)]
 pub(crate) struct Accepted {
@@ -161,7 +169,8 @@ impl Listeners {
         Ok(port)
     }
 
-    /// Adds the listener for HTTP. Returns its address with the actual port.
+    /// Adds the listener for HTTP. Returns its address with the actual port. There is only one such listener, so
+    /// `[::]` includes IPv4.
     ///
     /// # Errors
     ///
@@ -169,7 +178,7 @@ impl Listeners {
     /// distinguishes HTTP from clients.
     pub fn add(&mut self, address: SocketAddr) -> Result<SocketAddr, BindError> {
         assert!(self.listeners.len() < LISTENERS_MAX, "there is one such address");
-        let listener = Listener::bind(address)?;
+        let listener = Listener::bind_to(address, Families::Both)?;
         let address = listener.address;
         if self.addresses().any(|other| other.port() == address.port()) {
             return Err(BindError { address, error: io::ErrorKind::AddrInUse.into() });
@@ -358,12 +367,15 @@ impl Listener {
     }
 
     fn bind(address: SocketAddr) -> Result<Self, BindError> {
+        Self::bind_to(address, Families::OnlyIpv6)
+    }
+
+    fn bind_to(address: SocketAddr, families: Families) -> Result<Self, BindError> {
         let open = || {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
             socket.set_reuse_address(true)?;
             if address.is_ipv6() {
-                // Otherwise `[::]` would occupy the IPv4 port too.
-                socket.set_only_v6(true)?;
+                socket.set_only_v6(families == Families::OnlyIpv6)?;
             }
             set_tcp_keepalive(&socket, TCP_KEEPALIVE_SECONDS)?;
             socket.set_nonblocking(true)?;
@@ -412,6 +424,15 @@ mod tests {
             let is_on = socket.keepalive().expect("an option");
             assert_eq!(is_on.then_some((time, interval)), expected, "{seconds}");
         }
+    }
+
+    #[test]
+    fn http_on_all_ipv6_addresses_takes_ipv4_too() {
+        let mut listeners = Listeners::bind(0, &[]).expect("some port is free");
+        let has_ipv6 = listeners.addresses().any(|address| address.is_ipv6());
+        let all = if has_ipv6 { "[::]:0" } else { "0.0.0.0:0" };
+        let http = listeners.add(all.parse().expect("valid")).expect("some port is free");
+        std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, http.port())).expect("it listens");
     }
 
     #[test]
