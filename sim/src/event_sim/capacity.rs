@@ -233,10 +233,10 @@ impl World<'_> {
     }
 }
 
-/// Returns the bytes that a node's data take. Memory has a cost for each key that a disk has not.
+/// Returns the bytes that a node's keys and values take. Memory has a cost for each key that a disk has not.
 fn size_in(resource: Resource, node: &Node) -> u64 {
     match resource {
-        Resource::Disk => Db::STORED.into_iter().map(|db| node.databases().bytes(db)).sum(),
+        Resource::Disk => Db::ALL.into_iter().map(|db| node.databases().bytes(db)).sum(),
         Resource::Memory | Resource::Process => node.databases().memory().0,
     }
 }
