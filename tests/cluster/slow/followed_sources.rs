@@ -89,6 +89,27 @@ fn valkey_moves_a_slot_and_its_own_options_are_followed() {
 }
 
 #[test]
+fn libraries_that_read_the_version_of_valkey_are_followed() {
+    let Some(program) = program_in("QUORATE_VALKEY_SERVER") else { return };
+    let (nodes, valkey) = (Nodes::start(1), Redis::start_program(&program, ""));
+    let load = |name: &str| {
+        let code = format!(
+            "#!lua\tname={name}\nlocal\tis_new=server.VALKEY_VERSION_NUM>=0x080000\n\
+             server.register_function{{function_name='{name}',flags={{'no-writes'}},\
+             callback=function()return\tis_new\tand\tserver.SERVER_NAME\tend}}"
+        );
+        send(&valkey, &format!("FUNCTION LOAD {code}"));
+    };
+    load("copied");
+    let _tool = follow(&url(valkey.port), &nodes, &[]);
+    wait_for_copy(nodes.ports[0]);
+    load("streamed");
+    for name in ["copied", "streamed"] {
+        nodes.client(0).wait_for(&format!("FCALL_RO {name} 0"), "valkey");
+    }
+}
+
+#[test]
 fn the_tool_waits_for_an_atomic_slot_migration() {
     for (variable, at, request) in [
         ("QUORATE_REDIS_SERVER", 1, "CLUSTER MIGRATION IMPORT 3300 3300"),

@@ -21,6 +21,8 @@ const COMMAND_STEPS: usize = 32;
 const LOG_STEPS: usize = 5000;
 /// Lines of `redis.log` are truncated to this many bytes.
 const LOG_LINE_MAX: usize = 1024;
+/// The version of Valkey that scripts are told. Code that comes from Valkey reads it to choose its commands.
+const VALKEY_VERSION: &str = "9.1.0";
 const WRONG_ARGUMENTS: &[u8] = b"ERR wrong number or type of arguments";
 
 thread_local! {
@@ -63,13 +65,17 @@ pub(super) fn install(redis: &Library<'_>) -> Result<()> {
     redis.add("debug", |_| Ok(()))?;
     let levels = ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().zip(0..);
     let targets = ["REPL_NONE", "REPL_AOF", "REPL_REPLICA", "REPL_ALL"].into_iter().zip(0..);
-    let version =
-        REDIS_VERSION.split('.').fold(0, |all, part| all << 8 | part.parse().unwrap_or(0));
-    let others = [("REPL_SLAVE", 2), ("REDIS_VERSION_NUM", version)];
-    for (name, number) in levels.chain(targets).chain(others) {
+    for (name, number) in levels.chain(targets).chain([("REPL_SLAVE", 2)]) {
         table.raw_set(name, number)?;
     }
-    table.raw_set("REDIS_VERSION", REDIS_VERSION)
+    for (name, version) in [("REDIS_VERSION", REDIS_VERSION), ("VALKEY_VERSION", VALKEY_VERSION)] {
+        let number: i32 =
+            version.split('.').fold(0, |all, part| all << 8 | part.parse().unwrap_or(0));
+        table.raw_set(name, version)?;
+        table.raw_set(format!("{name}_NUM"), number)?;
+    }
+    // Only Valkey has this constant, so code that reads it expects Valkey's value.
+    table.raw_set("SERVER_NAME", "valkey")
 }
 
 fn call(lua: &Lua, words: &[Value], raises: bool) -> Result<Value> {

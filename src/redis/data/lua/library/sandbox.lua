@@ -200,6 +200,10 @@ if for_functions then
   redis.breakpoint, redis.debug, redis.replicate_commands = nil, nil, nil
 end
 
+-- The libraries whose behavior these two have.
+cjson._NAME, cjson._VERSION = 'cjson', '2.1.0'
+cmsgpack._NAME, cmsgpack._VERSION = 'cmsgpack', 'lua-cmsgpack 0.4.0'
+
 function cjson.new()
   return globals.cjson
 end
@@ -226,6 +230,7 @@ setmetatable(globals, strict)
 local load_api = {register_function = internal.register_function}
 for _, name in ipairs{
   'log', 'LOG_DEBUG', 'LOG_VERBOSE', 'LOG_NOTICE', 'LOG_WARNING', 'REDIS_VERSION', 'REDIS_VERSION_NUM',
+  'SERVER_NAME', 'VALKEY_VERSION', 'VALKEY_VERSION_NUM',
 } do
   load_api[name] = redis[name]
 end
