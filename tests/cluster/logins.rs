@@ -1,10 +1,16 @@
 //! The client subcommands, against nodes that require a password.
 
-use std::{fs, process::Command};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::TcpListener,
+    process::Command,
+    thread,
+};
 
 use os::tls::{Secret, authorities};
 
-use super::common::{Client, Nodes, Outcome, PATIENCE, private_file, quorate, wait_until};
+use super::common::{Client, Nodes, Outcome, PATIENCE, Process, private_file, quorate, wait_until};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PASSWORD: &str = "open sesame";
@@ -134,4 +140,96 @@ fn a_session_asks_for_the_password_and_logs_in_again() {
     session.exp_string("[quorum]> ").expect("a prompt");
     session.send_line("exit").expect("it reads");
     session.exp_eof().expect("it ends");
+}
+
+/// A node that restores from an empty archive answers LOADING until its peer runs.
+#[test]
+fn a_loading_node_is_not_blamed_on_the_password() {
+    let folder = tempfile::tempdir().expect("a place for tests");
+    let file = private_file(folder.path(), "password", PASSWORD);
+    let archive = tempfile::tempdir().expect("a place for tests");
+    let archive = archive.path().display().to_string();
+    let flags = ["--password-file", &file, "--archive", &archive, "--restore-if-empty"];
+    let (mut nodes, other) = (Nodes::prepare(2, &flags), Nodes::start(1));
+    let _node = Process::start(&nodes.args(0));
+    wait_until("a loading node", || {
+        let reply = Client::try_connect(nodes.ports[0]).and_then(|mut it| it.try_ask("PING").ok());
+        reply.is_some_and(|reply| reply.starts_with("LOADING"))
+    });
+    let [node, other] = [nodes.ports[0], other.ports[0]].map(|port| format!("localhost:{port}"));
+    let source = format!("redis://:open%20sesame@{node}");
+    let backup = folder.path().join("backup").display().to_string();
+    let login = ["--password-file", &file];
+    for command in [
+        &["status", &node, login[0], login[1]][..],
+        &["top", &node, "--once", "-i", "0.1", login[0], login[1]],
+        &["bench", &node, "--seconds", "0.2", login[0], login[1]],
+        &["backup", "--from", &node, &backup, login[0], login[1]],
+        &["cli", "-h", &node, login[0], login[1], "DBSIZE"],
+        &["import", &source, "--at", &other],
+        &["compare", &source, &other],
+    ] {
+        let Outcome { code, stdout, stderr } = quorate(command);
+        let said = stdout + &stderr;
+        assert!(code != Some(0) && said.contains("LOADING"), "{command:?}: {said}");
+        assert!(!said.contains("password"), "{command:?}: {said}");
+    }
+    // What needs no login still works, such as the health check of the image.
+    assert_eq!(quorate(&["cli", &source, "RESET"]).code, Some(0));
+
+    let mut command = Command::new(PROGRAM);
+    command.args(["cli", &source]).env("QUORATE_HISTORY", "").env("TERM", "xterm");
+    let patience = Some(PATIENCE.as_millis() as u64);
+    let mut session = rexpect::session::spawn_command(command, patience).expect("a terminal");
+    session.exp_string("accepts no login now: LOADING").expect("a warning");
+    session.exp_string("> ").expect("a prompt");
+    nodes.restart(1);
+    wait_until("a node that serves", || quorate(&["cli", &source, "DBSIZE"]).code == Some(0));
+    session.send_line("PING").expect("it reads");
+    session.exp_string("PONG").expect("it has logged in by itself");
+    session.send_line("exit").expect("it reads");
+    session.exp_eof().expect("it ends");
+}
+
+/// Starts a server that answers each request of one client with `error`, and returns its port.
+fn server_that_answers(error: &'static str) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("some port is free");
+    let port = listener.local_addr().expect("it is bound").port();
+    thread::spawn(move || {
+        let (stream, _) = listener.accept().expect("a client");
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        for _ in lines.filter(|line| line.starts_with('*')) {
+            // The client may have gone.
+            let _ = (&stream).write_all(format!("-{error}\r\n").as_bytes());
+        }
+    });
+    port
+}
+
+#[test]
+fn only_an_error_about_the_password_is_reported_as_such() {
+    for (error, is_refusal) in [
+        ("WRONGPASS invalid username-password pair or user is disabled.", true),
+        ("ERR invalid password", true),
+        ("ERR Client sent AUTH, but no password is set", true),
+        ("ERR wrong number of arguments for 'auth' command", true),
+        ("ERR unknown command 'AUTH', with args beginning with: 'sesame'", true),
+        ("BUSY Redis is busy running a script.", false),
+        ("CLUSTERDOWN The cluster is down", false),
+        ("DENIED Redis is running in protected mode because no password is set", false),
+        ("ERR max number of clients + cluster connections reached", false),
+        ("ERR no upstream host", false),
+        ("LOADING Redis is loading the dataset in memory", false),
+        ("TRYAGAIN later with sesame", false),
+    ] {
+        let url = format!("redis://:sesame@127.0.0.1:{}", server_that_answers(error));
+        let Outcome { code, stderr, .. } = quorate(&["status", &url]);
+        assert_eq!(
+            (code, stderr.contains("password was refused")),
+            (Some(1), is_refusal),
+            "{stderr}"
+        );
+        assert_eq!(stderr.contains(error), !error.contains("sesame"), "{stderr}");
+        assert!(!stderr.contains("sesame"), "{stderr}");
+    }
 }

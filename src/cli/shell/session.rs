@@ -104,8 +104,14 @@ impl Session {
         Ok(())
     }
 
-    /// Connects if there is no connection. Returns the server's error if it refused the password.
+    /// Connects if there is no connection. Returns why the client is not logged in, if it is not.
     pub(super) fn connect(&mut self) -> Result<Option<String>, String> {
+        // A node that was loading its data may accept the login by now.
+        if self.transaction.is_none()
+            && self.connection.as_ref().is_some_and(|(_, it)| it.unavailable.is_some())
+        {
+            self.disconnect();
+        }
         if self.connection.is_some() {
             return Ok(None);
         }
@@ -114,7 +120,7 @@ impl Session {
         });
         let (target, mut connection) = chosen.map_err(|failure| failure.to_string())?;
         let failed = |error: io::Error| target.unreachable(&error).to_string();
-        let refusal = connection.refusal.take();
+        let refusal = connection.refusal.take().or_else(|| connection.unavailable.clone());
         match select(&mut connection, &self.database).map_err(failed)? {
             // The database will be selected after the user logs in.
             Some(error) if refusal.is_some() && error.contains("NOAUTH") => {}

@@ -9,7 +9,10 @@ use std::{
 };
 
 use base::proto::append_header;
-use tool::{output::warn, runtime::Socket};
+use tool::{
+    output::{escape_controls, warn},
+    runtime::Socket,
+};
 
 use crate::{
     options::ConnectOptions,
@@ -23,7 +26,7 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The beginnings of the errors with which a server rejects a new connection.
 const REJECTIONS: [&str; 3] =
-    ["DENIED ", "ERR max number of clients reached", "ERR this node speaks TLS only"];
+    ["DENIED ", "ERR max number of clients", "ERR this node speaks TLS only"];
 
 pub struct Connection {
     reader: BufReader<Stream<Box<dyn Socket>>>,
@@ -33,6 +36,9 @@ pub struct Connection {
     pub server: Option<String>,
     /// A message for the user, if the server refused the password or requires one.
     pub refusal: Option<String>,
+    /// A message for the user, if the server did not check the password, for example because it was loading its data.
+    /// The connection is then not logged in, and a later one may be.
+    pub unavailable: Option<String>,
 }
 
 impl Connection {
@@ -82,14 +88,17 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Like `open` with RESP3, but fails if the server refuses the password or requires one.
+    /// Like `open` with RESP3, but fails unless the client is logged in.
     pub fn connect(
         target: &Target,
         options: &ConnectOptions,
         timeout: Duration,
     ) -> io::Result<Self> {
         let mut connection = Self::open(target, options, true, timeout)?;
-        connection.refusal.take().map_or(Ok(connection), |refusal| Err(io::Error::other(refusal)))
+        match connection.refusal.take().or_else(|| connection.unavailable.take()) {
+            Some(why) => Err(io::Error::other(why)),
+            None => Ok(connection),
+        }
     }
 
     fn handshake(
@@ -102,7 +111,8 @@ impl Connection {
         let tls = options.tls().filter(|_| target.unix_socket.is_none());
         let stream = Stream::new(socket, &target.host, tls)?;
         let reader = BufReader::new(stream);
-        let mut connection = Self { reader, timeout, server: None, refusal: None };
+        let mut connection =
+            Self { reader, timeout, server: None, refusal: None, unavailable: None };
         connection.set_timeout(timeout)?;
         // An empty write performs the TLS handshake.
         connection.send(&[]).map_err(|error| match error.kind() {
@@ -125,14 +135,20 @@ impl Connection {
     }
 
     fn authenticate(&mut self, options: &ConnectOptions, resp3: bool) -> io::Result<()> {
-        if let Some(words) = options.auth_request() {
-            let reply = self.call_first(&words)?;
-            self.refusal = reply.error().map(|error| {
-                // An "unknown command" error quotes the arguments, which include the password.
-                let is_unknown = error.starts_with("ERR unknown command");
-                let error = if is_unknown { "the server has no command AUTH" } else { error };
-                format!("the password was refused: {error}")
-            });
+        if let Some(words) = options.auth_request()
+            && let Value::Error(error) = self.call_first(&words)?
+        {
+            if !is_about_password(&error) {
+                let why = describe_unavailable(&error, words.last().copied().unwrap_or_default());
+                // A server that rejects the connection has closed it by now.
+                self.hello(resp3).map_err(|_| io::Error::other(why.clone()))?;
+                self.unavailable = Some(why);
+                return Ok(());
+            }
+            // An "unknown command" error quotes the arguments, which include the password.
+            let is_unknown = error.starts_with("ERR unknown command");
+            let error = if is_unknown { "the server has no command AUTH" } else { &error };
+            self.refusal = Some(format!("the password was refused: {error}"));
         }
         let hello = self.hello(resp3)?;
         if self.refusal.is_none() && hello.error().is_some_and(|error| error.starts_with("NOAUTH"))
@@ -213,8 +229,18 @@ impl Connection {
         loop {
             match self.read_message()? {
                 Value::Push(words) if !words.first().is_some_and(is_confirmation) => {}
-                value => return Ok(value),
+                value => return self.check_login(value),
             }
+        }
+    }
+
+    /// Fails if a request was denied because the server had not checked the password. The caller then connects again,
+    /// or reports that reason, and does not blame the password or the user's permissions.
+    fn check_login(&self, reply: Value) -> io::Result<Value> {
+        let is_denial = |error: &str| error.starts_with("NOAUTH") || error.starts_with("NOPERM");
+        match &self.unavailable {
+            Some(why) if reply.error().is_some_and(is_denial) => Err(io::Error::other(why.clone())),
+            _ => Ok(reply),
         }
     }
 
@@ -255,6 +281,26 @@ pub fn append_request<W: AsRef<[u8]>>(words: &[W], out: &mut Vec<u8>) {
         out.extend_from_slice(word);
         out.extend_from_slice(b"\r\n");
     }
+}
+
+/// Whether an error reply to AUTH is about the credentials, so that the same login would fail again. Before WRONGPASS,
+/// Redis said so in the text of an ERR, as proxies still do.
+fn is_about_password(error: &str) -> bool {
+    let error = error.to_ascii_lowercase();
+    match error.split_once(' ').unwrap_or((&error, "")) {
+        ("noauth" | "noperm" | "wrongpass", _) => true,
+        ("err", text) => {
+            ["auth", "credential", "password", "unknown command"].iter().any(|it| text.contains(it))
+        }
+        _ => false,
+    }
+}
+
+/// Describes any other error reply to AUTH. Of one that quotes the password, only the code is shown.
+fn describe_unavailable(error: &str, password: &str) -> String {
+    let code = error.split(' ').next().unwrap_or_default();
+    let shown = if error.contains(password) { code } else { error };
+    format!("the server accepts no login now: {}", escape_controls(shown))
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ impl Remote {
     /// Connects and logs in to any kind of server with RESP2.
     pub fn open(address: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
         let remote = Self::open_unchecked(address, options, BUSY_TIMEOUT)?;
+        remote.check_available()?;
         // Don't quote the server's error, which may contain the password.
         if remote.connection.refusal.is_some() {
             return Err(Failure::Remote(format!("the password for {address} is missing or wrong")));
@@ -68,12 +69,21 @@ impl Remote {
     /// Makes later failures say that the server can't be read from. Fails if it has refused the login, and then
     /// suggests `password_flag`.
     pub fn for_reading(self, password_flag: &str) -> Result<Self, Failure> {
+        self.check_available()?;
         if self.connection.refusal.is_some() {
             return Err(self.unreadable(format_args!(
                 "the password is missing or wrong; give it in the URL or with {password_flag}"
             )));
         }
         Ok(Self { is_for_reading: true, ..self })
+    }
+
+    /// Fails if the server has not checked the password.
+    fn check_available(&self) -> Result<(), Failure> {
+        match &self.connection.unavailable {
+            Some(why) => Err(self.address.unreachable(&io::Error::other(why.clone()))),
+            None => Ok(()),
+        }
     }
 
     /// Replaces the connection, on which an earlier reply may still be outstanding.

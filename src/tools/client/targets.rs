@@ -95,7 +95,7 @@ impl Targets {
 /// Returns false if the node refuses the login, is loading its data or can't reach a majority. Returns true if the user
 /// may not run INFO.
 fn can_serve(connection: &mut Connection) -> io::Result<bool> {
-    if connection.refusal.is_some() {
+    if connection.refusal.is_some() || connection.unavailable.is_some() {
         return Ok(false);
     }
     let info = connection.call(&["INFO"])?;
