@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+use serde_json::Value;
 
 use super::common::{
     Client, Nodes, Process, free_ports, private_file, quorate, wait_for, wait_until,
@@ -117,7 +118,7 @@ fn metrics_and_readiness_follow_the_cluster() {
         (200, 1.0)
     );
     let status = quorate(&["status", &port.to_string(), "--json"]);
-    let json: serde_json::Value = serde_json::from_str(&status.stdout).expect("JSON");
+    let json: Value = serde_json::from_str(&status.stdout).expect("JSON");
     assert_eq!((status.code, json["majority"]["voters"].as_u64()), (Some(1), Some(1)));
     nodes.restart(2);
     wait_until("no lag", || of_peer("lag_seconds") == 0.0);
@@ -156,8 +157,12 @@ fn an_expired_certificate_is_a_problem_until_it_is_renewed() {
     );
 }
 
-fn status(port: u16) -> serde_json::Value {
+fn status(port: u16) -> Value {
     serde_json::from_str(&get(port, "/status.json", "").1).expect("JSON")
+}
+
+fn list(json: &Value) -> &[Value] {
+    json.as_array().expect("a list")
 }
 
 /// Returns the leader, once all nodes agree on it.
@@ -266,6 +271,22 @@ fn a_node_shows_the_load_and_the_problems_of_the_others() {
     assert!(client.ask("LPUSH list a").starts_with("ERR "));
     wait_until("its problem", || seen()["report"].to_string().contains("database_refusals"));
     assert!(!status(port)["problems"].to_string().contains("database_refusals"));
+}
+
+#[test]
+fn a_script_counts_as_one_request() {
+    let nodes = Nodes::start(1);
+    let (port, mut client) = (nodes.ports[0], nodes.client(0));
+    let rates =
+        || Vec::from_iter(list(&status(port)["load"]["per_second"]).iter().map(Value::as_u64));
+    wait_until("a first sample", || !rates().is_empty());
+    let script = "EVAL \"for i = 1, 1000 do redis.call('GET', 'k') end return 1\" 0";
+    (0..100).for_each(|_| assert_eq!(client.ask(script), "1"));
+    let before = rates().len();
+    wait_until("another sample", || rates().len() > before);
+    // A sample covers at least two seconds.
+    let sum = rates().into_iter().flatten().sum::<u64>();
+    assert!((1..100).contains(&sum), "{:?}", rates());
 }
 
 #[test]

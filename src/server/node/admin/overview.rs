@@ -90,6 +90,12 @@ fn shown(vitals: &Vitals) -> page::Vitals {
     }
 }
 
+/// Returns this node's requests per second, as it has last reported them.
+pub(super) fn own_rate(node: &Node) -> u64 {
+    let vitals = node.monitoring.stats.overview.vitals(node.members.address(node.members.me()));
+    vitals.map_or(0, |vitals| vitals.per_second)
+}
+
 pub(super) fn cluster_load(node: &Node, now: Now) -> page::Load {
     let samples = || node.monitoring.stats.overview.samples();
     page::Load {

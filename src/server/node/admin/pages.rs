@@ -10,7 +10,7 @@ use super::{
     keyspace::numbered,
     leader::{leader, slots_led, slots_vacant},
     metrics::metrics,
-    overview::{all_nodes, cluster_load},
+    overview::{all_nodes, cluster_load, own_rate},
     shards::shard_report,
     status::{Part, state},
 };
@@ -90,7 +90,7 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
         databases: levels(node, now).into(),
         clients: node.clients.census(&node.strong).open,
         requests: page::Requests {
-            per_second: node.monitoring.stats.traffic.rates()[0].round() as u64,
+            per_second: own_rate(node),
             in_progress: node.under_way().0,
             bytes: node.under_way().1,
             waiting_for_leader: node.strong.waiting_for_leader(),

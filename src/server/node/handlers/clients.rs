@@ -190,7 +190,7 @@ impl Node {
         if !stats.overview.is_due(at) {
             return;
         }
-        let (requests, latencies) = (self.monitoring.observer.calls(), stats.load.total());
+        let (requests, latencies) = (stats.load.requests(), stats.load.total());
         let load = stats.overview.count(Counters { at, requests, latencies });
         let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
         own.encode(&mut encoded);

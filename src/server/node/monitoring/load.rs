@@ -114,6 +114,11 @@ impl Load {
         }
     }
 
+    /// Returns the operations of all databases together. A script is one, whatever it calls.
+    pub(crate) fn requests(&self) -> u64 {
+        self.begun.iter().sum()
+    }
+
     pub(crate) fn histogram(&self, db: Db) -> &Histogram {
         &self.latencies[db.index()].ever
     }
