@@ -262,7 +262,7 @@ const MISSING_FEATURES: [(&str, &str, &str); 8] = [
         "cluster migrate restore-asking trimslots",
         "[Shards](../operate/shards.md) move their slots themselves. DUMP and RESTORE copy a key.",
     ),
-    ("diagnostics", "latency lolwut memory", "Use INFO, SLOWLOG or `quorate top`."),
+    ("diagnostics", "latency memory", "Use INFO, SLOWLOG or `quorate top`."),
 ];
 
 /// The public commands of Redis' search module. `redis_commands.txt` is written from a server without modules.

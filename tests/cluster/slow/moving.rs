@@ -293,7 +293,7 @@ fn a_dry_run_reports_the_setup_or_notes_what_it_may_not_ask() {
     }
     let redis = Redis::start("maxmemory 1gb\nuser reader on >sesame ~* +@read");
     let library = "#!lua\tname=shop\nredis.register_function('one',function()end)";
-    for words in [&format!("FUNCTION LOAD {library}"), "LOLWUT", "SET a 1"] {
+    for words in [&format!("FUNCTION LOAD {library}"), "REPLICAOF NO ONE", "SET a 1"] {
         ask(redis.port, words).unwrap();
     }
     let report = json_of(&["import", &url(redis.port), "--dry-run"]);
@@ -302,7 +302,7 @@ fn a_dry_run_reports_the_setup_or_notes_what_it_may_not_ask() {
     assert_eq!(check["users"][1], json!({ "name": "reader", "outcome": "--copy-users copies it" }));
     assert_eq!(check["settings"][1]["outcome"], "use --max-memory");
     assert_eq!(check["functions"], json!({ "shop": ["one"] }));
-    assert_eq!(check["missing_commands"], json!({ "lolwut": 1 }));
+    assert_eq!(check["missing_commands"], json!({ "replicaof": 1 }));
 
     let reader = format!("redis://reader:sesame@127.0.0.1:{}", redis.port);
     let told = run(&["import", &reader, "--dry-run"]).stdout;

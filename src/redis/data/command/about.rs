@@ -1,15 +1,32 @@
-//! Describes commands in the format of the replies to COMMAND.
+//! Describes commands in the format of the replies to COMMAND, and the server in that of LOLWUT.
 
 use super::{
     error::CommandError,
+    op::errors::NOT_AN_INTEGER,
     spec::{CATEGORIES, Group, Keys, Spec},
 };
-use base::proto::{Args, reply::ReplyWriter};
+use base::proto::{Args, integer, reply::ReplyWriter};
 
 /// The Redis version that the server reports. Its commands are those of a newer one (`docs/reference/differences.md`).
 pub const REDIS_VERSION: &str = "7.4.0";
 /// The version of quorate that introduced a command, for COMMAND DOCS. So far it is the same for all commands.
 const SINCE: &str = "0.1.0";
+
+/// Answers LOLWUT with the versions. The arguments select and size Redis' art, so they have no effect here.
+///
+/// # Errors
+/// If the argument of VERSION is not an integer.
+pub fn lolwut<'a>(args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Result<(), CommandError<'a>> {
+    if let (Some(option), Some(version)) = (args.get(1), args.get(2))
+        && option.eq_ignore_ascii_case(b"version")
+        && integer(version).is_none()
+    {
+        return Err(CommandError::Fixed(NOT_AN_INTEGER));
+    }
+    let own = env!("CARGO_PKG_VERSION");
+    reply.lines(&format!("quorate {own}, compatible with Redis ver. {REDIS_VERSION}\n"));
+    Ok(())
+}
 
 /// Writes the names of the wanted commands and subcommands.
 pub fn list(wanted: impl Fn(&Spec) -> bool, reply: &mut ReplyWriter<'_>) {

@@ -304,6 +304,9 @@ const ROWS: &[Spec] = &specs! {
     "time" 1 Server [] "loading stale fast" ""
         "TIME" "Return the Unix time in seconds and microseconds by this node's clock"
         => Inside(run::other::time);
+    "lolwut" -1 Server [] "readonly fast" ""
+        "LOLWUT [VERSION version]" "Return the versions of quorate and of Redis that it reports, without Redis' art"
+        => Inside(run::other::lolwut);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
         "ROLE" "Return master if this node is serving requests, since every node accepts writes";
     "psync" -3 Server [] "admin noscript no_async_loading no_multi" ""

@@ -1,18 +1,22 @@
-//! The commands that show the state of the node: INFO, STATUS, TIME, MEMORY, SLOWLOG, LATENCY and MONITOR.
+//! The commands that show the state of the node: INFO, STATUS, TIME, LOLWUT, MEMORY, SLOWLOG, LATENCY and MONITOR.
 
 use super::{
     call::{Call, Outcome, Reply, ok},
     replication,
 };
-use crate::admin::{
-    info::{self, Asker},
-    latency_doctor,
-    memory::account,
-    pages, status,
+use crate::{
+    admin::{
+        info::{self, Asker},
+        latency_doctor,
+        memory::account,
+        pages, status,
+    },
+    connections::Connection,
 };
 use base::proto::{Args, integer};
 use data::command::{
     CommandError::Fixed,
+    about,
     args::{optional_word, word},
     op::Answer,
 };
@@ -48,6 +52,10 @@ pub(super) fn status_json<'a>(
 pub(super) fn time<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
     Answer::time(call.node.replica.wall_clock.shown_ms(call.now.mono)).write(reply);
     Ok(())
+}
+
+pub(super) fn lolwut<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    about::lolwut(args, reply)
 }
 
 pub(super) fn memory_doctor<'a>(

@@ -164,6 +164,7 @@ const ROWS: &[(&str, Function, u8)] = &[
     ("latency|history",         OnNode(monitoring::latency_history),      IN_MULTI),
     ("latency|latest",          OnNode(monitoring::latency_latest),       IN_MULTI),
     ("latency|reset",           OnNode(monitoring::latency_reset),        IN_MULTI),
+    ("lolwut",                  OnConnection(monitoring::lolwut),         0),
     ("members",                 OnNode(topology::members),                IN_MULTI),
     ("members|add",             OnNode(topology::change_members),         0),
     ("members|json",            OnNode(topology::members_json),           IN_MULTI),

@@ -5,6 +5,7 @@ use super::words::Done;
 use crate::{
     command::{
         CommandError::Fixed,
+        about,
         op::Answer,
         parse::{word, wrong_count},
     },
@@ -32,6 +33,10 @@ pub(crate) fn echo<'a>(_: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'
 pub(crate) fn time<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     Answer::time(tx.wall_ms).write(reply);
     Ok(())
+}
+
+pub(crate) fn lolwut<'a>(_: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
+    about::lolwut(args, reply)
 }
 
 /// INFO in a script. In a transaction, the client's node answers it.

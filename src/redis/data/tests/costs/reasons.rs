@@ -9,7 +9,7 @@ pub(crate) const REASONS: &[(&str, &str)] = &[
         object|refcount memory|usage hlen hexists hstrlen hincrby hincrbyfloat llen scard sismember zcard zscore zrank
         zrevrank zcount zlexcount geodist xlen xsetid xgroup|create xgroup|createconsumer xgroup|setid pfdebug
         pfselftest bf.card bf.info bf.debug bf.add bf.exists pubsub|numpat function|stats function|delete time select
-        unwatch follow|set follow|start follow|status follow|synced",
+        lolwut unwatch follow|set follow|start follow|status follow|synced",
     ),
     (
         "Its cost is proportional to its arguments, for which every command is charged.",
