@@ -150,7 +150,7 @@ fn a_loading_node_is_not_blamed_on_the_password() {
     let archive = tempfile::tempdir().expect("a place for tests");
     let archive = archive.path().display().to_string();
     let flags = ["--password-file", &file, "--archive", &archive, "--restore-if-empty"];
-    let (mut nodes, other) = (Nodes::prepare(2, &flags), Nodes::start(1));
+    let (nodes, other) = (Nodes::prepare(2, &flags), Nodes::start(1));
     let _node = Process::start(&nodes.args(0));
     wait_until("a loading node", || {
         let reply = Client::try_connect(nodes.ports[0]).and_then(|mut it| it.try_ask("PING").ok());
@@ -183,7 +183,7 @@ fn a_loading_node_is_not_blamed_on_the_password() {
     let mut session = rexpect::session::spawn_command(command, patience).expect("a terminal");
     session.exp_string("accepts no login now: LOADING").expect("a warning");
     session.exp_string("> ").expect("a prompt");
-    nodes.restart(1);
+    let _peer = Process::start(&nodes.args(1));
     wait_until("a node that serves", || quorate(&["cli", &source, "DBSIZE"]).code == Some(0));
     session.send_line("PING").expect("it reads");
     session.exp_string("PONG").expect("it has logged in by itself");
