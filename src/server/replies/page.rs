@@ -135,11 +135,23 @@ pub struct PhaseTime {
 pub struct Node {
     pub name: String,
     pub page: String,
+    pub lag: Option<Lag>,
     pub report: Option<Vitals>,
+}
+
+/// The highest lag of a node that any other reports.
+#[derive(Serialize)]
+pub struct Lag {
+    pub entries: Option<u64>,
+    pub bytes: u64,
+    pub ms: u64,
+    pub catching_up: bool,
 }
 
 #[derive(Serialize)]
 pub struct Vitals {
+    pub version: Option<String>,
+    pub memory: Option<Memory>,
     pub per_second: u64,
     pub p99_us: Option<u64>,
     pub clients: u64,
@@ -155,4 +167,13 @@ pub struct Load {
     pub p50_us: Vec<Option<u64>>,
     pub p99_us: Vec<Option<u64>>,
     pub nodes: Vec<usize>,
+}
+
+/// A change in the cluster that the reporting node has noticed. `text` continues a sentence that begins with `node`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Event {
+    pub at_ms: u64,
+    pub kind: &'static str,
+    pub node: String,
+    pub text: String,
 }

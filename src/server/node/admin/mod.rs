@@ -9,6 +9,7 @@ pub(crate) mod latency_doctor;
 mod leader;
 pub(crate) mod memory;
 mod metrics;
+pub(crate) mod observation;
 pub(crate) mod overview;
 pub(crate) mod pages;
 pub(crate) mod script_info;

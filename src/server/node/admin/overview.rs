@@ -6,10 +6,14 @@ use replies::page;
 
 use super::{diagnosis::problems, shards::shard_report};
 use crate::{
-    Node,
+    Node, capacity,
     monitoring::{
-        bulletin::{Bulletin, PROBLEMS_MAX, ReportedProblem, TEXT_SIZE_MAX, Vitals},
+        bulletin::{
+            Bulletin, Details, HAS_DETAILS, PROBLEMS_MAX, ReportedLag, ReportedProblem,
+            TEXT_SIZE_MAX, Vitals,
+        },
         histogram::Histogram,
+        lag::Behind,
         overview::EVERY,
         problems::{Kind, Problem},
     },
@@ -38,6 +42,7 @@ pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bul
     let (address, access) = (node.members.address(node.members.me()), node.setup.access);
     let (per_second, latencies) = load;
     let vitals = Vitals {
+        details: (node.cluster.own_protocol() >= HAS_DETAILS).then(|| own_details(node, now)),
         address: address.clone(),
         http: access.http_ip.zip(access.http_port).and_then(|bound| http_address(address, bound)),
         per_second,
@@ -46,6 +51,30 @@ pub(crate) fn own_bulletin(node: &Node, now: Now, load: (u64, Histogram)) -> Bul
         problems: own.take(PROBLEMS_MAX).map(reported).collect(),
     };
     Bulletin { latencies, nodes: vec![vitals] }
+}
+
+fn own_details(node: &Node, now: Now) -> Details {
+    let stats = &node.monitoring.stats;
+    let connected = node.peers.iter().enumerate().filter(|(_, peer)| peer.links.is_live());
+    let lags = connected.map(|(at, peer)| {
+        let stream = peer.stream(&node.replica);
+        let behind = Behind::of(stream, &node.strong);
+        let lag = ReportedLag {
+            entries: behind.entries,
+            bytes: behind.bytes,
+            ms: stats.lags.get(at).map_or(0, |lag| lag.age(now.mono, stream, &node.strong).0),
+            is_catching_up: behind.is_catching_up(true),
+        };
+        (node.members.address(peer.id).clone(), lag)
+    });
+    Details {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        started_ms: stats.started_ms,
+        data_bytes: capacity::counted(node.databases()),
+        limit_bytes: Some(node.settings().data_limit()).filter(|limit| *limit > 0),
+        resident_bytes: stats.load.resident(),
+        lags: lags.filter(|(_, lag)| *lag != ReportedLag::default()).collect(),
+    }
 }
 
 /// Returns where those who can reach a node at `address` find its HTTP port, or `None` if that port is closed to them.
@@ -61,18 +90,28 @@ fn http_address(address: &MemberAddress, (ip, port): (IpAddr, u16)) -> Option<Me
 /// port, and is sent to those of the others too. The main port needs a login, and with TLS a trusted certificate.
 pub(super) fn all_nodes(node: &Node, now: Now, is_open: bool) -> Vec<page::Node> {
     let scheme = if node.setup.access.members_prove { "https" } else { "http" };
+    let lags = node.monitoring.stats.overview.lags();
     let describe = |name: &str, address: &MemberAddress| {
         let vitals = node.monitoring.stats.overview.vitals(address);
         let page = match vitals.and_then(|vitals| vitals.http.as_ref()).filter(|_| is_open) {
             Some(http) => format!("http://{http}/"),
             None => format!("{scheme}://{address}/"),
         };
-        page::Node { name: name.to_owned(), page, report: vitals.map(shown) }
+        let lag = lags.get(address).map(|lag| page::Lag {
+            entries: lag.entries,
+            bytes: lag.bytes,
+            ms: lag.ms,
+            catching_up: lag.is_catching_up,
+        });
+        page::Node { name: name.to_owned(), page, lag, report: vitals.map(shown) }
     };
     let own =
         node.members.ids().map(|id| describe(node.members.name(id), node.members.address(id)));
     let report = shard_report(node, now);
-    let others = report.iter().flat_map(|report| report.members_of_others());
+    let others = report
+        .iter()
+        .flat_map(|report| report.members_of_others())
+        .flat_map(|(_, members)| members);
     own.chain(others.map(|address| describe(&address.to_string(), address))).collect()
 }
 
@@ -82,7 +121,14 @@ fn shown(vitals: &Vitals) -> page::Vitals {
         critical: problem.is_critical,
         text: problem.text.clone(),
     });
+    let details = vitals.details.as_ref();
     page::Vitals {
+        version: details.map(|details| details.version.clone()),
+        memory: details.map(|details| page::Memory {
+            data_bytes: details.data_bytes,
+            limit_bytes: details.limit_bytes,
+            resident_bytes: details.resident_bytes,
+        }),
         per_second: vitals.per_second,
         p99_us: vitals.p99_us,
         clients: vitals.clients,

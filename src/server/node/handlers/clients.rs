@@ -5,12 +5,15 @@
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof, UnixSocketOptions,
     accounts::{admission::HAS_SHARDS, is_local},
-    admin::{diagnosis, overview::own_bulletin},
+    admin::{diagnosis, observation::observe_shards, overview::own_bulletin},
     capacity::{self, share::Spread},
     client::{self, Clients, Holding, Input, cluster_kill, wait},
     commands::Call,
     connections::{Ticket, Wait, state::Caller},
-    monitoring::{bulletin::Bulletin, overview::Counters},
+    monitoring::{
+        bulletin::{Bulletin, HAS_DETAILS},
+        overview::Counters,
+    },
     peers::{Service, hangup::Hangup, users::Trust},
     ports::{directory::Mode, sentinel::Credentials},
     replicas::Source,
@@ -159,6 +162,8 @@ impl Node {
         let found = diagnosis::problems_to_log(self, now);
         self.monitoring.stats.problem_log.note(now.mono, found);
         self.exchange_bulletins(now);
+        let shards = observe_shards(self, now);
+        self.monitoring.stats.events.on_observed(now.wall_ms, shards);
     }
 
     /// Tells the peers how much this node's disk can still take, and compares that with their reports.
@@ -192,10 +197,12 @@ impl Node {
         }
         let (requests, latencies) = (stats.load.requests(), stats.load.total());
         let load = stats.overview.count(Counters { at, requests, latencies });
-        let (own, mut encoded) = (own_bulletin(self, now, load), Vec::new());
-        own.encode(&mut encoded);
+        let (own, mut whole, mut short) = (own_bulletin(self, now, load), Vec::new(), Vec::new());
+        own.encode(&mut whole);
+        own.without_details().encode(&mut short);
         for peer in self.peers.iter_mut() {
-            peer.ask(&Frame::Bulletin { bulletin: &encoded });
+            let takes_details = self.cluster.protocol_of(peer.id) >= Some(HAS_DETAILS);
+            peer.ask(&Frame::Bulletin { bulletin: if takes_details { &whole } else { &short } });
         }
         self.monitoring.stats.overview.on_member(at, own);
         let of_shard = self.monitoring.stats.overview.sample(at, self.members.addresses());

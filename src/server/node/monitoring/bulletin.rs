@@ -2,12 +2,19 @@
 //! node depends on it.
 
 use super::histogram::Histogram;
-use base::members::{MEMBERS_MAX, MemberAddress};
-use net::encoding::{Counted, Plain, Repeated, Utf8};
+use base::{
+    members::{MEMBERS_MAX, MemberAddress},
+    protocol::Protocol,
+};
+use net::encoding::{Counted, Plain, Repeated, Utf8, skip};
 
 /// Maximum number of problems that a node reports, and maximum bytes of the text of each.
 pub(crate) const PROBLEMS_MAX: usize = 8;
 pub(crate) const TEXT_SIZE_MAX: usize = 1024;
+/// The first version of the protocol that has [`Details`].
+pub(crate) const HAS_DETAILS: Protocol = Protocol(21);
+/// Precedes the details. Vitals without them begin with the size of an address, which is never this large.
+const DETAILS_MARKER: u16 = u16::MAX;
 
 net::messages! {
     /// A node's report to its peers about itself, or to the nodes of other shards about its whole shard.
@@ -21,6 +28,8 @@ net::messages! {
     /// The load and the health of one node.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(crate) struct Vitals {
+        /// `None` if the node, the receiver or a node between them has an earlier protocol than [`HAS_DETAILS`].
+        pub(crate) details: Option<Details> as Marked,
         pub(crate) address: MemberAddress,
         /// The address of its HTTP port, if that port is open to those who can reach `address`.
         pub(crate) http: Option<MemberAddress>,
@@ -28,6 +37,30 @@ net::messages! {
         pub(crate) p99_us: Option<u64>,
         pub(crate) clients: u64,
         pub(crate) problems: Vec<ReportedProblem> as Counted,
+    }
+
+    /// The release and the memory of a node, and what it knows of the lag of its peers.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(crate) struct Details {
+        pub(crate) version: String as Utf8<TEXT_SIZE_MAX>,
+        /// When the node started, in Unix milliseconds.
+        pub(crate) started_ms: u64,
+        pub(crate) data_bytes: u64,
+        pub(crate) limit_bytes: Option<u64>,
+        pub(crate) resident_bytes: Option<u64>,
+        /// A leader lists all connected peers, and another node those that lack some of its writes.
+        pub(crate) lags: Vec<(MemberAddress, ReportedLag)> as Counted,
+    }
+
+    /// What a member lacks of the Raft log, and of the writes to databases 1 and 2.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+    pub(crate) struct ReportedLag {
+        /// Only a leader knows the entries of the log.
+        pub(crate) entries: Option<u64>,
+        pub(crate) bytes: u64,
+        pub(crate) ms: u64,
+        /// Whether the member lacks more than the figures say.
+        pub(crate) is_catching_up: bool,
     }
 
     /// A problem of the reporting node itself. Its name is text, so that a newer release can report new kinds.
@@ -39,6 +72,41 @@ net::messages! {
     }
 }
 
+impl Bulletin {
+    /// Returns the bulletin as nodes before [`HAS_DETAILS`] can read it.
+    pub(crate) fn without_details(&self) -> Self {
+        let mut bulletin = self.clone();
+        for vitals in &mut bulletin.nodes {
+            vitals.details = None;
+        }
+        bulletin
+    }
+}
+
+impl ReportedLag {
+    /// Returns the higher of each figure.
+    pub(crate) fn highest(self, other: Self) -> Self {
+        Self {
+            entries: self.entries.max(other.entries),
+            bytes: self.bytes.max(other.bytes),
+            ms: self.ms.max(other.ms),
+            is_catching_up: self.is_catching_up || other.is_catching_up,
+        }
+    }
+}
+
+/// Details that take no bytes if they are absent.
+struct Marked;
+
+net::encodings! {
+    Option<Details> as Marked:
+        |details, out| match details {
+            Some(details) => Plain::write(details, out.u16(DETAILS_MARKER)),
+            None => out,
+        },
+        |fields| if skip(fields, DETAILS_MARKER) { Plain::read(fields).map(Some) } else { Some(None) };
+}
+
 #[cfg(test)]
 impl Bulletin {
     /// Returns a bulletin about a node on this port that has answered `per_second` requests, each in `micros`.
@@ -48,7 +116,23 @@ impl Bulletin {
         let (http, p99_us, problems) = (Some(address.clone()), Some(micros), vec![problem]);
         let mut latencies = Histogram::default();
         latencies.record(micros, per_second);
-        let nodes = vec![Vitals { address, http, per_second, p99_us, clients: 4, problems }];
+        let nodes =
+            vec![Vitals { details: None, address, http, per_second, p99_us, clients: 4, problems }];
         Self { latencies: latencies.since(&Histogram::default()), nodes }
+    }
+
+    /// Adds details, in which the node on port 9 lacks `entries`.
+    pub(crate) fn with_details(mut self, entries: Option<u64>, bytes: u64) -> Self {
+        let vitals = &mut self.nodes[0];
+        let lag = ReportedLag { entries, bytes, ms: 5, is_catching_up: false };
+        vitals.details = Some(Details {
+            version: "1".into(),
+            started_ms: 6,
+            data_bytes: 7,
+            limit_bytes: None,
+            resident_bytes: Some(8),
+            lags: vec![(vitals.address.with_port(9), lag)],
+        });
+        self
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod bulletin;
 pub(crate) mod cross_slot;
 pub(crate) mod delays;
 pub(crate) mod disk_times;
+pub(crate) mod events;
 pub(crate) mod executions;
 pub(crate) mod expiry;
 pub(crate) mod histogram;

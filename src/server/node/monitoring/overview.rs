@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
-    bulletin::{Bulletin, Vitals},
+    bulletin::{Bulletin, ReportedLag, Vitals},
     histogram::Histogram,
 };
 use base::{
@@ -124,6 +124,17 @@ impl Overview {
         self.nodes.get(address).map(|(_, vitals)| vitals)
     }
 
+    /// Returns for each node the highest lag that any other has reported recently.
+    pub(crate) fn lags(&self) -> BTreeMap<&MemberAddress, ReportedLag> {
+        let mut lags = BTreeMap::<_, ReportedLag>::new();
+        let details = self.nodes.values().filter_map(|(_, vitals)| vitals.details.as_ref());
+        for (member, lag) in details.flat_map(|details| &details.lags) {
+            let highest = lags.entry(member).or_default();
+            *highest = highest.highest(*lag);
+        }
+        lags
+    }
+
     /// Returns the samples, oldest first.
     pub(crate) fn samples(&self) -> impl Iterator<Item = &Sample> {
         self.samples.iter()
@@ -173,6 +184,15 @@ mod tests {
         overview.on_member(at(5), Bulletin::sample(1, 10, 200));
         overview.sample(at(5), std::iter::empty());
         assert_eq!(last(&overview).0, 10);
+    }
+
+    #[test]
+    fn a_node_has_the_highest_lag_that_is_reported() {
+        let mut overview = Overview::default();
+        overview.on_member(at(1), Bulletin::sample(1, 0, 0).with_details(Some(3), 10));
+        overview.on_member(at(1), Bulletin::sample(2, 0, 0).with_details(None, 20));
+        let lags = Vec::from_iter(overview.lags().values().map(|lag| (lag.entries, lag.bytes)));
+        assert_eq!(lags, [(Some(3), 20)]);
     }
 
     #[test]

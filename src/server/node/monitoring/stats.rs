@@ -4,8 +4,8 @@ use data::tx::Expired;
 use std::hash::{Hash, Hasher};
 
 use super::{
-    cross_slot::CrossSlot, lag::Lag, load::Load, overview::Overview, problems::ProblemLog,
-    traffic::Traffic,
+    cross_slot::CrossSlot, events::Events, lag::Lag, load::Load, overview::Overview,
+    problems::ProblemLog, traffic::Traffic,
 };
 use base::time::{Instant, Now};
 
@@ -35,6 +35,7 @@ pub(crate) struct Stats {
     pub(crate) ahead: u64,
     pub(crate) load: Load,
     pub(crate) overview: Overview,
+    pub(crate) events: Events,
     pub(crate) cross_slot: CrossSlot,
     /// The replication lag of each peer, in the order of the peers.
     pub(crate) lags: Vec<Lag>,

@@ -255,6 +255,7 @@ impl Shards {
             Question::Kill { id, options } => {
                 self.kill_mail.push(KillMail::Question { origin, id, options: options.into() });
             }
+            Question::Details => self.origins.on_details_wanted(origin),
             Question::Levels(question) => self.mail.push(Mail::Question(origin, question)),
             Question::Libraries => self.library_sync.on_question(origin),
             Question::Gone { number } => strong.handle_relayed_cancel(origin, number, tables),
@@ -318,7 +319,13 @@ impl Shards {
                 self.catalog_sync.client.replies.push(reply)
             }
             Answer::Catalog(_) => {}
-            Answer::Bulletin(bulletin) => _ = self.bulletins.insert(shard, bulletin),
+            Answer::Bulletin(bulletin) => {
+                // The serving node does not know this node's protocol, so it sends details only when asked.
+                if bulletin.nodes.iter().all(|vitals| vitals.details.is_none()) {
+                    shard_link.ask(&Question::Details);
+                }
+                self.bulletins.insert(shard, bulletin);
+            }
             Answer::Keepalive => {
                 self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)));
             }

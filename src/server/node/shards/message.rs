@@ -42,6 +42,8 @@ net::messages! {
         /// The first question once the origin knows that it has reached the intended shard. An origin that omits it
         /// runs a release that is too old.
         5 [u64::MAX] Keepalive,
+        /// Asks for bulletins with details. A node of protocol 20 reads this as `Gone` for a batch that does not exist.
+        5 [u64::MAX - 1] Details,
         /// Cancels the batch with this number, because its replies are not needed.
         5 Gone { number: u64 },
         /// Asks for the outcome of batch `number`, which was addressed to `term` or an earlier one, after entry `since`
@@ -254,6 +256,7 @@ mod tests {
             Question::EndWait { number },
             Question::Gone { number },
             Question::Keepalive,
+            Question::Details,
             Question::Transfer { term, transfer },
             Question::Invite { id: ShardId(1), assignment: TargetAssignment::first(2, 16) },
             Question::Numbering(Proposal { all_are_strong: true, is_stored: false }),
@@ -305,6 +308,7 @@ mod tests {
             Answer::Libraries(b"one".to_vec()),
             Answer::Killed { id: 1, closed: 2, missed: "db".into() },
             Answer::Bulletin(Bulletin::sample(1, 2, 3)),
+            Answer::Bulletin(Bulletin::sample(1, 2, 3).with_details(Some(3), 4)),
         ];
         net::assert_golden!(
             "shard-answer",

@@ -79,12 +79,12 @@ impl Report<'_> {
         self.state(shard).filter(|_| is_reached)
     }
 
-    fn leader(&self, shard: ShardId) -> Option<String> {
+    pub(crate) fn leader(&self, shard: ShardId) -> Option<String> {
         self.current_state(shard)?.leader().map(ToString::to_string)
     }
 
     /// The members that the leader of a shard can't reach.
-    fn unreachable(&self, shard: ShardId) -> Vec<String> {
+    pub(crate) fn unreachable(&self, shard: ShardId) -> Vec<String> {
         self.current_state(shard)
             .into_iter()
             .flat_map(State::unreachable)
@@ -139,10 +139,10 @@ impl Report<'_> {
         others.map(|shard| (shard.id, self.members(shard))).collect()
     }
 
-    /// Returns the members of all shards except this node's.
-    pub(crate) fn members_of_others(&self) -> impl Iterator<Item = &MemberAddress> {
+    /// Returns each shard except this node's, with the addresses of its members.
+    pub(crate) fn members_of_others(&self) -> impl Iterator<Item = (ShardId, &[MemberAddress])> {
         let others = self.assignment.shards.iter().filter(|shard| shard.id != self.me);
-        others.flat_map(|shard| self.addresses(shard))
+        others.map(|shard| (shard.id, self.addresses(shard)))
     }
 
     /// Returns the percentage that is done, and the seconds that the rest will take at the pace so far.

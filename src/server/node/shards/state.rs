@@ -286,7 +286,7 @@ impl Shards {
 
     /// Sends the bulletin of this node's shard to the nodes that have a link to this one.
     pub(crate) fn send_bulletin(&mut self, bulletin: Bulletin) {
-        self.origins.send_to_greeted(&Answer::Bulletin(bulletin));
+        self.origins.send_bulletin(bulletin);
     }
 
     fn report_on<'a>(
