@@ -36,6 +36,7 @@ pub struct Page {
     pub time: Time,
     pub nodes: Vec<Node>,
     pub load: Load,
+    pub events: Vec<Event>,
 }
 
 #[derive(Serialize)]

@@ -110,6 +110,7 @@ fn json_for(node: &Node, now: Now, hides_clients: bool, is_open: bool) -> String
         time: node.monitoring.observer.delays.report(),
         nodes: all_nodes(node, now, is_open),
         load: cluster_load(node, now),
+        events: node.monitoring.stats.events.newest_first().cloned().collect(),
     })
 }
 
