@@ -274,6 +274,52 @@ fn a_node_shows_the_load_and_the_problems_of_the_others() {
 }
 
 #[test]
+fn a_follower_shows_the_version_memory_and_lag_of_each_member() {
+    let flags = ["--suspect-timeout", "20000", "--max-memory", "100mb"];
+    let mut nodes = Nodes::start_with(3, &flags);
+    let leader = leader(&nodes);
+    let (slow, port, mut client) =
+        ((leader + 1) % 3, nodes.ports[(leader + 2) % 3], nodes.client(leader));
+    let seen = |node: usize| status(port)["nodes"][node].clone();
+    wait_until("a member that has all", || seen(slow)["lag"]["entries"] == 0);
+    nodes.process(slow).signal("STOP");
+    (0..20).for_each(|n| assert_eq!(client.ask(&format!("SET k{n} {}", "v".repeat(5000))), "OK"));
+    wait_until("its lag", || seen(slow)["lag"]["entries"].as_u64() >= Some(20));
+    assert!(seen(slow)["lag"]["bytes"].as_u64() >= Some(100_000));
+    nodes.process(slow).signal("CONT");
+    wait_until("no lag", || seen(slow)["lag"]["entries"] == 0);
+    for node in 0..3 {
+        let report = wait_for("the memory of the keys", || {
+            let report = seen(node)["report"].clone();
+            (report["memory"]["data_bytes"].as_u64() >= Some(100_000)).then_some(report)
+        });
+        assert_eq!(report["version"], env!("CARGO_PKG_VERSION"));
+        assert_eq!(report["memory"]["limit_bytes"], 100 << 20);
+    }
+}
+
+#[test]
+fn the_events_tell_of_an_election_and_a_restart() {
+    let mut nodes = Nodes::start(3);
+    let old = leader(&nodes);
+    let (port, name) = (nodes.ports[(old + 1) % 3], format!("localhost:{}", nodes.ports[old]));
+    let count = |kind: &str, is_of_old: bool| {
+        let is_match = |it: &&Value| it["kind"] == kind && (it["node"] == name) == is_of_old;
+        list(&status(port)["events"]).iter().filter(is_match).count()
+    };
+    wait_until("its start", || {
+        count("started", true) == 1 && count("leader", true) + count("election", true) > 0
+    });
+    let elections = count("election", false);
+    nodes.kill(old);
+    wait_until("an election", || {
+        count("election", false) > elections && count("unreachable", true) > 0
+    });
+    nodes.restart(old);
+    wait_until("its return", || count("started", true) == 2 && count("reachable", true) > 0);
+}
+
+#[test]
 fn a_script_counts_as_one_request() {
     let nodes = Nodes::start(1);
     let (port, mut client) = (nodes.ports[0], nodes.client(0));

@@ -29,6 +29,12 @@ def links_to(browser: Browser, ports: list[int]) -> None:
     browser.wait(f"{each('#members a', 'href')}.sort().join() === {expected}.join()")
 
 
+def shows_of_each_member(browser: Browser, node: Node, count: int) -> None:
+    for column, text in ((2, "none"), (3, "process"), (4, status(node)["version"])):
+        cells = each(f"#members td:nth-child({column})")
+        browser.wait(f"{cells}.filter((text) => text.includes({json.dumps(text)})).length === {count}")
+
+
 def look(browser: Browser, shots: Path | None, state: str) -> None:
     for name, width, dark in (("phone", 320, False), ("dark", 360, True), ("desktop", 1100, False)):
         browser.size(width, 1600, dark)
@@ -56,6 +62,8 @@ def check_healthy(browser: Browser, nodes: list[Node]) -> None:
     shows(browser, "#leaders b", status(node)["leader"])
     shows(browser, "#members .badge", "leader")
     links_to(browser, [other.http for other in nodes[1:]])
+    shows_of_each_member(browser, node, 3)
+    shows(browser, "#events", "started with version")
     shows(browser, "#databases small", "db2:\xa01")
     rows = browser.run(each("#slow tbody tr", "innerText.split(/\\s+/)"))
     assert [(row[1], row[4]) for row in rows if row[0] == "SET"] == [(MARKUP, "3")], "one group, and markup stays text"
@@ -84,6 +92,7 @@ def check_shards(browser: Browser, nodes: list[Node], added: list[Node], shots: 
     leader = status(added[0])["leader"]
     shows(browser, "#leaders b", leader)
     links_to(browser, [other.http for other in nodes[1:] + added])
+    shows_of_each_member(browser, nodes[0], 6)
     look(browser, shots, "shards")
     # Database 2 refuses lists. That is a problem of a follower in another shard, which this node has no link to.
     follower = next(node for node in added if f"localhost:{node.port}" != leader)
@@ -93,6 +102,7 @@ def check_shards(browser: Browser, nodes: list[Node], added: list[Node], shots: 
     shows(browser, "#members .health", "database refusals")
     follower.process.kill()
     shows(browser, "#members .critical", f"localhost:{follower.port}")
+    shows(browser, "#events", f"localhost:{follower.port} became unreachable")
     shows(browser, "#scope", "only 5 of its 6 nodes")
     look(browser, shots, "member-down")
 

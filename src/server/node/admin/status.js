@@ -9,6 +9,7 @@ const OFFSET_SHOWN_MS = 100;
 const SUGGESTED_MAX = 3;
 /** The time spans that a chart can have, in minutes. It takes the shortest that fits its samples. */
 const SPANS = [1, 2, 4, 10];
+const MEMBER_COLUMNS = ["member", "lag", "memory", "version", "req/s", "p99", "clients"];
 
 /** The last status that the node gave, and when it arrived. */
 let latest, receivedAt;
@@ -104,7 +105,7 @@ function showProblems(status) {
   document.title = `${notices.length ? "⚠ " : ""}${status.node} · quorate`;
   if (!notices.length) notices.push(notice("good", "healthy", "no node reports a problem", []));
   if (status.following != null) {
-    const end = status.following.startsWith("quorate://") ? "quorate promote" : "FOLLOW STOP";
+    const end = status.following.startsWith("quorate://") ? "quorate promote" : "quorate import --cut-over";
     const text = `${status.following}; other writes are refused until ${end}`;
     const ageMs = status.following_age_ms;
     const age = ageMs == null ? "of unknown age" : `at most ${(ageMs / 1000).toFixed(1)} s old`;
@@ -151,26 +152,39 @@ function health({ up, state = "" }, report) {
   return ["unknown", up ? "up, no report" : "unknown"];
 }
 
-function lag({ up, lag_entries, lag_bytes, lag_ms, catching_up, clock_offset_ms }) {
-  if (!up) return "";
-  const amounts = [lag_entries && counted(lag_entries, "entry", "entries"), lag_bytes && bytes(lag_bytes)];
-  const behind = amounts.filter(Boolean).join(", ");
-  return joined([
-    catching_up ? "must catch up" : behind && `${behind} behind${lag_ms >= 1000 ? ` for ${time(lag_ms)}` : ""}`,
-    Math.abs(clock_offset_ms) >= OFFSET_SHOWN_MS && `clock off by ${time(clock_offset_ms)}`,
-  ]);
+/** The highest lag that any node reports of a member. Only a leader reports that there is none. */
+function lagCell({ up, leads }, lag) {
+  if (up === false || (!lag && !leads)) return NONE;
+  const { entries, bytes: size, ms, catching_up } = lag ?? {};
+  if (catching_up) return "catching up";
+  const amounts = [entries && counted(entries, "entry", "entries"), size && bytes(size)].filter(Boolean);
+  if (!amounts.length) return "none";
+  return [amounts[0], small(joined([amounts[1], ms >= 1000 && `for ${time(ms)}`]))];
+}
+
+function memoryCell(memory) {
+  if (!memory) return NONE;
+  const { data_bytes, limit_bytes, resident_bytes } = memory;
+  const data = `${bytes(data_bytes)}${limit_bytes ? ` of ${bytes(limit_bytes)}` : ""}`;
+  return [data, resident_bytes && small(`process: ${bytes(resident_bytes)}`)];
 }
 
 function memberRow(status, member) {
-  const report = member.up === false ? null : status.nodes.find(({ name }) => name === member.name)?.report;
+  const node = status.nodes.find(({ name }) => name === member.name);
+  const report = member.up === false ? null : node?.report;
   const [tone, word] = health(member, report);
   const name = element("span", [
-    element("span", link(status, member.name), { class: "name" }),
+    link(status, member.name),
     member.leads && [" ", element("span", "leader", { class: "badge" })],
     member.name === status.node && [" ", small("this\u00a0node")],
   ]);
-  const state = element("span", [element("span", word, { class: "health" }), " ", small(lag(member))]);
-  const cells = [count(report?.per_second), took(report?.p99_us), count(report?.clients)];
+  const offset = member.up && Math.abs(member.clock_offset_ms) >= OFFSET_SHOWN_MS;
+  const clock = offset && small(`clock off by ${time(member.clock_offset_ms)}`);
+  const state = element("span", [element("span", word, { class: "health" }), " ", clock]);
+  const cells = [
+    lagCell(member, node?.lag), memoryCell(report?.memory), report?.version ?? NONE,
+    count(report?.per_second), took(report?.p99_us), count(report?.clients),
+  ];
   return row([element("div", [name, " ", state], { class: "member" }), ...cells], tone);
 }
 
@@ -180,7 +194,7 @@ function shardRows(status, { id, state, slots, keys, bytes: size, members }) {
     slots != null && counted(slots, "slot"),
     keys != null && `${counted(keys, "key")} · ${bytes(size)}`,
   ]);
-  const title = element("th", [element("b", `Shard ${id}`), " ", about], { colspan: 4, scope: "rowgroup" });
+  const title = element("th", [element("b", `Shard ${id}`), " ", about], { colspan: MEMBER_COLUMNS.length, scope: "rowgroup" });
   return element("tbody", [id != null && element("tr", title), members.map((member) => memberRow(status, member))]);
 }
 
@@ -188,6 +202,12 @@ function movesOf({ moves, stopped }) {
   if (!moves) return "";
   const rest = moves.seconds_left == null ? "" : `, about ${time(moves.seconds_left * 1000)} to go`;
   return `${counted(moves.slots_left, "slot")} left to move, ${stopped ? "stopped" : `${moves.percent} % done${rest}`}`;
+}
+
+function showEvents(status) {
+  const lines = status.events.map(({ at_ms, node, text }) =>
+    element("p", [element("time", small(moment(at_ms))), element("span", [element("b", node), " ", text])]));
+  fill("events", lines.length ? lines : small("none"));
 }
 
 // Charts. Both axes of a plot run from 0 to 100.
@@ -339,7 +359,8 @@ function show(status, before) {
   showCharts(status);
   fill("moves", movesOf(status.shards ?? {}));
   const rows = shards.map((shard) => shardRows(status, shard));
-  fill("members", [head(["member", "req/s", "p99", "clients"]), rows]);
+  fill("members", [head(MEMBER_COLUMNS), rows]);
+  showEvents(status);
   showNode(status);
   showLevels(status, before);
   showSlow(status);
