@@ -57,6 +57,7 @@ mod redis_crate;
 mod redis_server;
 mod replicas;
 mod s3_client;
+mod s3_mock;
 mod same_settings;
 mod script;
 mod sentinel;

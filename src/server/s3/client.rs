@@ -9,19 +9,24 @@ use std::{
     time::Duration,
 };
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
+use md5::{Digest as _, Md5};
 use rusty_s3::{Bucket, Method, UrlStyle, signing::sign};
 use ureq::Agent;
 
 use crate::{
     http::{Reply, Variables, XML_SIZE_MAX, invalid, is_temporary, malformed, text},
     login::Login,
+    proxy::proxy_for,
 };
 
 /// How long a signature is valid, in seconds. S3 allows the clocks to differ by as much.
 const SIGNATURE_LIFETIME_S: u64 = 15 * 60;
 /// The pause before the first repetition. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// A server that says that it is busy gets pauses that are this many times as long.
+const BUSY_FACTOR: u32 = 4;
 /// The most pages of a listing, each with up to 1000 keys.
 const PAGES_MAX: usize = 10_000;
 
@@ -92,13 +97,11 @@ impl Client {
         let variables = Variables(variables);
         let (login, endpoint) =
             (Login::new(variables, retries.timeout)?, variables.endpoint("s3")?);
-        // Other servers rarely have a host name for each bucket, and Amazon's certificate covers no name with dots.
-        let is_host = variables.custom_endpoint("s3").is_none()
-            && bucket.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
-        let style = if is_host { UrlStyle::VirtualHost } else { UrlStyle::Path };
-        let agent = variables.agent(&endpoint, retries.timeout)?;
+        let style = url_style(variables, bucket)?;
         let bucket = Bucket::new(endpoint, style, bucket.to_owned(), variables.region()?)
             .map_err(|_| invalid("the bucket and AWS_ENDPOINT_URL form no valid URL"))?;
+        let proxy = proxy_for(bucket.base_url(), variables)?;
+        let agent = variables.agent(bucket.base_url(), proxy, retries.timeout)?;
         Ok(Self {
             agent,
             bucket: Arc::new(bucket),
@@ -113,14 +116,23 @@ impl Client {
 
     /// Lists what is directly below `prefix`, which is empty or ends with a slash.
     pub fn list(&self, prefix: &str) -> io::Result<Listing> {
+        self.list_range(prefix, "", "")
+    }
+
+    /// Lists those names in `folder` that begin with `start` and sort after `after`.
+    pub fn list_range(&self, folder: &str, start: &str, after: &str) -> io::Result<Listing> {
+        let prefix = format!("{folder}{start}");
+        let after = (!after.is_empty()).then(|| format!("{folder}{after}"));
         let (mut listing, mut token) = (Listing::default(), None::<String>);
         for _ in 0..PAGES_MAX {
             let mut query =
                 Vec::from_iter(token.as_deref().map(|token| ("continuation-token", token)));
-            query.extend([("delimiter", "/"), ("list-type", "2"), ("prefix", prefix)]);
+            query.extend([("delimiter", "/"), ("list-type", "2"), ("prefix", prefix.as_str())]);
+            query
+                .extend(after.as_deref().filter(|_| token.is_none()).map(|it| ("start-after", it)));
             let reply = self.send(&Request { query: &query, ..Request::new(Method::Get, "") })?;
             let xml = reply.xml("ListBucketResult")?;
-            listing.add_page(xml.root_element(), prefix).ok_or_else(malformed)?;
+            listing.add_page(xml.root_element(), folder).ok_or_else(malformed)?;
             if text(xml.root(), "IsTruncated") != Some("true") {
                 return Ok(listing);
             }
@@ -140,7 +152,7 @@ impl Client {
 
     /// Returns a whole object. One above `size_max` is an error of the kind `FileTooLarge`.
     pub fn get(&self, key: &str, size_max: u64) -> io::Result<Vec<u8>> {
-        Ok(self.send(&Request { reply_size_max: size_max, ..Request::new(Method::Get, key) })?.body)
+        Ok(self.read(&Request { reply_size_max: size_max, ..Request::new(Method::Get, key) })?.body)
     }
 
     pub fn put(&self, key: &str, body: &[u8]) -> io::Result<()> {
@@ -158,15 +170,36 @@ impl Client {
 
     /// Returns the size and the ETag of an object.
     pub(crate) fn head(&self, key: &str) -> io::Result<(u64, Option<String>)> {
-        let reply = self.send(&Request { reply_size_max: 0, ..Request::new(Method::Head, key) })?;
+        let reply = self.read(&Request { reply_size_max: 0, ..Request::new(Method::Head, key) })?;
         let size = reply.header("content-length").and_then(|size| size.parse().ok());
         Ok((size.ok_or_else(malformed)?, reply.header("etag").map(str::to_owned)))
+    }
+
+    /// Sends a GET or a HEAD. To a login that may list only a prefix, S3 can deny a missing object instead of saying
+    /// that it is missing, so a listing decides.
+    fn read(&self, request: &Request<'_>) -> io::Result<Reply> {
+        let denial = match self.send(request) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => error,
+            outcome => return outcome,
+        };
+        let query = [("list-type", "2"), ("max-keys", "1"), ("prefix", request.key)];
+        let reply = self.send(&Request { query: &query, ..Request::new(Method::Get, "") })?;
+        let xml = reply.xml("ListBucketResult")?;
+        match text(xml.root(), "Key") {
+            Some(key) if key == request.key => Err(denial),
+            // The page has ended before its first key.
+            None if text(xml.root(), "IsTruncated") == Some("true") => Err(denial),
+            _ => Err(io::Error::new(ErrorKind::NotFound, "S3 has no such object")),
+        }
     }
 
     pub(crate) fn send(&self, request: &Request<'_>) -> io::Result<Reply> {
         let mut pause = FIRST_PAUSE;
         for _ in 1..self.attempts {
             match self.send_once(request) {
+                Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+                    thread::sleep(pause * BUSY_FACTOR)
+                }
                 Err(error) if is_temporary(&error) => thread::sleep(pause),
                 outcome => return outcome,
             }
@@ -177,6 +210,9 @@ impl Client {
 
     fn send_once(&self, request: &Request<'_>) -> io::Result<Reply> {
         let credentials = self.login.credentials()?;
+        // A bucket with Object Lock refuses uploads without a checksum.
+        let md5 = (request.method == Method::Put)
+            .then(|| BASE64_STANDARD.encode(Md5::digest(request.body)));
         let url = sign(
             &Timestamp::now(),
             request.method,
@@ -187,7 +223,7 @@ impl Client {
             self.bucket.region(),
             SIGNATURE_LIFETIME_S,
             request.query.iter().copied(),
-            std::iter::empty(),
+            md5.as_deref().map(|md5| ("content-md5", md5)).into_iter(),
         );
         let (agent, url) = (&self.agent, url.as_str());
         let sent = match (request.method, &request.range) {
@@ -198,7 +234,9 @@ impl Client {
             (Method::Head, _) => agent.head(url).call(),
             (Method::Delete, _) => agent.delete(url).call(),
             (Method::Post, _) => agent.post(url).send(request.body),
-            (Method::Put, _) => agent.put(url).send(request.body),
+            (Method::Put, _) => {
+                agent.put(url).header("content-md5", md5.unwrap_or_default()).send(request.body)
+            }
         };
         let reply = Reply::read("S3", sent, request.reply_size_max)?;
         // The completion of an upload can fail after the status has been sent.
@@ -206,6 +244,19 @@ impl Client {
             return Err(reply.refusal("S3", 200));
         }
         Ok(reply)
+    }
+}
+
+/// Returns whether the bucket is a part of the host name or of the path.
+fn url_style(variables: Variables<'_>, bucket: &str) -> io::Result<UrlStyle> {
+    // Other servers rarely have a host name for each bucket, and Amazon's certificate covers no name with dots.
+    let suits_amazon = variables.custom_endpoint("s3").is_none()
+        && bucket.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+    match variables.value("AWS_S3_ADDRESSING_STYLE").as_deref().unwrap_or("auto") {
+        "auto" if suits_amazon => Ok(UrlStyle::VirtualHost),
+        "auto" | "path" => Ok(UrlStyle::Path),
+        "virtual" => Ok(UrlStyle::VirtualHost),
+        _ => Err(invalid("AWS_S3_ADDRESSING_STYLE must be auto, path or virtual")),
     }
 }
 

@@ -1,4 +1,5 @@
-//! HTTP connections to S3 and STS, and the translation of their failures into errors without credentials.
+//! HTTP connections to S3 and to the services for logins, and the translation of their failures into errors
+//! without credentials.
 
 use std::{
     io::{self, ErrorKind, Read as _},
@@ -8,11 +9,11 @@ use std::{
 
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use ureq::{
-    Agent, Body,
+    Agent, Body, Proxy,
     http::{HeaderMap, Response},
     tls::{Certificate, RootCerts, TlsConfig},
 };
-use url::{Host, Url};
+use url::Url;
 
 /// The longest time for one request, even if bytes keep arriving.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
@@ -21,6 +22,15 @@ pub(crate) const XML_SIZE_MAX: u64 = 8 * 1024 * 1024;
 /// Connections that are kept open, for the threads that share a client.
 const IDLE_CONNECTIONS_MAX: usize = 32;
 const CODE_SIZE_MAX: usize = 48;
+/// The error codes that ask for a repetition, although their status does not.
+const TEMPORARY_CODES: [&str; 6] = [
+    "BadDigest",
+    "IDPCommunicationError",
+    "IncompleteBody",
+    "OperationAborted",
+    "RequestTimeout",
+    "Throttling",
+];
 
 /// Looks up environment variables.
 #[derive(Clone, Copy)]
@@ -69,7 +79,12 @@ impl Variables<'_> {
 
     /// Returns a pool of connections to `endpoint`. A request fails if the server is silent for `timeout`.
     #[expect(deprecated, reason = "the other provider needs a C compiler and CMake to build")]
-    pub(crate) fn agent(self, endpoint: &Url, timeout: Duration) -> io::Result<Agent> {
+    pub(crate) fn agent(
+        self,
+        endpoint: &Url,
+        proxy: Option<Proxy>,
+        timeout: Duration,
+    ) -> io::Result<Agent> {
         let roots = if endpoint.scheme() == "https" { self.authorities()? } else { Vec::new() };
         let roots = Vec::from_iter(roots.iter().map(|root| Certificate::from_der(root).to_owned()));
         let tls = TlsConfig::builder()
@@ -80,18 +95,14 @@ impl Variables<'_> {
             .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
             .http_status_as_error(false)
             .max_redirects(0)
+            .proxy(proxy)
             .max_idle_connections(IDLE_CONNECTIONS_MAX)
             .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
             .timeout_global(Some(REQUEST_TIMEOUT))
             .timeout_connect(Some(timeout))
             .timeout_per_read(Some(timeout))
             .timeout_per_write(Some(timeout));
-        let is_local = match endpoint.host() {
-            Some(Host::Ipv4(address)) => address.is_loopback(),
-            Some(Host::Ipv6(address)) => address.is_loopback(),
-            name => name == Some(Host::Domain("localhost")),
-        };
-        Ok(if is_local { config.proxy(None) } else { config }.build().new_agent())
+        Ok(config.build().new_agent())
     }
 
     fn authorities(self) -> io::Result<Vec<CertificateDer<'static>>> {
@@ -165,7 +176,9 @@ impl Reply {
             (_, code) if code.contains("Token") => {
                 (ErrorKind::PermissionDenied, "refuses the login")
             }
-            (200 | 408 | 429 | 500.., _) | (_, "RequestTimeout") => {
+            (_, code)
+                if matches!(status, 200 | 408 | 429 | 500..) || TEMPORARY_CODES.contains(&code) =>
+            {
                 (ErrorKind::ResourceBusy, "is busy or failing")
             }
             _ => (ErrorKind::InvalidInput, "refuses the request"),
@@ -174,6 +187,9 @@ impl Reply {
         let mut text = format!("{service} {what} (HTTP {status}{code})");
         if let (301 | 400, Some(region)) = (status, region) {
             text += &format!("; the bucket needs AWS_REGION={region}");
+        }
+        if ["PathStyle", "SecondLevelDomain", "VirtualHost"].iter().any(|it| code.contains(it)) {
+            text += "; set AWS_S3_ADDRESSING_STYLE=virtual";
         }
         io::Error::new(kind, text)
     }
@@ -220,5 +236,13 @@ fn unreachable(service: &str, error: ureq::Error) -> io::Error {
         // The other errors may quote the URL, which has the session token.
         _ => "the HTTP exchange failed".to_owned(),
     };
-    io::Error::new(ErrorKind::NotConnected, format!("{service} is unreachable: {why}"))
+    let advice = if why.contains("CaUsedAsEndEntity") {
+        "; the server's own certificate is marked as an authority, as self-signed ones often are. Give it one with \
+         basicConstraints=CA:FALSE, and put that or its issuer into AWS_CA_BUNDLE"
+    } else if why.contains("UnknownIssuer") {
+        "; put the authority that has issued it into AWS_CA_BUNDLE"
+    } else {
+        ""
+    };
+    io::Error::new(ErrorKind::NotConnected, format!("{service} is unreachable: {why}{advice}"))
 }

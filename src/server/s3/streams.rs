@@ -1,6 +1,6 @@
 //! Reads and writes objects of any size, with one part in memory at a time.
 
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 
 use rusty_s3::Method;
 
@@ -9,10 +9,10 @@ use crate::{
     http::{Reply, malformed, text},
 };
 
-/// The size of a range that is downloaded, and of the first parts that are uploaded.
-const PART_SIZE: usize = 8 * 1024 * 1024;
-/// Uploaded parts grow by [`PART_SIZE`] after this many, so that S3's 10,000 parts hold 1.5 TiB.
-const PARTS_PER_SIZE: usize = 250;
+/// The size of a range that is downloaded, and the least size of a part that is uploaded.
+const PART_SIZE: u64 = 8 * 1024 * 1024;
+/// The most parts that S3 allows.
+const PARTS_MAX: u64 = 10_000;
 
 /// An object that is read in ranges. Reading fails if the object is replaced meanwhile.
 pub struct Download {
@@ -26,11 +26,12 @@ pub struct Download {
     buffer_start: u64,
 }
 
-/// An object that is being written. It appears only with [`Upload::finish`], and dropping it removes its parts.
-pub struct Upload {
+/// A file that is being uploaded. It appears only with [`Upload::finish`], and dropping it removes its parts.
+pub struct Upload<F> {
     client: Client,
     key: String,
-    buffer: Vec<u8>,
+    file: F,
+    size: u64,
     /// The id of the multipart upload, while one is open.
     id: Option<String>,
     etags: Vec<String>,
@@ -48,7 +49,7 @@ impl Download {
     }
 
     fn fill(&mut self) -> io::Result<()> {
-        let size = (self.size - self.position).min(PART_SIZE as u64);
+        let size = (self.size - self.position).min(PART_SIZE);
         let range = Some(self.position..self.position + size);
         let request =
             Request { range, reply_size_max: size, ..Request::new(Method::Get, &self.key) };
@@ -89,73 +90,88 @@ impl Seek for Download {
     }
 }
 
-impl Upload {
-    pub fn new(client: &Client, key: &str) -> Self {
-        Self {
-            client: client.clone(),
-            key: key.to_owned(),
-            buffer: Vec::new(),
-            id: None,
-            etags: Vec::new(),
+impl<F: Read + Seek> Upload<F> {
+    /// Sends the parts of a large file. All but the last have the same size, which Cloudflare's R2 demands.
+    pub fn begin(client: &Client, key: &str, mut file: F) -> io::Result<Self> {
+        let size = file.seek(SeekFrom::End(0))?;
+        let (client, key) = (client.clone(), key.to_owned());
+        let mut upload = Self { client, key, file, size, id: None, etags: Vec::new() };
+        if size > PART_SIZE {
+            upload.send_parts()?;
         }
+        Ok(upload)
     }
 
     /// Makes the object appear, in place of any other with its key.
     pub fn finish(mut self) -> io::Result<()> {
-        let Some(id) = self.id.clone() else { return self.client.put(&self.key, &self.buffer) };
-        self.send_part()?;
+        let Some(id) = self.id.clone() else {
+            let bytes = self.read_part(0, PART_SIZE)?;
+            return self.client.put(&self.key, &bytes);
+        };
         let parts =
             String::from_iter(self.etags.iter().zip(1..).map(|(etag, number): (_, u32)| {
                 let etag = etag.replace('&', "&amp;").replace('<', "&lt;");
                 format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
             }));
         let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        let reply = self.send(Method::Post, &[("uploadId", &id)], body.as_bytes())?;
-        reply.xml("CompleteMultipartUploadResult")?;
+        let reply = self.send(Method::Post, &[("uploadId", &id)], body.as_bytes());
+        let outcome = reply.and_then(|reply| reply.xml("CompleteMultipartUploadResult").map(drop));
+        // If the reply to a completion is lost, its repetition finds no upload any more.
+        if let Err(error) = outcome
+            && !self.is_stored().unwrap_or(false)
+        {
+            return Err(error);
+        }
         self.id = None;
         Ok(())
     }
 
-    const fn part_size(&self) -> usize {
-        PART_SIZE * (1 + self.etags.len() / PARTS_PER_SIZE)
-    }
-
-    fn send_part(&mut self) -> io::Result<()> {
-        if self.id.is_none() {
-            let reply = self.send(Method::Post, &[("uploads", "")], &[])?;
-            let xml = reply.xml("InitiateMultipartUploadResult")?;
-            self.id = text(xml.root(), "UploadId").map(str::to_owned);
+    fn send_parts(&mut self) -> io::Result<()> {
+        let reply = self.send(Method::Post, &[("uploads", "")], &[])?;
+        let xml = reply.xml("InitiateMultipartUploadResult")?;
+        let id = text(xml.root(), "UploadId").ok_or_else(malformed)?;
+        self.id = Some(id.to_owned());
+        let part_size = self.size.div_ceil(PARTS_MAX).next_multiple_of(PART_SIZE);
+        for index in 0..self.size.div_ceil(part_size) {
+            let (bytes, number) = (self.read_part(index, part_size)?, (index + 1).to_string());
+            let reply =
+                self.send(Method::Put, &[("partNumber", &number), ("uploadId", id)], &bytes)?;
+            self.etags.push(reply.header("etag").ok_or_else(malformed)?.to_owned());
         }
-        let (id, number) =
-            (self.id.as_deref().ok_or_else(malformed)?, (self.etags.len() + 1).to_string());
-        let reply =
-            self.send(Method::Put, &[("partNumber", &number), ("uploadId", id)], &self.buffer)?;
-        self.etags.push(reply.header("etag").ok_or_else(malformed)?.to_owned());
-        self.buffer.clear();
         Ok(())
     }
 
+    /// Whether the object has the bytes of the file. Servers compute ETags in different ways, so it is read back.
+    fn is_stored(&mut self) -> io::Result<bool> {
+        let mut download = Download::open(&self.client, &self.key)?;
+        if download.size != self.size {
+            return Ok(false);
+        }
+        for index in 0..self.size.div_ceil(PART_SIZE) {
+            download.position = index * PART_SIZE;
+            download.fill()?;
+            if download.buffer != self.read_part(index, PART_SIZE)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn read_part(&mut self, index: u64, part_size: u64) -> io::Result<Vec<u8>> {
+        let start = self.file.seek(SeekFrom::Start(index * part_size))?;
+        let mut bytes = vec![0; part_size.min(self.size - start) as usize];
+        self.file.read_exact(&mut bytes)?;
+        Ok(bytes)
+    }
+}
+
+impl<F> Upload<F> {
     fn send(&self, method: Method, query: &[(&str, &str)], body: &[u8]) -> io::Result<Reply> {
         self.client.send(&Request { query, body, ..Request::new(method, &self.key) })
     }
 }
 
-impl Write for Upload {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == self.part_size() && !bytes.is_empty() {
-            self.send_part()?;
-        }
-        let size = bytes.len().min(self.part_size() - self.buffer.len());
-        self.buffer.extend_from_slice(&bytes[..size]);
-        Ok(size)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Drop for Upload {
+impl<F> Drop for Upload<F> {
     fn drop(&mut self) {
         if let Some(id) = &self.id {
             let _ = self.send(Method::Delete, &[("uploadId", id)], &[]);

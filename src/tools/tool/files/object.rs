@@ -3,11 +3,11 @@
 
 use std::{
     fs::File,
-    io::{self, ErrorKind, Seek as _},
+    io::{self, ErrorKind},
     path::Path,
 };
 
-use s3::{Address, Client, Download, Upload};
+use s3::{Address, Client, Download, Listing, Upload};
 
 use crate::failure::Failure;
 
@@ -27,10 +27,19 @@ impl S3Object {
         Ok(Some(Self { address, client }))
     }
 
+    /// Whether the address names an object, rather than a prefix or nothing.
     pub fn exists(&self) -> Result<bool, Failure> {
-        let key = &self.address.key;
-        Ok(!key.is_empty()
-            && self.client.size(key).map_err(|e| self.failure("read", &e))?.is_some())
+        if self.address.key.is_empty() {
+            return Ok(false);
+        }
+        let is_prefix =
+            || self.client.list(&self.address.prefix()).is_ok_and(|it| it != Listing::default());
+        match self.client.size(&self.address.key) {
+            Ok(size) => Ok(size.is_some()),
+            // A login for `main/*` may not ask for `main` itself.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && is_prefix() => Ok(false),
+            Err(error) => Err(self.failure("read", &error)),
+        }
     }
 
     /// Fails unless an object can be created under this name.
@@ -38,7 +47,7 @@ impl S3Object {
         let address = &self.address;
         if address.key.is_empty() {
             Err(Failure::Refused(format!("{address} is a bucket; add a name for the file")))
-        } else if self.exists()? {
+        } else if self.client.size(&address.key).map_err(|e| self.failure("read", &e))?.is_some() {
             Err(Failure::Refused(format!("{address} exists; choose another name")))
         } else {
             Ok(())
@@ -49,10 +58,9 @@ impl S3Object {
         Download::open(&self.client, &self.address.key).map_err(|e| self.failure("read", &e))
     }
 
-    pub(super) fn upload(&self, mut file: &File) -> Result<(), Failure> {
-        let mut upload = Upload::new(&self.client, &self.address.key);
-        file.rewind()?;
-        io::copy(&mut file, &mut upload).map_err(|e| self.failure("write", &e))?;
+    pub(super) fn upload(&self, file: &File) -> Result<(), Failure> {
+        let upload = Upload::begin(&self.client, &self.address.key, file);
+        let upload = upload.map_err(|e| self.failure("write", &e))?;
         self.check_free()?;
         upload.finish().map_err(|e| self.failure("write", &e))
     }
