@@ -6,7 +6,7 @@
 
 use std::{fs, io, path::Path, sync::Arc};
 
-use base::{limits::Timing, members::Members};
+use base::{limits::Timing, members::Members, time::Millis};
 use client::ConnectOptions;
 use migration::{Loaded, RedisFiles};
 use node::StrongDatabases;
@@ -105,6 +105,7 @@ fn private_node(path: &Path) -> Result<Reactor, Failure> {
         keeps_nothing: false,
         fsync: Fsync::EverySec,
         archive: None,
+        archive_interval: Millis(0),
         archive_reader: None,
         repair: false,
         disaster_start: false,

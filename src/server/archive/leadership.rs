@@ -31,6 +31,8 @@ pub struct View {
     pub(crate) term: Option<Term>,
     /// The commit index when the node was first seen to lead in that term. It includes the initial import.
     pub(crate) first_commit: Index,
+    /// The last entry that the node has applied.
+    pub(crate) applied: Index,
     /// The number of the newest round that was begun.
     begun: u64,
     /// The newest proof in `term`.
@@ -63,9 +65,10 @@ impl Watcher {
         // Until the initial import has ended, the log has no state that could be restored.
         let is_usable = node.fence_reason().is_none() && node.raft_applied().is_some();
         let term = node.raft().leads().filter(|_| is_usable);
+        view.applied = node.raft_applied().unwrap_or_default().index;
         if view.term != term {
             (view.term, view.proof, self.pending) = (term, None, None);
-            view.first_commit = node.raft_applied().unwrap_or_default().index;
+            view.first_commit = view.applied;
         }
         if let Some((round, proof)) = self.pending
             && round <= node.raft().confirmed()

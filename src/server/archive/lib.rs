@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `store` | the interface to the store, and the checksum of each object |
 //! | `manifest` | the names of the objects, the list of them, and retention |
+//! | `limits` | the sizes of objects, and the times between requests |
 //! | `leadership` | what the event loop tells the uploader |
 //! | `chain` | the check that the uploaded entries form one Raft log |
 //! | `source` | reading the data directory |
@@ -22,6 +23,7 @@
 
 mod chain;
 mod leadership;
+mod limits;
 mod manifest;
 mod reader;
 mod run;
@@ -31,7 +33,7 @@ mod sweep;
 mod uploader;
 
 pub use leadership::{View, Watcher};
+pub use limits::Limits;
 pub use reader::{Archive, Files};
-pub use run::Limits;
 pub use store::{Cause, Error, Store, seal};
 pub use uploader::{Status, Uploader};

@@ -6,6 +6,9 @@
 //!   checkpoint  id, objects, bytes, entries, time
 //! ```
 //! Integers are little-endian, and u64 unless stated. All other objects contain [entries](log::Entry).
+//!
+//! A run deletes a manifest every second, and in a bucket with versioning each leaves a marker that listings must pass.
+//! So the number of a manifest is at least the Unix time in it, and a listing begins at the time in the run's spare.
 
 use base::record::fields::{Body, Fields};
 use raft::{Index, Position, Term};
@@ -23,6 +26,8 @@ pub(crate) const SPARE: &str = "spare";
 pub(crate) const PREVIOUS: &str = "previous";
 /// How often a manifest is looked up, because its uploader may replace it meanwhile.
 const LOOKUPS_MAX: usize = 5;
+/// Numbers of manifests have ten digits, so that their names sort like them. This leaves room after a wrong clock.
+const NUMBER_MIN_MAX: u64 = 9_000_000_000;
 /// The most objects and bytes that are decoded, so that sums of them can't overflow.
 const OBJECTS_MAX: u64 = 1 << 36;
 const BYTES_MAX: u64 = 1 << 56;
@@ -137,6 +142,28 @@ impl RunId {
         self.name(&format!("manifest-{number:010}"))
     }
 
+    /// Returns a number that the run's newest manifest has at least, or `None` if the run has no spare.
+    pub(crate) fn spare_number(self, store: &mut impl Store) -> Result<Option<u64>, Error> {
+        let name = self.name(SPARE);
+        match Manifest::read(store, self.cluster, &name) {
+            Ok(spare) => Ok(Some(spare.number_min())),
+            Err(error) if error == Error::missing(store, &name) => Ok(None),
+            Err(error) if error.cause == Cause::Damaged => Ok(Some(0)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the numbers of the run's manifests from `first` on, or else those of an earlier release, which counted
+    /// from 0.
+    pub(crate) fn manifests(self, store: &mut impl Store, first: u64) -> Result<Vec<u64>, Error> {
+        let after = first.checked_sub(1).map(|it| format!("manifest-{it:010}")).unwrap_or_default();
+        let mut names = store.list_range(&self.name(""), "manifest-", &after)?;
+        if names.is_empty() && first > 0 {
+            names = store.list_range(&self.name(""), "manifest-0", "")?;
+        }
+        Ok(names.iter().filter_map(|name| number_in(name, "manifest-")).collect())
+    }
+
     pub(crate) fn log_object(self, number: u64) -> String {
         self.name(&format!("log-{:07}/{number:010}", number / FOLDER_SIZE))
     }
@@ -170,21 +197,40 @@ impl Manifest {
         store: &mut impl Store,
         cluster: ClusterId,
     ) -> Result<Option<Self>, Error> {
-        for _ in 1..LOOKUPS_MAX {
-            match Self::look_up(store, cluster) {
-                Err(error) if error.cause == Cause::Damaged => {}
+        let mut seen = Vec::new();
+        loop {
+            let mut number = 0;
+            let error = match Self::look_up(store, cluster, &mut number) {
+                Err(error) if error.cause == Cause::Damaged => error,
                 found => return found,
+            };
+            seen.push(number);
+            if seen.len() == LOOKUPS_MAX && number > seen[0] {
+                let reason =
+                    "the store is so slow that each manifest is replaced before it is read";
+                return Err(Error {
+                    cause: Cause::Unreachable,
+                    reason: reason.to_owned(),
+                    ..error
+                });
+            } else if seen.len() == LOOKUPS_MAX {
+                return Err(error);
             }
         }
-        Self::look_up(store, cluster)
     }
 
-    fn look_up(store: &mut impl Store, cluster: ClusterId) -> Result<Option<Self>, Error> {
+    /// Sets `seen` to the greatest number that is known to have been used in the last run that was looked at.
+    fn look_up(
+        store: &mut impl Store,
+        cluster: ClusterId,
+        seen: &mut u64,
+    ) -> Result<Option<Self>, Error> {
         for run in RunId::list(store, cluster)?.into_iter().rev() {
-            let names = store.list(&run.name(""))?;
-            let has_spare = names.iter().any(|name| name == SPARE);
+            let first = run.spare_number(store)?;
+            let number = run.manifests(store, first.unwrap_or(0))?.into_iter().max();
+            *seen = number.max(first).unwrap_or(0);
             // A run with a spare has had a manifest after its empty one.
-            let number = names.iter().filter_map(|name| number_in(name, "manifest-")).max();
+            let has_spare = first.is_some();
             let found = match number.filter(|number| *number > 0 || !has_spare) {
                 Some(number) => Self::read(store, cluster, &run.manifest(number)),
                 None => Err(Error::missing(store, &run.name("manifest-*"))),
@@ -215,6 +261,11 @@ impl Manifest {
 
     pub(crate) fn write(&self, store: &mut impl Store, name: &str) -> Result<(), Error> {
         store::write(store, name, &mut self.encode())
+    }
+
+    /// Returns the least number under which this manifest may be stored.
+    pub(crate) fn number_min(&self) -> u64 {
+        (self.complete_ms / 1000).min(NUMBER_MIN_MAX)
     }
 
     /// Returns the segments that readers use.

@@ -15,6 +15,7 @@ use log::{Disk, Seq, kept};
 use crate::{
     chain::Chain,
     leadership::{Proof, View},
+    limits::Limits,
     manifest::{Checkpoint, Extent, Manifest, RunId, SPARE, Segment, Start, log_of},
     source::{Reached, Source, newest_checkpoint, overlap},
     store::{Cause, Error, Store},
@@ -27,24 +28,10 @@ const FIRST_PART_SIZE: usize = 256 * 1024;
 const REQUEST_BYTES: u64 = 64 * 1024;
 /// The most proofs that wait for their entries to be stored.
 const PROOFS_MAX: usize = 16;
+/// The most manifests that wait to be deleted. Further ones are left to a sweep.
+const REPLACED_MAX: usize = 16;
 /// The node's next checkpoint is uploaded if the last one is this old. A node writes one at least every 20 hours.
 const CHECKPOINT_AGE_MAX: Millis = Millis(12 * 60 * 60 * 1000);
-
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// The size at which an object is ended.
-    pub object_size: usize,
-    /// How often new entries are uploaded.
-    pub upload_every: Millis,
-    /// How often an idle leader records that the archive is complete.
-    pub idle_every: Millis,
-    /// How often each member checks the archive.
-    pub check_every: Millis,
-    /// A log below this size is not worth a checkpoint.
-    pub log_size_min: u64,
-    /// More checkpoints are thinned out, because readers fetch the start of each.
-    pub checkpoints_max: usize,
-}
 
 #[derive(Debug)]
 pub(crate) struct Run<F> {
@@ -76,28 +63,25 @@ pub(crate) struct Run<F> {
 /// The state of a run's manifests.
 #[derive(Debug, Default)]
 struct Published {
-    attempts: u64,
-    /// The number of the newest manifest that is known to be stored, and its segments.
+    /// The number of the newest manifest whose upload was begun.
+    attempted: u64,
+    /// The number of the newest manifest that is known to be stored, and what it has.
     number: u64,
     segments: Vec<Segment>,
+    complete_ms: u64,
     at: Instant,
-    /// The manifest before it, until that is deleted.
-    replaced: Option<u64>,
-    /// When a manifest was last copied to [`SPARE`].
-    copied_at: Option<Instant>,
+    /// Whether it has the same segments as the manifest before it.
+    is_idle: bool,
+    /// The manifests before it that are not deleted yet, and when each may be. A reader may still be about to get them.
+    replaced: VecDeque<(u64, Instant)>,
+    /// The first manifest since the last sweep began that may be left over, because a request has failed.
+    stray: Option<u64>,
+    /// When a manifest was last copied to [`SPARE`], and its segments.
+    copied: Option<(Instant, Vec<Segment>)>,
+    /// Why the store has refused that copy.
+    copy_refusal: Option<Error>,
     /// Readers can get everything that was committed before this time.
     current_at: Option<Instant>,
-}
-
-impl Limits {
-    pub const DEFAULT: Self = Self {
-        object_size: 8 * 1024 * 1024,
-        upload_every: Millis(1000),
-        idle_every: Millis(3000),
-        check_every: Millis(10_000),
-        log_size_min: 128 * 1024 * 1024,
-        checkpoints_max: 48,
-    };
 }
 
 impl<F> Run<F> {
@@ -155,8 +139,17 @@ impl<F> Run<F> {
         self.published.current_at
     }
 
-    pub(crate) const fn has_replaced_manifest(&self) -> bool {
-        self.published.replaced.is_some()
+    /// Returns the number of the newest manifest, once there is one.
+    pub(crate) fn manifest_number(&self) -> Option<u64> {
+        Some(self.published.number).filter(|number| *number > 0)
+    }
+
+    pub(crate) const fn spare_refusal(&self) -> Option<&Error> {
+        self.published.copy_refusal.as_ref()
+    }
+
+    pub(crate) fn has_replaced_manifest(&self) -> bool {
+        !self.published.replaced.is_empty()
     }
 
     /// Whether readers can get all that the log had when it was last read.
@@ -221,10 +214,18 @@ impl<F> Run<F> {
     }
 
     /// Deletes an unused object, or looks for some. Returns whether there is more to do.
-    pub(crate) fn clean(&mut self, view: &View, store: &mut impl Store) -> Result<bool, Error> {
-        if let Some(number) = self.published.replaced {
+    pub(crate) fn clean(
+        &mut self,
+        now: Instant,
+        view: &View,
+        is_closing: bool,
+        store: &mut impl Store,
+    ) -> Result<bool, Error> {
+        if let Some(&(number, delete_at)) = self.published.replaced.front()
+            && (now >= delete_at || is_closing)
+        {
             store.delete(&self.id.manifest(number))?;
-            self.published.replaced = None;
+            self.published.replaced.pop_front();
         }
         self.sweep.take_if(|sweep| sweep.is_done());
         self.sweep.as_mut().map_or(Ok(false), |sweep| sweep.step(view, store))
@@ -341,28 +342,33 @@ impl<F> Run<F> {
         if has_changed && self.reached != Reached::End && age < limits.upload_every {
             return Ok(());
         }
+        let pause = if published.is_idle { limits.heartbeat_every() } else { limits.idle_every };
         if !has_changed
-            && (published.current_at == self.proven || !is_eager && age < limits.idle_every)
+            && (published.complete_ms == manifest.complete_ms || !is_eager && age < pause)
         {
             published.current_at = self.proven;
             return Ok(());
         }
         manifest.identity_file = log::archive::leader_identity(disk)?.into_bytes();
-        published.attempts += 1;
-        manifest.write(store, &id.manifest(published.attempts))?;
-        self.has_garbage |=
-            published.replaced.is_some() || published.attempts > published.number + 1;
-        (published.replaced, published.number) = (Some(published.number), published.attempts);
+        let has_failed = published.attempted > published.number;
+        published.attempted = manifest.number_min().max(published.attempted + 1);
+        manifest.write(store, &id.manifest(published.attempted))?;
+        published.on_replaced(has_failed, now.mono + limits.deletion_delay());
         (published.at, published.current_at) = (now.mono, self.proven);
+        (published.complete_ms, published.is_idle) = (manifest.complete_ms, !has_changed);
         published.segments.clone_from(&manifest.segments);
-        let begins_sweep = self.has_garbage && self.sweep.is_none();
-        if begins_sweep || published.copied_at.is_none_or(|at| now.mono >= at + limits.check_every)
-        {
-            manifest.write(store, &id.name(SPARE))?;
-            published.copied_at = Some(now.mono);
+        let begins_sweep = (self.has_garbage || published.stray.is_some()) && self.sweep.is_none();
+        if begins_sweep || published.needs_copy(now.mono, limits) {
+            published.copy_refusal = match manifest.write(store, &id.name(SPARE)) {
+                Err(error) if error.cause == Cause::Unreachable => return Err(error),
+                // Old objects must expire even in a store that refuses to overwrite one.
+                outcome => outcome.err(),
+            };
+            published.copied = Some((now.mono, manifest.segments.clone()));
         }
         if begins_sweep {
-            self.sweep = Some(Sweep::new(*id, published.number, manifest.segments.clone()));
+            let strays = published.stray.take().unwrap_or(published.number)..published.number;
+            self.sweep = Some(Sweep::new(*id, strays, manifest.segments.clone()));
             self.has_garbage = false;
         }
         Ok(())
@@ -438,6 +444,27 @@ impl<F> Run<F> {
             self.log.chain = source.chain;
         }
         Ok(())
+    }
+}
+
+impl Published {
+    /// Called when the attempted manifest is stored. `has_failed` says whether an upload has failed since the last one.
+    fn on_replaced(&mut self, has_failed: bool, delete_at: Instant) {
+        // The first manifests may have no time yet. Their numbers are so low that a later run would not find them.
+        let delete_at = if self.complete_ms == 0 { self.at } else { delete_at };
+        self.replaced.push_back((self.number, delete_at));
+        let is_full = self.replaced.len() > REPLACED_MAX;
+        let dropped = if is_full { self.replaced.pop_front() } else { None };
+        let strays =
+            [self.stray, dropped.map(|(number, _)| number), has_failed.then_some(self.number)];
+        self.stray = strays.into_iter().flatten().min();
+        self.number = self.attempted;
+    }
+
+    fn needs_copy(&self, now: Instant, limits: &Limits) -> bool {
+        let Some((at, segments)) = &self.copied else { return true };
+        let is_current = *segments == self.segments && self.copy_refusal.is_none();
+        now >= *at + if is_current { limits.idle_check_every() } else { limits.spare_every() }
     }
 }
 

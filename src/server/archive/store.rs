@@ -22,6 +22,14 @@ pub trait Store {
     /// Returns the names directly in `folder`, which is empty or ends with a slash. So do the names of subfolders.
     fn list(&mut self, folder: &str) -> Result<Vec<String>, Error>;
 
+    /// Returns those names in `folder` that begin with `start` and sort after `after`. In a bucket with versioning, a
+    /// listing takes time for each object that was deleted in its range.
+    fn list_range(&mut self, folder: &str, start: &str, after: &str) -> Result<Vec<String>, Error> {
+        let mut names = self.list(folder)?;
+        names.retain(|name| name.starts_with(start) && name.as_str() > after);
+        Ok(names)
+    }
+
     /// An object above `size_max` counts as damaged.
     fn get(&mut self, name: &str, size_max: usize) -> Result<Vec<u8>, Error>;
 

@@ -1,8 +1,13 @@
-//! Deletes the objects that a manifest does not list, one request at a time.
+//! Deletes the objects that a manifest does not list, a few requests at a time.
 //!
 //! A sweep begins only when the node is proven to have led after it stored that manifest. Every later leader then
 //! builds on that manifest or a newer one, so a deletion is harmless however late it arrives. Later runs, objects that
 //! the manifest's own run has added since, and names that the uploader does not use are left alone.
+//!
+//! Manifests are listed only where some may be left, because a bucket with versioning has a marker for each deleted
+//! one.
+
+use std::ops::Range;
 
 use crate::{
     leadership::{Confirmation, View},
@@ -10,11 +15,15 @@ use crate::{
     store::{Error, Store},
 };
 
+/// A run that has ended may have left manifests from up to this many seconds before its spare.
+const LEFT_OVER_S: u64 = 120;
+
 #[derive(Debug)]
 pub(crate) struct Sweep {
     own: RunId,
-    /// The number of the manifest, and what it lists.
-    manifest: u64,
+    /// The numbers of the own run's manifests that may be left over.
+    strays: Range<u64>,
+    /// What the manifest lists.
     segments: Vec<Segment>,
     confirmation: Confirmation,
     /// The next one last.
@@ -26,15 +35,18 @@ enum Task {
     Delete(String),
     /// Deletes the objects of a folder whose numbers are below this one.
     Folder(String, u64),
-    Run(RunId),
+    /// Looks at the manifests of a run, and at their copies.
+    Manifests(RunId),
     Runs,
+    /// Looks at the subfolders of a run whose names begin like this.
+    Subfolders(RunId, &'static str),
 }
 
 impl Sweep {
-    pub(crate) fn new(own: RunId, manifest: u64, segments: Vec<Segment>) -> Self {
+    pub(crate) fn new(own: RunId, strays: Range<u64>, segments: Vec<Segment>) -> Self {
         Self {
             own,
-            manifest,
+            strays,
             segments,
             confirmation: Confirmation::default(),
             tasks: vec![Task::Runs],
@@ -56,14 +68,29 @@ impl Sweep {
                 names.retain(|name| name.parse().is_ok_and(|number: u64| number < *end));
                 names.iter().map(|name| Task::Delete(format!("{folder}{name}"))).collect()
             }
-            Task::Run(run) => store
-                .list(&run.name(""))?
-                .iter()
-                .filter_map(|name| self.judge(*run, name))
-                .collect(),
+            &Task::Manifests(run) => match self.unused_manifests(run, store) {
+                Ok(names) => names.into_iter().map(Task::Delete).collect(),
+                // The listing of an expired run may pass too many markers. That must not hold up later sweeps.
+                Err(error) if run < self.own && !self.lists(run) => {
+                    self.tasks.pop();
+                    return Err(error);
+                }
+                Err(error) => return Err(error),
+            },
             Task::Runs => {
                 let runs = RunId::list(store, self.own.cluster)?;
-                runs.into_iter().filter(|run| *run <= self.own).map(Task::Run).collect()
+                let tasks = |run| {
+                    [
+                        Task::Manifests(run),
+                        Task::Subfolders(run, "checkpoint-"),
+                        Task::Subfolders(run, "log-"),
+                    ]
+                };
+                runs.into_iter().filter(|run| *run <= self.own).flat_map(tasks).collect()
+            }
+            &Task::Subfolders(run, start) => {
+                let names = store.list_range(&run.name(""), start, "")?;
+                names.iter().filter_map(|name| self.judge(run, name)).collect()
             }
         };
         self.tasks.pop();
@@ -71,25 +98,43 @@ impl Sweep {
         Ok(true)
     }
 
-    /// Returns what to do about a name in the folder of a run.
+    fn lists(&self, run: RunId) -> bool {
+        self.segments.iter().any(|segment| segment.run == run)
+    }
+
+    /// The spare comes first, so that it is deleted last: it tells where the manifests of its run are.
+    fn unused_manifests(&self, run: RunId, store: &mut impl Store) -> Result<Vec<String>, Error> {
+        let (mut names, mut numbers) = (Vec::new(), Vec::new());
+        if run < self.own {
+            let spare = run.spare_number(store)?;
+            names.extend(spare.map(|_| run.name(SPARE)));
+            if let Some(first) = if self.lists(run) { spare } else { Some(0) } {
+                numbers = run.manifests(store, first.saturating_sub(LEFT_OVER_S))?;
+            }
+        } else if !self.strays.is_empty() {
+            numbers = run.manifests(store, self.strays.start)?;
+            numbers.retain(|number| *number < self.strays.end);
+        }
+        names.extend(numbers.into_iter().rev().map(|number| run.manifest(number)));
+        if self.segments.iter().all(|segment| segment.run >= run)
+            && store.has(&run.name(PREVIOUS))?
+        {
+            names.push(run.name(PREVIOUS));
+        }
+        Ok(names)
+    }
+
+    /// Returns what to do about a subfolder of a run.
     fn judge(&self, run: RunId, name: &str) -> Option<Task> {
         let listed = || self.segments.iter().filter(|segment| segment.run == run);
-        let is_earlier = run < self.own;
         if let Some(folder) = number_in(name, "log-") {
             let first = listed().next().map_or(u64::MAX, |segment| segment.first);
             return (folder.saturating_mul(FOLDER_SIZE) < first)
                 .then(|| Task::Folder(run.name(name), first));
         }
-        if let Some(id) = number_in(name, "checkpoint-") {
-            let ids = || listed().filter_map(|segment| Some(segment.checkpoint?.id));
-            let is_unused = ids().all(|it| it != id) && (is_earlier || ids().any(|it| it > id));
-            return is_unused.then(|| Task::Folder(run.name(name), u64::MAX));
-        }
-        let is_unused = match name {
-            PREVIOUS => self.segments.iter().all(|segment| segment.run >= run),
-            SPARE => is_earlier,
-            _ => number_in(name, "manifest-")? < self.manifest || is_earlier,
-        };
-        is_unused.then(|| Task::Delete(run.name(name)))
+        let id = number_in(name, "checkpoint-")?;
+        let ids = || listed().filter_map(|segment| Some(segment.checkpoint?.id));
+        let is_unused = ids().all(|it| it != id) && (run < self.own || ids().any(|it| it > id));
+        is_unused.then(|| Task::Folder(run.name(name), u64::MAX))
     }
 }

@@ -2,18 +2,20 @@
 //!
 //! A leader first lists the runs, then proves that it still leads, and only then writes. So a deposed leader never gets
 //! a greater run id than its successor, and readers ignore what it uploads once the successor has published. Members
-//! that don't lead only look at the newest manifest, so that each of them reports a problem.
+//! that don't lead only look at the newest manifest, so that each of them reports a problem. They rarely do so
+//! while they have no entry that it lacks.
 
 use tracing::{info, warn};
 
 use base::time::{Instant, Millis, Now};
 use log::{Disk, Seq, kept};
-use raft::{TERMS_SKIPPED, Term};
+use raft::{Index, TERMS_SKIPPED, Term};
 
 use crate::{
     leadership::{Confirmation, View},
+    limits::Limits,
     manifest::{ClusterId, Manifest, PREVIOUS, RunId, SPARE, Start},
-    run::{Limits, Run},
+    run::Run,
     source::newest_checkpoint,
     store::{Cause, Error, Store},
 };
@@ -34,6 +36,10 @@ pub struct Uploader<F> {
     current_at: Instant,
     retry_at: Instant,
     check_at: Instant,
+    /// The number of the run's manifest at the leader's last check.
+    checked: u64,
+    /// The last entry that a member that does not lead has seen in the archive, and until when it relies on that.
+    archived: Option<(Index, Instant)>,
     /// Why deletions fail, and when they are tried again. Uploads don't wait for that.
     uncleaned: Option<(Error, Instant)>,
     status: Status,
@@ -71,6 +77,8 @@ impl<F> Uploader<F> {
             current_at: now,
             retry_at: now,
             check_at: now,
+            checked: 0,
+            archived: None,
             uncleaned: None,
             status: Status::default(),
         }
@@ -89,6 +97,11 @@ impl<F> Uploader<F> {
         self.follow_leadership(now.mono, view);
         (self.status.has_more, self.status.wants_checkpoint) = (false, false);
         let is_watching = view.term.is_none() && matches!(self.role, Role::Watching);
+        if self.archived.is_some_and(|(index, until)| view.applied <= index && now.mono < until) {
+            // The leader gets time to upload the next entry before it is looked for.
+            let uploaded_at = now.mono + self.limits.upload_every + self.limits.idle_every;
+            (self.current_at, self.check_at) = (now.mono, self.check_at.max(uploaded_at));
+        }
         if is_watching && now.mono >= self.check_at && !is_closing {
             self.status.failure = self.watch(now, view, store).err();
         } else if is_watching && self.status.failure.is_none() {
@@ -97,15 +110,23 @@ impl<F> Uploader<F> {
         } else if !is_watching && (now.mono >= self.retry_at || is_closing) {
             let failure = self.lead(now, view, is_closing, disk, store).err();
             if failure.is_some() {
-                self.retry_at = now.mono + self.limits.upload_every;
+                self.retry_at = now.mono + self.limits.upload_every.min(self.limits.idle_every);
             }
-            let uncleaned = self.uncleaned.as_ref().map(|(error, _)| error);
-            self.status.failure = failure.or_else(|| self.ended.as_ref().or(uncleaned).cloned());
+            self.status.failure = failure.or_else(|| self.lasting_failure().cloned());
         }
         self.status.lag = now.mono.since(self.current_at);
         self.status.is_behind =
             !is_watching && !matches!(&self.role, Role::Uploading(run) if run.is_flushed());
         &self.status
+    }
+
+    fn lasting_failure(&self) -> Option<&Error> {
+        let of_spare = match &self.role {
+            Role::Uploading(run) => run.spare_refusal(),
+            Role::Watching | Role::Confirming(..) => None,
+        };
+        let uncleaned = self.uncleaned.as_ref().map(|(error, _)| error);
+        self.ended.as_ref().or(uncleaned).or(of_spare)
     }
 
     fn follow_leadership(&mut self, now: Instant, view: &View) {
@@ -123,22 +144,34 @@ impl<F> Uploader<F> {
             (self.ended, self.uncleaned) = (None, None);
         }
         if view.term.is_some() {
-            self.led_at = now;
+            (self.led_at, self.archived) = (now, None);
         }
     }
 
     fn watch(&mut self, now: Now, view: &View, store: &mut impl Store) -> Result<(), Error> {
-        self.check_at = now.mono + self.limits.idle_every;
+        let limits = self.limits;
+        (self.check_at, self.archived) = (now.mono + limits.idle_every, None);
         let Some(manifest) = Manifest::newest(store, view.cluster.unwrap_or_default())? else {
             return Ok(());
         };
+        let age = self.on_manifest(now, &manifest);
+        let index = manifest.committed.at.index;
+        if view.applied <= index && age.0 < limits.heartbeat_every().0 + limits.lag_max().0 {
+            self.archived = Some((index, now.mono + limits.idle_check_every()));
+            self.current_at = now.mono;
+        }
+        if now.mono.since(self.current_at) < limits.lag_max() {
+            self.check_at = now.mono + limits.check_every;
+        }
+        Ok(())
+    }
+
+    /// Learns from the newest manifest how far the archive is behind. Returns its age.
+    fn on_manifest(&mut self, now: Now, manifest: &Manifest) -> Millis {
         let age = Millis(now.wall_ms.saturating_sub(manifest.complete_ms));
         let unknown = now.mono.since(self.current_at);
         self.current_at = self.current_at + Millis(unknown.0.saturating_sub(age.0));
-        if age < self.limits.check_every {
-            self.check_at = now.mono + self.limits.check_every;
-        }
-        Ok(())
+        age
     }
 
     fn lead(
@@ -154,7 +187,7 @@ impl<F> Uploader<F> {
         };
         // This comes first, because a sweep needs a view from after the upload of its manifest.
         if self.uncleaned.as_ref().is_none_or(|(_, retry_at)| now.mono >= *retry_at) {
-            let cleaned = run.clean(view, store);
+            let cleaned = run.clean(now.mono, view, is_closing, store);
             self.status.has_more = cleaned == Ok(true);
             self.uncleaned = cleaned.err().map(|error| (error, now.mono + self.limits.check_every));
         }
@@ -162,9 +195,11 @@ impl<F> Uploader<F> {
         if let Some(current_at) = run.current_at() {
             (self.current_at, self.ended, self.unproven) = (current_at, None, None);
         }
-        if outcome.is_ok() && now.mono >= self.check_at && view.term.is_some() && !is_closing {
+        let is_due = now.mono >= self.check_at && run.manifest_number() != Some(self.checked);
+        if outcome.is_ok() && is_due && view.term.is_some() && !is_closing {
             self.check_at = now.mono + self.limits.check_every;
             outcome = run.check(store).and_then(|()| check_newest(run.id, store)).and(outcome);
+            self.checked = run.manifest_number().filter(|_| outcome.is_ok()).unwrap_or(0);
         }
         self.status.wants_checkpoint = view.term.is_some() && run.wants_checkpoint(view);
         match outcome {
@@ -172,8 +207,8 @@ impl<F> Uploader<F> {
                 (self.role, self.ended) = (Role::Watching, view.term.and(Some(error)));
             }
             outcome => {
-                self.status.has_more |=
-                    outcome? || run.has_replaced_manifest() && self.uncleaned.is_none()
+                self.status.has_more |= outcome?
+                    || is_closing && run.has_replaced_manifest() && self.uncleaned.is_none()
             }
         }
         Ok(())
@@ -202,6 +237,7 @@ impl<F> Uploader<F> {
                 incarnation: view.incarnation,
             };
             let manifest = usable_manifest(store, cluster, &runs)?;
+            self.on_manifest(now, &manifest);
             self.role = Role::Confirming(id, Box::new(manifest), Confirmation::default());
             self.status.has_more = true;
             return Ok(());

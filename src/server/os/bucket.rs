@@ -1,8 +1,12 @@
 //! An archive in S3: the [`Store`] that the uploader writes to, and what tools open.
+//!
+//! A store that fails says nothing about its objects. Readers try to get around an object that they can't read, so
+//! after such a failure every further read fails too, and [`S3Archive::outage`] tells it from damage.
 
 use std::{
     collections::BTreeMap,
     io::{self, ErrorKind},
+    sync::{Arc, OnceLock},
     thread::{self, JoinHandle},
 };
 
@@ -20,6 +24,8 @@ pub struct S3Archive {
     client: Client,
     root: Address,
     archive: Archive,
+    /// Shared by all histories that were found together.
+    outage: Arc<OnceLock<Error>>,
 }
 
 /// The objects below one address.
@@ -28,6 +34,8 @@ pub struct Bucket {
     root: Address,
     /// The downloads that were begun ahead, by name.
     downloads: BTreeMap<String, JoinHandle<io::Result<Vec<u8>>>>,
+    /// The first download that the store has failed. `None` for the uploader, which tries again.
+    outage: Option<Arc<OnceLock<Error>>>,
 }
 
 impl S3Archive {
@@ -50,10 +58,14 @@ impl S3Archive {
                 )
             },
         )?;
-        Ok(found
-            .into_iter()
-            .map(|archive| Self { client: client.clone(), root: root.clone(), archive })
-            .collect())
+        let outage = Arc::default();
+        let new = |archive| Self {
+            client: client.clone(),
+            root: root.clone(),
+            archive,
+            outage: Arc::clone(&outage),
+        };
+        Ok(found.into_iter().map(new).collect())
     }
 
     pub fn address(&self) -> Address {
@@ -69,6 +81,11 @@ impl S3Archive {
         self.archive.complete_until()
     }
 
+    /// Returns why the store has failed a read, if it has. The archive must then be found again.
+    pub fn outage(&self) -> Option<String> {
+        self.outage.get().map(Error::to_string)
+    }
+
     /// Reads every object, and describes each one that is missing or damaged.
     pub fn verify(&self) -> Vec<String> {
         self.archive.verify(&mut self.bucket()).iter().map(Error::to_string).collect()
@@ -79,13 +96,14 @@ impl S3Archive {
     }
 
     fn bucket(&self) -> Bucket {
-        Bucket::new(self.client.clone(), self.root.clone())
+        let outage = Some(Arc::clone(&self.outage));
+        Bucket { outage, ..Bucket::new(self.client.clone(), self.root.clone()) }
     }
 }
 
 impl Bucket {
     pub(crate) const fn new(client: Client, root: Address) -> Self {
-        Self { client, root, downloads: BTreeMap::new() }
+        Self { client, root, downloads: BTreeMap::new(), outage: None }
     }
 
     fn key(&self, name: &str) -> String {
@@ -109,12 +127,19 @@ pub(crate) fn failure(address: &Address, error: &io::Error) -> Error {
 
 impl Store for Bucket {
     fn list(&mut self, folder: &str) -> Result<Vec<String>, Error> {
-        let listing =
-            self.client.list(&self.key(folder)).map_err(|error| self.failure(folder, &error))?;
+        self.list_range(folder, "", "")
+    }
+
+    fn list_range(&mut self, folder: &str, start: &str, after: &str) -> Result<Vec<String>, Error> {
+        let listing = self.client.list_range(&self.key(folder), start, after);
+        let listing = listing.map_err(|error| self.failure(folder, &error))?;
         Ok(listing.objects.into_iter().map(|object| object.name).chain(listing.folders).collect())
     }
 
     fn get(&mut self, name: &str, size_max: usize) -> Result<Vec<u8>, Error> {
+        if let Some(error) = self.outage.as_deref().and_then(OnceLock::get) {
+            return Err(error.clone());
+        }
         let ahead = self.downloads.remove(name).and_then(|download| download.join().ok());
         let outcome = ahead.unwrap_or_else(|| self.client.get(&self.key(name), size_max as u64));
         outcome.map_err(|error| match error.kind() {
@@ -122,7 +147,10 @@ impl Store for Bucket {
             ErrorKind::FileTooLarge => {
                 Error { cause: Cause::Damaged, ..self.failure(name, &error) }
             }
-            _ => self.failure(name, &error),
+            _ => match &self.outage {
+                Some(outage) => outage.get_or_init(|| self.failure(name, &error)).clone(),
+                None => self.failure(name, &error),
+            },
         })
     }
 

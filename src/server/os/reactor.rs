@@ -736,7 +736,7 @@ fn start_disk(
 ) -> Result<DiskThreads, NodeError> {
     let mut disk = DiskThreads::start(directory, appender, options.fsync, stopper)?;
     if let Some(root) = &options.archive {
-        disk.start_archive(&options.path, root, clock)?;
+        disk.start_archive(&options.path, root, options.archive_interval, clock)?;
     }
     Ok(disk)
 }
@@ -786,6 +786,7 @@ mod tests {
             keeps_nothing: false,
             fsync: Fsync::Always,
             archive: None,
+            archive_interval: Millis(0),
             archive_reader: None,
             repair: false,
             disaster_start: false,

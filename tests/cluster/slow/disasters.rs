@@ -168,6 +168,9 @@ fn expect(page: &Page, nodes: [&str; 3], value: &str) {
 
 fn await_archive(page: &Page) {
     let goal_ms = now_ms();
+    // An idle cluster rarely records that its archive is complete.
+    ask(page, NEAR[0], "SET awaited 1");
+    ask(page, NEAR[0], "DEL awaited");
     wait_until("an archive with all writes", || {
         let printed = page.output("verify s3://bucket/main --json").unwrap_or_default();
         let report = printed.lines().find_map(|line| line.parse::<serde_json::Value>().ok());

@@ -87,6 +87,7 @@ fn one_generation_stays_and_returns_if_the_bucket_is_emptied() {
     wait_until("an archive without the value", || copies(&minio, "deleted-value") == 0);
     assert_eq!(restore(&minio, ARCHIVE).unwrap().client(0).ask("EXISTS a b"), "1");
     keys(&minio, "").iter().for_each(|key| minio.client().delete(key).unwrap());
+    assert_eq!(nodes.client(0).ask("SET c 3"), "OK");
     wait_for_key(&minio, "b");
 }
 

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use base::limits::Timing;
+use base::{limits::Timing, time::Millis};
 use client::{ConnectOptions, Remote, Target, replies::Status};
 use node::{ClusterOptions, SentinelOptions};
 use os::{
@@ -53,6 +53,7 @@ impl NodeSettings {
             keeps_nothing: false,
             fsync: Fsync::Always,
             archive: None,
+            archive_interval: Millis(0),
             archive_reader: None,
             repair: false,
             disaster_start: false,

@@ -48,6 +48,13 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "DIR")]
     archive: Option<PathBuf>,
 
+    /// Upload the log to S3 this often
+    ///
+    /// The range is 1s to 1h. A longer interval needs fewer requests, and loses more writes if all disks are lost.
+    #[arg(long, value_name = "DURATION", default_value = "1s")]
+    #[arg(value_parser = |text: &str| duration::count(text, Unit::SECOND, 1..=ARCHIVE_INTERVAL_S_MAX))]
+    archive_interval: u64,
+
     /// Recover from the archive if all nodes are empty
     ///
     /// Set it on all nodes. A new cluster then waits until the archive can be read.
@@ -119,6 +126,8 @@ pub(crate) struct NodeFlags {
 /// The heading of the flags that can't be set in a variable or the file.
 pub(crate) const FOR_ONE_START: &str = "Recovery (flags only, for one start)";
 const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;
+/// An hour.
+const ARCHIVE_INTERVAL_S_MAX: u64 = 3600;
 /// A day.
 const PROGRESS_MS_MAX: u64 = 24 * 3_600_000;
 
@@ -164,6 +173,7 @@ impl NodeFlags {
                 FsyncFlag::Everysec => Fsync::EverySec,
             },
             archive: self.archive.clone(),
+            archive_interval: Millis(self.archive_interval * 1000),
             archive_reader: None,
             repair,
             disaster_start,

@@ -5,9 +5,6 @@ use replies::page;
 use super::problems::{Kind, size};
 use base::time::Millis;
 
-/// An archive that lags this much is a problem, even if nothing has failed. Its disk hangs or is too slow.
-const LAG_MAX: Millis = Millis(30_000);
-
 /// The history in the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct History {
@@ -68,6 +65,8 @@ impl History {
 pub struct ArchiveState {
     /// The time since the archive last had the whole log, or since the node started.
     pub lag: Millis,
+    /// This lag is a problem, even if nothing has failed.
+    pub lag_max: Millis,
     pub failure: Option<ArchiveFailure>,
 }
 
@@ -114,7 +113,7 @@ impl ArchiveState {
                 "S3 is unreachable or failing; remove the cause that the log names"
             }
             Some(ArchiveFailure::Unmounted) => "its disk is not mounted; mount it",
-            None if self.lag >= LAG_MAX => "its disk hangs or is slow; check that disk",
+            None if self.lag >= self.lag_max => "its disk hangs or is slow; check that disk",
             None => return None,
         };
         let lag = span(self.lag.0);
@@ -158,7 +157,8 @@ mod tests {
 
     #[test]
     fn an_archive_that_hangs_becomes_a_problem_without_any_failure() {
-        let problem = |lag| ArchiveState { lag: Millis(lag), failure: None }.problem();
+        let lag_max = Millis(30_000);
+        let problem = |lag| ArchiveState { lag: Millis(lag), lag_max, failure: None }.problem();
         assert_eq!(problem(29_999), None);
         assert!(problem(30_000).is_some_and(|(_, text)| text.contains("30 s behind")));
     }

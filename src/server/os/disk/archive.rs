@@ -35,6 +35,8 @@ const COPY_EVERY: Duration = Duration::from_millis(250);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a shutdown waits for the archive to get the end of the log.
 const CLOSE_WAIT: Duration = Duration::from_secs(2);
+/// An archive that lags this much is a problem, even if nothing has failed. Its disk hangs or is too slow.
+const LAG_MAX: Millis = Millis(30_000);
 /// Bytes that are copied between two syncs.
 const SLICE: u64 = 8 * 1024 * 1024;
 
@@ -80,7 +82,11 @@ impl ArchiveThread {
 
     pub(super) fn state(&self) -> ArchiveState {
         let Progress { current_at, failure, .. } = *lock(&self.progress);
-        ArchiveState { lag: Millis(current_at.elapsed().as_millis() as u64), failure }
+        ArchiveState {
+            lag: Millis(current_at.elapsed().as_millis() as u64),
+            lag_max: LAG_MAX,
+            failure,
+        }
     }
 
     /// Lets the thread copy the rest of the log, which must be closed.

@@ -190,11 +190,12 @@ impl DiskThreads {
         &mut self,
         data: &Path,
         root: &Path,
+        interval: Millis,
         clock: Clock,
     ) -> io::Result<()> {
         if s3::Address::is_s3(root) {
             let root = s3::Address::parse(root).map_err(io::Error::other)?;
-            self.upload = Some(UploadThread::start(data, root, clock)?);
+            self.upload = Some(UploadThread::start(data, root, interval, clock)?);
             return Ok(());
         }
         self.archive = Some(ArchiveThread::start(data, root, Arc::clone(&self.retention))?);

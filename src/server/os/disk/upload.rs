@@ -30,8 +30,6 @@ use s3::{Address, Client, Retries};
 const STEP_PAUSE: Duration = Duration::from_millis(100);
 /// How long a shutdown waits for the upload of the end of the log.
 const CLOSE_WAIT: Duration = Duration::from_secs(3);
-/// An archive that lags this much is a problem, even if no request has failed.
-const LAG_MAX: Millis = Millis(10_000);
 /// The shortest time between two checkpoints that the uploader asks for.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(60);
 /// The uploader repeats failed steps itself. The second attempt hides a connection that the server has closed.
@@ -40,6 +38,7 @@ const RETRIES: Retries = Retries { attempts: 2, timeout: Duration::from_secs(15)
 /// The event loop's handle to the thread. Dropping it ends the thread.
 pub(crate) struct UploadThread {
     watcher: Watcher,
+    lag_max: Millis,
     shared: Arc<Mutex<Shared>>,
     /// When the node was last asked for a checkpoint.
     suggested_at: Option<Instant>,
@@ -58,22 +57,30 @@ struct Shared {
 struct Worker {
     source: Directory,
     root: Address,
+    limits: Limits,
     clock: Clock,
     shared: Arc<Mutex<Shared>>,
     closed: Receiver<()>,
 }
 
 impl UploadThread {
-    pub(super) fn start(data: &Path, root: Address, clock: Clock) -> io::Result<Self> {
+    pub(super) fn start(
+        data: &Path,
+        root: Address,
+        interval: Millis,
+        clock: Clock,
+    ) -> io::Result<Self> {
+        let limits = Limits::new(interval);
         // The thread may outlive its node, so it must not hold the lock of the data directory.
         let source = Directory::open_read_only(data).map_err(io::Error::other)?;
         let shared =
             Shared { view: View::default(), status: Status::default(), stepped_at: Instant::now() };
         let shared = Arc::new(Mutex::new(shared));
         let ((close, closed), (done, flushed)) = (mpsc::channel(), mpsc::channel());
-        let worker = Worker { source, root, clock, shared: Arc::clone(&shared), closed };
+        let worker = Worker { source, root, limits, clock, shared: Arc::clone(&shared), closed };
         thread::Builder::new().name("archive".to_owned()).spawn(move || worker.run(&done))?;
-        Ok(Self { watcher: Watcher::default(), shared, suggested_at: None, close, flushed })
+        let (watcher, lag_max) = (Watcher::default(), limits.lag_max());
+        Ok(Self { watcher, lag_max, shared, suggested_at: None, close, flushed })
     }
 
     /// Tells the thread of the node's state, and the node of the thread's wish for a checkpoint.
@@ -99,8 +106,8 @@ impl UploadThread {
             Cause::Refused => ArchiveFailure::S3Refused,
             Cause::Unreachable => ArchiveFailure::S3Unreachable,
         });
-        let slow = (lag >= LAG_MAX).then_some(ArchiveFailure::S3Slow);
-        ArchiveState { lag, failure: failure.or(slow) }
+        let slow = (lag >= self.lag_max).then_some(ArchiveFailure::S3Slow);
+        ArchiveState { lag, lag_max: self.lag_max, failure: failure.or(slow) }
     }
 
     /// Lets the thread upload the rest of the log, which must be closed.
@@ -122,8 +129,7 @@ impl Worker {
                 return self.report(&Status { failure, ..Status::default() }, Instant::now());
             }
         };
-        let (mut uploader, mut is_closing) =
-            (Uploader::new(Limits::DEFAULT, self.clock.mono()), false);
+        let (mut uploader, mut is_closing) = (Uploader::new(self.limits, self.clock.mono()), false);
         loop {
             let (began, view) = (Instant::now(), lock(&self.shared).view);
             let status =

@@ -15,7 +15,11 @@ use crate::{
     disk::{directory::Directory, log_end::LogEnd},
     tls::TlsError,
 };
-use base::{members::Members, slot::SLOTS, time::Now};
+use base::{
+    members::Members,
+    slot::SLOTS,
+    time::{Millis, Now},
+};
 use log::{
     Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
     Report, RunInfo, header::Kind,
@@ -38,6 +42,8 @@ pub struct DataOptions {
     pub fsync: Fsync,
     /// The directory in which a subfolder gets a copy of the log and the checkpoints.
     pub archive: Option<PathBuf>,
+    /// The time between two uploads to an archive in S3.
+    pub archive_interval: Millis,
     pub archive_reader: Option<Arc<dyn ArchiveReader>>,
     /// Whether to set damaged files aside and continue with the intact data.
     pub repair: bool,
