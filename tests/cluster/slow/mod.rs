@@ -22,6 +22,7 @@ mod program;
 mod resuming;
 mod retention;
 pub(crate) mod s3_archive;
+mod s3_providers;
 pub(crate) mod standby;
 mod starts;
 mod undo;

@@ -107,7 +107,11 @@ impl Backup<'_> {
         let (begun_ms, mut skipped) = (now_ms(), Vec::new());
         let Histories { groups, replaced } = self.find_history(&mut skipped)?;
         let origin = match (&self.before, &self.dir) {
-            (Some(before), _) => Origin::Past(Past::recover(&groups, before, &output)?),
+            (Some(before), _) => {
+                let past = Past::recover(&groups, before, &output);
+                groups.iter().flat_map(|group| &group.sources).try_for_each(Source::check_store)?;
+                Origin::Past(past?)
+            }
             (None, Some(dir)) => Origin::Directory(dir, Box::new(replay_directory(dir, &output)?)),
             (None, None) => Origin::Cluster,
         };
@@ -193,7 +197,8 @@ impl Backup<'_> {
                 return Ok(Some(copied.0.accounts.of_replay(&copied.1.strong)));
             }
             Origin::Past(Past { source, .. }) if !matches!(source, Source::Node(_)) => {
-                return archive::newest_accounts(source).map(Some);
+                let accounts = archive::newest_accounts(source);
+                return source.check_store().and(accounts).map(Some);
             }
             Origin::Cluster | Origin::Past(_) => {}
         }

@@ -10,7 +10,10 @@ use client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target};
 use log::Disk as _;
 use node::backup::Timeline;
 use os::{Directory, S3Archive};
-use tool::output::{escape_controls, now_ms};
+use tool::{
+    Failure,
+    output::{escape_controls, now_ms},
+};
 
 use super::history_files::HistoryFiles;
 
@@ -78,6 +81,13 @@ impl Source {
         let Self::S3(archive) = self else { return None };
         let (time_ms, position) = archive.complete_until();
         Some(Proof { time_ms, position })
+    }
+
+    /// Fails if S3 has failed a read. Whatever seemed to be wrong with the copy may then be due to that.
+    pub(super) fn check_store(&self) -> Result<(), Failure> {
+        let Self::S3(archive) = self else { return Ok(()) };
+        let Some(why) = archive.outage() else { return Ok(()) };
+        Err(Failure::Remote(format!("can't read the archive: {why}")))
     }
 
     pub(super) fn files(&self) -> Result<HistoryFiles, String> {

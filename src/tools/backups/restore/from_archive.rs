@@ -38,20 +38,21 @@ impl Restore<'_> {
         let is_whole = self.selection == Selection::all() && !self.only_users;
         self.with_users |= self.to.is_some() && is_whole && !self.missing_only && !self.skip_users;
         let archive = Archive::open(&self.file).map_err(nothing_restored)?;
+        let explain = |failure| nothing_restored(archive.check_store().err().unwrap_or(failure));
         let wanted = Wanted {
             cluster: self.cluster,
             target: self.archiving_target()?,
             fills_target: is_whole && before.is_none(),
             ..Wanted::default()
         };
-        let mut plan =
-            Plan::new(&archive, wanted, before, !self.skip_users).map_err(nothing_restored)?;
+        let mut plan = Plan::new(&archive, wanted, before, !self.skip_users).map_err(explain)?;
         let part = archive.named_shard().filter(|_| self.data.is_none());
+        archive.check_store()?;
         self.shard.or(part).into_iter().try_for_each(|shard| plan.keep_shard(shard))?;
         if let Some(data) = self.data.as_deref().filter(|_| !self.dry_run) {
-            return self.fill_from_archive(&mut plan, data, begun).map_err(nothing_restored);
+            return self.fill_from_archive(&mut plan, data, begun).map_err(explain);
         }
-        let mut backup = plan.write_backup().map_err(nothing_restored)?;
+        let mut backup = plan.write_backup().map_err(explain)?;
         backup.header.shard_state = plan.kept_shard().filter(|_| part.is_some()).cloned();
         backup.last_entries = Some(plan.json());
         if !self.json && self.rdb.as_deref() != Some(Path::new(STDIO)) {

@@ -95,11 +95,16 @@ impl Founder {
         if self.members.me() != NodeId(0) {
             waiting.set_state(State::Empty, &self.members);
         }
-        let Some(archive) = self.wait(path, &mut tls) else { return Ok(()) };
-        self.restore(&archive, tls)
+        while let Some(archive) = self.wait(path, &mut tls) {
+            let outcome = self.restore(&archive, &mut tls);
+            let Err(failure) = archive.check_store() else { return outcome };
+            warn!("this node is empty, and tries again to restore from the archive: {failure}");
+            thread::sleep(ARCHIVE_PAUSE);
+        }
+        Ok(())
     }
 
-    fn restore(&self, archive: &Archive, mut tls: Option<Tls>) -> Result<(), Failure> {
+    fn restore(&self, archive: &Archive, tls: &mut Option<Tls>) -> Result<(), Failure> {
         archive.check_readable()?;
         if archive.clusters.iter().all(Cluster::is_blank) {
             warn!(
@@ -128,7 +133,7 @@ impl Founder {
         let is_other = |member: &MemberAddress| !self.is_among(std::slice::from_ref(member));
         if !is_needed
             && let Some(member) =
-                asked.find(|it| is_other(it) && self.has_data(it, &mut tls) == Ok(true))
+                asked.find(|it| is_other(it) && self.has_data(it, tls) == Ok(true))
         {
             warn!("nothing is restored, because {member} of the archive's cluster still runs");
             return Ok(());
@@ -139,6 +144,7 @@ impl Founder {
             warn!(
                 "nothing is restored, because the archive is that of a standby: the source is copied anew"
             );
+            archive.check_store()?;
             return plan.write_only_lineage(&self.data);
         }
         plan.refuses_standby = true;

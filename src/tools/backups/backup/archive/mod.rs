@@ -92,6 +92,7 @@ impl Archive {
                 Ok(None) => {}
                 Err(why) => unreadable.push(why),
             }
+            source.check_store()?;
         }
         let identities = Vec::from_iter(copies.keys().map(|(identity, _)| *identity));
         let is_shared =
@@ -108,6 +109,12 @@ impl Archive {
         let named =
             self.clusters.iter().find(|cluster| cluster.copies[0].source.name() == self.name)?;
         named.shard_state().filter(|state| state.is_sharded()).map(|state| state.me)
+    }
+
+    /// Fails if S3 has failed a read. That failure takes the place of any other, which may be due to it.
+    pub(crate) fn check_store(&self) -> Result<(), Failure> {
+        let mut copies = self.clusters.iter().flat_map(|cluster| &cluster.copies);
+        copies.try_for_each(|copy| copy.source.check_store())
     }
 
     /// Fails if a copy can't be read, since it may have the newest data.

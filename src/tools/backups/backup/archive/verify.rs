@@ -38,6 +38,7 @@ impl Archive {
         found.sort();
         found.dedup();
         let plan = self.rehearse(wanted);
+        self.check_store()?;
         if json {
             let report = json!({
                 "archive": self.name, "intact": found.is_empty() && plan.is_ok(), "copies": copies,
