@@ -24,6 +24,7 @@ peers = ["localhost:#0"]
 join = ["localhost:#0"]
 data = "@/run/data"
 archive = "@/run/archive"
+archive-interval = "5s"
 restore-if-empty = true
 fsync = "everysec"
 strong-databases = "all"

@@ -10,6 +10,7 @@ mod page;
 mod search;
 mod shards;
 mod standby;
+mod status;
 mod torn;
 
 #[global_allocator]

@@ -141,23 +141,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The standby of which {{ $labels.instance }} is a node has an old copy, or none"
-          runbook: docs/operate/disasters.md#keep-a-standby
+          runbook: docs/operate/two-regions.md#keep-a-standby
 
-      - alert: QuorateTwoOpenClusters
-        expr: max by (job) (quorate_problem{problem="two_open_clusters"}) == 1
+      - alert: QuorateFormerSourceUnfenced
+        expr: max by (job) (quorate_problem{problem="former_source_unfenced"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "Both {{ $labels.job }} and the cluster in the other region take writes"
-          runbook: docs/reference/monitoring.md#problems
+          summary: "{{ $labels.job }} was promoted by force, and its former source may take writes too"
+          runbook: docs/operate/two-regions.md#a-region-lost
 
       # `for` outlasts a planned switch.
       - alert: QuorateFenced
-        expr: max by (job) (quorate_problem{problem="fenced"}) == 1
+        expr: max by (job) (quorate_problem{problem=~"fenced|former_source_fenced"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} or its former source is fenced, so there is no standby"
-          runbook: docs/reference/monitoring.md#problems
+          runbook: docs/operate/two-regions.md#a-region-lost
 
       - alert: QuorateFileRefused
         expr: quorate_problem{problem="file_refused"} == 1

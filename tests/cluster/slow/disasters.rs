@@ -1,5 +1,5 @@
-//! Replays `docs/operate/disasters.md` from top to bottom, with the settings of the production cluster, which speaks
-//! only TLS. `tests/drills/disasters/run` interrupts the same procedures.
+//! Replays `docs/operate/disasters.md` and `two-regions.md` from top to bottom, with the settings of the production
+//! cluster, which speaks only TLS. `tests/drills/disasters/run` interrupts the same procedures.
 
 use std::{
     fs,
@@ -13,26 +13,28 @@ use crate::{
 };
 
 const PRODUCTION: &str = include_str!("../../../docs/operate/production-cluster.md");
+const TWO_REGIONS: &str = include_str!("../../../docs/operate/two-regions.md");
 const NEAR: [&str; 3] = ["db1:9000", "db2:9000", "db3:9000"];
 const FAR: [&str; 3] = ["far1:9000", "far2:9000", "far3:9000"];
 
 #[test]
 fn the_page_recovers_from_each_disaster() {
     let Some(minio) = Minio::start() else { return };
-    let page = &mut prepare(&minio);
-    let [archive, drill, standby, restore] = Vec::from_iter(settings(DISASTERS))[..] else {
+    let page = &mut prepare(DISASTERS);
+    page.variables.extend(minio.variables());
+    let [archive, drill, restore] = Vec::from_iter(settings(DISASTERS))[..] else {
         panic!("the page has other settings");
     };
-    let standby = archive.replace("main", "far") + standby;
+    let standby =
+        archive.replace("main", "far") + settings(TWO_REGIONS).next().expect("standby-of");
     let near = start(page, NEAR, archive);
     ask(page, NEAR[0], "ACL SETUSER app on '>sesame' '~*' +@all");
     ask(page, NEAR[0], "MSET user:17 right bull:mail:id 70");
     await_archive(page);
     page.run("verify");
     rehearse(page, drill);
-    let far = start(page, FAR, &standby);
+    let _far = start(page, FAR, &standby);
     await_copy(page, FAR[0]);
-    page.run("status");
 
     ask(page, NEAR[1], "FLUSHALL");
     page.run("--exclude");
@@ -42,27 +44,47 @@ fn the_page_recovers_from_each_disaster() {
     page.run("--changes");
     expect(page, NEAR, "right");
 
-    let near = lose_all_disks(page, near, archive, restore);
+    let _near = lose_all_disks(page, near, archive, restore);
     page.output("demote far1:9000 --standby-of db1:9000 --yes").expect("a new copy");
 
     ask(page, NEAR[0], "SET user:17 near");
     await_copy(page, FAR[0]);
+    expect(page, FAR, "near");
+    page.finish();
+}
+
+#[test]
+fn the_page_switches_between_two_regions() {
+    let (page, standby) =
+        (&mut prepare(TWO_REGIONS), settings(TWO_REGIONS).next().expect("standby-of"));
+    let near = start(page, NEAR, "");
+    ask(page, NEAR[0], "ACL SETUSER app on '>sesame' '~*' +@all");
+    let far = start(page, FAR, standby);
+    await_copy(page, FAR[0]);
+    page.run("status");
+    for (nodes, value) in [(FAR, "far"), (NEAR, "near")] {
+        page.run("promote");
+        ask(page, nodes[1], &format!("SET user:17 {value}"));
+    }
+    page.run("--detach");
+    ask(page, FAR[1], "SET user:17 drill");
+    expect(page, NEAR, "near");
+    page.run("demote");
+
     drop(near);
     let refusal = page.output("promote far1:9000").expect_err("it needs --force");
     assert!(refusal.contains("The copy is at most"), "{refusal}");
     page.run("--force");
     expect(page, FAR, "near");
     drop(far);
-    let _nodes = [start(page, NEAR, archive), start(page, FAR, &standby)];
-    ask(page, FAR[1], "SET user:17 far");
-
+    let _nodes = [start(page, NEAR, ""), start(page, FAR, standby)];
+    ask(page, FAR[1], "SET user:17 promoted");
+    wait_until("the fence", || {
+        page.output("status far1:9000").is_ok_and(|it| it.contains("is fenced"))
+    });
+    page.run("status");
     page.run("demote");
-    page.run("promote");
-    expect(page, NEAR, "far");
-    assert!(page.output("cli far1:9000 SET a 1").is_err_and(|it| it.contains("READONLY")));
-    ask(page, NEAR[1], "SET user:17 back");
-    await_copy(page, FAR[0]);
-    expect(page, FAR, "back");
+    expect(page, NEAR, "promoted");
     page.finish();
 }
 
@@ -106,11 +128,10 @@ fn lose_all_disks(
     nodes
 }
 
-fn prepare(minio: &Minio) -> Page {
-    let mut page = Page::with_hosts(DISASTERS, &[NEAR, FAR].concat(), &free_ports(6));
+fn prepare(text: &'static str) -> Page {
+    let mut page = Page::with_hosts(text, &[NEAR, FAR].concat(), &free_ports(6));
     page.output("secret > cluster.secret").expect("a secret");
     private_file(page.folder.path(), "client.password", "open-sesame\n");
-    page.variables.extend(minio.variables());
     page.variables.push(("QUORATE_CONFIG", "db1.toml".to_owned()));
     page
 }

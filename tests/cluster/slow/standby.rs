@@ -111,7 +111,9 @@ fn copied_users_do_not_lock_the_feeder_out() {
         let port = standby.ports[0];
         let mut client = wait_for("a node", || Client::try_connect(port));
         client.wait_for("AUTH admin a", "OK");
-        wait_until("the default user", || standby.client(0).ask("PING").starts_with("NOAUTH"));
+        wait_until("the default user", || {
+            standby.client(0).try_ask("PING").is_ok_and(|it| it.starts_with("NOAUTH"))
+        });
         send(&source, &format!("AUTH admin a; SET k {value}"));
         client.wait_for("GET k", value);
     }
@@ -256,7 +258,11 @@ fn without_a_complete_copy_nothing_is_read() {
     let mut source = Nodes::start(1);
     send(&source, "SET k 1");
     source.kill(0);
-    let standby = Nodes::start_with(1, &["--standby-of", &address(&source, 0)]);
+    let mut standby = Nodes::start(1);
+    standby.kill(0);
+    standby.add_flag(&format!("--standby-of={}", address(&source, 0)));
+    let _process = Process::start(&standby.args(0));
+    wait_for("a node", || Client::try_connect(standby.ports[0]));
     wait_for_status(&standby, "following ");
     for request in
         ["GET k", "KEYS *", "SCAN 0", "EVAL return(redis.call('get','k')) 0", "PSYNC ? -1"]
@@ -269,6 +275,8 @@ fn without_a_complete_copy_nothing_is_read() {
         1,
         "no complete copy",
     );
+    let directory = standby.directory(0).to_string_lossy().into_owned();
+    run(&["backup", &directory, &file.to_string_lossy()], 2, "no complete copy");
     run(&["status", far], 1, "refuses requests: copy_incomplete");
     run(&["status", far, "--json"], 1, "\"ready\":false");
     source.start_all();

@@ -72,6 +72,8 @@ pub struct ArchiveState {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ArchiveFailure {
+    /// It has the data of a cluster at other addresses, so this one may be a drill.
+    Foreign,
     Full,
     Missing,
     Other,
@@ -89,6 +91,11 @@ pub enum ArchiveFailure {
 impl ArchiveState {
     pub(crate) fn problem(self) -> Option<(Kind, String)> {
         let why = match self.failure {
+            Some(ArchiveFailure::Foreign) => {
+                let text = "nothing is archived, because the archive belongs to a cluster at other addresses, which \
+                            the log names. Unless this is a drill, restart the nodes in turn with another archive";
+                return Some((Kind::ArchiveBehind, text.to_owned()));
+            }
             Some(ArchiveFailure::Full) => "its disk is full; free some space there",
             Some(ArchiveFailure::Missing) => "its directory does not exist; mount or create it",
             Some(ArchiveFailure::Other) => {

@@ -87,7 +87,7 @@ impl ArchiveGuard {
     pub(crate) fn measure(&self, measured: &mut Measured) {
         measured.archived_cluster = self.reader.oldest_cluster();
         if let (Admission::Refused(_), Some(archive)) = (&self.admission, &mut measured.archive) {
-            archive.failure = Some(ArchiveFailure::Other);
+            archive.failure = Some(ArchiveFailure::Foreign);
         }
     }
 }

@@ -35,6 +35,7 @@ use std::{
 
 use base::record::{Db, hlc_ms};
 use client::{LazyOptions, Targets};
+use data::store::strong::Standing;
 use log::{
     CheckpointWriter, Entry,
     backup::{self, Extension, Sizes, Writer},
@@ -293,7 +294,9 @@ fn replay_directory<'a>(
             "{shown} is damaged, and a backup would hide that; run `quorate verify {shown}`"
         )));
     }
-    if read.strong.has_gap() && !read.is_alone() {
+    if read.strong.following().standing() == Standing::Copying {
+        return Err(Failure::Refused(format!("{shown} has no complete copy of its source yet")));
+    } else if read.strong.has_gap() && !read.is_alone() {
         return Err(Failure::Refused(format!(
             "{shown} has lost a part of the strong databases in a repair; wait until its node has them \
              from its peers, or use --from HOST:PORT"
