@@ -194,7 +194,8 @@ function shardRows(status, { id, state, slots, keys, bytes: size, members }) {
     slots != null && counted(slots, "slot"),
     keys != null && `${counted(keys, "key")} · ${bytes(size)}`,
   ]);
-  const title = element("th", [element("b", `Shard ${id}`), " ", about], { colspan: MEMBER_COLUMNS.length, scope: "rowgroup" });
+  const title = element("th", [element("b", `Shard ${id}`), " ", about],
+    { colspan: MEMBER_COLUMNS.length, scope: "rowgroup" });
   return element("tbody", [id != null && element("tr", title), members.map((member) => memberRow(status, member))]);
 }
 
