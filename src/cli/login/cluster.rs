@@ -133,16 +133,15 @@ impl Login {
 
     /// Returns the setting `standby-config` of the node whose variables or file this command has.
     pub(super) fn standby_config(&self) -> Result<Option<PathBuf>, Failure> {
-        if let Some(file) = Defaults::from_variables()?.path("standby-config") {
-            return Ok(Some(file));
-        }
         // A pipe has been read already.
         let is_pipe = self.config.as_ref().is_some_and(|path| !path.is_file());
-        Ok(if is_pipe {
-            None
+        let file = if is_pipe {
+            Defaults::default()
         } else {
-            Defaults::from_file(self.config.as_deref())?.path("standby-config")
-        })
+            Defaults::from_file(self.config.as_deref())?
+        };
+        let variables = Defaults::from_variables(&file)?;
+        Ok(variables.path("standby-config").or_else(|| file.path("standby-config")))
     }
 
     /// Returns the port of the node whose variables or file this command has.

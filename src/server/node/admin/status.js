@@ -104,7 +104,7 @@ function showProblems(status) {
   const notices = problemNotices(status);
   document.title = `${notices.length ? "⚠ " : ""}${status.node} · quorate`;
   if (!notices.length) notices.push(notice("good", "healthy", "no node reports a problem", []));
-  if (status.following != null) {
+  if (status.following != null && status.standing !== "fenced") {
     const end = status.following.startsWith("quorate://") ? "quorate promote" : "quorate import --cut-over";
     const text = `${status.following}; other writes are refused until ${end}`;
     const ageMs = status.following_age_ms;

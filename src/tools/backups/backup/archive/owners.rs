@@ -14,9 +14,6 @@ use tracing::warn;
 
 use super::{ARCHIVE_PAUSE, Archive, cluster::Cluster};
 
-/// How often S3 is read before a failure counts as damage.
-const ATTEMPTS_MAX: usize = 3;
-
 /// The clusters that had data in an archive when the node started, the oldest first.
 #[derive(Debug)]
 pub(super) struct Owners(Vec<Owner>);
@@ -33,28 +30,26 @@ impl Owners {
     /// Waits until the archive can be reached; the thread that writes there reports why it can't. Damaged parts have no
     /// owner, because a cluster must be able to replace what it has lost there.
     pub(super) fn read(path: &Path) -> Self {
-        let is_s3 = s3::Address::is_s3(path);
-        let mut attempts = 0;
         loop {
-            let exists = is_s3 || path.is_dir();
-            let found = match Archive::open(path) {
-                Ok(archive) => Some((archive.clusters, archive.unreadable)),
-                Err(Failure::Refused(why)) if exists => Some((Vec::new(), vec![why])),
-                Err(_) => None,
-            };
-            if let Some((clusters, damage)) = found {
-                attempts += 1;
-                if damage.is_empty() || !is_s3 || attempts == ATTEMPTS_MAX {
-                    damage
-                        .iter()
-                        .for_each(|why| warn!("a part of the archive can't be read: {why}"));
-                    return Self(
-                        clusters.iter().filter(|it| !it.is_blank()).map(Owner::of).collect(),
-                    );
+            let exists = s3::Address::is_s3(path) || path.is_dir();
+            let (owners, damage) = match Archive::open(path).and_then(Self::of) {
+                Ok(found) => found,
+                Err(Failure::Refused(why)) if exists => (Self(Vec::new()), vec![why]),
+                Err(_) => {
+                    thread::sleep(ARCHIVE_PAUSE);
+                    continue;
                 }
-            }
-            thread::sleep(ARCHIVE_PAUSE);
+            };
+            damage.iter().for_each(|why| warn!("a part of the archive can't be read: {why}"));
+            return owners;
         }
+    }
+
+    /// Also returns what is damaged.
+    fn of(archive: Archive) -> Result<(Self, Vec<String>), Failure> {
+        let owners = archive.clusters.iter().filter(|it| !it.is_blank()).map(Owner::of).collect();
+        archive.check_store()?;
+        Ok((Self(owners), archive.unreadable))
     }
 
     pub(super) fn oldest(&self) -> Option<ClusterIdentity> {
